@@ -3,41 +3,41 @@
 use std::sync::Arc;
 
 use evenkeel_member::{
-    client::Failure,
-    status::watchers::{Standing, newer},
+    client::RequestError,
+    status::watchers::{ClusterState, update_if_newer},
     watcher::{Event, Sink},
 };
 use evenkeel_shared::{cluster::Cluster, identity::REMOVED};
 use tokio::sync::watch;
 
-use crate::{readiness::Vitals, register::is_removal};
+use crate::{readiness::Readiness, register::is_removal};
 
 /// The event handler for the agent's own Cluster.
 pub struct ClusterSink {
-    standing: watch::Sender<Standing>,
-    vitals: Arc<Vitals>,
+    cluster_state: watch::Sender<ClusterState>,
+    readiness: Arc<Readiness>,
     listed: bool,
 }
 
 impl ClusterSink {
-    pub fn new(standing: watch::Sender<Standing>, vitals: Arc<Vitals>) -> Self {
+    pub fn new(cluster_state: watch::Sender<ClusterState>, readiness: Arc<Readiness>) -> Self {
         Self {
-            standing,
-            vitals,
+            cluster_state,
+            readiness,
             listed: false,
         }
     }
 
-    fn removed(&self) {
-        let is_news = self
-            .standing
-            .send_if_modified(|standing| !std::mem::replace(&mut standing.removed, true));
-        if is_news {
+    fn mark_removed(&self) {
+        let changed = self
+            .cluster_state
+            .send_if_modified(|cluster_state| !std::mem::replace(&mut cluster_state.removed, true));
+        if changed {
             tracing::warn!(
                 "the Cluster no longer exists in the control plane, stopping status reports"
             );
-            self.vitals
-                .registered(Some(&format!("the cluster {REMOVED}")));
+            self.readiness
+                .set_registration(Some(&format!("the cluster {REMOVED}")));
         }
     }
 }
@@ -53,23 +53,23 @@ impl Sink<Cluster> for ClusterSink {
             // A listed Cluster is accepted at any resourceVersion, because restoring etcd from a snapshot lowers it.
             Event::Listed(cluster) => {
                 self.listed = true;
-                self.standing
-                    .send_modify(|standing| standing.cluster = Arc::new(cluster));
+                self.cluster_state
+                    .send_modify(|cluster_state| cluster_state.cluster = Arc::new(cluster));
             }
             Event::Changed(cluster) => {
-                self.standing
-                    .send_if_modified(|standing| newer(standing, cluster));
+                self.cluster_state
+                    .send_if_modified(|cluster_state| update_if_newer(cluster_state, cluster));
             }
-            Event::Synced if !self.listed => self.removed(),
+            Event::Synced if !self.listed => self.mark_removed(),
             Event::Synced => {}
-            Event::Deleted(_) => self.removed(),
+            Event::Deleted(_) => self.mark_removed(),
         }
     }
 
-    fn trouble(&mut self, failure: &Failure) {
+    fn trouble(&mut self, failure: &RequestError) {
         tracing::debug!(error = %failure, "failed to watch Cluster");
         if is_removal(failure) {
-            self.removed();
+            self.mark_removed();
         }
     }
 }
@@ -83,19 +83,20 @@ mod tests {
 
     /// An agent that missed the deletion of its Cluster must detect it from the 403, rather than retry forever.
     #[test]
-    fn a_refusal_tells_of_the_removal_too() {
-        let (standing, known) = watch::channel(Standing {
+    fn a_403_with_the_removal_message_marks_the_cluster_removed() {
+        let (cluster_state, receiver) = watch::channel(ClusterState {
             cluster: Arc::default(),
             removed: false,
         });
-        let mut sink = ClusterSink::new(standing, Arc::new(Vitals::new(Metrics::default())));
+        let mut sink =
+            ClusterSink::new(cluster_state, Arc::new(Readiness::new(Metrics::default())));
         for (message, removed) in [
             ("an agent may not do this".to_owned(), false),
             (format!("this cluster {REMOVED}"), true),
         ] {
             let status = Status::failure(&message, "Forbidden").with_code(403);
-            sink.trouble(&Failure::Refused(Box::new(status)));
-            assert_eq!(known.borrow().removed, removed, "{message}");
+            sink.trouble(&RequestError::Refused(Box::new(status)));
+            assert_eq!(receiver.borrow().removed, removed, "{message}");
         }
     }
 }

@@ -4,19 +4,19 @@
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_member::{
-    client::{Caller, Failure},
+    client::{ApiClient, RequestError},
     clock,
-    member::Findings,
+    member::StatusSource,
     status::{
         probe,
-        report::Report,
-        watchers::{Standing, newer},
+        report::StatusReport,
+        watchers::{ClusterState, update_if_newer},
     },
 };
 use evenkeel_shared::{
     cluster::Cluster,
     health,
-    health::{Debounce, Observation, Published, Thresholds, debounce::standing_for},
+    health::{Debounce, Observation, Published, Thresholds, debounce::time_since_transition},
     well_known::READY,
 };
 use tokio::{
@@ -24,22 +24,22 @@ use tokio::{
     time::{Instant, MissedTickBehavior},
 };
 
-use crate::{config::Timings, metrics, readiness::Vitals, register::CLUSTERS};
+use crate::{config::Timings, metrics, readiness::Readiness, register::CLUSTERS_PATH};
 
 /// The interval at which the full status is written even if it has not changed.
-const REASSERT: Duration = Duration::from_mins(5);
+const RESYNC_PERIOD: Duration = Duration::from_mins(5);
 
 /// The time of the last full status write.
 #[derive(Default)]
-struct Asserted(Option<Instant>);
+struct LastFullWrite(Option<Instant>);
 
-impl Asserted {
+impl LastFullWrite {
     fn is_due(&self) -> bool {
-        self.0.is_none_or(|at| at.elapsed() >= REASSERT)
+        self.0.is_none_or(|at| at.elapsed() >= RESYNC_PERIOD)
     }
 
     /// Records a write. A partial write does not restart the interval.
-    fn written(&mut self, full: bool) {
+    fn record(&mut self, full: bool) {
         if full {
             self.0 = Some(Instant::now());
         }
@@ -47,47 +47,47 @@ impl Asserted {
 }
 
 /// The task that probes the member and reports its status.
-pub struct Collector {
-    pub control: Caller,
+pub struct StatusCollector {
+    pub control: ApiClient,
     pub member: kube::Client,
     pub timings: Timings,
-    pub findings: Findings,
-    pub standing: watch::Sender<Standing>,
+    pub status_source: StatusSource,
+    pub cluster_state: watch::Sender<ClusterState>,
     /// Announces whether the Ready condition is True.
     pub ready: watch::Sender<bool>,
-    pub vitals: Arc<Vitals>,
+    pub readiness: Arc<Readiness>,
 }
 
-impl Collector {
+impl StatusCollector {
     /// Probes and reports until the task is aborted.
     pub async fn run(mut self) {
         let begin = Instant::now();
         // The debouncer's clock starts at the condition's last transition, so that no time is negative.
         let (mut debounce, before) = {
-            let standing = self.standing.borrow();
-            let condition = standing.cluster.condition(READY);
+            let cluster_state = self.cluster_state.borrow();
+            let condition = cluster_state.cluster.condition(READY);
             let now = clock::now();
-            let age = condition.map_or(Duration::ZERO, |ready| standing_for(ready, now));
+            let age = condition.map_or(Duration::ZERO, |ready| time_since_transition(ready, now));
             (
                 Debounce::resume(condition.map(Published::of), age, age),
                 age,
             )
         };
-        let mut asserted = Asserted::default();
+        let mut last_full_write = LastFullWrite::default();
         let mut tick = tokio::time::interval(self.timings.status_frequency);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 _ = tick.tick() => {}
-                () = self.findings.changed() => {}
+                () = self.status_source.changed() => {}
             }
             let observation = probe::probe(&self.member, self.timings.probe_timeout).await;
-            self.tell(&observation);
-            let standing = self.standing.borrow().clone();
-            if standing.removed {
+            self.record_probe(&observation);
+            let cluster_state = self.cluster_state.borrow().clone();
+            if cluster_state.removed {
                 continue;
             }
-            let condition = standing.cluster.condition(READY);
+            let condition = cluster_state.cluster.condition(READY);
             let decision = debounce.observe(
                 &observation,
                 condition.map(Published::of),
@@ -98,52 +98,57 @@ impl Collector {
                 before + begin.elapsed(),
             );
             let now = clock::now();
-            let mut report = self.findings.report(&standing.cluster, now);
-            let ready = health::ready(&observation, decision, condition, now);
+            let mut report = self.status_source.report(&cluster_state.cluster, now);
+            let ready = health::ready_condition(&observation, decision, condition, now);
             let is_ready = ready.status == "True";
             self.ready
                 .send_if_modified(|known| std::mem::replace(known, is_ready) != is_ready);
             report.ready = Some(ready);
-            let full = asserted.is_due();
-            match self.write(&standing.cluster, &report, full).await {
-                Ok(true) => asserted.written(full),
+            let full = last_full_write.is_due();
+            match self.write(&cluster_state.cluster, &report, full).await {
+                Ok(true) => last_full_write.record(full),
                 Ok(false) => {}
                 Err(failure) => tracing::warn!(error = %failure, "failed to update Cluster status"),
             }
         }
     }
 
-    fn tell(&self, observation: &Observation) {
+    fn record_probe(&self, observation: &Observation) {
         let outcome = if observation.is_healthy() {
             metrics::OK
         } else {
             metrics::FAILED
         };
-        self.vitals.metrics.probes.get_or_create(&outcome).inc();
-        self.vitals.member(observation.trouble());
+        self.readiness.metrics.probes.get_or_create(&outcome).inc();
+        self.readiness.set_member_health(observation.trouble());
     }
 
     /// Patches the status, and returns whether a write was needed. A conflict is retried once, and then at the next tick.
-    async fn write(&self, cluster: &Cluster, report: &Report, full: bool) -> Result<bool, Failure> {
+    async fn write(
+        &self,
+        cluster: &Cluster,
+        report: &StatusReport,
+        full: bool,
+    ) -> Result<bool, RequestError> {
         let name = cluster.name();
-        let path = format!("{CLUSTERS}/{name}/status");
+        let path = format!("{CLUSTERS_PATH}/{name}/status");
         let Some(patch) = report.patch(cluster, full) else {
             return Ok(false);
         };
         let mut written = self.control.merge::<_, Cluster>(&path, &patch).await;
-        if written.as_ref().is_err_and(Failure::is_conflict) {
-            let current: Cluster = self.control.get(&format!("{CLUSTERS}/{name}")).await?;
+        if written.as_ref().is_err_and(RequestError::is_conflict) {
+            let current: Cluster = self.control.get(&format!("{CLUSTERS_PATH}/{name}")).await?;
             written = match report.patch(&current, full) {
                 Some(patch) => self.control.merge(&path, &patch).await,
                 None => Ok(current),
             };
         }
-        let writes = &self.vitals.metrics.status_writes;
+        let writes = &self.readiness.metrics.status_writes;
         match written {
             Ok(cluster) => {
                 writes.get_or_create(&metrics::OK).inc();
-                self.standing
-                    .send_if_modified(|standing| newer(standing, cluster));
+                self.cluster_state
+                    .send_if_modified(|cluster_state| update_if_newer(cluster_state, cluster));
                 Ok(true)
             }
             Err(failure) => {
@@ -160,13 +165,13 @@ mod tests {
 
     /// The full status must be written periodically even if partial writes happen every few seconds.
     #[tokio::test(start_paused = true)]
-    async fn what_changes_all_the_time_is_asserted_in_full_too() {
-        let mut asserted = Asserted::default();
+    async fn partial_writes_do_not_delay_the_full_write() {
+        let mut last_full_write = LastFullWrite::default();
         let mut full = 0;
         for _ in 0..90 {
-            let due = asserted.is_due();
+            let due = last_full_write.is_due();
             full += u32::from(due);
-            asserted.written(due);
+            last_full_write.record(due);
             tokio::time::sleep(Duration::from_secs(10)).await;
         }
         assert_eq!(full, 3, "full writes in 15 minutes");

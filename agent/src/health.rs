@@ -11,20 +11,20 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus_client::registry::Registry;
 use tokio::{net::TcpListener, sync::Semaphore};
 
-use crate::readiness::{Check, Vitals};
+use crate::readiness::{Check, Readiness};
 
-const HEADER_DEADLINE: Duration = Duration::from_secs(5);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum lifetime of a connection.
-const CONNECTION_DEADLINE: Duration = Duration::from_mins(1);
-const CONNECTIONS: usize = 16;
+const CONNECTION_TIMEOUT: Duration = Duration::from_mins(1);
+const MAX_CONNECTIONS: usize = 16;
 
 /// Serves requests until the task is aborted.
-pub async fn serve(listener: TcpListener, vitals: Arc<Vitals>, registry: Arc<Registry>) {
-    let room = Arc::new(Semaphore::new(CONNECTIONS));
+pub async fn serve(listener: TcpListener, vitals: Arc<Readiness>, registry: Arc<Registry>) {
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = tokio::task::JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
-        let Ok(permit) = Arc::clone(&room).acquire_owned().await else {
+        let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
             return;
         };
         let stream = match listener.accept().await {
@@ -38,7 +38,7 @@ pub async fn serve(listener: TcpListener, vitals: Arc<Vitals>, registry: Arc<Reg
         let (vitals, registry) = (Arc::clone(&vitals), Arc::clone(&registry));
         connections.spawn(async move {
             let service = service_fn(move |request: Request<Incoming>| {
-                let answer = answer(
+                let answer = response(
                     request.method(),
                     request.uri().path(),
                     request.uri().query().unwrap_or_default(),
@@ -49,10 +49,10 @@ pub async fn serve(listener: TcpListener, vitals: Arc<Vitals>, registry: Arc<Reg
             });
             let connection = http1::Builder::new()
                 .timer(TokioTimer::new())
-                .header_read_timeout(HEADER_DEADLINE)
+                .header_read_timeout(HEADER_TIMEOUT)
                 .serve_connection(TokioIo::new(stream), service);
             // Connection errors concern only the client, so they are ignored.
-            let _ = tokio::time::timeout(CONNECTION_DEADLINE, connection).await;
+            let _ = tokio::time::timeout(CONNECTION_TIMEOUT, connection).await;
             drop(permit);
         });
     }
@@ -65,11 +65,11 @@ pub async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
         .map_err(|error| io::Error::new(error.kind(), format!("--health-bind {address}: {error}")))
 }
 
-fn answer(
+fn response(
     method: &Method,
     path: &str,
     query: &str,
-    vitals: &Vitals,
+    vitals: &Readiness,
     registry: &Registry,
 ) -> Response<Full<Bytes>> {
     if method != Method::GET && method != Method::HEAD {
@@ -83,7 +83,7 @@ fn answer(
         "/healthz" | "/livez" => text(StatusCode::OK, "ok".to_owned()),
         "/readyz" => {
             let verbose = query.split('&').any(|part| part.starts_with("verbose"));
-            let (code, body) = readiness(&vitals.checks(clock::now()), verbose);
+            let (code, body) = format_readyz(&vitals.checks(clock::now()), verbose);
             text(code, body)
         }
         "/metrics" => {
@@ -94,33 +94,38 @@ fn answer(
                     "failed to encode metrics\n".to_owned(),
                 );
             }
-            let mut answer = text(StatusCode::OK, body);
-            answer.headers_mut().insert(
+            let mut response = text(StatusCode::OK, body);
+            response.headers_mut().insert(
                 header::CONTENT_TYPE,
                 header::HeaderValue::from_static(
                     "application/openmetrics-text; version=1.0.0; charset=utf-8",
                 ),
             );
-            answer
+            response
         }
         _ => text(StatusCode::NOT_FOUND, "not found\n".to_owned()),
     }
 }
 
 /// Formats the checks like kube-apiserver's `/readyz`.
-fn readiness(checks: &[Check], verbose: bool) -> (StatusCode, String) {
-    let well = checks.iter().all(|check| check.trouble.is_none());
-    if well && !verbose {
+fn format_readyz(checks: &[Check], verbose: bool) -> (StatusCode, String) {
+    let all_passed = checks.iter().all(|check| check.error.is_none());
+    if all_passed && !verbose {
         return (StatusCode::OK, "ok".to_owned());
     }
     let mut body: String = checks
         .iter()
-        .map(|Check { name, trouble }| match trouble {
-            None => format!("[+]{name} ok\n"),
-            Some(why) => format!("[-]{name} failed: {why}\n"),
-        })
+        .map(
+            |Check {
+                 name,
+                 error: trouble,
+             }| match trouble {
+                None => format!("[+]{name} ok\n"),
+                Some(why) => format!("[-]{name} failed: {why}\n"),
+            },
+        )
         .collect();
-    if well {
+    if all_passed {
         body.push_str("readyz check passed\n");
         (StatusCode::OK, body)
     } else {
@@ -130,13 +135,13 @@ fn readiness(checks: &[Check], verbose: bool) -> (StatusCode, String) {
 }
 
 fn text(code: StatusCode, body: String) -> Response<Full<Bytes>> {
-    let mut answer = Response::new(Full::new(Bytes::from(body)));
-    *answer.status_mut() = code;
-    answer.headers_mut().insert(
+    let mut response = Response::new(Full::new(Bytes::from(body)));
+    *response.status_mut() = code;
+    response.headers_mut().insert(
         header::CONTENT_TYPE,
         header::HeaderValue::from_static("text/plain; charset=utf-8"),
     );
-    answer
+    response
 }
 
 #[cfg(test)]
@@ -144,22 +149,22 @@ mod tests {
     use super::*;
     use crate::metrics::Metrics;
 
-    fn get(path: &str, query: &str, vitals: &Vitals, registry: &Registry) -> StatusCode {
-        answer(&Method::GET, path, query, vitals, registry).status()
+    fn get(path: &str, query: &str, vitals: &Readiness, registry: &Registry) -> StatusCode {
+        response(&Method::GET, path, query, vitals, registry).status()
     }
 
     #[test]
-    fn ready_is_told_in_parts_and_healthy_is_not_ready() {
+    fn readyz_lists_failed_checks_while_healthz_passes() {
         let mut registry = Registry::default();
-        let vitals = Vitals::new(Metrics::new(&mut registry));
+        let vitals = Readiness::new(Metrics::new(&mut registry));
         assert_eq!(get("/healthz", "", &vitals, &registry), StatusCode::OK);
         assert_eq!(
             get("/readyz", "", &vitals, &registry),
             StatusCode::SERVICE_UNAVAILABLE
         );
-        vitals.control_plane_answered();
-        vitals.control_plane_silent("connection refused");
-        let (code, body) = readiness(&vitals.checks(clock::now()), true);
+        vitals.set_control_plane_reachable();
+        vitals.set_control_plane_unreachable("connection refused");
+        let (code, body) = format_readyz(&vitals.checks(clock::now()), true);
         assert_eq!(code, StatusCode::SERVICE_UNAVAILABLE);
         assert!(
             body.contains("[-]control-plane failed: connection refused"),
@@ -170,7 +175,7 @@ mod tests {
             get("/nothing", "", &vitals, &registry),
             StatusCode::NOT_FOUND
         );
-        let post = answer(&Method::POST, "/healthz", "", &vitals, &registry);
+        let post = response(&Method::POST, "/healthz", "", &vitals, &registry);
         assert_eq!(post.status(), StatusCode::METHOD_NOT_ALLOWED);
     }
 

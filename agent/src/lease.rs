@@ -4,7 +4,7 @@ use std::{future::Future, time::Duration};
 
 use evenkeel_member::{
     backoff::{Backoff, jittered},
-    client::{Caller, Failure},
+    client::{ApiClient, RequestError},
     clock,
 };
 use evenkeel_shared::names::CLUSTER_NAMESPACE;
@@ -20,23 +20,23 @@ use crate::{
 
 /// The maximum jitter, as a fraction of the renewal interval.
 const JITTER: f64 = 0.04;
-const RETRY_FIRST: Duration = Duration::from_millis(500);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 
 /// A Lease that can be renewed, and the connection over which it is renewed.
-pub trait Renew {
+pub trait LeaseClient {
     /// Waits out any reconnect backoff. The returned token is cancelled when the agent leaves the current server.
     fn server(&self) -> impl Future<Output = CancellationToken> + Send;
 
-    fn renew(&self, now: Timestamp) -> impl Future<Output = Result<(), Failure>> + Send;
+    fn renew(&self, now: Timestamp) -> impl Future<Output = Result<(), RequestError>> + Send;
 
     /// Switches to another server, if one is available, because the current one does not accept renewals.
-    fn go_elsewhere(&self);
+    fn switch_server(&self);
 }
 
 /// The member's Lease.
 pub struct ClusterLease {
     channel: Channel,
-    control: Caller,
+    control: ApiClient,
     cluster: String,
     /// The UID of the Cluster that owns the Lease.
     owner: String,
@@ -46,7 +46,7 @@ pub struct ClusterLease {
 impl ClusterLease {
     pub fn new(
         channel: Channel,
-        control: Caller,
+        control: ApiClient,
         cluster: String,
         owner: String,
         duration: Duration,
@@ -69,16 +69,16 @@ impl ClusterLease {
     }
 }
 
-impl Renew for ClusterLease {
+impl LeaseClient for ClusterLease {
     async fn server(&self) -> CancellationToken {
         self.channel.server().await
     }
 
-    fn go_elsewhere(&self) {
-        self.channel.go_elsewhere();
+    fn switch_server(&self) {
+        self.channel.switch_server();
     }
 
-    async fn renew(&self, now: Timestamp) -> Result<(), Failure> {
+    async fn renew(&self, now: Timestamp) -> Result<(), RequestError> {
         let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{CLUSTER_NAMESPACE}/leases");
         let path = format!("{leases}/{}", self.cluster);
         let spec = self.spec(now);
@@ -108,7 +108,7 @@ impl Renew for ClusterLease {
             Err(failure) => {
                 // Renewals are cheap for a server, so a 503 means that this replica is isolated from the others.
                 if failure.code() == Some(503) {
-                    self.go_elsewhere();
+                    self.switch_server();
                 }
                 Err(failure)
             }
@@ -120,26 +120,26 @@ impl Renew for ClusterLease {
 /// Renews the Lease now and every `interval` until the task is aborted, and retries failures within the interval. It also renews
 /// right after a server switch, because the previous server may not have relayed the last heartbeat. A renewal that hangs for a
 /// whole interval triggers a switch, so that two stalled servers in a row still fit into the grace period.
-pub async fn keep(lease: impl Renew, interval: Duration, metrics: &Metrics) {
-    let mut backoff = Backoff::new(RETRY_FIRST.min(interval / 8), interval / 4);
+pub async fn run_heartbeat(lease: impl LeaseClient, interval: Duration, metrics: &Metrics) {
+    let mut backoff = Backoff::new(INITIAL_BACKOFF.min(interval / 8), interval / 4);
     loop {
         let server = lease.server().await;
         let next = Instant::now() + jittered(interval, JITTER);
-        let tried = tokio::time::timeout(interval, lease.renew(clock::now())).await;
-        let failure = match tried {
+        let result = tokio::time::timeout(interval, lease.renew(clock::now())).await;
+        let failure = match result {
             Ok(Ok(())) => {
                 metrics.lease_renewals.get_or_create(&metrics::OK).inc();
                 backoff.reset();
-                let rest = tokio::time::sleep_until(next);
-                server.run_until_cancelled(rest).await;
+                let sleep = tokio::time::sleep_until(next);
+                server.run_until_cancelled(sleep).await;
                 continue;
             }
             Ok(Err(failure)) => failure,
             Err(_) => {
                 if !server.is_cancelled() {
-                    lease.go_elsewhere();
+                    lease.switch_server();
                 }
-                Failure::Late(interval)
+                RequestError::Late(interval)
             }
         };
         metrics.lease_renewals.get_or_create(&metrics::FAILED).inc();
@@ -159,7 +159,7 @@ mod tests {
     /// Records the time of each renewal. Renewals before `until` fail or hang.
     #[derive(Clone, Default)]
     struct Recorder {
-        asked: Arc<Mutex<Vec<Duration>>>,
+        renewals: Arc<Mutex<Vec<Duration>>>,
         until: Duration,
         hangs: bool,
         server: Arc<Mutex<CancellationToken>>,
@@ -167,60 +167,60 @@ mod tests {
 
     struct Started(Recorder, Instant);
 
-    impl Renew for Started {
+    impl LeaseClient for Started {
         async fn server(&self) -> CancellationToken {
             self.0.server.lock().clone()
         }
 
-        fn go_elsewhere(&self) {
+        fn switch_server(&self) {
             std::mem::take(&mut *self.0.server.lock()).cancel();
         }
 
-        async fn renew(&self, _: Timestamp) -> Result<(), Failure> {
+        async fn renew(&self, _: Timestamp) -> Result<(), RequestError> {
             let at = self.1.elapsed();
-            self.0.asked.lock().push(at);
+            self.0.renewals.lock().push(at);
             if at >= self.0.until {
                 return Ok(());
             }
             if self.0.hangs {
                 std::future::pending::<()>().await;
             }
-            Err(Failure::Silent("connection refused".to_owned()))
+            Err(RequestError::Silent("connection refused".to_owned()))
         }
     }
 
     async fn run(recorder: Recorder, for_: Duration) -> (Vec<Duration>, Metrics) {
-        let asked = Arc::clone(&recorder.asked);
+        let renewals = Arc::clone(&recorder.renewals);
         let metrics = Metrics::default();
         let lease = Started(recorder, Instant::now());
-        let kept = keep(lease, Duration::from_secs(10), &metrics);
-        let _ = tokio::time::timeout(for_, kept).await;
-        let asked = asked.lock().clone();
-        (asked, metrics)
+        let heartbeat = run_heartbeat(lease, Duration::from_secs(10), &metrics);
+        let _ = tokio::time::timeout(for_, heartbeat).await;
+        let renewals = renewals.lock().clone();
+        (renewals, metrics)
     }
 
     #[tokio::test(start_paused = true)]
     async fn renews_at_once_and_then_every_interval() {
-        let (asked, _) = run(Recorder::default(), Duration::from_mins(10)).await;
-        assert_eq!(asked[0], Duration::ZERO);
-        assert!((58..=60).contains(&asked.len()), "{}", asked.len());
-        for pair in asked.windows(2) {
+        let (renewals, _) = run(Recorder::default(), Duration::from_mins(10)).await;
+        assert_eq!(renewals[0], Duration::ZERO);
+        assert!((58..=60).contains(&renewals.len()), "{}", renewals.len());
+        for pair in renewals.windows(2) {
             let gap = pair[1].saturating_sub(pair[0]).as_secs_f64();
             assert!((10.0..=10.5).contains(&gap), "{gap}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_failure_is_tried_again_within_the_interval() {
+    async fn a_failure_is_retried_within_the_interval() {
         let recorder = Recorder {
             until: Duration::from_secs(25),
             ..Recorder::default()
         };
-        let (asked, metrics) = run(recorder, Duration::from_secs(40)).await;
-        let first: Vec<_> = asked.iter().filter(|at| at.as_secs() < 10).collect();
-        assert!(first.len() >= 4, "{asked:?}");
-        let worked = asked.iter().find(|at| at.as_secs() >= 25).unwrap();
-        assert!(worked.as_secs_f64() < 28.0, "{asked:?}");
+        let (renewals, metrics) = run(recorder, Duration::from_secs(40)).await;
+        let first: Vec<_> = renewals.iter().filter(|at| at.as_secs() < 10).collect();
+        assert!(first.len() >= 4, "{renewals:?}");
+        let worked = renewals.iter().find(|at| at.as_secs() >= 25).unwrap();
+        assert!(worked.as_secs_f64() < 28.0, "{renewals:?}");
         let failed = metrics.lease_renewals.get_or_create(&metrics::FAILED).get();
         assert!(failed >= 8, "{failed}");
         assert!(metrics.lease_renewals.get_or_create(&metrics::OK).get() >= 1);
@@ -229,43 +229,43 @@ mod tests {
     /// The agent must renew right after a server switch. If the first server dies with an unrelayed heartbeat and the second one
     /// stalls, a delay of one interval is enough to mark a live cluster Unknown.
     #[tokio::test(start_paused = true)]
-    async fn whoever_the_agent_comes_to_hears_it_at_once() {
+    async fn renews_immediately_after_a_server_switch() {
         let recorder = Recorder::default();
         let server = Arc::clone(&recorder.server);
-        let moves = async {
+        let switch = async {
             tokio::time::sleep(Duration::from_secs(3)).await;
             std::mem::take(&mut *server.lock()).cancel();
         };
-        let ((asked, _), ()) = tokio::join!(run(recorder, Duration::from_secs(12)), moves);
-        let asked: Vec<_> = asked.iter().map(Duration::as_secs).collect();
-        assert_eq!(asked, [0, 3]);
+        let ((renewals, _), ()) = tokio::join!(run(recorder, Duration::from_secs(12)), switch);
+        let renewals: Vec<_> = renewals.iter().map(Duration::as_secs).collect();
+        assert_eq!(renewals, [0, 3]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_server_that_leaves_a_renewal_unanswered_is_left() {
+    async fn a_hanging_renewal_switches_servers() {
         let recorder = Recorder {
             until: Duration::from_secs(5),
             hangs: true,
             ..Recorder::default()
         };
         let first = recorder.server.lock().clone();
-        let (asked, _) = run(recorder, Duration::from_secs(12)).await;
+        let (renewals, _) = run(recorder, Duration::from_secs(12)).await;
         assert!(first.is_cancelled());
-        assert_eq!(asked.len(), 2, "{asked:?}");
-        assert!(asked[1] < Duration::from_secs(11), "{asked:?}");
+        assert_eq!(renewals.len(), 2, "{renewals:?}");
+        assert!(renewals[1] < Duration::from_secs(11), "{renewals:?}");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_renewal_that_hangs_is_given_up() {
+    async fn a_hanging_renewal_times_out() {
         let recorder = Recorder {
             until: Duration::from_secs(15),
             hangs: true,
             ..Recorder::default()
         };
-        let (asked, metrics) = run(recorder, Duration::from_mins(1)).await;
+        let (renewals, metrics) = run(recorder, Duration::from_mins(1)).await;
         assert!(
             metrics.lease_renewals.get_or_create(&metrics::OK).get() >= 3,
-            "{asked:?}"
+            "{renewals:?}"
         );
     }
 }

@@ -15,6 +15,6 @@ mod register;
 pub mod run;
 mod transport;
 
-pub use run::{CONTROL_DEADLINE, RunError, run};
+pub use run::{CONTROL_PLANE_TIMEOUT, RunError, run};
 // The fleet simulator uses the same server selection.
-pub use transport::{Choice, Servers, Trouble};
+pub use transport::{EndpointSelector, FailoverReason, Servers};

@@ -3,7 +3,7 @@
 use std::{io::IsTerminal, path::PathBuf, process::ExitCode};
 
 use clap::Parser;
-use evenkeel_agent::config::{Command, ConfigError, LogFormat, Settings, Surroundings, read_file};
+use evenkeel_agent::config::{Command, ConfigError, Environment, LogFormat, Settings, read_file};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
@@ -46,16 +46,16 @@ fn main() -> ExitCode {
 fn settings() -> Result<Settings, ConfigError> {
     let command = Command::parse();
     let flags = match &command.config {
-        Some(path) => command.flags.over(read_file(path)?),
+        Some(path) => command.flags.merged_over(read_file(path)?),
         None => command.flags,
     };
-    Settings::new(flags, &surroundings())
+    Settings::new(flags, &read_environment())
 }
 
 /// Reads the environment variables that do not correspond to flags.
-fn surroundings() -> Surroundings {
+fn read_environment() -> Environment {
     let path = |name: &str| std::env::var_os(name).map(PathBuf::from);
-    Surroundings {
+    Environment {
         in_cluster: path("KUBERNETES_SERVICE_HOST").is_some(),
         state_home: path("STATE_DIRECTORY")
             .or_else(|| path("XDG_STATE_HOME"))
@@ -79,13 +79,13 @@ async fn run(settings: Settings) -> Result<(), String> {
     let stop = CancellationToken::new();
     let mut terminate = signal(SignalKind::terminate()).map_err(|error| error.to_string())?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(|error| error.to_string())?;
-    let told = stop.clone();
+    let shutdown = stop.clone();
     let agent = evenkeel_agent::run(settings, stop);
     tokio::pin!(agent);
     tokio::select! {
         outcome = &mut agent => return outcome.map_err(|error| error.to_string()),
-        _ = terminate.recv() => told.cancel(),
-        _ = interrupt.recv() => told.cancel(),
+        _ = terminate.recv() => shutdown.cancel(),
+        _ = interrupt.recv() => shutdown.cancel(),
     }
     agent.await.map_err(|error| error.to_string())
 }

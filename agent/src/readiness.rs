@@ -7,25 +7,25 @@ use crate::metrics::Metrics;
 
 /// The state of one readiness check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Pulse {
+pub enum CheckState {
     /// The check has no result yet.
-    Untried,
-    Well,
-    Ill(String),
+    Pending,
+    Passing,
+    Failing(String),
 }
 
 #[derive(Debug)]
 struct State {
-    control_plane: Pulse,
-    member: Pulse,
-    registered: Pulse,
+    control_plane: CheckState,
+    member: CheckState,
+    registered: CheckState,
     expiry: Option<Timestamp>,
-    identity: Pulse,
+    identity: CheckState,
 }
 
 /// The readiness state and the metrics, which all tasks share.
 #[derive(Debug)]
-pub struct Vitals {
+pub struct Readiness {
     state: Mutex<State>,
     pub metrics: Metrics,
 }
@@ -35,95 +35,100 @@ pub struct Vitals {
 pub struct Check {
     pub name: &'static str,
     /// The error message, if the check fails.
-    pub trouble: Option<String>,
+    pub error: Option<String>,
 }
 
-impl Vitals {
+impl Readiness {
     pub fn new(metrics: Metrics) -> Self {
         Self {
             state: Mutex::new(State {
-                control_plane: Pulse::Untried,
-                member: Pulse::Untried,
-                registered: Pulse::Untried,
+                control_plane: CheckState::Pending,
+                member: CheckState::Pending,
+                registered: CheckState::Pending,
                 expiry: None,
-                identity: Pulse::Untried,
+                identity: CheckState::Pending,
             }),
             metrics,
         }
     }
 
-    pub fn control_plane_answered(&self) {
+    pub fn set_control_plane_reachable(&self) {
         let mut state = self.state.lock();
-        if state.control_plane != Pulse::Well {
+        if state.control_plane != CheckState::Passing {
             tracing::info!("connected to the control plane");
-            state.control_plane = Pulse::Well;
+            state.control_plane = CheckState::Passing;
             self.metrics.control_plane_up.set(1);
         }
     }
 
-    pub fn control_plane_silent(&self, why: &str) {
+    pub fn set_control_plane_unreachable(&self, why: &str) {
         let mut state = self.state.lock();
         match &state.control_plane {
-            Pulse::Ill(known) if known == why => return,
-            Pulse::Well => {
+            CheckState::Failing(known) if known == why => return,
+            CheckState::Passing => {
                 self.metrics.control_plane_losses.inc();
             }
             _ => {}
         }
         tracing::warn!(error = why, "failed to reach the control plane");
-        state.control_plane = Pulse::Ill(why.to_owned());
+        state.control_plane = CheckState::Failing(why.to_owned());
         self.metrics.control_plane_up.set(0);
     }
 
     /// Records the result of a health probe of the member.
-    pub fn member(&self, trouble: Option<&str>) {
-        let pulse = trouble.map_or(Pulse::Well, |why| Pulse::Ill(why.to_owned()));
+    pub fn set_member_health(&self, trouble: Option<&str>) {
+        let check_state = trouble.map_or(CheckState::Passing, |why| {
+            CheckState::Failing(why.to_owned())
+        });
         let mut state = self.state.lock();
-        if state.member == pulse {
+        if state.member == check_state {
             return;
         }
-        if let Pulse::Ill(why) = &pulse {
+        if let CheckState::Failing(why) = &check_state {
             tracing::warn!(error = why, "member cluster failed its health probe");
         } else {
             tracing::info!("member cluster is healthy");
         }
-        self.metrics.member_up.set(i64::from(pulse == Pulse::Well));
-        state.member = pulse;
+        self.metrics
+            .member_up
+            .set(i64::from(check_state == CheckState::Passing));
+        state.member = check_state;
     }
 
-    pub fn registered(&self, trouble: Option<&str>) {
-        self.state.lock().registered =
-            trouble.map_or(Pulse::Well, |why| Pulse::Ill(why.to_owned()));
+    pub fn set_registration(&self, error: Option<&str>) {
+        self.state.lock().registered = error.map_or(CheckState::Passing, |why| {
+            CheckState::Failing(why.to_owned())
+        });
     }
 
     /// Records that the agent has a client certificate with this expiry.
-    pub fn identity(&self, expiry: Timestamp) {
+    pub fn set_certificate_expiry(&self, expiry: Timestamp) {
         let mut state = self.state.lock();
-        state.identity = Pulse::Well;
+        state.identity = CheckState::Passing;
         state.expiry = Some(expiry);
         self.metrics
             .certificate_expiry_seconds
             .set(expiry.as_second());
     }
 
-    pub fn no_identity(&self, why: &str) {
-        self.state.lock().identity = Pulse::Ill(why.to_owned());
+    pub fn set_identity_error(&self, why: &str) {
+        self.state.lock().identity = CheckState::Failing(why.to_owned());
     }
 
     /// Returns the results of all readiness checks.
     pub fn checks(&self, now: Timestamp) -> Vec<Check> {
         let state = self.state.lock();
-        let check = |name, pulse: &Pulse| Check {
+        let check = |name, check_state: &CheckState| Check {
             name,
-            trouble: match pulse {
-                Pulse::Well => None,
-                Pulse::Untried => Some("not checked yet".to_owned()),
-                Pulse::Ill(why) => Some(why.clone()),
+            error: match check_state {
+                CheckState::Passing => None,
+                CheckState::Pending => Some("not checked yet".to_owned()),
+                CheckState::Failing(why) => Some(why.clone()),
             },
         };
         let identity = match state.expiry {
             Some(expiry) if expiry <= now => {
-                Pulse::Ill(format!("the client certificate expired at {expiry}"))
+                CheckState::Failing(format!("the client certificate expired at {expiry}"))
             }
             _ => state.identity.clone(),
         };
@@ -140,42 +145,45 @@ impl Vitals {
 mod tests {
     use super::*;
 
-    fn troubles(vitals: &Vitals, now: &str) -> Vec<&'static str> {
-        let checks = vitals.checks(now.parse().unwrap());
+    fn failing_checks(readiness: &Readiness, now: &str) -> Vec<&'static str> {
+        let checks = readiness.checks(now.parse().unwrap());
         checks
             .into_iter()
-            .filter(|check| check.trouble.is_some())
+            .filter(|check| check.error.is_some())
             .map(|check| check.name)
             .collect()
     }
 
     #[test]
-    fn ready_only_when_everything_was_seen_to_work() {
-        let vitals = Vitals::new(Metrics::default());
+    fn ready_only_when_all_checks_pass() {
+        let readiness = Readiness::new(Metrics::default());
         let now = "2026-01-01T00:00:00Z";
         assert_eq!(
-            troubles(&vitals, now),
+            failing_checks(&readiness, now),
             ["control-plane", "member", "identity", "registration"]
         );
-        vitals.control_plane_answered();
-        vitals.member(None);
-        vitals.identity("2026-02-01T00:00:00Z".parse().unwrap());
-        vitals.registered(None);
-        assert_eq!(troubles(&vitals, now), Vec::<&str>::new());
-        assert_eq!(troubles(&vitals, "2026-02-01T00:00:00Z"), ["identity"]);
-        vitals.control_plane_silent("connection refused");
-        vitals.member(Some("500"));
-        assert_eq!(troubles(&vitals, now), ["control-plane", "member"]);
+        readiness.set_control_plane_reachable();
+        readiness.set_member_health(None);
+        readiness.set_certificate_expiry("2026-02-01T00:00:00Z".parse().unwrap());
+        readiness.set_registration(None);
+        assert_eq!(failing_checks(&readiness, now), Vec::<&str>::new());
+        assert_eq!(
+            failing_checks(&readiness, "2026-02-01T00:00:00Z"),
+            ["identity"]
+        );
+        readiness.set_control_plane_unreachable("connection refused");
+        readiness.set_member_health(Some("500"));
+        assert_eq!(failing_checks(&readiness, now), ["control-plane", "member"]);
     }
 
     #[test]
     fn a_loss_is_counted_once() {
-        let vitals = Vitals::new(Metrics::default());
-        vitals.control_plane_silent("a");
-        assert_eq!(vitals.metrics.control_plane_losses.get(), 0);
-        vitals.control_plane_answered();
-        vitals.control_plane_silent("a");
-        vitals.control_plane_silent("b");
-        assert_eq!(vitals.metrics.control_plane_losses.get(), 1);
+        let readiness = Readiness::new(Metrics::default());
+        readiness.set_control_plane_unreachable("a");
+        assert_eq!(readiness.metrics.control_plane_losses.get(), 0);
+        readiness.set_control_plane_reachable();
+        readiness.set_control_plane_unreachable("a");
+        readiness.set_control_plane_unreachable("b");
+        assert_eq!(readiness.metrics.control_plane_losses.get(), 1);
     }
 }

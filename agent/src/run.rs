@@ -5,10 +5,10 @@ use std::{convert::Infallible, future::Future, sync::Arc, time::Duration};
 
 use evenkeel_member::{
     backoff::Backoff,
-    client::Caller,
-    member::Site,
-    status::watchers::Standing,
-    watcher::{Target, follow},
+    client::ApiClient,
+    member::MemberRuntime,
+    status::watchers::ClusterState,
+    watcher::{WatchTarget, list_and_watch},
 };
 use evenkeel_shared::cluster::Cluster;
 use prometheus_client::registry::Registry;
@@ -21,26 +21,26 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     cluster_watch::ClusterSink,
-    collector::Collector,
-    config::{IdentityPlace, Settings},
+    collector::StatusCollector,
+    config::{IdentityLocation, Settings},
     health, identity,
-    identity::{Comeback, Enrolment, IdentityError, Store},
+    identity::{Bootstrapper, IdentityError, IdentityStore, Rejoiner},
     lease,
     lease::ClusterLease,
     metrics::Metrics,
-    readiness::Vitals,
-    register::{CLUSTERS, Facts, RegisterError, known, member_id, register},
+    readiness::Readiness,
+    register::{CLUSTERS_PATH, RegisterError, Registration, find_registered, member_id, register},
     transport::{Channel, MemberError, connect_member},
 };
 
 /// The timeout of a request to the control plane.
-pub const CONTROL_DEADLINE: Duration = Duration::from_secs(15);
-const MEMBER_DEADLINE: Duration = Duration::from_secs(30);
-const RETRY_FIRST: Duration = Duration::from_secs(1);
-const RETRY_MOST: Duration = Duration::from_secs(30);
+pub const CONTROL_PLANE_TIMEOUT: Duration = Duration::from_secs(15);
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(30);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// The backoff between the Cluster's disappearance and the next registration, so that a deliberate removal is recorded first.
-const PAUSE_FIRST: Duration = Duration::from_secs(10);
-const PAUSE_MOST: Duration = Duration::from_mins(5);
+const INITIAL_REREGISTER_DELAY: Duration = Duration::from_secs(10);
+const MAX_REREGISTER_DELAY: Duration = Duration::from_mins(5);
 /// The file with the pod's namespace, which holds the identity Secret.
 const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
 
@@ -65,7 +65,7 @@ pub enum RunError {
 /// error only if a retry cannot succeed.
 pub async fn run(settings: Settings, stop: CancellationToken) -> Result<(), RunError> {
     let mut registry = Registry::default();
-    let vitals = Arc::new(Vitals::new(Metrics::new(&mut registry)));
+    let readiness = Arc::new(Readiness::new(Metrics::new(&mut registry)));
     let listener = health::bind(settings.health_bind)
         .await
         .map_err(RunError::Health)?;
@@ -74,13 +74,13 @@ pub async fn run(settings: Settings, stop: CancellationToken) -> Result<(), RunE
     let mut tasks = JoinSet::new();
     tasks.spawn(health::serve(
         listener,
-        Arc::clone(&vitals),
+        Arc::clone(&readiness),
         Arc::new(registry),
     ));
     let outcome = tokio::select! {
         () = stop.cancelled() => Ok(()),
-        outcome = work(&settings, &vitals) => outcome.map(|never| match never {}),
-        Some(ended) = tasks.join_next() => Err(ended_early(ended)),
+        outcome = run_agent(&settings, &readiness) => outcome.map(|never| match never {}),
+        Some(ended) = tasks.join_next() => Err(task_exited(ended)),
     };
     tracing::info!("shutting down");
     tasks.shutdown().await;
@@ -88,7 +88,7 @@ pub async fn run(settings: Settings, stop: CancellationToken) -> Result<(), RunE
 }
 
 /// Returns the error for a background task that exited, which no task should do before shutdown.
-fn ended_early(ended: Result<(), JoinError>) -> RunError {
+fn task_exited(ended: Result<(), JoinError>) -> RunError {
     RunError::Task(match ended {
         Ok(()) => "the task returned".to_owned(),
         Err(error) => error.to_string(),
@@ -96,25 +96,25 @@ fn ended_early(ended: Result<(), JoinError>) -> RunError {
 }
 
 /// Retries with exponential backoff until the attempt succeeds or fails permanently.
-async fn until_done<T, E, F>(
+async fn retry_with_backoff<T, E, F>(
     what: &'static str,
-    is_final: impl Fn(&E) -> bool,
-    tell: impl Fn(&str),
+    is_permanent: impl Fn(&E) -> bool,
+    on_error: impl Fn(&str),
     mut attempt: impl FnMut() -> F,
 ) -> Result<T, E>
 where
     E: std::fmt::Display,
     F: Future<Output = Result<T, E>>,
 {
-    let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MOST);
+    let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
     loop {
         match attempt().await {
             Ok(done) => return Ok(done),
-            Err(error) if is_final(&error) => return Err(error),
+            Err(error) if is_permanent(&error) => return Err(error),
             Err(error) => {
                 let wait = backoff.wait();
                 let text = error.to_string();
-                tell(&text);
+                on_error(&text);
                 tracing::warn!(error = text, retry_in = ?wait, "failed to {what}, retrying");
                 tokio::time::sleep(wait).await;
             }
@@ -123,12 +123,15 @@ where
 }
 
 /// Obtains an identity and runs the agent, and rejoins after a removal. Returns only on a fatal error.
-async fn work(settings: &Settings, vitals: &Arc<Vitals>) -> Result<Infallible, RunError> {
+async fn run_agent(
+    settings: &Settings,
+    readiness: &Arc<Readiness>,
+) -> Result<Infallible, RunError> {
     let (member, endpoint) = connect_member(&settings.member).await?;
-    let member = Caller::new(member, MEMBER_DEADLINE);
+    let member = ApiClient::new(member, MEMBER_TIMEOUT);
     let store = match &settings.identity {
-        IdentityPlace::Directory(directory) => Store::Directory(directory.clone()),
-        IdentityPlace::Secret { name } => Store::Secret {
+        IdentityLocation::Directory(directory) => IdentityStore::Directory(directory.clone()),
+        IdentityLocation::Secret { name } => IdentityStore::Secret {
             member: member.clone(),
             namespace: tokio::fs::read_to_string(NAMESPACE_FILE)
                 .await
@@ -138,43 +141,43 @@ async fn work(settings: &Settings, vitals: &Arc<Vitals>) -> Result<Infallible, R
             name: name.clone(),
         },
     };
-    let enrolment = Enrolment {
+    let bootstrapper = Bootstrapper {
         servers: settings.servers.clone(),
         cluster: settings.cluster.clone(),
         token: settings.token.clone(),
         trust: settings.trust.clone(),
-        vitals: Arc::clone(vitals),
+        readiness: Arc::clone(readiness),
     };
-    let mut identity = identity::obtain(&enrolment, &store).await?;
+    let mut identity = identity::load_or_bootstrap(&bootstrapper, &store).await?;
     let channel = Channel::new(
         &settings.servers,
         identity.credentials()?,
-        Arc::clone(vitals),
+        Arc::clone(readiness),
     );
     let mut membership = Membership {
         settings,
-        vitals: Arc::clone(vitals),
-        control: Caller::new(channel.client(), CONTROL_DEADLINE),
+        readiness: Arc::clone(readiness),
+        control: ApiClient::new(channel.client(), CONTROL_PLANE_TIMEOUT),
         channel: channel.clone(),
         member,
         endpoint,
-        has_reported: false,
+        was_registered: false,
     };
-    let mut comeback = Comeback::new(enrolment.clone(), store.clone());
+    let mut rejoiner = Rejoiner::new(bootstrapper.clone(), store.clone());
     loop {
-        vitals.identity(identity.not_after);
-        let fresh = Box::pin(identity::keep_fresh(
+        readiness.set_certificate_expiry(identity.not_after);
+        let rotation = Box::pin(identity::rotate_certificate(
             identity,
-            enrolment.clone(),
+            bootstrapper.clone(),
             store.clone(),
             channel.clone(),
         ));
         let mut tasks = JoinSet::new();
-        tasks.spawn(channel.clone().keep_near());
-        tasks.spawn(async move { match fresh.await {} });
+        tasks.spawn(channel.clone().run_failback());
+        tasks.spawn(async move { match rotation.await {} });
         let ended = tokio::select! {
-            ended = membership.keep() => ended,
-            Some(ended) = tasks.join_next() => Err(ended_early(ended)),
+            ended = membership.run() => ended,
+            Some(ended) = tasks.join_next() => Err(task_exited(ended)),
         };
         tasks.shutdown().await;
         let removed = match ended {
@@ -183,49 +186,49 @@ async fn work(settings: &Settings, vitals: &Arc<Vitals>) -> Result<Infallible, R
         };
         // The certificate predates the removal, but the token may be newer.
         tracing::warn!(%removed, "cluster removed, checking for a new bootstrap token");
-        identity = match comeback.identity(membership.has_reported).await {
+        identity = match rejoiner.wait_for_identity(membership.was_registered).await {
             Some(identity) => identity,
             None => return Err(removed.into()),
         };
-        channel.exchange(identity.credentials()?);
+        channel.set_credentials(identity.credentials()?);
     }
 }
 
 /// The member's registration in the fleet, which lasts across changes of identity.
 struct Membership<'a> {
     settings: &'a Settings,
-    vitals: Arc<Vitals>,
+    readiness: Arc<Readiness>,
     channel: Channel,
-    control: Caller,
-    member: Caller,
+    control: ApiClient,
+    member: ApiClient,
     endpoint: http::Uri,
     /// Whether the member has been registered since the agent started.
-    has_reported: bool,
+    was_registered: bool,
 }
 
 impl Membership<'_> {
     /// Registers the member and runs its tasks. If the Cluster disappears, it is registered again. The control plane rejects that
     /// after a deliberate deletion, and accepts it after a loss of its store.
-    async fn keep(&mut self) -> Result<Infallible, RunError> {
-        let mut pause = Backoff::new(PAUSE_FIRST, PAUSE_MOST);
+    async fn run(&mut self) -> Result<Infallible, RunError> {
+        let mut backoff = Backoff::new(INITIAL_REREGISTER_DELAY, MAX_REREGISTER_DELAY);
         loop {
             let cluster = self.register().await?;
             tracing::info!(cluster = self.settings.cluster, "cluster registered");
-            self.vitals.registered(None);
-            self.has_reported = true;
+            self.readiness.set_registration(None);
+            self.was_registered = true;
             let since = Instant::now();
             let mut tasks = JoinSet::new();
-            let standing = self.report(&mut tasks, cluster);
+            let cluster_state = self.spawn_tasks(&mut tasks, cluster);
             tokio::select! {
-                () = removal(standing) => {}
-                Some(ended) = tasks.join_next() => return Err(ended_early(ended)),
+                () = wait_for_removal(cluster_state) => {}
+                Some(ended) = tasks.join_next() => return Err(task_exited(ended)),
             }
             // The objects that were applied to the member are left in place.
             tasks.shutdown().await;
-            if since.elapsed() > PAUSE_MOST {
-                pause.reset();
+            if since.elapsed() > MAX_REREGISTER_DELAY {
+                backoff.reset();
             }
-            tokio::time::sleep(pause.wait()).await;
+            tokio::time::sleep(backoff.wait()).await;
         }
     }
 
@@ -233,25 +236,27 @@ impl Membership<'_> {
         let Self {
             settings, control, ..
         } = self;
-        until_done(
+        retry_with_backoff(
             "register the cluster",
             |error| {
                 matches!(
                     error,
-                    RegisterError::Taken { .. } | RegisterError::Removed(_)
+                    RegisterError::NameConflict { .. } | RegisterError::Removed(_)
                 )
             },
-            |why| self.vitals.registered(Some(why)),
+            |why| self.readiness.set_registration(Some(why)),
             || async {
                 let id = match member_id(&self.member).await {
                     Ok(id) => id,
                     // An agent that registered earlier continues without the ID, so that it can report the member as down.
-                    Err(error) => match known(control, &settings.cluster, &error).await? {
-                        Some(cluster) => return Ok(cluster),
-                        None => return Err(error),
-                    },
+                    Err(error) => {
+                        match find_registered(control, &settings.cluster, &error).await? {
+                            Some(cluster) => return Ok(cluster),
+                            None => return Err(error),
+                        }
+                    }
                 };
-                let facts = Facts {
+                let registration = Registration {
                     name: settings.cluster.clone(),
                     id,
                     provider: settings.provider.clone(),
@@ -259,37 +264,41 @@ impl Membership<'_> {
                     zones: settings.zones.clone(),
                     endpoint: self.endpoint.to_string().trim_end_matches('/').to_owned(),
                 };
-                register(control, &facts).await
+                register(control, &registration).await
             },
         )
         .await
     }
 
     /// Spawns the tasks that run while the member is registered, and returns a receiver for the Cluster's state.
-    fn report(&self, tasks: &mut JoinSet<()>, cluster: Cluster) -> watch::Receiver<Standing> {
+    fn spawn_tasks(
+        &self,
+        tasks: &mut JoinSet<()>,
+        cluster: Cluster,
+    ) -> watch::Receiver<ClusterState> {
         let Self {
             settings,
-            vitals,
+            readiness,
             control,
             member,
             ..
         } = self;
-        let metrics = vitals.metrics.clone();
+        let metrics = readiness.metrics.clone();
         let owner = cluster.metadata.uid.clone().unwrap_or_default();
-        let (standing, known) = watch::channel(Standing {
+        let (cluster_state, receiver) = watch::channel(ClusterState {
             cluster: Arc::new(cluster),
             removed: false,
         });
         let (ready_sender, ready) = watch::channel(false);
 
-        tasks.spawn(follow::<Cluster>(
+        tasks.spawn(list_and_watch::<Cluster>(
             control.client().clone(),
-            Target {
-                path: CLUSTERS.to_owned(),
+            WatchTarget {
+                path: CLUSTERS_PATH.to_owned(),
                 selector: format!("fieldSelector=metadata.name%3D{}", settings.cluster),
             },
             metrics.member.clone(),
-            ClusterSink::new(standing.clone(), Arc::clone(vitals)),
+            ClusterSink::new(cluster_state.clone(), Arc::clone(readiness)),
         ));
         let lease = ClusterLease::new(
             self.channel.clone(),
@@ -299,39 +308,42 @@ impl Membership<'_> {
             settings.timings.lease_duration,
         );
         tasks.spawn(heartbeat(lease, settings.timings.lease_interval, metrics));
-        let site = Site {
+        let runtime = MemberRuntime {
             cluster: settings.cluster.clone(),
             control: control.clone(),
             member: member.clone(),
-            standing: standing.subscribe(),
+            standing: cluster_state.subscribe(),
             ready,
             topology_keys: settings.topology_keys.clone(),
             period: settings.timings.status_frequency,
-            metrics: vitals.metrics.member.clone(),
+            metrics: readiness.metrics.member.clone(),
         };
-        let findings = site.open(tasks);
-        let collector = Collector {
+        let status_source = runtime.open(tasks);
+        let collector = StatusCollector {
             control: control.clone(),
             member: member.client().clone(),
             timings: settings.timings.clone(),
-            findings,
-            standing,
+            status_source,
+            cluster_state,
             ready: ready_sender,
-            vitals: Arc::clone(vitals),
+            readiness: Arc::clone(readiness),
         };
         tasks.spawn(collector.run());
-        known
+        receiver
     }
 }
 
 async fn heartbeat(lease: ClusterLease, interval: Duration, metrics: Metrics) {
-    lease::keep(lease, interval, &metrics).await;
+    lease::run_heartbeat(lease, interval, &metrics).await;
 }
 
 /// Waits until the Cluster is removed.
-async fn removal(mut standing: watch::Receiver<Standing>) {
-    let heard = standing.wait_for(|standing| standing.removed).await.is_ok();
-    if !heard {
+async fn wait_for_removal(mut cluster_state: watch::Receiver<ClusterState>) {
+    let is_removed = cluster_state
+        .wait_for(|cluster_state| cluster_state.removed)
+        .await
+        .is_ok();
+    if !is_removed {
         // The tasks that hold the senders have exited, which the caller reports as an error.
         std::future::pending::<()>().await;
     }

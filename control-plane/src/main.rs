@@ -35,15 +35,15 @@ fn main() -> ExitCode {
         .build()
     {
         Ok(runtime) => runtime,
-        Err(error) => return failed(&error),
+        Err(error) => return report_failure(&error),
     };
     match runtime.block_on(run(cli)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => failed(error.as_ref()),
+        Err(error) => report_failure(error.as_ref()),
     }
 }
 
-fn failed(error: &dyn std::error::Error) -> ExitCode {
+fn report_failure(error: &dyn std::error::Error) -> ExitCode {
     eprintln!("evenkeel-control-plane: {error}");
     ExitCode::FAILURE
 }
@@ -79,11 +79,11 @@ async fn serve(flags: ServeFlags) -> Outcome {
     let mut settings = Settings::resolve(flags)?;
     log::init(&settings)?;
     let connections = &mut settings.limits.max_connections;
-    *connections = open_files::for_connections(*connections);
+    *connections = open_files::raise_limit_for_connections(*connections);
     // The handlers are installed before anything is opened, so that a signal during start-up is not missed.
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let order = async move {
+    let shutdown = async move {
         tokio::select! {
             _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
             _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
@@ -96,7 +96,7 @@ async fn serve(flags: ServeFlags) -> Outcome {
         kubeconfig = %control_plane.kubeconfig().display(),
         "serving"
     );
-    control_plane.run_until(order).await?;
+    control_plane.run_until(shutdown).await?;
     tracing::info!("stopped");
     Ok(())
 }

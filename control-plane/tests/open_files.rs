@@ -30,7 +30,7 @@ fn limits(pid: u32) -> Option<(String, String)> {
 }
 
 #[tokio::test]
-async fn more_agents_than_a_shell_allows_files() {
+async fn the_soft_limit_on_open_files_is_raised() {
     let folder = tempfile::tempdir().unwrap();
     let started = Command::new("sh")
         .args([
@@ -47,11 +47,11 @@ async fn more_agents_than_a_shell_allows_files() {
     let deadline = Instant::now() + DEADLINE;
     let pid = running.0.id();
     // The shell has this test's limits until it lowers them and execs the control plane.
-    let is_there = || {
+    let has_started = || {
         std::fs::read_link(format!("/proc/{pid}/exe"))
             .is_ok_and(|program| program.ends_with("evenkeel-control-plane"))
     };
-    while !is_there() || limits(pid).is_none_or(|(soft, hard)| soft != hard) {
+    while !has_started() || limits(pid).is_none_or(|(soft, hard)| soft != hard) {
         assert!(Instant::now() < deadline, "{:?}", limits(pid));
         sleep(Duration::from_millis(10)).await;
     }

@@ -10,10 +10,10 @@ use evenkeel_api::{
     loopback::Client,
 };
 use evenkeel_control_plane::{
-    auth::{Access, prepare},
+    auth::{AuthChains, ensure_default_objects},
     controllers::{
         registration,
-        registration::{Enrolment, signer::Lifetimes, token::NewToken},
+        registration::{Registration, signer::Lifetimes, token::NewToken},
     },
     pki::{Pki, PkiOptions},
 };
@@ -27,10 +27,10 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 /// A control plane's authentication, admission and registration controller on an in-memory store.
-struct House {
+struct Fixture {
     server: Arc<Server>,
     store: Store,
-    access: Access,
+    access: AuthChains,
     pki: Pki,
     _data: tempfile::TempDir,
     stop: CancellationToken,
@@ -44,12 +44,12 @@ fn wall() -> Timestamp {
     Timestamp::now()
 }
 
-impl House {
+impl Fixture {
     async fn new() -> Self {
         let store = Store::in_memory(StoreOptions::new(evenkeel_kinds::attributes()));
         let stop = CancellationToken::new();
         let clock: Clock = Arc::new(wall);
-        let mut access = Access::of_store(&store, &clock, &stop);
+        let mut access = AuthChains::new(&store, &clock, &stop);
         let registry = Registry::new(evenkeel_kinds::kubernetes());
         registry.register(std::mem::take(&mut access.reviews));
         let mut builder = Server::builder(store.clone(), Arc::new(registry));
@@ -63,14 +63,14 @@ impl House {
                 data_dir: data.path().into(),
                 bind: "127.0.0.1:6443".parse().unwrap(),
                 advertise: Vec::new(),
-                operator: None,
+                operator_ca: None,
             },
             wall(),
         )
         .unwrap();
-        let follow = std::mem::replace(&mut access.follow, Box::pin(std::future::ready(())));
+        let follow = std::mem::replace(&mut access.informers, Box::pin(std::future::ready(())));
         tokio::spawn(follow);
-        let house = Self {
+        let fixture = Self {
             server,
             store,
             pki,
@@ -78,18 +78,22 @@ impl House {
             stop: stop.clone(),
             access,
         };
-        prepare(&house.admin(), &house.pki, "https://fleet.example.com:6443")
-            .await
-            .unwrap();
-        let enrolment = Enrolment {
-            client: house.admin(),
-            authority: Arc::clone(house.pki.authority()),
-            fleet: Arc::clone(&house.access.fleet),
+        ensure_default_objects(
+            &fixture.admin(),
+            &fixture.pki,
+            "https://fleet.example.com:6443",
+        )
+        .await
+        .unwrap();
+        let dependencies = Registration {
+            client: fixture.admin(),
+            ca: Arc::clone(fixture.pki.ca()),
+            fleet: Arc::clone(&fixture.access.fleet),
             lifetimes: Lifetimes::default(),
             clock,
         };
-        tokio::spawn(registration::run(enrolment, stop));
-        house
+        tokio::spawn(registration::run(dependencies, stop));
+        fixture
     }
 
     fn client(&self, user: UserInfo) -> Client {
@@ -147,8 +151,12 @@ impl House {
     }
 
     /// Requests an agent's certificate. Returns the identity in it, or the reason for the rejection.
-    async fn ask(&self, user: &UserInfo, cluster: &str) -> Result<UserInfo, String> {
-        self.ask_as(
+    async fn request_agent_identity(
+        &self,
+        user: &UserInfo,
+        cluster: &str,
+    ) -> Result<UserInfo, String> {
+        self.request_identity(
             user,
             &format!("system:karmada:agent:{cluster}"),
             AGENTS_GROUP,
@@ -156,7 +164,7 @@ impl House {
         .await
     }
 
-    async fn ask_as(
+    async fn request_identity(
         &self,
         user: &UserInfo,
         common_name: &str,
@@ -169,7 +177,7 @@ impl House {
     }
 
     /// Returns the user that a certificate authenticates as.
-    fn who(&self, certificate: &[u8]) -> UserInfo {
+    fn authenticate(&self, certificate: &[u8]) -> UserInfo {
         let credentials = Credentials {
             certificate: Some(certificate),
             bearer: None,
@@ -206,12 +214,12 @@ impl House {
                 "usages": ["digital signature", "client auth"],
             },
         });
-        let made = self
+        let created = self
             .client(user.clone())
             .create(&self.requests(), None, request)
             .await
             .map_err(|failure| failure.message)?;
-        let name = made["metadata"]["name"].as_str().unwrap().to_owned();
+        let name = created["metadata"]["name"].as_str().unwrap().to_owned();
         let done = |request: &Value| {
             request["status"]["certificate"].is_string()
                 || request["status"]["conditions"]
@@ -262,72 +270,100 @@ impl House {
     }
 }
 
-impl Drop for House {
+impl Drop for Fixture {
     fn drop(&mut self) {
         self.stop.cancel();
     }
 }
 
 #[tokio::test]
-async fn a_token_enrols_its_cluster_and_the_agent_renews() {
-    let house = House::new().await;
-    let bearer = house.bearer(Some("north")).await;
-    let agent = house.ask(&bearer, "north").await.unwrap();
+async fn a_token_registers_its_cluster_and_the_agent_renews() {
+    let fixture = Fixture::new().await;
+    let bearer = fixture.bearer(Some("north")).await;
+    let agent = fixture
+        .request_agent_identity(&bearer, "north")
+        .await
+        .unwrap();
     assert_eq!(agent.name, "system:karmada:agent:north");
     assert_eq!(agent.groups, [AGENTS_GROUP]);
     // A bound token may register its cluster again, for an agent that has lost its key.
-    house.ask(&bearer, "north").await.unwrap();
-    let gone = house.ask(&agent, "north").await.unwrap_err();
+    fixture
+        .request_agent_identity(&bearer, "north")
+        .await
+        .unwrap();
+    let gone = fixture
+        .request_agent_identity(&agent, "north")
+        .await
+        .unwrap_err();
     assert!(gone.contains("does not exist"), "{gone}");
-    house.add_cluster("north").await;
-    assert_eq!(house.ask(&agent, "north").await.unwrap().name, agent.name);
+    fixture.add_cluster("north").await;
+    assert_eq!(
+        fixture
+            .request_agent_identity(&agent, "north")
+            .await
+            .unwrap()
+            .name,
+        agent.name
+    );
 }
 
 /// A new certificate must be valid even if the clock of the replica that recorded the removal is slightly ahead.
 #[tokio::test]
-async fn a_certificate_from_after_the_removal_of_its_cluster_counts() {
-    let house = House::new().await;
-    let bearer = house.bearer(Some("north")).await;
+async fn a_certificate_issued_after_a_removal_is_valid() {
+    let fixture = Fixture::new().await;
+    let bearer = fixture.bearer(Some("north")).await;
     let agent = "system:karmada:agent:north";
-    let ask = async || house.certificate(&bearer, agent, AGENTS_GROUP).await;
+    let ask = async || fixture.certificate(&bearer, agent, AGENTS_GROUP).await;
     let before = ask().await.unwrap();
-    assert!(house.who(&before).is_in(AGENTS_GROUP));
+    assert!(fixture.authenticate(&before).is_in(AGENTS_GROUP));
 
     let now = wall();
-    let (asked, done) = (now - Duration::from_mins(1), now + Duration::from_secs(5));
-    let removals = house.access.fleet.removals();
-    removals.remember(None, "north", asked, done).await.unwrap();
-    let removed = house.who(&before);
+    let (requested, done) = (now - Duration::from_mins(1), now + Duration::from_secs(5));
+    let removals = fixture.access.fleet.removals();
+    removals
+        .record(None, "north", requested, done)
+        .await
+        .unwrap();
+    let removed = fixture.authenticate(&before);
     assert!(removed.is_in(REMOVED_AGENTS_GROUP) && !removed.is_in(AGENTS_GROUP));
     let after = ask().await.unwrap();
-    assert!(house.who(&after).is_in(AGENTS_GROUP));
+    assert!(fixture.authenticate(&after).is_in(AGENTS_GROUP));
 }
 
 #[tokio::test]
-async fn nobody_gets_the_identity_of_another() {
-    let house = House::new().await;
-    house.add_cluster("north").await;
-    let (any, bound) = (house.bearer(None).await, house.bearer(Some("west")).await);
-    let south = house.ask(&any, "south").await.unwrap();
+async fn no_requester_gets_another_identity() {
+    let fixture = Fixture::new().await;
+    fixture.add_cluster("north").await;
+    let (any, bound) = (
+        fixture.bearer(None).await,
+        fixture.bearer(Some("west")).await,
+    );
+    let south = fixture.request_agent_identity(&any, "south").await.unwrap();
     for (user, cluster, expected) in [
         (&any, "north", "is taken"),
         (&any, "south", "is claimed by"),
         (&bound, "south", "bound to a cluster other than"),
         (&south, "north", "its own certificate only"),
     ] {
-        let why = house.ask(user, cluster).await.unwrap_err();
+        let why = fixture
+            .request_agent_identity(user, cluster)
+            .await
+            .unwrap_err();
         assert!(why.contains(expected), "{cluster}: {why}");
     }
-    let king = house.ask_as(&any, "admin", MASTERS).await.unwrap_err();
-    assert!(king.contains("is not allowed"), "{king}");
+    let superuser = fixture
+        .request_identity(&any, "admin", MASTERS)
+        .await
+        .unwrap_err();
+    assert!(superuser.contains("is not allowed"), "{superuser}");
 }
 
 #[tokio::test]
-async fn what_is_there_from_the_start_is_kept_as_it_is_changed() {
-    let house = House::new().await;
+async fn startup_keeps_edits_to_default_roles_and_updates_cluster_info() {
+    let fixture = Fixture::new().await;
     let (client, roles) = (
-        house.admin(),
-        house.kind("rbac.authorization.k8s.io", "ClusterRole"),
+        fixture.admin(),
+        fixture.kind("rbac.authorization.k8s.io", "ClusterRole"),
     );
     client
         .patch_merge(
@@ -340,14 +376,14 @@ async fn what_is_there_from_the_start_is_kept_as_it_is_changed() {
         )
         .await
         .unwrap();
-    prepare(&client, &house.pki, "https://other.example.com:6443")
+    ensure_default_objects(&client, &fixture.pki, "https://other.example.com:6443")
         .await
         .unwrap();
     let view = client.get(&roles, None, "view").await.unwrap();
     assert_eq!(view["metadata"]["labels"]["mine"], "yes");
     let info = client
         .get(
-            &house.kind("", "ConfigMap"),
+            &fixture.kind("", "ConfigMap"),
             Some("kube-public"),
             "cluster-info",
         )

@@ -34,14 +34,14 @@ fn cases(op: &str) -> Vec<Value> {
 }
 
 /// Returns whether `found` contains everything in `expected`. List order and the spelling of quantities are ignored.
-fn holds(expected: &Value, found: &Value) -> bool {
+fn contains(expected: &Value, found: &Value) -> bool {
     match (expected, found) {
         (Value::Object(fields), _) => fields
             .iter()
-            .all(|(name, value)| holds(value, found.get(name).unwrap_or(&Value::Null))),
+            .all(|(name, value)| contains(value, found.get(name).unwrap_or(&Value::Null))),
         (Value::Array(items), Value::Array(found)) => items
             .iter()
-            .all(|item| found.iter().any(|found| holds(item, found))),
+            .all(|item| found.iter().any(|found| contains(item, found))),
         (Value::Null, _) => true,
         (Value::Array(items), Value::Null) => items.is_empty(),
         _ => {
@@ -84,7 +84,7 @@ fn applied(desired: &Value, observed: &Value) -> Value {
 }
 
 /// Returns the reason if a case is a known deviation from Karmada.
-fn exception(input: &Value) -> Option<&'static str> {
+fn known_deviation(input: &Value) -> Option<&'static str> {
     let (desired, observed) = (&input["desired"], &input["observed"]);
     let both = |pointer: &str| {
         let [wanted, found] = [desired, observed].map(|object| object.pointer(pointer));
@@ -100,27 +100,27 @@ fn exception(input: &Value) -> Option<&'static str> {
 }
 
 #[test]
-fn what_the_reference_retains_is_left_alone_by_an_apply() {
+fn apply_preserves_the_fields_that_karmada_retains() {
     for op in ["retain", "retainFull"] {
         let cases = cases(op);
         assert!(!cases.is_empty());
-        let wrong: Vec<String> = cases
+        let mismatches: Vec<String> = cases
             .iter()
             .filter(|case| case["expect"].get("object").is_some())
-            .filter(|case| exception(&case["input"]).is_none())
+            .filter(|case| known_deviation(&case["input"]).is_none())
             .filter_map(|case| {
                 let input = &case["input"];
                 let found = applied(&input["desired"], &input["observed"]);
-                (!holds(&case["expect"]["object"], &found))
+                (!contains(&case["expect"]["object"], &found))
                     .then(|| format!("{case}\nfound {found}"))
             })
             .collect();
         assert!(
-            wrong.is_empty(),
+            mismatches.is_empty(),
             "{op}: {} of {} differ:\n{}",
-            wrong.len(),
+            mismatches.len(),
             cases.len(),
-            wrong.join("\n")
+            mismatches.join("\n")
         );
     }
 }

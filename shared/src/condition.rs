@@ -22,25 +22,25 @@ pub fn new(type_: &str, status: &str, reason: &str, message: &str, now: Timestam
 
 /// Adds or replaces the condition of the same type, and returns whether anything changed. `lastTransitionTime` is only
 /// updated if the status changes.
-pub fn set(conditions: &mut Vec<Condition>, mut wanted: Condition) -> bool {
+pub fn set(conditions: &mut Vec<Condition>, mut desired: Condition) -> bool {
     let Some(current) = conditions
         .iter_mut()
-        .find(|condition| condition.type_ == wanted.type_)
+        .find(|condition| condition.type_ == desired.type_)
     else {
-        conditions.push(wanted);
+        conditions.push(desired);
         return true;
     };
-    if current.status == wanted.status {
-        wanted.last_transition_time = current.last_transition_time.clone();
+    if current.status == desired.status {
+        desired.last_transition_time = current.last_transition_time.clone();
     }
-    if *current == wanted {
+    if *current == desired {
         return false;
     }
-    *current = wanted;
+    *current = desired;
     true
 }
 
 /// Truncates a timestamp to whole seconds.
-pub fn whole_second(moment: Timestamp) -> Timestamp {
-    Timestamp::from_second(moment.as_second()).unwrap_or(moment)
+pub fn whole_second(time: Timestamp) -> Timestamp {
+    Timestamp::from_second(time.as_second()).unwrap_or(time)
 }

@@ -13,7 +13,7 @@ use crate::field::{FieldError, FieldErrorKind};
 
 /// One segment of a field path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum PathSegment {
     /// A field of a struct or a key of a map.
     Field(String),
     /// An index into a list.
@@ -22,30 +22,30 @@ pub enum Step {
 
 /// A decoded object, and the fields that decoding ignored.
 #[derive(Clone, Debug)]
-pub struct Reading<T> {
+pub struct Decoded<T> {
     /// The typed object.
     pub value: T,
     /// The paths of the unknown and `null` fields, in the order of their occurrence.
-    pub dropped: Vec<Vec<Step>>,
+    pub dropped: Vec<Vec<PathSegment>>,
 }
 
 /// Decodes the value of an object's field `root`, such as `spec`. An error names the field path and the expected type.
 pub fn read<'de, T: Deserialize<'de>>(
     value: &'de Value,
     root: &str,
-) -> Result<Reading<T>, FieldError> {
+) -> Result<Decoded<T>, FieldError> {
     let dropped = RefCell::new(Vec::new());
-    let reader = Reader {
+    let reader = TrackingDeserializer {
         value,
-        trail: &Trail::Top,
+        link: &PathLink::Root,
         dropped: &dropped,
     };
     match T::deserialize(reader) {
-        Ok(value) => Ok(Reading {
+        Ok(value) => Ok(Decoded {
             value,
             dropped: dropped.into_inner(),
         }),
-        Err(Problem { text, at }) => {
+        Err(DecodeError { text, path: at }) => {
             let path = self::path(root, &at.unwrap_or_default());
             Err(FieldError {
                 kind: FieldErrorKind::TypeInvalid,
@@ -57,42 +57,44 @@ pub fn read<'de, T: Deserialize<'de>>(
 }
 
 /// Removes the fields that decoding dropped from a value.
-pub fn prune(value: &mut Value, dropped: &[Vec<Step>]) {
-    for steps in dropped {
-        let Some((Step::Field(last), above)) = steps.split_last() else {
+pub fn prune(value: &mut Value, dropped: &[Vec<PathSegment>]) {
+    for segments in dropped {
+        let Some((PathSegment::Field(last), ancestors)) = segments.split_last() else {
             continue;
         };
-        let holder = above
+        let parent = ancestors
             .iter()
-            .try_fold(&mut *value, |value, step| match step {
-                Step::Field(name) => value.get_mut(name),
-                Step::Index(index) => value.get_mut(index),
+            .try_fold(&mut *value, |value, segment| match segment {
+                PathSegment::Field(name) => value.get_mut(name),
+                PathSegment::Index(index) => value.get_mut(index),
             });
-        if let Some(holder) = holder.and_then(Value::as_object_mut) {
-            holder.remove(last);
+        if let Some(parent) = parent.and_then(Value::as_object_mut) {
+            parent.remove(last);
         }
     }
 }
 
 /// Returns the value at a field path.
-pub fn reach<'v>(value: &'v Value, steps: &[Step]) -> Option<&'v Value> {
-    steps.iter().try_fold(value, |value, step| match step {
-        Step::Field(name) => value.get(name),
-        Step::Index(index) => value.get(index),
-    })
+pub fn value_at<'v>(value: &'v Value, segments: &[PathSegment]) -> Option<&'v Value> {
+    segments
+        .iter()
+        .try_fold(value, |value, segment| match segment {
+            PathSegment::Field(name) => value.get(name),
+            PathSegment::Index(index) => value.get(index),
+        })
 }
 
 /// Formats a field path below the field `root`, such as `spec.taints[0].key`.
-pub fn path(root: &str, steps: &[Step]) -> String {
+pub fn path(root: &str, segments: &[PathSegment]) -> String {
     let mut text = root.to_owned();
-    for step in steps {
-        match step {
-            Step::Field(name) if text.is_empty() => text.push_str(name),
-            Step::Field(name) => {
+    for segment in segments {
+        match segment {
+            PathSegment::Field(name) if text.is_empty() => text.push_str(name),
+            PathSegment::Field(name) => {
                 text.push('.');
                 text.push_str(name);
             }
-            Step::Index(index) => {
+            PathSegment::Index(index) => {
                 text.push('[');
                 text.push_str(&index.to_string());
                 text.push(']');
@@ -104,83 +106,83 @@ pub fn path(root: &str, steps: &[Step]) -> String {
 
 /// A type error and its field path.
 #[derive(Debug)]
-struct Problem {
+struct DecodeError {
     text: String,
-    at: Option<Vec<Step>>,
+    path: Option<Vec<PathSegment>>,
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }
 }
 
-impl std::error::Error for Problem {}
+impl std::error::Error for DecodeError {}
 
-impl de::Error for Problem {
+impl de::Error for DecodeError {
     fn custom<T: fmt::Display>(text: T) -> Self {
         Self {
             text: text.to_string(),
-            at: None,
+            path: None,
         }
     }
 }
 
 /// The path to a value, as a linked list on the stack. Every field of every write is visited, but few paths are ever needed.
-enum Trail<'r> {
-    Top,
+enum PathLink<'r> {
+    Root,
     Field(&'r Self, &'r str),
     Index(&'r Self, usize),
 }
 
-impl Trail<'_> {
-    fn steps(&self) -> Vec<Step> {
-        let (above, last) = match *self {
-            Self::Top => return Vec::new(),
-            Self::Field(above, name) => (above, Step::Field(name.to_owned())),
-            Self::Index(above, index) => (above, Step::Index(index)),
+impl PathLink<'_> {
+    fn segments(&self) -> Vec<PathSegment> {
+        let (ancestors, last) = match *self {
+            Self::Root => return Vec::new(),
+            Self::Field(ancestors, name) => (ancestors, PathSegment::Field(name.to_owned())),
+            Self::Index(ancestors, index) => (ancestors, PathSegment::Index(index)),
         };
-        let mut steps = above.steps();
-        steps.push(last);
-        steps
+        let mut segments = ancestors.segments();
+        segments.push(last);
+        segments
     }
 }
 
 #[derive(Clone, Copy)]
-struct Reader<'de, 'r> {
+struct TrackingDeserializer<'de, 'r> {
     value: &'de Value,
-    trail: &'r Trail<'r>,
-    dropped: &'r RefCell<Vec<Vec<Step>>>,
+    link: &'r PathLink<'r>,
+    dropped: &'r RefCell<Vec<Vec<PathSegment>>>,
 }
 
-impl<'de> Reader<'de, '_> {
+impl<'de> TrackingDeserializer<'de, '_> {
     /// Decodes a child value, and attaches its path to an error that has none yet.
-    fn below<S: DeserializeSeed<'de>>(
+    fn decode_child<S: DeserializeSeed<'de>>(
         self,
         value: &'de Value,
-        trail: &Trail<'_>,
+        link: &PathLink<'_>,
         seed: S,
-    ) -> Result<S::Value, Problem> {
-        let reader = Reader {
+    ) -> Result<S::Value, DecodeError> {
+        let reader = TrackingDeserializer {
             value,
-            trail,
+            link,
             dropped: self.dropped,
         };
-        seed.deserialize(reader).map_err(|problem| Problem {
-            at: problem.at.or_else(|| Some(trail.steps())),
-            text: problem.text,
+        seed.deserialize(reader).map_err(|error| DecodeError {
+            path: error.path.or_else(|| Some(link.segments())),
+            text: error.text,
         })
     }
 
-    fn drop_here(self) {
-        self.dropped.borrow_mut().push(self.trail.steps());
+    fn record_dropped(self) {
+        self.dropped.borrow_mut().push(self.link.segments());
     }
 }
 
-impl<'de> Deserializer<'de> for Reader<'de, '_> {
-    type Error = Problem;
+impl<'de> Deserializer<'de> for TrackingDeserializer<'de, '_> {
+    type Error = DecodeError;
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         match self.value {
             Value::Null => visitor.visit_unit(),
             Value::Bool(value) => visitor.visit_bool(*value),
@@ -202,9 +204,9 @@ impl<'de> Deserializer<'de> for Reader<'de, '_> {
         }
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         if self.value.is_null() {
-            self.drop_here();
+            self.record_dropped();
             return visitor.visit_none();
         }
         visitor.visit_some(self)
@@ -214,7 +216,7 @@ impl<'de> Deserializer<'de> for Reader<'de, '_> {
         self,
         _: &'static str,
         visitor: V,
-    ) -> Result<V::Value, Problem> {
+    ) -> Result<V::Value, DecodeError> {
         visitor.visit_newtype_struct(self)
     }
 
@@ -224,15 +226,15 @@ impl<'de> Deserializer<'de> for Reader<'de, '_> {
         _: &'static str,
         _: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Problem> {
+    ) -> Result<V::Value, DecodeError> {
         if self.value.is_array() {
             return Err(de::Error::invalid_type(de::Unexpected::Seq, &visitor));
         }
         self.deserialize_any(visitor)
     }
 
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
-        self.drop_here();
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        self.record_dropped();
         visitor.visit_unit()
     }
 
@@ -243,53 +245,56 @@ impl<'de> Deserializer<'de> for Reader<'de, '_> {
 }
 
 struct Items<'de, 'r> {
-    reader: Reader<'de, 'r>,
+    reader: TrackingDeserializer<'de, 'r>,
     items: std::iter::Enumerate<std::slice::Iter<'de, Value>>,
 }
 
 impl<'de> SeqAccess<'de> for Items<'de, '_> {
-    type Error = Problem;
+    type Error = DecodeError;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(
         &mut self,
         seed: S,
-    ) -> Result<Option<S::Value>, Problem> {
+    ) -> Result<Option<S::Value>, DecodeError> {
         let Some((index, item)) = self.items.next() else {
             return Ok(None);
         };
-        let trail = Trail::Index(self.reader.trail, index);
-        self.reader.below(item, &trail, seed).map(Some)
+        let link = PathLink::Index(self.reader.link, index);
+        self.reader.decode_child(item, &link, seed).map(Some)
     }
 }
 
 struct Fields<'de, 'r> {
-    reader: Reader<'de, 'r>,
+    reader: TrackingDeserializer<'de, 'r>,
     rest: serde_json::map::Iter<'de>,
     value: Option<(&'de str, &'de Value)>,
 }
 
 impl<'de> MapAccess<'de> for Fields<'de, '_> {
-    type Error = Problem;
+    type Error = DecodeError;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(
         &mut self,
         seed: S,
-    ) -> Result<Option<S::Value>, Problem> {
+    ) -> Result<Option<S::Value>, DecodeError> {
         let Some((name, value)) = self.rest.next() else {
             return Ok(None);
         };
         self.value = Some((name, value));
-        let name: de::value::BorrowedStrDeserializer<'de, Problem> =
+        let name: de::value::BorrowedStrDeserializer<'de, DecodeError> =
             de::value::BorrowedStrDeserializer::new(name);
         seed.deserialize(name.into_deserializer()).map(Some)
     }
 
-    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Problem> {
+    fn next_value_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<S::Value, DecodeError> {
         let Some((name, value)) = self.value.take() else {
             return Err(de::Error::custom("a map value has no key"));
         };
-        let trail = Trail::Field(self.reader.trail, name);
-        self.reader.below(value, &trail, seed)
+        let link = PathLink::Field(self.reader.link, name);
+        self.reader.decode_child(value, &link, seed)
     }
 }
 
@@ -304,7 +309,7 @@ mod tests {
     };
 
     #[test]
-    fn wrong_types_are_told_with_their_place() {
+    fn type_errors_have_a_field_path() {
         let table = [
             (
                 json!({"taints": [{"key": "a"}, {"key": 1}]}),
@@ -327,14 +332,14 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_knows_is_taken_out_and_the_rest_stays_as_it_was() {
+    fn only_unknown_and_null_fields_are_pruned() {
         let mut spec = json!({
             "resourceSelectors": [{"apiVersion": "v1", "kind": "Pod", "bogus": {"a": 1}}],
             "priority": 0, "association": false, "schedulerName": null, "odd": [1],
             "placement": {"clusterTolerations": [{"key": "a", "what": 1}]},
         });
-        let reading = read::<PropagationSpec>(&spec, "spec").expect("valid types");
-        let dropped = reading.dropped.clone();
+        let decoded = read::<PropagationSpec>(&spec, "spec").expect("valid types");
+        let dropped = decoded.dropped.clone();
         prune(&mut spec, &dropped);
         let kept = json!({
             "resourceSelectors": [{"apiVersion": "v1", "kind": "Pod"}], "priority": 0, "association": false,

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+pub use crate::compat::field::*;
+
 /// The type of a field error. `as_str` returns the `reason` of a Status cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FieldErrorKind {
@@ -79,7 +81,7 @@ impl FieldError {
         Self::with_detail(
             FieldErrorKind::Invalid,
             path,
-            format!("Invalid value: {}", shown(value)),
+            format!("Invalid value: {}", format_value(value)),
             detail,
         )
     }
@@ -97,7 +99,7 @@ impl FieldError {
         Self::with_detail(
             FieldErrorKind::NotSupported,
             path,
-            format!("Unsupported value: {}", shown(value)),
+            format!("Unsupported value: {}", format_value(value)),
             &format!("supported values: {supported}"),
         )
     }
@@ -106,7 +108,7 @@ impl FieldError {
         Self::new(
             FieldErrorKind::Duplicate,
             path,
-            format!("Duplicate value: {}", shown(value)),
+            format!("Duplicate value: {}", format_value(value)),
         )
     }
 
@@ -137,7 +139,7 @@ impl FieldError {
         Self::new(
             FieldErrorKind::NotFound,
             path,
-            format!("Not found: {}", shown(value)),
+            format!("Not found: {}", format_value(value)),
         )
     }
 
@@ -145,23 +147,23 @@ impl FieldError {
         Self::with_detail(
             FieldErrorKind::TypeInvalid,
             path,
-            format!("Invalid value: {}", shown(value)),
+            format!("Invalid value: {}", format_value(value)),
             detail,
         )
     }
 }
 
-fn shown(value: &serde_json::Value) -> String {
+fn format_value(value: &serde_json::Value) -> String {
     let text = value.to_string();
     if value.is_string() {
         text
     } else {
-        without_html(&text)
+        escape_html(&text)
     }
 }
 
 /// Escapes `<`, `>` and `&` in JSON text, as Go's `encoding/json` does.
-pub fn without_html(json: &str) -> String {
+pub fn escape_html(json: &str) -> String {
     json.replace('<', "\\u003c")
         .replace('>', "\\u003e")
         .replace('&', "\\u0026")

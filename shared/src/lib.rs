@@ -12,6 +12,7 @@
 pub mod backoff;
 pub mod binding;
 pub mod cluster;
+mod compat;
 pub mod condition;
 pub mod decode;
 pub mod explanation;
@@ -39,3 +40,5 @@ pub mod validate;
 pub mod well_known;
 mod wire;
 pub mod work;
+
+pub use crate::compat::root::*;

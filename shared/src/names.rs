@@ -31,7 +31,7 @@ pub fn is_reserved_namespace(namespace: &str) -> bool {
 
 /// Returns the name of a resource template's Works. `namespace` is empty for a cluster-scoped template.
 pub fn work_name(kind: &str, name: &str, namespace: &str) -> String {
-    let name = plain(name);
+    let name = normalize_name(name);
     let key = if namespace.is_empty() {
         format!("{name}-{kind}")
     } else {
@@ -42,7 +42,7 @@ pub fn work_name(kind: &str, name: &str, namespace: &str) -> String {
 
 /// Returns the name of a resource template's binding.
 pub fn binding_name(kind: &str, name: &str) -> String {
-    plain(&format!("{name}-{kind}"))
+    normalize_name(&format!("{name}-{kind}"))
 }
 
 /// Returns a hash of a binding's name that fits in a label value. `namespace` is empty for a ClusterResourceBinding.
@@ -69,11 +69,11 @@ pub fn unique_name(group: &str, kind: &str, namespace: &str, name: &str) -> Stri
 
 /// Reduces any text to the valid start of a name, short enough for a label value after a hash is appended.
 pub fn sanitized(text: &str) -> String {
-    const LONGEST: usize = 44;
+    const MAX_STEM_LEN: usize = 44;
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
     let mut stem = words.join("-").to_ascii_lowercase();
-    stem.truncate(LONGEST);
+    stem.truncate(MAX_STEM_LEN);
     match stem.trim_end_matches('-') {
         "" => "object".to_owned(),
         stem => stem.to_owned(),
@@ -88,7 +88,7 @@ pub fn fnv1a_64(bytes: &[u8]) -> u64 {
 }
 
 /// Replaces colons and upper-case letters, which RBAC names may contain but most other names may not.
-fn plain(name: &str) -> String {
+fn normalize_name(name: &str) -> String {
     name.replace(':', ".").to_lowercase()
 }
 

@@ -122,16 +122,16 @@ impl<T: Shape> Shape for BTreeMap<String, T> {
 pub(crate) fn structure(description: &str, fields: Vec<(String, Value, String)>) -> Value {
     let properties = fields
         .into_iter()
-        .map(|(name, shape, description)| (name, described(shape, &description)))
+        .map(|(name, shape, description)| (name, with_description(shape, &description)))
         .collect::<Map<_, _>>();
-    described(
+    with_description(
         json!({"type": "object", "properties": properties}),
         description,
     )
 }
 
 /// Sets the description of a schema, unless the description is empty.
-pub(crate) fn described(mut shape: Value, description: &str) -> Value {
+pub(crate) fn with_description(mut shape: Value, description: &str) -> Value {
     let description = description.trim();
     if !description.is_empty() {
         shape["description"] = description.into();

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    openapi::{Shape, described},
+    openapi::{Shape, with_description},
     wire::{Absent, wire, words},
 };
 
@@ -179,9 +179,9 @@ pub struct OverflowAffinityTerm {
 }
 
 /// Returns the schema of a cluster affinity with an `affinityName`.
-fn named(description: &str) -> Value {
-    let mut shape = described(ClusterAffinity::shape(), description);
-    shape["properties"]["affinityName"] = described(
+fn named_affinity_schema(description: &str) -> Value {
+    let mut shape = with_description(ClusterAffinity::shape(), description);
+    shape["properties"]["affinityName"] = with_description(
         String::shape(),
         "The unique name of this group of clusters, 1 to 32 characters.",
     );
@@ -190,14 +190,16 @@ fn named(description: &str) -> Value {
 
 impl Shape for OverflowAffinityTerm {
     fn shape() -> Value {
-        named("A group of clusters for replicas that do not fit in the primary group.")
+        named_affinity_schema(
+            "A group of clusters for replicas that do not fit in the primary group.",
+        )
     }
 }
 
 impl Shape for ClusterAffinityTerm {
     fn shape() -> Value {
-        let mut shape = named("A named group of candidate clusters.");
-        shape["properties"]["overflowAffinities"] = described(
+        let mut shape = named_affinity_schema("A named group of candidate clusters.");
+        shape["properties"]["overflowAffinities"] = with_description(
             Vec::<OverflowAffinityTerm>::shape(),
             "Further groups, in order, for the replicas that do not fit in this one.",
         );

@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 const NANOS: i128 = 1_000_000_000;
 /// The maximum length of a quantity's text in bytes, far more than any real quantity needs.
-const LONGEST: usize = 128;
+const MAX_TEXT_LEN: usize = 128;
 const BINARY: [&str; 7] = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
 /// The decimal suffixes, from 10^-9 in steps of 10^3.
 const DECIMAL: [&str; 10] = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
@@ -189,7 +189,7 @@ impl FromStr for Quantity {
     type Err = QuantityError;
 
     fn from_str(text: &str) -> Result<Self, QuantityError> {
-        if text.len() > LONGEST {
+        if text.len() > MAX_TEXT_LEN {
             return Err(QuantityError::Format);
         }
         let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
@@ -265,10 +265,10 @@ fn scaled(whole: &str, fraction: &str, scale: Scale) -> Option<i128> {
     if digits.is_empty() {
         return Some(0);
     }
-    let places = i32::try_from(fraction.len()).ok()?;
+    let decimal_places = i32::try_from(fraction.len()).ok()?;
     let (ten, factor) = match scale {
-        Scale::Ten(exponent) => (9_i32.saturating_add(exponent) - places, 1),
-        Scale::Kibi(power) => (9 - places, 1024_i128.pow(power)),
+        Scale::Ten(exponent) => (9_i32.saturating_add(exponent) - decimal_places, 1),
+        Scale::Kibi(power) => (9 - decimal_places, 1024_i128.pow(power)),
     };
     // digits × factor × 10^ten
     if ten >= 0 {

@@ -226,9 +226,9 @@ impl<'a> Parser<'a> {
             Token::Word(key) => key,
             other => return Err(format!("found '{}', expected: identifier", other.text())),
         };
-        let wrong = names::qualified_name(key);
-        if !wrong.is_empty() {
-            return Err(FieldError::invalid("<nil>", &key.into(), &wrong.join("; ")).to_string());
+        let errors = names::qualified_name(key);
+        if !errors.is_empty() {
+            return Err(FieldError::invalid("<nil>", &key.into(), &errors.join("; ")).to_string());
         }
         let requirement = |operator| Requirement {
             key: key.to_owned(),
@@ -268,7 +268,7 @@ impl<'a> Parser<'a> {
                 return Err(format!("found '{}', expected: identifier", other.text()));
             }
         };
-        checked(key, BTreeSet::from([value.to_owned()]))
+        validate_values(key, BTreeSet::from([value.to_owned()]))
     }
 
     fn number(&mut self, key: &str) -> Result<i64, String> {
@@ -292,7 +292,7 @@ impl<'a> Parser<'a> {
         match self.peek() {
             Token::Symbol(")") => {
                 self.next();
-                return checked(key, BTreeSet::from([String::new()]));
+                return validate_values(key, BTreeSet::from([String::new()]));
             }
             Token::Word(_) | Token::Symbol(",") => {}
             other => {
@@ -340,18 +340,18 @@ impl<'a> Parser<'a> {
             }
         }
         self.next();
-        checked(key, values)
+        validate_values(key, values)
     }
 }
 
-fn checked(key: &str, values: BTreeSet<String>) -> Result<BTreeSet<String>, String> {
+fn validate_values(key: &str, values: BTreeSet<String>) -> Result<BTreeSet<String>, String> {
     for (index, value) in values.iter().enumerate() {
-        let wrong = names::label_value(value);
-        if !wrong.is_empty() {
+        let errors = names::label_value(value);
+        if !errors.is_empty() {
             return Err(FieldError::invalid(
                 format!("values[{index}][{key}]"),
                 &value.as_str().into(),
-                &wrong.join("; "),
+                &errors.join("; "),
             )
             .to_string());
         }
@@ -520,7 +520,7 @@ mod tests {
     }
 
     #[test]
-    fn a_selector_in_an_object_is_read() {
+    fn structured_selectors_are_converted() {
         let read = |json| LabelSelector::of(&serde_json::from_value(json).unwrap());
         let selector = read(serde_json::json!({
             "matchLabels": {"a": "1"},

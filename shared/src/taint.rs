@@ -38,12 +38,12 @@ pub fn has(taints: &[Taint], key: &str, effect: &str) -> bool {
 
 /// Returns whether a toleration matches a taint. An operator other than `Exists`, `Equal` or empty matches nothing.
 pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let given = |part: &Option<String>| part.as_deref().is_some_and(|part| !part.is_empty());
+    let is_set = |part: &Option<String>| part.as_deref().is_some_and(|part| !part.is_empty());
     let text = |part: &'_ Option<String>| part.clone().unwrap_or_default();
-    if given(&toleration.effect) && text(&toleration.effect) != taint.effect {
+    if is_set(&toleration.effect) && text(&toleration.effect) != taint.effect {
         return false;
     }
-    if given(&toleration.key) && text(&toleration.key) != taint.key {
+    if is_set(&toleration.key) && text(&toleration.key) != taint.key {
         return false;
     }
     match toleration.operator.as_deref().unwrap_or_default() {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Taint;
 
+pub use crate::compat::topology::*;
 use crate::{
     cluster::ResourceList,
     field::FieldError,
@@ -27,7 +28,7 @@ pub const NODE_LABELS: [&str; 5] = [
 pub const REPORT_CELLS_ANNOTATION: &str = "topology.evenkeel.io/report-cells";
 
 /// The maximum number of cells in a ClusterTopology.
-pub const MOST_CELLS: usize = 128;
+pub const MAX_CELLS: usize = 128;
 
 object! {
     /// ClusterTopology summarizes a cluster's nodes as cells: groups of nodes with the same labels, taints and cordon state.
@@ -70,14 +71,14 @@ wire! {
 /// Validates the spec of a ClusterTopology.
 pub fn validate(spec: &ClusterTopologySpec) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    if spec.cells.len() > MOST_CELLS {
+    if spec.cells.len() > MAX_CELLS {
         errors.push(FieldError::invalid(
             "spec.cells",
             &spec.cells.len().into(),
-            &format!("must have at most {MOST_CELLS} items"),
+            &format!("must have at most {MAX_CELLS} items"),
         ));
     }
-    for (at, cell) in spec.cells.iter().enumerate().take(MOST_CELLS) {
+    for (at, cell) in spec.cells.iter().enumerate().take(MAX_CELLS) {
         let path = format!("spec.cells[{at}].name");
         if cell.name.is_empty() {
             errors.push(FieldError::required(path, ""));

@@ -9,7 +9,7 @@ use rcgen::{
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
 /// A CA with its signing key.
-pub struct Authority {
+pub struct TestCa {
     certificate: String,
     issuer: Issuer<'static, KeyPair>,
 }
@@ -35,18 +35,18 @@ impl Validity {
         until: jiff::SignedDuration::from_hours(24),
     };
     /// Expired an hour ago.
-    pub const OVER: Self = Self {
+    pub const EXPIRED: Self = Self {
         from: jiff::SignedDuration::from_hours(-2),
         until: jiff::SignedDuration::from_hours(-1),
     };
 }
 
-impl Authority {
+impl TestCa {
     /// Generates a self-signed CA with the common name `name`.
     pub fn new(name: &str) -> Result<Self, rcgen::Error> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
-        params.distinguished_name = distinguished(name, &[]);
+        params.distinguished_name = distinguished_name(name, &[]);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![
             KeyUsagePurpose::KeyCertSign,
@@ -115,7 +115,7 @@ impl Authority {
         validity: Validity,
         key: &KeyPair,
     ) -> Result<Identity, rcgen::Error> {
-        params.distinguished_name = distinguished(name, groups);
+        params.distinguished_name = distinguished_name(name, groups);
         params.key_usages = vec![
             KeyUsagePurpose::DigitalSignature,
             KeyUsagePurpose::KeyEncipherment,
@@ -152,7 +152,7 @@ impl Identity {
     }
 }
 
-fn distinguished(name: &str, groups: &[&str]) -> DistinguishedName {
+fn distinguished_name(name: &str, groups: &[&str]) -> DistinguishedName {
     let mut subject = DistinguishedName::new();
     // rcgen stores one value per attribute type. That suffices, because agents and administrators have one group.
     if let Some(group) = groups.first() {
@@ -208,7 +208,7 @@ pub fn server_config(identity: &Identity) -> Result<rustls::ServerConfig, rustls
 pub fn request(common_name: &str, organization: &str) -> Result<String, rcgen::Error> {
     use base64::{Engine, prelude::BASE64_STANDARD};
     let mut params = CertificateParams::default();
-    params.distinguished_name = distinguished(common_name, &[organization]);
+    params.distinguished_name = distinguished_name(common_name, &[organization]);
     let pem = params.serialize_request(&KeyPair::generate()?)?.pem()?;
     Ok(BASE64_STANDARD.encode(pem))
 }

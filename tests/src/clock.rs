@@ -31,9 +31,9 @@ pub fn since(then: Timestamp) -> Duration {
 
 /// A wall clock that advances only when the test tells it to. Clones share the same time.
 #[derive(Clone, Debug)]
-pub struct HandClock(Arc<Mutex<Timestamp>>);
+pub struct ManualClock(Arc<Mutex<Timestamp>>);
 
-impl HandClock {
+impl ManualClock {
     /// Creates a clock that is set to `at`.
     pub fn new(at: Timestamp) -> Self {
         Self(Arc::new(Mutex::new(at)))
@@ -45,7 +45,7 @@ impl HandClock {
     }
 
     /// Advances the clock by `time`.
-    pub fn pass(&self, time: Duration) {
+    pub fn advance(&self, time: Duration) {
         *self.0.lock() += time;
     }
 

@@ -14,7 +14,7 @@ use evenkeel_api::{
         body, path,
         path::Route,
         query::{ListOptions, Query, WriteOptions},
-        token::Token,
+        token::ContinueToken,
     },
     schema::{Schemas, TypeRef},
 };
@@ -26,7 +26,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 /// How much larger a patched document may be than the document and its patch.
-const GROWTH: usize = 64;
+const MAX_GROWTH_FACTOR: usize = 64;
 
 /// The merge schemas of a built-in kind, and of a CRD with every type of list and map.
 static TYPES: LazyLock<[TypeRef; 2]> = LazyLock::new(|| {
@@ -94,8 +94,8 @@ pub fn selector(bytes: &[u8]) {
         return;
     };
     if let Ok(labels) = LabelSelector::parse(text) {
-        let takes = labels.matches(|_| Some("1")) || labels.matches(|_| None);
-        assert!(takes || !labels.is_empty(), "{text:?}");
+        let matches = labels.matches(|_| Some("1")) || labels.matches(|_| None);
+        assert!(matches || !labels.is_empty(), "{text:?}");
     }
     if let Ok(fields) = FieldSelector::parse(text) {
         assert!(fields.matches(|_| "") || !fields.is_empty(), "{text:?}");
@@ -127,7 +127,7 @@ pub fn json_patch(bytes: &[u8]) {
     if let Ok(patched) = evenkeel_api::patch::json::apply(&document, patch) {
         let size = patched.to_string().len();
         assert!(
-            size <= bytes.len() * GROWTH + 1024 * 1024,
+            size <= bytes.len() * MAX_GROWTH_FACTOR + 1024 * 1024,
             "{} bytes became {size}",
             bytes.len()
         );
@@ -142,7 +142,7 @@ pub fn json_patch(bytes: &[u8]) {
 }
 
 /// Parses two JSON documents that are separated by the first newline.
-fn two(bytes: &[u8]) -> Option<(Value, Value)> {
+fn parse_two_documents(bytes: &[u8]) -> Option<(Value, Value)> {
     let end = bytes.iter().position(|byte| *byte == b'\n')?;
     let read = |bytes: &[u8]| body::json(bytes).ok();
     Some((read(&bytes[..end])?, read(&bytes[end + 1..])?))
@@ -193,7 +193,7 @@ fn manager(name: &str, api_version: &str) -> Manager {
 /// Checks that server-side apply is idempotent and that a forced apply never conflicts. The input is a stored object and a
 /// configuration, separated by the first newline.
 pub fn apply(bytes: &[u8]) {
-    let Some((live, config)) = two(bytes) else {
+    let Some((live, config)) = parse_two_documents(bytes) else {
         return;
     };
     for ty in TYPES.iter() {
@@ -229,7 +229,7 @@ pub fn apply(bytes: &[u8]) {
                     // The first apply normalizes managedFields that a client wrote.
                     let tidy = live.is_none_or(|live| live["metadata"]["managedFields"].is_null());
                     assert!(
-                        !tidy || content(&twice) == content(&once),
+                        !tidy || without_managed_fields(&twice) == without_managed_fields(&once),
                         "a repeated apply changes {once} to {twice}"
                     );
                     assert_eq!(again(&twice), twice, "a repeated apply changes ownership");
@@ -240,7 +240,7 @@ pub fn apply(bytes: &[u8]) {
 }
 
 /// Returns an object without its managedFields.
-fn content(object: &Value) -> Value {
+fn without_managed_fields(object: &Value) -> Value {
     let mut object = object.clone();
     if let Some(metadata) = object["metadata"].as_object_mut() {
         metadata.remove("managedFields");
@@ -259,7 +259,7 @@ fn owns(object: &Value, manager: &str) -> bool {
 /// Checks that creates and updates store valid managedFields, whatever a client writes there. The input is an object and its
 /// next state, separated by the first newline.
 pub fn update(bytes: &[u8]) {
-    let Some((first, second)) = two(bytes) else {
+    let Some((first, second)) = parse_two_documents(bytes) else {
         return;
     };
     for ty in TYPES.iter() {
@@ -324,9 +324,9 @@ pub fn token(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
     };
-    if let Ok(token) = Token::decode(text) {
+    if let Ok(token) = ContinueToken::decode(text) {
         assert_eq!(
-            Token::decode(&token.encode()).as_ref(),
+            ContinueToken::decode(&token.encode()).as_ref(),
             Ok(&token),
             "{text:?}"
         );
@@ -357,7 +357,7 @@ pub fn cel(bytes: &[u8]) {
     let (Ok(rule), Ok(spec)) = (std::str::from_utf8(rule), body::json(object)) else {
         return;
     };
-    let schema = ruled(rule, None);
+    let schema = schema_with_rule(rule, None);
     if !admit(&schema) {
         return;
     }
@@ -386,13 +386,13 @@ pub fn schema(bytes: &[u8]) {
 /// Checks that compiling any text as a CEL rule or `messageExpression` does not panic.
 pub fn rule(bytes: &[u8]) {
     if let Ok(text) = std::str::from_utf8(bytes) {
-        admit(&ruled(text, None));
-        admit(&ruled("true", Some(text)));
+        admit(&schema_with_rule(text, None));
+        admit(&schema_with_rule("true", Some(text)));
     }
 }
 
 /// Returns a schema with fields of many types and one CEL rule, with an optional `messageExpression`.
-fn ruled(rule: &str, message: Option<&str>) -> Value {
+fn schema_with_rule(rule: &str, message: Option<&str>) -> Value {
     let mut rule = json!({"rule": rule});
     if let Some(message) = message {
         rule["messageExpression"] = message.into();
@@ -429,13 +429,13 @@ mod tests {
     /// If every rule were rejected, [`cel`] would never evaluate one.
     #[test]
     fn a_plain_rule_is_admitted_and_runs() {
-        let schema = ruled("self.n > 1 && self.m.all(k, k != 'x')", None);
+        let schema = schema_with_rule("self.n > 1 && self.m.all(k, k != 'x')", None);
         assert!(admit(&schema));
         let schema = crd::Schema::read(&schema);
         let object = json!({"spec": {"n": 1, "m": {}}});
         assert_eq!(schema.check(&object), []);
         assert_eq!(schema.check_rules(&object, None).len(), 1);
-        assert!(!admit(&ruled("true", Some("1"))));
-        assert!(admit(&ruled("true", Some("'no: ' + self.s"))));
+        assert!(!admit(&schema_with_rule("true", Some("1"))));
+        assert!(admit(&schema_with_rule("true", Some("'no: ' + self.s"))));
     }
 }

@@ -27,7 +27,7 @@ pub enum Outcome {
     Found(Option<u64>),
     Done,
     /// The precondition failed.
-    Refused,
+    Rejected,
     /// No definite response: the call may have taken effect, may still take effect, or may never do so.
     Unknown,
 }
@@ -50,7 +50,7 @@ pub struct Operation {
 
 impl Operation {
     /// Returns the time by which the operation has taken effect, or `None` if its outcome is unknown.
-    fn over(&self) -> Option<u64> {
+    fn completed_at(&self) -> Option<u64> {
         (self.outcome != Outcome::Unknown).then_some(self.ended)
     }
 
@@ -63,7 +63,7 @@ impl Operation {
     }
 
     /// Returns the value that the register must have held before the operation.
-    fn wants(&self) -> Option<u64> {
+    fn required_value(&self) -> Option<u64> {
         match (self.call, self.outcome) {
             (_, Outcome::Found(found)) => found,
             (Call::Swap { from, .. }, Outcome::Done) => Some(from),
@@ -82,7 +82,7 @@ impl Operation {
         };
         match self.outcome {
             Outcome::Found(found) if found == state => Ok(state),
-            Outcome::Refused if !holds => Ok(state),
+            Outcome::Rejected if !holds => Ok(state),
             Outcome::Done | Outcome::Unknown if holds => Ok(next),
             _ => Err(Impossible),
         }
@@ -122,11 +122,11 @@ impl Ordered {
 }
 
 /// Replaces every value that no operation observes. Such values are interchangeable.
-const UNNAMED: u64 = u64::MAX;
+const UNOBSERVED: u64 = u64::MAX;
 
 /// Replaces the values that no read returned and no swap compares with [`UNOBSERVED`].
-fn unname(history: &mut [Operation]) {
-    let named: HashSet<u64> = history
+fn merge_unobserved_values(history: &mut [Operation]) {
+    let observed: HashSet<u64> = history
         .iter()
         .filter_map(|operation| match (operation.call, operation.outcome) {
             (Call::Swap { from, .. }, _) => Some(from),
@@ -137,9 +137,9 @@ fn unname(history: &mut [Operation]) {
     for operation in history {
         if let Call::Create(value) | Call::Put(value) | Call::Swap { to: value, .. } =
             &mut operation.call
-            && !named.contains(value)
+            && !observed.contains(value)
         {
-            *value = UNNAMED;
+            *value = UNOBSERVED;
         }
     }
 }
@@ -148,14 +148,17 @@ fn unname(history: &mut [Operation]) {
 pub fn is_linearizable(history: &[Operation]) -> bool {
     let mut history = history.to_vec();
     history.sort_by_key(|operation| operation.begun);
-    unname(&mut history);
+    merge_unobserved_values(&mut history);
     let nothing = Ordered(vec![0; history.len().div_ceil(64)].into());
     let mut tried = HashSet::new();
     let mut open = vec![(nothing, None)];
     while let Some((ordered, state)) = open.pop() {
         let rest = || (0..history.len()).filter(|number| !ordered.has(*number));
         // An operation that started after this time must follow the operation that ended at it.
-        let Some(first_end) = rest().filter_map(|number| history[number].over()).min() else {
+        let Some(first_end) = rest()
+            .filter_map(|number| history[number].completed_at())
+            .min()
+        else {
             return true;
         };
         let next = rest().take_while(|number| history[*number].begun <= first_end);
@@ -163,22 +166,22 @@ pub fn is_linearizable(history: &[Operation]) -> bool {
         let mut same = HashSet::new();
         let next = next.filter(|number| {
             let operation = &history[*number];
-            operation.over().is_some() || same.insert(operation.call)
+            operation.completed_at().is_some() || same.insert(operation.call)
         });
         let mut next: Vec<_> = next.collect();
         // Try a call with an unknown outcome early only if a following operation needs its value. Otherwise each such call
         // would double the search. The last candidate in this order is tried first.
-        let wanted: HashSet<u64> = next
+        let required: HashSet<u64> = next
             .iter()
-            .filter(|number| history[**number].over().is_some())
-            .filter_map(|number| history[*number].wants())
+            .filter(|number| history[**number].completed_at().is_some())
+            .filter_map(|number| history[*number].required_value())
             .collect();
         next.sort_by_key(|number| {
             let operation = &history[*number];
-            let is_wanted = operation
+            let is_required = operation
                 .value()
-                .is_some_and(|value| wanted.contains(&value));
-            Reverse((operation.over().unwrap_or(u64::MAX), !is_wanted))
+                .is_some_and(|value| required.contains(&value));
+            Reverse((operation.completed_at().unwrap_or(u64::MAX), !is_required))
         });
         for number in next {
             if let Ok(next) = history[number].after(state) {
@@ -212,9 +215,9 @@ mod tests {
     type Calls<'a> = &'a [(Call, Outcome, u64, u64)];
 
     #[test]
-    fn what_can_be_explained_and_what_cannot() {
+    fn histories_are_accepted_or_rejected() {
         use Call::{Create, Delete, Put, Read, Swap};
-        use Outcome::{Done, Found, Refused, Unknown};
+        use Outcome::{Done, Found, Rejected, Unknown};
         let swap = |from, to| Swap { from, to };
         let table: &[(&str, bool, Calls<'_>)] = &[
             ("nothing", true, &[]),
@@ -257,13 +260,13 @@ mod tests {
                 &[
                     (Create(1), Done, 0, 1),
                     (swap(1, 2), Done, 2, 9),
-                    (swap(1, 3), Refused, 2, 9),
+                    (swap(1, 3), Rejected, 2, 9),
                 ],
             ),
             (
                 "rejected although the precondition held",
                 false,
-                &[(Create(1), Done, 0, 1), (swap(1, 2), Refused, 2, 3)],
+                &[(Create(1), Done, 0, 1), (swap(1, 2), Rejected, 2, 3)],
             ),
             (
                 "acknowledged and lost",
@@ -316,7 +319,7 @@ mod tests {
 
     /// The search must stay fast with the many unknown outcomes that a long fault causes.
     #[test]
-    fn what_is_unknown_does_not_multiply_the_search() {
+    fn unknown_outcomes_do_not_blow_up_the_search() {
         let mut history = vec![operation(Call::Create(1), Outcome::Done, 0, 1)];
         for number in 0..40 {
             let unknown = operation(Call::Put(100 + number), Outcome::Unknown, 2 + number, 50);
@@ -329,7 +332,7 @@ mod tests {
 
     /// The search must also stay fast if no client reads the values that were written during the fault.
     #[test]
-    fn what_is_unknown_and_never_read_does_not_multiply_it_either() {
+    fn unread_unknown_outcomes_do_not_blow_up_the_search() {
         let mut history = vec![operation(Call::Create(1), Outcome::Done, 0, 1)];
         for number in 0..30 {
             let calls = [
@@ -368,7 +371,7 @@ mod tests {
                 } else if let Ok(next) = made.after(state) {
                     state = next;
                 } else {
-                    made.outcome = Outcome::Refused;
+                    made.outcome = Outcome::Rejected;
                 }
                 history.push(made);
             }

@@ -6,23 +6,23 @@ use serde_json::{Value, json};
 use crate::ca::Identity;
 
 /// Builds a kubeconfig with one cluster, one user with a token, and one context, all called `name`.
-pub fn with_token(name: &str, server: &str, authority: &str, token: &str) -> String {
-    write(name, server, authority, &json!({"token": token}))
+pub fn with_token(name: &str, server: &str, ca_pem: &str, token: &str) -> String {
+    write(name, server, ca_pem, &json!({"token": token}))
 }
 
 /// Builds a kubeconfig like [`with_token`], but with a client certificate.
-pub fn with_certificate(name: &str, server: &str, authority: &str, identity: &Identity) -> String {
+pub fn with_certificate(name: &str, server: &str, ca_pem: &str, identity: &Identity) -> String {
     let encode = |text: &str| BASE64_STANDARD.encode(text);
     let user = json!({
         "client-certificate-data": encode(&identity.certificate), "client-key-data": encode(&identity.key),
     });
-    write(name, server, authority, &user)
+    write(name, server, ca_pem, &user)
 }
 
-fn write(name: &str, server: &str, authority: &str, user: &Value) -> String {
+fn write(name: &str, server: &str, ca_pem: &str, user: &Value) -> String {
     let config = json!({
         "apiVersion": "v1", "kind": "Config", "current-context": name,
-        "clusters": [{"name": name, "cluster": {"server": server, "certificate-authority-data": BASE64_STANDARD.encode(authority)}}],
+        "clusters": [{"name": name, "cluster": {"server": server, "certificate-authority-data": BASE64_STANDARD.encode(ca_pem)}}],
         "users": [{"name": name, "user": user}],
         "contexts": [{"name": name, "context": {"cluster": name, "user": name}}],
     });

@@ -3,19 +3,19 @@
 use std::process::ExitCode;
 
 /// The targets that were missed, one line each.
-pub type Missed = Vec<String>;
+pub type MissedTargets = Vec<String>;
 /// An error that prevented the measurement.
-pub type Failed = Box<dyn std::error::Error + Send + Sync>;
+pub type LoadError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Records a missed target if `measured` exceeds `target`. Both are in milliseconds.
-pub fn hold(missed: &mut Missed, what: &str, measured: f64, bar: f64) {
-    if measured > bar {
-        missed.push(format!("{what}: {measured:.0} ms, target {bar:.0} ms"));
+pub fn check_target(missed: &mut MissedTargets, what: &str, measured: f64, target: f64) {
+    if measured > target {
+        missed.push(format!("{what}: {measured:.0} ms, target {target:.0} ms"));
     }
 }
 
 /// Prints the error or the missed targets. Returns exit code 1 if there are any.
-pub fn conclude(program: &str, outcome: Result<Missed, Failed>) -> ExitCode {
+pub fn report_outcome(program: &str, outcome: Result<MissedTargets, LoadError>) -> ExitCode {
     match outcome {
         Ok(missed) => {
             for missed in &missed {

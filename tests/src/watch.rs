@@ -17,13 +17,13 @@ pub struct Watch {
 impl Watch {
     /// Opens a watch. `path` may have a query, but must not contain `watch=true`.
     pub async fn open(connection: &mut Connection, path: &str) -> Result<Self, WireError> {
-        let joint = if path.contains('?') { '&' } else { '?' };
-        let path = format!("{path}{joint}watch=true");
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let path = format!("{path}{separator}watch=true");
         let response = connection
             .open(Method::GET, &path, "", Bytes::new())
             .await?;
         if response.status() != StatusCode::OK {
-            return Err(WireError::Refused(response.status()));
+            return Err(WireError::Rejected(response.status()));
         }
         Ok(Self {
             body: response.into_body(),
@@ -42,8 +42,8 @@ impl Watch {
             match self.body.frame().await {
                 None => return Ok(None),
                 Some(frame) => {
-                    if let Ok(piece) = frame?.into_data() {
-                        self.pending.extend_from_slice(&piece);
+                    if let Ok(chunk) = frame?.into_data() {
+                        self.pending.extend_from_slice(&chunk);
                     }
                 }
             }

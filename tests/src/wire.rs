@@ -15,10 +15,10 @@ use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
 
 /// HTTP/2 keep-alive interval and timeout, as in the agent.
-const PING: Duration = Duration::from_secs(10);
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// Flow-control windows in bytes: a small one that applies backpressure early, and the stream window of client-go.
-const NARROW: u32 = 64 << 10;
-const WIDE: u32 = 4 << 20;
+const SMALL_WINDOW: u32 = 64 << 10;
+const LARGE_WINDOW: u32 = 4 << 20;
 
 /// A failed request.
 #[derive(Debug, thiserror::Error)]
@@ -32,20 +32,20 @@ pub enum WireError {
     #[error("no response within {0:?}")]
     Deadline(Duration),
     #[error("request rejected: {0}")]
-    Refused(StatusCode),
+    Rejected(StatusCode),
     #[error("the response is not JSON: {0}")]
     Json(#[from] serde_json::Error),
 }
 
 /// A complete HTTP response.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct WireResponse {
     pub code: StatusCode,
     pub headers: http::HeaderMap,
     pub body: Bytes,
 }
 
-impl Answer {
+impl WireResponse {
     pub fn json(&self) -> Result<Value, WireError> {
         Ok(serde_json::from_slice(&self.body)?)
     }
@@ -67,8 +67,8 @@ pub struct Endpoint {
 }
 
 enum Sender {
-    One(http1::SendRequest<Full<Bytes>>),
-    Two(http2::SendRequest<Full<Bytes>>),
+    Http1(http1::SendRequest<Full<Bytes>>),
+    Http2(http2::SendRequest<Full<Bytes>>),
 }
 
 /// One connection. It closes when it is dropped.
@@ -83,12 +83,12 @@ pub struct Connection {
 impl Endpoint {
     /// Connects, using HTTP/2 if both sides offer it.
     pub async fn connect(&self) -> Result<Connection, WireError> {
-        self.connect_with(NARROW).await
+        self.connect_with(SMALL_WINDOW).await
     }
 
     /// Connects with a large flow-control window, for clients that receive a lot of data.
     pub async fn connect_wide(&self) -> Result<Connection, WireError> {
-        self.connect_with(WIDE).await
+        self.connect_with(LARGE_WINDOW).await
     }
 
     async fn connect_with(&self, window: u32) -> Result<Connection, WireError> {
@@ -104,14 +104,14 @@ impl Endpoint {
         let stream = TlsConnector::from(self.tls.clone())
             .connect(name, stream)
             .await?;
-        let two = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
         let io = TokioIo::new(stream);
-        let (sender, driver) = if two {
+        let (sender, driver) = if is_http2 {
             // Keep the buffers small, because one process holds the connections of a whole fleet.
             let (sender, connection) = http2::Builder::new(TokioExecutor::new())
                 .timer(TokioTimer::new())
-                .keep_alive_interval(PING)
-                .keep_alive_timeout(PING)
+                .keep_alive_interval(KEEP_ALIVE)
+                .keep_alive_timeout(KEEP_ALIVE)
                 .keep_alive_while_idle(true)
                 .initial_stream_window_size(window)
                 .initial_connection_window_size(window)
@@ -121,13 +121,13 @@ impl Endpoint {
                 .handshake(io)
                 .await?;
             (
-                Sender::Two(sender),
+                Sender::Http2(sender),
                 tokio::spawn(async move { drop(connection.await) }),
             )
         } else {
             let (sender, connection) = http1::handshake(io).await?;
             (
-                Sender::One(sender),
+                Sender::Http1(sender),
                 tokio::spawn(async move { drop(connection.await) }),
             )
         };
@@ -146,7 +146,7 @@ impl Endpoint {
         method: Method,
         path: &str,
         body: Option<&Value>,
-    ) -> Result<Answer, WireError> {
+    ) -> Result<WireResponse, WireError> {
         self.connect()
             .await?
             .send(
@@ -167,11 +167,11 @@ impl Connection {
     /// Returns another handle to this connection, for concurrent requests with their own deadline. Returns `None` unless the
     /// connection uses HTTP/2.
     pub fn share(&self, deadline: Duration) -> Option<Self> {
-        let Sender::Two(sender) = &self.sender else {
+        let Sender::Http2(sender) = &self.sender else {
             return None;
         };
         Some(Self {
-            sender: Sender::Two(sender.clone()),
+            sender: Sender::Http2(sender.clone()),
             authority: self.authority.clone(),
             bearer: self.bearer.clone(),
             deadline,
@@ -179,16 +179,16 @@ impl Connection {
         })
     }
 
-    pub async fn get(&mut self, path: &str) -> Result<Answer, WireError> {
+    pub async fn get(&mut self, path: &str) -> Result<WireResponse, WireError> {
         self.send(Method::GET, path, "", Bytes::new()).await
     }
 
-    pub async fn post(&mut self, path: &str, body: &Value) -> Result<Answer, WireError> {
+    pub async fn post(&mut self, path: &str, body: &Value) -> Result<WireResponse, WireError> {
         self.send(Method::POST, path, "application/json", encode(body))
             .await
     }
 
-    pub async fn put(&mut self, path: &str, body: &Value) -> Result<Answer, WireError> {
+    pub async fn put(&mut self, path: &str, body: &Value) -> Result<WireResponse, WireError> {
         self.send(Method::PUT, path, "application/json", encode(body))
             .await
     }
@@ -198,7 +198,7 @@ impl Connection {
         &mut self,
         path: &str,
         body: &(impl Serialize + Sync),
-    ) -> Result<Answer, WireError> {
+    ) -> Result<WireResponse, WireError> {
         self.send(
             Method::PATCH,
             path,
@@ -215,13 +215,13 @@ impl Connection {
         path: &str,
         content: &str,
         body: Bytes,
-    ) -> Result<Answer, WireError> {
+    ) -> Result<WireResponse, WireError> {
         let deadline = self.deadline;
         let exchange = async {
             let response = self.open(method, path, content, body).await?;
             let (parts, body) = response.into_parts();
             let body = body.collect().await?.to_bytes();
-            Ok(Answer {
+            Ok(WireResponse {
                 code: parts.status,
                 headers: parts.headers,
                 body,
@@ -242,8 +242,8 @@ impl Connection {
     ) -> Result<http::Response<hyper::body::Incoming>, WireError> {
         let mut request = Request::builder().method(method);
         request = match &self.sender {
-            Sender::One(_) => request.uri(path).header(header::HOST, &self.authority),
-            Sender::Two(_) => request.uri(format!("https://{}{path}", self.authority)),
+            Sender::Http1(_) => request.uri(path).header(header::HOST, &self.authority),
+            Sender::Http2(_) => request.uri(format!("https://{}{path}", self.authority)),
         };
         if !content.is_empty() {
             request = request.header(header::CONTENT_TYPE, content);
@@ -252,13 +252,13 @@ impl Connection {
             request = request.header(header::AUTHORIZATION, format!("Bearer {bearer}"));
         }
         let request = request.body(Full::new(body))?;
-        let answer = async {
+        let response = async {
             match &mut self.sender {
-                Sender::One(sender) => sender.send_request(request).await,
-                Sender::Two(sender) => sender.send_request(request).await,
+                Sender::Http1(sender) => sender.send_request(request).await,
+                Sender::Http2(sender) => sender.send_request(request).await,
             }
         };
-        let answer = tokio::time::timeout(self.deadline, answer).await;
-        Ok(answer.map_err(|_| WireError::Deadline(self.deadline))??)
+        let response = tokio::time::timeout(self.deadline, response).await;
+        Ok(response.map_err(|_| WireError::Deadline(self.deadline))??)
     }
 }

@@ -45,7 +45,7 @@ fn fields() -> impl Strategy<Value = Value> {
 }
 
 /// Generates objects that mostly match the schemas of the fuzz target.
-fn thing() -> impl Strategy<Value = Value> {
+fn arbitrary_object() -> impl Strategy<Value = Value> {
     let scalar = || {
         proptest::sample::select(
             &[
@@ -117,7 +117,7 @@ proptest! {
     }
 
     #[test]
-    fn applies_and_updates(live in thing(), config in thing(), owned in fields()) {
+    fn applies_and_updates(live in arbitrary_object(), config in arbitrary_object(), owned in fields()) {
         fuzz::apply(format!("{live}\n{config}").as_bytes());
         let mut live = live;
         live["metadata"]["managedFields"] = json!([
@@ -129,7 +129,7 @@ proptest! {
     }
 
     #[test]
-    fn strategic_merges(object in thing(), patch in thing(), directive in proptest::sample::select(&[
+    fn strategic_merges(object in arbitrary_object(), patch in arbitrary_object(), directive in proptest::sample::select(&[
         r#"{"$patch":"replace"}"#, r#"{"$patch":"delete"}"#, r#"{"$patch":1}"#, r#"{"$retainKeys":["spec"]}"#,
         r#"{"$setElementOrder/map":[{"k":"b"},{"k":"a"}]}"#, r#"{"$deleteFromPrimitiveList/set":["a"]}"#,
         r#"{"$setElementOrder/set":["b",null]}"#, r#"{"map":[{"$patch":"replace"}]}"#, r#"{"map":[{"k":"a","$patch":"delete"}]}"#, "{}",
@@ -214,7 +214,7 @@ proptest! {
 
 /// A JSON patch that repeatedly copies a document into itself doubles its size with each operation.
 #[test]
-fn a_patch_of_copies_does_not_fill_the_memory() {
+fn repeated_copy_operations_do_not_exhaust_memory() {
     let copy = r#"{"op":"copy","from":"/a","path":"/a/-"}"#;
     let patch = format!("[{}]", vec![copy; 60].join(","));
     fuzz::json_patch(format!("{{\"a\":[\"xxxxxxxxxxxxxxxx\"]}}\n{patch}").as_bytes());

@@ -3,7 +3,7 @@
 //! `cargo run --release -p evenkeel-member --example census`
 
 use evenkeel_member::status::{
-    cache::Census,
+    cache::NodePodCache,
     items::{NodeItem, PodItem},
     summary::{node_summary, resource_summary},
 };
@@ -17,10 +17,10 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const NODES: u32 = 5_000;
 const PODS: u32 = 150_000;
 /// The number of distinct resource requests among the pods.
-const SHAPES: u32 = 400;
+const DISTINCT_REQUESTS: u32 = 400;
 
 /// Returns the resident memory of this process in kB.
-fn resident() -> u64 {
+fn resident_kb() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     status
         .lines()
@@ -31,8 +31,8 @@ fn resident() -> u64 {
 }
 
 fn main() -> Result<(), serde_json::Error> {
-    let before = resident();
-    let mut census = Census::default();
+    let before = resident_kb();
+    let mut cache = NodePodCache::default();
     for node in 0..NODES {
         let item: NodeItem = serde_json::from_value(json!({
             "metadata": {"name": format!("node-{node}"), "uid": format!("node-{node}")},
@@ -41,11 +41,11 @@ fn main() -> Result<(), serde_json::Error> {
                 "conditions": [{"type": "Ready", "status": "True"}],
             },
         }))?;
-        census.put_node(item);
+        cache.put_node(item);
     }
     let started = Instant::now();
     for pod in 0..PODS {
-        let shape = pod % SHAPES;
+        let shape = pod % DISTINCT_REQUESTS;
         let item: PodItem = serde_json::from_value(json!({
             "metadata": {"uid": uuid::Uuid::from_u64_pair(u64::from(pod), 7).to_string(), "name": format!("pod-{pod}")},
             "spec": {
@@ -57,17 +57,17 @@ fn main() -> Result<(), serde_json::Error> {
             },
             "status": {"phase": "Running"},
         }))?;
-        census.put_pod(&item);
+        cache.put_pod(&item);
     }
     let loaded = started.elapsed();
-    let after = resident();
+    let after = resident_kb();
     let models = serde_json::from_value::<Vec<ResourceModel>>(json!([
         {"grade": 0, "ranges": [{"name": "cpu", "min": "0", "max": "32"}, {"name": "memory", "min": "0", "max": "128Gi"}]},
         {"grade": 1, "ranges": [{"name": "cpu", "min": "32", "max": "1k"}, {"name": "memory", "min": "128Gi", "max": "1Ti"}]},
     ]))?;
     let started = Instant::now();
-    let nodes = node_summary(&census);
-    let resources = resource_summary(&census, &models);
+    let nodes = node_summary(&cache);
+    let resources = resource_summary(&cache, &models);
     let summed = started.elapsed();
     println!(
         "{NODES} nodes, {PODS} pods: {} kB more than the {before} kB before",
@@ -75,7 +75,7 @@ fn main() -> Result<(), serde_json::Error> {
     );
     println!(
         "loaded in {loaded:?}; summed in {summed:?}; {} kB at the end",
-        resident()
+        resident_kb()
     );
     println!(
         "nodes ready: {}; cpu requested: {}",

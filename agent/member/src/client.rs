@@ -6,11 +6,11 @@ use http::{Method, Request, header};
 use kube::core::Status;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::response::ask;
+use crate::response::send_request;
 
 /// The error of a request to an API server.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum Failure {
+pub enum RequestError {
     /// The server responded with an error status.
     #[error("{} ({} {})", .0.message, .0.code, .0.reason)]
     Refused(Box<Status>),
@@ -28,7 +28,7 @@ pub enum Failure {
     Unread(String),
 }
 
-impl Failure {
+impl RequestError {
     /// Returns the HTTP status code if the server rejected the request.
     pub fn code(&self) -> Option<u16> {
         match self {
@@ -45,7 +45,7 @@ impl Failure {
     /// still have objects, for example in another version.
     pub fn lacks(&self, name: &str) -> bool {
         matches!(self, Self::Refused(status)
-            if status.code == 404 && status.details.as_ref().is_some_and(|about| about.name == name))
+            if status.code == 404 && status.details.as_ref().is_some_and(|details| details.name == name))
     }
 
     pub fn is_conflict(&self) -> bool {
@@ -62,27 +62,27 @@ impl Failure {
     }
 }
 
-impl From<kube::Error> for Failure {
+impl From<kube::Error> for RequestError {
     fn from(error: kube::Error) -> Self {
         match error {
             kube::Error::Api(status) => Self::Refused(status),
             kube::Error::SerdeError(error) => Self::Garbled(error.to_string()),
-            kube::Error::Service(error) => Self::Silent(chain(error.as_ref())),
-            kube::Error::HyperError(error) => Self::Silent(chain(&error)),
-            error => Self::Silent(chain(&error)),
+            kube::Error::Service(error) => Self::Silent(error_chain(error.as_ref())),
+            kube::Error::HyperError(error) => Self::Silent(error_chain(&error)),
+            error => Self::Silent(error_chain(&error)),
         }
     }
 }
 
 /// Formats an error and its sources as one line, and skips sources whose text is already included.
-pub fn chain(error: &(dyn Error + 'static)) -> String {
+pub fn error_chain(error: &(dyn Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
-        let more = error.to_string();
-        if !text.contains(&more) {
+        let source_text = error.to_string();
+        if !text.contains(&source_text) {
             text.push_str(": ");
-            text.push_str(&more);
+            text.push_str(&source_text);
         }
         cause = error.source();
     }
@@ -91,14 +91,14 @@ pub fn chain(error: &(dyn Error + 'static)) -> String {
 
 /// A client that applies a timeout to every request.
 #[derive(Clone)]
-pub struct Caller {
+pub struct ApiClient {
     client: kube::Client,
-    deadline: Duration,
+    timeout: Duration,
 }
 
-impl Caller {
-    pub fn new(client: kube::Client, deadline: Duration) -> Self {
-        Self { client, deadline }
+impl ApiClient {
+    pub fn new(client: kube::Client, timeout: Duration) -> Self {
+        Self { client, timeout }
     }
 
     pub fn client(&self) -> &kube::Client {
@@ -111,26 +111,26 @@ impl Caller {
         path: &str,
         content_type: &'static str,
         body: Vec<u8>,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, RequestError> {
         let request = Request::builder()
             .method(method)
             .uri(path)
             .header(header::ACCEPT, "application/json")
             .header(header::CONTENT_TYPE, content_type)
             .body(body)
-            .map_err(|error| Failure::Garbled(error.to_string()))?;
-        tokio::time::timeout(self.deadline, ask(&self.client, request))
+            .map_err(|error| RequestError::Garbled(error.to_string()))?;
+        tokio::time::timeout(self.timeout, send_request(&self.client, request))
             .await
-            .map_err(|_| Failure::Late(self.deadline))?
+            .map_err(|_| RequestError::Late(self.timeout))?
     }
 
-    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
         self.send(Method::GET, path, "application/json", Vec::new())
             .await
     }
 
     /// Gets an object, or returns `None` on a 404.
-    pub async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Failure> {
+    pub async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, RequestError> {
         match self.get(path).await {
             Ok(object) => Ok(Some(object)),
             Err(failure) if failure.is_not_found() => Ok(None),
@@ -142,7 +142,7 @@ impl Caller {
         &self,
         path: &str,
         body: &B,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, RequestError> {
         self.send(Method::POST, path, "application/json", encode(body)?)
             .await
     }
@@ -152,7 +152,7 @@ impl Caller {
         &self,
         path: &str,
         body: &B,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, RequestError> {
         let path = format!(
             "{path}?fieldManager={}",
             evenkeel_shared::well_known::AGENT_MANAGER
@@ -167,7 +167,7 @@ impl Caller {
         path: &str,
         body: &B,
         force: bool,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, RequestError> {
         let path = format!(
             "{path}?fieldManager={}&force={force}",
             evenkeel_shared::well_known::AGENT_MANAGER
@@ -183,7 +183,7 @@ impl Caller {
         path: &str,
         body: &B,
         force: bool,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, RequestError> {
         let path = format!(
             "{path}?fieldManager={}&force={force}&dryRun=All",
             evenkeel_shared::well_known::AGENT_MANAGER
@@ -193,11 +193,11 @@ impl Caller {
     }
 
     /// Deletes an object with the given DeleteOptions. A 404 counts as success.
-    pub async fn delete<B: Serialize>(&self, path: &str, options: &B) -> Result<(), Failure> {
-        let answer: Result<serde::de::IgnoredAny, Failure> = self
+    pub async fn delete<B: Serialize>(&self, path: &str, options: &B) -> Result<(), RequestError> {
+        let response: Result<serde::de::IgnoredAny, RequestError> = self
             .send(Method::DELETE, path, "application/json", encode(options)?)
             .await;
-        match answer {
+        match response {
             Ok(_) => Ok(()),
             Err(failure) if failure.is_not_found() => Ok(()),
             Err(failure) => Err(failure),
@@ -205,6 +205,6 @@ impl Caller {
     }
 }
 
-fn encode<B: Serialize>(body: &B) -> Result<Vec<u8>, Failure> {
-    serde_json::to_vec(body).map_err(|error| Failure::Garbled(error.to_string()))
+fn encode<B: Serialize>(body: &B) -> Result<Vec<u8>, RequestError> {
+    serde_json::to_vec(body).map_err(|error| RequestError::Garbled(error.to_string()))
 }

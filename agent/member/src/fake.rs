@@ -9,11 +9,11 @@ use kube::client::Body;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::client::Caller;
+use crate::client::ApiClient;
 
 /// A handle to the server, shared by the client and the test.
 #[derive(Clone, Default)]
-pub struct Fake(Arc<Mutex<State>>);
+pub struct FakeApiServer(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
@@ -22,16 +22,16 @@ struct State {
     /// The write requests, as `METHOD path` without the query.
     writes: Vec<String>,
     /// If set, every request fails with this status.
-    broken: Option<u16>,
+    failing_status: Option<u16>,
     /// If set, every apply fails with this status and a message that quotes the request's data.
-    quoting: Option<u16>,
+    apply_error_status: Option<u16>,
     /// Paths with this prefix are not served.
-    withdrawn: Option<String>,
+    unserved_prefix: Option<String>,
     /// For each path, a field that another manager owns and the conflict message. An apply fails on it unless it is forced.
-    held: BTreeMap<String, (String, String)>,
+    foreign_fields: BTreeMap<String, (String, String)>,
 }
 
-impl Fake {
+impl FakeApiServer {
     /// Stores an object as another client would.
     pub fn put(&self, path: &str, object: Value) {
         self.0.lock().store(path, object);
@@ -51,26 +51,29 @@ impl Fake {
         std::mem::take(&mut self.0.lock().writes)
     }
 
-    pub fn break_down(&self, status: Option<u16>) {
-        self.0.lock().broken = status;
+    pub fn fail_requests(&self, status: Option<u16>) {
+        self.0.lock().failing_status = status;
     }
 
-    pub fn refuse_applies(&self, status: u16) {
-        self.0.lock().quoting = Some(status);
+    pub fn reject_applies(&self, status: u16) {
+        self.0.lock().apply_error_status = Some(status);
     }
 
     /// Stops serving all paths with this prefix. The stored objects are kept.
-    pub fn withdraw(&self, root: &str) {
-        self.0.lock().withdrawn = Some(root.to_owned());
+    pub fn stop_serving(&self, root: &str) {
+        self.0.lock().unserved_prefix = Some(root.to_owned());
     }
 
     /// Makes another field manager own a field of an object.
-    pub fn hold(&self, path: &str, field: &str, message: &str) {
-        let held = (field.to_owned(), message.to_owned());
-        self.0.lock().held.insert(path.to_owned(), held);
+    pub fn set_field_owner(&self, path: &str, field: &str, message: &str) {
+        let foreign_fields = (field.to_owned(), message.to_owned());
+        self.0
+            .lock()
+            .foreign_fields
+            .insert(path.to_owned(), foreign_fields);
     }
 
-    pub fn caller(&self) -> Caller {
+    pub fn client(&self) -> ApiClient {
         let fake = self.clone();
         let service = tower::service_fn(move |request: Request<Body>| {
             let fake = fake.clone();
@@ -93,16 +96,16 @@ impl Fake {
                     .is_some_and(|query| query.contains("force=true"));
                 let path = parts.uri.path();
                 let conflict = fake.0.lock().conflict(path, &kind, forced);
-                let (code, answer) = match conflict {
-                    Some(refused) => refused,
-                    None => fake.0.lock().answer(&parts.method, path, &kind, body),
+                let (code, response) = match conflict {
+                    Some(rejected) => rejected,
+                    None => fake.0.lock().handle(&parts.method, path, &kind, body),
                 };
-                let mut answer = Response::new(Full::new(Bytes::from(answer.to_string())));
-                *answer.status_mut() = code.try_into().unwrap_or_default();
-                Ok::<_, Infallible>(answer)
+                let mut response = Response::new(Full::new(Bytes::from(response.to_string())));
+                *response.status_mut() = code.try_into().unwrap_or_default();
+                Ok::<_, Infallible>(response)
             }
         });
-        Caller::new(
+        ApiClient::new(
             kube::Client::new(service, "default"),
             Duration::from_secs(5),
         )
@@ -132,9 +135,9 @@ impl State {
             return None;
         }
         if forced {
-            self.held.remove(path);
+            self.foreign_fields.remove(path);
         }
-        let (field, message) = self.held.get(path)?;
+        let (field, message) = self.foreign_fields.get(path)?;
         let (code, mut status) = failure(409, "Conflict");
         status["details"] = json!({"causes": [
             {"reason": "FieldManagerConflict", "field": field, "message": message}]});
@@ -149,12 +152,12 @@ impl State {
         (!self.objects.contains_key(&namespace)).then(|| name.to_owned())
     }
 
-    fn answer(&mut self, method: &Method, path: &str, kind: &str, body: Value) -> (u16, Value) {
-        if let Some(code) = self.broken {
+    fn handle(&mut self, method: &Method, path: &str, kind: &str, body: Value) -> (u16, Value) {
+        if let Some(code) = self.failing_status {
             return failure(code, "Broken");
         }
-        let withdrawn = self.withdrawn.as_deref();
-        if withdrawn.is_some_and(|root| path.starts_with(root)) {
+        let unserved_prefix = self.unserved_prefix.as_deref();
+        if unserved_prefix.is_some_and(|root| path.starts_with(root)) {
             return failure(404, "404 page not found");
         }
         if method != Method::GET {
@@ -173,7 +176,7 @@ impl State {
                 (201, self.store(&path, body))
             }
             ("PATCH", current) if kind.contains("apply") => {
-                if let Some(code) = self.quoting {
+                if let Some(code) = self.apply_error_status {
                     let (code, mut status) = failure(code, "Invalid");
                     let quote = body["data"].to_string();
                     status["details"] = json!({"causes": [{"field": "data[k]", "message": quote}]});

@@ -4,19 +4,20 @@ use std::borrow::Cow;
 
 use serde::de::DeserializeOwned;
 
-use crate::client::Failure;
+use crate::client::RequestError;
 
 /// serde_json parses the string under this key as nested JSON with a fresh depth limit, which allows a stack overflow.
 const RESERVED: &str = "$serde_json::private::RawValue";
 
 /// Decodes JSON, and appends `_` to any key that equals [`RESERVED`]. Rejecting the key would let any user who can write one pod
 /// make the list of all pods unreadable.
-pub fn decode<T: DeserializeOwned>(text: &[u8]) -> Result<T, Failure> {
-    serde_json::from_slice(&renamed(text)).map_err(|error| Failure::Garbled(error.to_string()))
+pub fn decode<T: DeserializeOwned>(text: &[u8]) -> Result<T, RequestError> {
+    serde_json::from_slice(&rename_reserved_keys(text))
+        .map_err(|error| RequestError::Garbled(error.to_string()))
 }
 
 /// Renames reserved keys. The text is copied only if it contains one.
-fn renamed(text: &[u8]) -> Cow<'_, [u8]> {
+fn rename_reserved_keys(text: &[u8]) -> Cow<'_, [u8]> {
     // Any other spelling of the key has an escape of this form.
     let is_plain = |text: &str| !text.contains(RESERVED) && !text.contains("\\u00");
     if std::str::from_utf8(text).is_ok_and(is_plain) {

@@ -13,6 +13,7 @@
 pub mod backoff;
 pub mod client;
 pub mod clock;
+mod compat;
 pub mod deliver;
 #[cfg(test)]
 mod fake;
@@ -22,3 +23,5 @@ pub mod metrics;
 mod response;
 pub mod status;
 pub mod watcher;
+
+pub use crate::compat::root::*;

@@ -11,30 +11,30 @@ use tokio::{
 };
 
 use crate::{
-    client::Caller,
-    deliver::{Engine, works_of},
+    client::ApiClient,
+    deliver::{WorkController, works_path},
     metrics::Metrics,
     status::{
-        cache::Census,
+        cache::NodePodCache,
         items::{NodeItem, PodItem},
-        pod_locations::Asked,
+        pod_locations::PodLocationIndex,
         report,
-        report::Report,
+        report::StatusReport,
         summary::{node_summary, resource_summary},
-        topology::Surveyor,
-        watchers::{Count, NodeSink, PodSink, Served, Standing, keep_served},
+        topology::TopologyReporter,
+        watchers::{CacheHandle, ClusterState, DiscoveryState, NodeSink, PodSink, run_discovery},
     },
-    watcher::{Target, follow},
+    watcher::{WatchTarget, list_and_watch},
 };
 
 /// The clients and settings that are needed to manage one member.
-pub struct Site {
+pub struct MemberRuntime {
     /// The name of the member's Cluster.
     pub cluster: String,
-    pub control: Caller,
-    pub member: Caller,
+    pub control: ApiClient,
+    pub member: ApiClient,
     /// The current Cluster object.
-    pub standing: watch::Receiver<Standing>,
+    pub standing: watch::Receiver<ClusterState>,
     /// Whether the Cluster's Ready condition is True. Failed Works are retried when it becomes True.
     pub ready: watch::Receiver<bool>,
     /// The node labels that are reported in addition to the default topology labels.
@@ -45,115 +45,115 @@ pub struct Site {
 }
 
 /// The cached nodes, pods and API discovery data from which a Cluster's status is computed.
-pub struct Findings {
-    census: Arc<Mutex<Census>>,
-    served: watch::Receiver<Served>,
-    counted: watch::Receiver<bool>,
+pub struct StatusSource {
+    cache: Arc<Mutex<NodePodCache>>,
+    discovery: watch::Receiver<DiscoveryState>,
+    synced: watch::Receiver<bool>,
     metrics: Metrics,
 }
 
-impl Site {
+impl MemberRuntime {
     /// Spawns all tasks for the member into `tasks`. They run until they are aborted.
-    pub fn open(self, tasks: &mut JoinSet<()>) -> Findings {
+    pub fn open(self, tasks: &mut JoinSet<()>) -> StatusSource {
         let Self {
             cluster,
             control,
             member,
-            standing,
+            standing: current,
             ready,
             topology_keys,
             period,
             metrics,
         } = self;
-        let census = Arc::new(Mutex::new(Census::with_labels(topology_keys)));
-        let (complete, counted) = watch::channel(false);
-        let count = Count {
-            census: Arc::clone(&census),
+        let cache = Arc::new(Mutex::new(NodePodCache::with_labels(topology_keys)));
+        let (complete, synced) = watch::channel(false);
+        let count = CacheHandle {
+            census: Arc::clone(&cache),
             complete,
         };
-        let (sender, served) = watch::channel(Served::default());
+        let (sender, served) = watch::channel(DiscoveryState::default());
         let discover = Arc::new(Notify::new());
-        let everything = |path: &str| Target {
+        let watch_all = |path: &str| WatchTarget {
             path: path.to_owned(),
             selector: String::new(),
         };
-        tasks.spawn(follow::<NodeItem>(
+        tasks.spawn(list_and_watch::<NodeItem>(
             member.client().clone(),
-            everything("/api/v1/nodes"),
+            watch_all("/api/v1/nodes"),
             metrics.clone(),
             NodeSink(count.clone()),
         ));
-        tasks.spawn(follow::<PodItem>(
+        tasks.spawn(list_and_watch::<PodItem>(
             member.client().clone(),
-            everything("/api/v1/pods"),
+            watch_all("/api/v1/pods"),
             metrics.clone(),
             PodSink(count),
         ));
-        tasks.spawn(keep_served(member.clone(), sender, Arc::clone(&discover)));
-        let asked = Arc::new(Asked::default());
-        let surveyor = Surveyor {
+        tasks.spawn(run_discovery(member.clone(), sender, Arc::clone(&discover)));
+        let pod_locations = Arc::new(PodLocationIndex::default());
+        let reporter = TopologyReporter {
             control: control.clone(),
-            works: works_of(&cluster),
+            works: works_path(&cluster),
             cluster: cluster.clone(),
-            census: Arc::clone(&census),
-            counted: counted.clone(),
-            asked: Arc::clone(&asked),
-            standing,
+            census: Arc::clone(&cache),
+            counted: synced.clone(),
+            asked: Arc::clone(&pod_locations),
+            standing: current,
             period,
         };
-        tasks.spawn(surveyor.run());
-        let engine = Engine {
+        tasks.spawn(reporter.run());
+        let engine = WorkController {
             cluster,
             control,
             member,
             served: served.clone(),
             discover,
             ready,
-            asked,
+            asked: pod_locations,
             metrics: metrics.clone(),
         };
         tasks.spawn(engine.run());
-        Findings {
-            census,
-            served,
-            counted,
+        StatusSource {
+            cache,
+            discovery: served,
+            synced,
             metrics,
         }
     }
 }
 
-impl Findings {
+impl StatusSource {
     /// Returns whether API discovery and the first lists of nodes and pods have completed.
     pub fn is_complete(&self) -> bool {
-        self.served.borrow().known && *self.counted.borrow()
+        self.discovery.borrow().known && *self.synced.borrow()
     }
 
     /// Waits until the discovery data changes or the node and pod cache has synced.
     pub async fn changed(&mut self) {
         tokio::select! {
-            Ok(()) = self.served.changed() => {}
-            Ok(()) = self.counted.changed() => {}
+            Ok(()) = self.discovery.changed() => {}
+            Ok(()) = self.synced.changed() => {}
             else => std::future::pending().await,
         }
     }
 
     /// Returns the Cluster's status fields that are known so far, except for the Ready condition.
-    pub fn report(&self, cluster: &Cluster, now: Timestamp) -> Report {
-        let served = self.served.borrow().clone();
-        let census = self.census.lock();
+    pub fn report(&self, cluster: &Cluster, now: Timestamp) -> StatusReport {
+        let served = self.discovery.borrow().clone();
+        let cache = self.cache.lock();
         let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
-        self.metrics.nodes.set(count(census.node_count()));
-        self.metrics.pods.set(count(census.pod_count()));
-        let counted = census.is_complete();
-        Report {
+        self.metrics.nodes.set(count(cache.node_count()));
+        self.metrics.pods.set(count(cache.pod_count()));
+        let synced = cache.is_complete();
+        StatusReport {
             ready: None,
             complete: served
                 .known
                 .then(|| report::complete(&served.catalogue, now)),
             version: served.version,
             apis: served.known.then(|| served.catalogue.enablements()),
-            nodes: counted.then(|| node_summary(&census)),
-            resources: counted.then(|| resource_summary(&census, &cluster.spec.resource_models)),
+            nodes: synced.then(|| node_summary(&cache)),
+            resources: synced.then(|| resource_summary(&cache, &cluster.spec.resource_models)),
         }
     }
 }

@@ -28,14 +28,14 @@ pub struct Command {
 }
 
 /// The limit that keeps the sum of an instant and a duration from overflowing.
-const LONGEST: Duration = Duration::from_hours(366 * 24);
+const MAX_DURATION: Duration = Duration::from_hours(366 * 24);
 
 /// A duration such as `10s` or `1m30s`, of at most one year.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub struct Span(pub Duration);
+pub struct DurationFlag(pub Duration);
 
-impl FromStr for Span {
+impl FromStr for DurationFlag {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -43,14 +43,16 @@ impl FromStr for Span {
             return Err("must not be negative".to_owned());
         }
         match humantime::parse_duration(text) {
-            Ok(duration) if duration > LONGEST => Err("must not be longer than a year".to_owned()),
+            Ok(duration) if duration > MAX_DURATION => {
+                Err("must not be longer than a year".to_owned())
+            }
             Ok(duration) => Ok(Self(duration)),
             Err(error) => Err(format!("not a duration such as 10s or 1m30s: {error}")),
         }
     }
 }
 
-impl TryFrom<String> for Span {
+impl TryFrom<String> for DurationFlag {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -214,7 +216,7 @@ pub struct Flags {
         value_name = "DURATION",
         help_heading = "Health checks and heartbeat"
     )]
-    pub cluster_status_update_frequency: Option<Span>,
+    pub cluster_status_update_frequency: Option<DurationFlag>,
     /// Timeout of one health probe, including connecting. Must be less than --cluster-status-update-frequency [default: 5s]
     #[arg(
         long,
@@ -222,7 +224,7 @@ pub struct Flags {
         value_name = "DURATION",
         help_heading = "Health checks and heartbeat"
     )]
-    pub probe_timeout: Option<Span>,
+    pub probe_timeout: Option<DurationFlag>,
     /// How long probes must succeed before the Ready condition changes back to True [default: 30s]
     #[arg(
         long,
@@ -230,7 +232,7 @@ pub struct Flags {
         value_name = "DURATION",
         help_heading = "Health checks and heartbeat"
     )]
-    pub cluster_success_threshold: Option<Span>,
+    pub cluster_success_threshold: Option<DurationFlag>,
     /// How long probes must fail before the Ready condition changes to False [default: 30s]
     #[arg(
         long,
@@ -238,7 +240,7 @@ pub struct Flags {
         value_name = "DURATION",
         help_heading = "Health checks and heartbeat"
     )]
-    pub cluster_failure_threshold: Option<Span>,
+    pub cluster_failure_threshold: Option<DurationFlag>,
     /// Duration of the cluster's heartbeat Lease, in whole seconds [default: 40s]
     #[arg(
         long,
@@ -246,7 +248,7 @@ pub struct Flags {
         value_name = "DURATION",
         help_heading = "Health checks and heartbeat"
     )]
-    pub cluster_lease_duration: Option<Span>,
+    pub cluster_lease_duration: Option<DurationFlag>,
     /// Interval between Lease renewals, as a fraction of --cluster-lease-duration between 0 and 1 [default: 0.25]
     #[arg(
         long,
@@ -262,7 +264,7 @@ pub struct Flags {
         value_name = "DURATION",
         help_heading = "Health checks and heartbeat"
     )]
-    pub cluster_monitor_grace_period: Option<Span>,
+    pub cluster_monitor_grace_period: Option<DurationFlag>,
 
     /// Listen address for /healthz, /readyz and /metrics [default: 127.0.0.1:10357]
     #[arg(
@@ -301,19 +303,19 @@ macro_rules! first_of {
 impl Flags {
     /// Fills unset flags from `base`. Setting either token flag or either CA flag also overrides its alternative in `base`.
     #[must_use]
-    pub fn over(self, mut under: Self) -> Self {
+    pub fn merged_over(self, mut base: Self) -> Self {
         if self.token.is_some() || self.token_file.is_some() {
-            under.token = None;
-            under.token_file = None;
+            base.token = None;
+            base.token_file = None;
         }
         if self.ca_pin.is_some() || self.ca_file.is_some() {
-            under.ca_pin = None;
-            under.ca_file = None;
+            base.ca_pin = None;
+            base.ca_file = None;
         }
         let over = self;
         first_of!(
             over,
-            under,
+            base,
             server,
             fallback_server,
             token,

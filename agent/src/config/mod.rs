@@ -7,17 +7,17 @@ mod tests;
 use std::{fmt, net::SocketAddr, path::PathBuf, time::Duration};
 
 use evenkeel_shared::{topology::NODE_LABELS, validate::names};
-pub use flags::{Command, Flags, LogFormat, Span};
+pub use flags::{Command, DurationFlag, Flags, LogFormat};
 use http::Uri;
 
 use crate::transport::Servers;
 
 /// The lower limit of the renewal interval, because each renewal is a write to the control plane.
-const SHORTEST_LEASE_INTERVAL: Duration = Duration::from_millis(100);
+const MIN_LEASE_INTERVAL: Duration = Duration::from_millis(100);
 /// The limit on extra topology keys, because each one multiplies the number of cells.
-const MOST_TOPOLOGY_KEYS: usize = 8;
+const MAX_TOPOLOGY_KEYS: usize = 8;
 /// The maximum length of a cluster name, which leaves space for the prefix of names that are derived from it.
-const LONGEST_NAME: usize = 48;
+const MAX_CLUSTER_NAME_LENGTH: usize = 48;
 
 /// A configuration error that prevents startup. Every message names the flag.
 #[derive(Debug, thiserror::Error)]
@@ -30,7 +30,7 @@ pub enum ConfigError {
         reason: &'static str,
     },
     #[error("--{flag} {value}: {reason}")]
-    Refused {
+    Invalid {
         flag: &'static str,
         value: String,
         reason: String,
@@ -55,7 +55,7 @@ impl fmt::Debug for TokenSource {
 
 /// The means of verifying the control plane during bootstrap.
 #[derive(Clone, Debug)]
-pub enum Trust {
+pub enum TrustAnchor {
     /// SHA-256 of the CA's SubjectPublicKeyInfo.
     Pin([u8; 32]),
     /// A PEM file.
@@ -66,7 +66,7 @@ pub use crate::transport::MemberAccess;
 
 /// The storage location of the agent's key and certificate.
 #[derive(Clone, Debug)]
-pub enum IdentityPlace {
+pub enum IdentityLocation {
     Directory(PathBuf),
     /// A Secret in the member, in the pod's namespace.
     Secret {
@@ -90,7 +90,7 @@ pub struct Timings {
 pub struct Settings {
     pub servers: Servers,
     pub token: Option<TokenSource>,
-    pub trust: Option<Trust>,
+    pub trust: Option<TrustAnchor>,
     pub cluster: String,
     pub provider: Option<String>,
     pub region: Option<String>,
@@ -98,7 +98,7 @@ pub struct Settings {
     /// The node labels that are reported in addition to the default topology labels.
     pub topology_keys: Vec<String>,
     pub member: MemberAccess,
-    pub identity: IdentityPlace,
+    pub identity: IdentityLocation,
     pub timings: Timings,
     pub health_bind: SocketAddr,
     pub log_format: LogFormat,
@@ -107,7 +107,7 @@ pub struct Settings {
 
 /// The parts of the process environment that defaults depend on. `main` reads them once.
 #[derive(Clone, Debug, Default)]
-pub struct Surroundings {
+pub struct Environment {
     /// Whether the agent runs in a pod.
     pub in_cluster: bool,
     /// The state directory, from `$STATE_DIRECTORY`, `$XDG_STATE_HOME` or `$HOME`.
@@ -116,26 +116,26 @@ pub struct Surroundings {
 
 /// Reads the flags of a configuration file.
 pub fn read_file(path: &std::path::Path) -> Result<Flags, ConfigError> {
-    let refused = |reason: String| ConfigError::File {
+    let invalid = |reason: String| ConfigError::File {
         path: path.to_owned(),
         reason,
     };
-    let text = std::fs::read_to_string(path).map_err(|error| refused(error.to_string()))?;
+    let text = std::fs::read_to_string(path).map_err(|error| invalid(error.to_string()))?;
     if text.lines().all(|line| {
         let line = line.trim();
         line.is_empty() || line.starts_with('#') || line == "---"
     }) {
         return Ok(Flags::default());
     }
-    serde_saphyr::from_str(&text).map_err(|error| refused(error.to_string()))
+    serde_saphyr::from_str(&text).map_err(|error| invalid(error.to_string()))
 }
 
-fn refused<T>(
+fn invalid<T>(
     flag: &'static str,
     value: impl fmt::Display,
     reason: impl Into<String>,
 ) -> Result<T, ConfigError> {
-    Err(ConfigError::Refused {
+    Err(ConfigError::Invalid {
         flag,
         value: value.to_string(),
         reason: reason.into(),
@@ -144,15 +144,15 @@ fn refused<T>(
 
 impl Settings {
     /// Validates the flags, in the order in which `--help` lists them.
-    pub fn new(flags: Flags, around: &Surroundings) -> Result<Self, ConfigError> {
-        let near = flags.server.unwrap_or_default();
-        if near.is_empty() {
+    pub fn new(flags: Flags, environment: &Environment) -> Result<Self, ConfigError> {
+        let primary = flags.server.unwrap_or_default();
+        if primary.is_empty() {
             return Err(ConfigError::Missing {
                 flag: "server",
                 reason: "set it to the control plane's URL, such as https://10.0.0.1:6443",
             });
         }
-        let near = servers("server", &near)?;
+        let primary = servers("server", &primary)?;
         let fallback = flags.fallback_server.unwrap_or_default();
         let fallback = servers("fallback-server", &fallback)?;
         let token = match (flags.token, flags.token_file) {
@@ -163,8 +163,8 @@ impl Settings {
             (None, file) => file.map(TokenSource::File),
         };
         let trust = match (flags.ca_pin, flags.ca_file) {
-            (Some(pin), _) => Some(Trust::Pin(ca_pin(&pin)?)),
-            (None, file) => file.map(Trust::CaFile),
+            (Some(pin), _) => Some(TrustAnchor::Pin(ca_pin(&pin)?)),
+            (None, file) => file.map(TrustAnchor::CaFile),
         };
         let cluster = cluster_name(flags.cluster_name)?;
         label_value("cluster-provider", flags.cluster_provider.as_deref())?;
@@ -180,13 +180,13 @@ impl Settings {
                 context: flags.context,
             },
             None if flags.context.is_some() => {
-                return refused(
+                return invalid(
                     "context",
                     flags.context.unwrap_or_default(),
                     "needs --kubeconfig",
                 );
             }
-            None if around.in_cluster => MemberAccess::InCluster,
+            None if environment.in_cluster => MemberAccess::InCluster,
             None => {
                 return Err(ConfigError::Missing {
                     flag: "kubeconfig",
@@ -195,20 +195,22 @@ impl Settings {
             }
         };
         let identity = match (flags.identity_dir, flags.identity_secret) {
-            (Some(directory), _) => IdentityPlace::Directory(directory),
-            (None, Some(name)) if in_pod => IdentityPlace::Secret { name },
+            (Some(directory), _) => IdentityLocation::Directory(directory),
+            (None, Some(name)) if in_pod => IdentityLocation::Secret { name },
             (None, Some(name)) => {
-                return refused(
+                return invalid(
                     "identity-secret",
                     name,
                     "requires running in the member cluster without --kubeconfig; use --identity-dir instead",
                 );
             }
-            (None, None) if in_pod => IdentityPlace::Secret {
+            (None, None) if in_pod => IdentityLocation::Secret {
                 name: "evenkeel-agent-identity".to_owned(),
             },
-            (None, None) => match &around.state_home {
-                Some(home) => IdentityPlace::Directory(home.join("evenkeel-agent").join(&cluster)),
+            (None, None) => match &environment.state_home {
+                Some(home) => {
+                    IdentityLocation::Directory(home.join("evenkeel-agent").join(&cluster))
+                }
                 None => {
                     return Err(ConfigError::Missing {
                         flag: "identity-dir",
@@ -227,15 +229,15 @@ impl Settings {
             flags.cluster_monitor_grace_period,
         )?;
         let servers = Servers {
-            near,
+            primary,
             fallback,
             cluster: cluster.clone(),
             // With half an interval of reconnect jitter, the next heartbeat still arrives well within the grace period.
-            spread: timings.lease_interval / 2,
+            reconnect_jitter: timings.lease_interval / 2,
         };
         let log_level = flags.log_level.unwrap_or_else(|| "info".to_owned());
         if let Err(error) = tracing_subscriber::EnvFilter::try_new(&log_level) {
-            return refused("log-level", log_level, error.to_string());
+            return invalid("log-level", log_level, error.to_string());
         }
         Ok(Self {
             servers,
@@ -263,16 +265,16 @@ fn servers(flag: &'static str, urls: &[String]) -> Result<Vec<Uri>, ConfigError>
         .map(|url| {
             let uri: Uri = match url.parse() {
                 Ok(uri) => uri,
-                Err(error) => return refused(flag, url, format!("not a URL: {error}")),
+                Err(error) => return invalid(flag, url, format!("not a URL: {error}")),
             };
             if uri.scheme_str() != Some("https") {
-                return refused(flag, url, "must start with https://");
+                return invalid(flag, url, "must start with https://");
             }
             if uri.host().is_none_or(str::is_empty) {
-                return refused(flag, url, "must include a host");
+                return invalid(flag, url, "must include a host");
             }
             if uri.query().is_some() {
-                return refused(flag, url, "must not have a query");
+                return invalid(flag, url, "must not have a query");
             }
             Ok(uri)
         })
@@ -289,7 +291,7 @@ pub fn check_token(token: &str) -> Result<(), ConfigError> {
     };
     match token.split_once('.') {
         Some((id, secret)) if plain(id, 6) && plain(secret, 16) => Ok(()),
-        _ => refused(
+        _ => invalid(
             "token",
             "(not shown)",
             "must be 6 characters, a dot and 16 characters, all from a-z and 0-9",
@@ -310,7 +312,7 @@ fn ca_pin(text: &str) -> Result<[u8; 32], ConfigError> {
     });
     match hash {
         Some(hash) => Ok(hash),
-        None => refused("ca-pin", text, "must be sha256: followed by 64 hex digits"),
+        None => invalid("ca-pin", text, "must be sha256: followed by 64 hex digits"),
     }
 }
 
@@ -321,22 +323,22 @@ fn cluster_name(name: Option<String>) -> Result<String, ConfigError> {
             reason: "set it to the name of this member's Cluster object",
         });
     };
-    if name.len() > LONGEST_NAME {
-        return refused(
+    if name.len() > MAX_CLUSTER_NAME_LENGTH {
+        return invalid(
             "cluster-name",
             name,
-            format!("must be no more than {LONGEST_NAME} characters"),
+            format!("must be no more than {MAX_CLUSTER_NAME_LENGTH} characters"),
         );
     }
     match names::dns_label(&name).into_iter().next() {
-        Some(reason) => refused("cluster-name", name, reason),
+        Some(reason) => invalid("cluster-name", name, reason),
         None => Ok(name),
     }
 }
 
 fn label_value(flag: &'static str, value: Option<&str>) -> Result<(), ConfigError> {
     match value.and_then(|value| names::label_value(value).into_iter().next()) {
-        Some(reason) => refused(flag, value.unwrap_or_default(), reason),
+        Some(reason) => invalid(flag, value.unwrap_or_default(), reason),
         None => Ok(()),
     }
 }
@@ -346,17 +348,17 @@ fn topology_keys(given: Vec<String>) -> Result<Vec<String>, ConfigError> {
     let mut keys = Vec::<String>::new();
     for key in given {
         if let Some(reason) = names::qualified_name(&key).into_iter().next() {
-            return refused("topology-key", key, reason);
+            return invalid("topology-key", key, reason);
         }
         if !NODE_LABELS.contains(&key.as_str()) && !keys.contains(&key) {
             keys.push(key);
         }
     }
-    if keys.len() > MOST_TOPOLOGY_KEYS {
-        return refused(
+    if keys.len() > MAX_TOPOLOGY_KEYS {
+        return invalid(
             "topology-key",
             keys.join(","),
-            format!("must have no more than {MOST_TOPOLOGY_KEYS} keys"),
+            format!("must have no more than {MAX_TOPOLOGY_KEYS} keys"),
         );
     }
     Ok(keys)
@@ -364,18 +366,18 @@ fn topology_keys(given: Vec<String>) -> Result<Vec<String>, ConfigError> {
 
 impl Timings {
     fn new(
-        frequency: Option<Span>,
-        probe: Option<Span>,
-        success: Option<Span>,
-        failure: Option<Span>,
-        lease: Option<Span>,
+        frequency: Option<DurationFlag>,
+        probe: Option<DurationFlag>,
+        success: Option<DurationFlag>,
+        failure: Option<DurationFlag>,
+        lease: Option<DurationFlag>,
         fraction: Option<f64>,
-        grace: Option<Span>,
+        grace: Option<DurationFlag>,
     ) -> Result<Self, ConfigError> {
-        let positive = |flag, span: Option<Span>, seconds| {
+        let positive = |flag, span: Option<DurationFlag>, seconds| {
             let duration = span.map_or(Duration::from_secs(seconds), |span| span.0);
             if duration.is_zero() {
-                return refused(flag, "0s", "must be more than zero");
+                return invalid(flag, "0s", "must be more than zero");
             }
             Ok(duration)
         };
@@ -383,7 +385,7 @@ impl Timings {
         let status_frequency = positive("cluster-status-update-frequency", frequency, 10)?;
         let probe_timeout = positive("probe-timeout", probe, 5)?;
         if probe_timeout >= status_frequency {
-            return refused(
+            return invalid(
                 "probe-timeout",
                 human(probe_timeout),
                 format!(
@@ -396,7 +398,7 @@ impl Timings {
         let failure_threshold = positive("cluster-failure-threshold", failure, 30)?;
         let lease_duration = positive("cluster-lease-duration", lease, 40)?;
         if lease_duration.subsec_nanos() != 0 {
-            return refused(
+            return invalid(
                 "cluster-lease-duration",
                 human(lease_duration),
                 "must be whole seconds",
@@ -404,27 +406,27 @@ impl Timings {
         }
         let fraction = fraction.unwrap_or(0.25);
         if !(fraction > 0.0 && fraction < 1.0) {
-            return refused(
+            return invalid(
                 "cluster-lease-renew-interval-fraction",
                 fraction,
                 "must be more than 0 and less than 1: the Lease must be renewed before it expires",
             );
         }
         let lease_interval = lease_duration.mul_f64(fraction);
-        if lease_interval < SHORTEST_LEASE_INTERVAL {
-            return refused(
+        if lease_interval < MIN_LEASE_INTERVAL {
+            return invalid(
                 "cluster-lease-renew-interval-fraction",
                 fraction,
                 format!(
                     "would renew the Lease every {}; an interval of less than {} would overload the control plane",
                     human(lease_interval),
-                    human(SHORTEST_LEASE_INTERVAL)
+                    human(MIN_LEASE_INTERVAL)
                 ),
             );
         }
         let grace = positive("cluster-monitor-grace-period", grace, 40)?;
         if lease_interval >= grace {
-            return refused(
+            return invalid(
                 "cluster-lease-renew-interval-fraction",
                 fraction,
                 format!(

@@ -4,8 +4,8 @@ use super::*;
 
 const PIN: &str = "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
-fn around() -> Surroundings {
-    Surroundings {
+fn environment() -> Environment {
+    Environment {
         in_cluster: false,
         state_home: Some("/var/lib".into()),
     }
@@ -22,7 +22,7 @@ fn settings(args: &[&str]) -> Result<Settings, String> {
         "k",
     ];
     let command = Command::try_parse_from(base.iter().chain(args)).map_err(|e| e.to_string())?;
-    Settings::new(command.flags, &around()).map_err(|e| e.to_string())
+    Settings::new(command.flags, &environment()).map_err(|e| e.to_string())
 }
 
 #[test]
@@ -33,12 +33,12 @@ fn defaults() {
     assert_eq!(timings.lease_interval, Duration::from_secs(10));
     assert_eq!(settings.health_bind.to_string(), "127.0.0.1:10357");
     assert!(
-        matches!(settings.identity, IdentityPlace::Directory(d) if d == std::path::Path::new("/var/lib/evenkeel-agent/m1"))
+        matches!(settings.identity, IdentityLocation::Directory(d) if d == std::path::Path::new("/var/lib/evenkeel-agent/m1"))
     );
 }
 
 #[test]
-fn refusals_name_the_flag_and_the_reason() {
+fn errors_name_the_flag_and_the_reason() {
     let table: &[(&[&str], &str, &str)] = &[
         (
             &["--cluster-status-update-frequency", "0s"],
@@ -125,10 +125,10 @@ fn refusals_name_the_flag_and_the_reason() {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn missing_flags_are_named() {
     let parse = |args: &[&str]| {
         let command = Command::try_parse_from(std::iter::once(&"x").chain(args)).unwrap();
-        Settings::new(command.flags, &around())
+        Settings::new(command.flags, &environment())
             .expect_err("was accepted")
             .to_string()
     };
@@ -142,7 +142,7 @@ fn what_is_missing_is_named() {
 }
 
 #[test]
-fn a_token_is_never_repeated() {
+fn a_token_is_never_printed() {
     let error = settings(&["--token", "SECRETSECRET"]).unwrap_err();
     assert!(!error.contains("SECRETSECRET"), "{error}");
     let token = TokenSource::Literal("abcdef.0123456789abcdef".into());
@@ -150,7 +150,7 @@ fn a_token_is_never_repeated() {
 }
 
 #[test]
-fn file_holds_the_same_names_and_flags_win() {
+fn flags_override_the_config_file() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("agent.yaml");
     std::fs::write(
@@ -169,15 +169,15 @@ fn file_holds_the_same_names_and_flags_win() {
         "abcdef.0123456789abcdef",
     ])
     .unwrap();
-    let settings = Settings::new(command.flags.over(file), &around()).unwrap();
+    let settings = Settings::new(command.flags.merged_over(file), &environment()).unwrap();
     assert_eq!(settings.cluster, "from-flag");
-    assert_eq!(settings.servers.near[0].host(), Some("file"));
+    assert_eq!(settings.servers.primary[0].host(), Some("file"));
     assert_eq!(settings.timings.probe_timeout, Duration::from_secs(2));
     assert!(matches!(settings.token, Some(TokenSource::Literal(_))));
 }
 
 #[test]
-fn unknown_keys_of_the_file_are_refused_by_name() {
+fn unknown_config_keys_are_rejected_by_name() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("agent.yaml");
     std::fs::write(&path, "cluster-nam: m1\n").unwrap();

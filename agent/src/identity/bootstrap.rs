@@ -2,100 +2,108 @@
 
 use std::{sync::Arc, time::Duration};
 
-use evenkeel_member::{backoff::Backoff, client::Caller, clock};
+use evenkeel_member::{backoff::Backoff, client::ApiClient, clock};
 use http::HeaderValue;
 use jiff::Timestamp;
 
-use super::{Identity, IdentityError, Store, certificates, discover, request};
+use super::{Identity, IdentityError, IdentityStore, certificates, discover, request};
 use crate::{
-    config::{TokenSource, Trust, check_token},
-    readiness::Vitals,
-    transport::{Channel, Credentials, Servers, client_config, pinned},
+    config::{TokenSource, TrustAnchor, check_token},
+    readiness::Readiness,
+    transport::{Channel, Credentials, Servers, client_config, matches_pin},
 };
 
-const DEADLINE: Duration = Duration::from_secs(15);
-const RETRY_FIRST: Duration = Duration::from_secs(1);
-const RETRY_MOST: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// The inputs of TLS bootstrapping.
 #[derive(Clone)]
-pub struct Enrolment {
+pub struct Bootstrapper {
     pub servers: Servers,
     pub cluster: String,
     pub token: Option<TokenSource>,
-    pub trust: Option<Trust>,
-    pub vitals: Arc<Vitals>,
+    pub trust: Option<TrustAnchor>,
+    pub readiness: Arc<Readiness>,
 }
 
 /// The action to take at startup, given the stored identity.
 #[derive(Debug, PartialEq, Eq)]
-enum Start {
-    Use,
-    Enrol,
-    GiveUp(Timestamp),
+enum StartupAction {
+    UseStored,
+    Bootstrap,
+    FailExpired(Timestamp),
 }
 
 /// Decides whether to use the stored identity. It is used if it has not expired and its CA matches the pin.
-fn start(
+fn startup_action(
     stored: Option<&Identity>,
     pin: Option<&[u8; 32]>,
     has_token: bool,
     now: Timestamp,
-) -> Start {
+) -> StartupAction {
     let Some(stored) = stored else {
-        return Start::Enrol;
+        return StartupAction::Bootstrap;
     };
-    let believed = pin.is_none_or(|pin| {
-        certificates(&stored.authority)
+    let is_trusted = pin.is_none_or(|pin| {
+        certificates(&stored.ca_pem)
             .unwrap_or_default()
             .iter()
-            .any(|certificate| pinned(certificate, pin).unwrap_or(false))
+            .any(|certificate| matches_pin(certificate, pin).unwrap_or(false))
     });
-    if believed && stored.not_after > now {
-        Start::Use
-    } else if has_token || !believed {
-        Start::Enrol
+    if is_trusted && stored.not_after > now {
+        StartupAction::UseStored
+    } else if has_token || !is_trusted {
+        StartupAction::Bootstrap
     } else {
-        Start::GiveUp(stored.not_after)
+        StartupAction::FailExpired(stored.not_after)
     }
 }
 
 /// Returns the stored identity, or bootstraps a new one. Retries while the control plane or the member is unavailable, and
 /// fails only on a configuration error.
-pub async fn obtain(enrolment: &Enrolment, store: &Store) -> Result<Identity, IdentityError> {
-    until_there(enrolment, IdentityError::is_final, async || {
-        obtain_once(enrolment, store).await
+pub async fn load_or_bootstrap(
+    bootstrapper: &Bootstrapper,
+    store: &IdentityStore,
+) -> Result<Identity, IdentityError> {
+    retry_with_backoff(bootstrapper, IdentityError::is_permanent, async || {
+        try_load_or_bootstrap(bootstrapper, store).await
     })
     .await
 }
 
 /// Bootstraps a new identity to replace one that the control plane rejects. Fails if the control plane rejects the token
 /// too.
-pub async fn obtain_anew(enrolment: &Enrolment, store: &Store) -> Result<Identity, IdentityError> {
+pub async fn bootstrap_again(
+    bootstrapper: &Bootstrapper,
+    store: &IdentityStore,
+) -> Result<Identity, IdentityError> {
     let is_final = |error: &IdentityError| match error {
         IdentityError::Control(failure) => !failure.is_passing(),
         IdentityError::Denied(_) => true,
-        error => error.is_final(),
+        error => error.is_permanent(),
     };
-    until_there(enrolment, is_final, async || {
-        enrolment.enrol_and_keep(store).await
+    retry_with_backoff(bootstrapper, is_final, async || {
+        bootstrapper.bootstrap_and_save(store).await
     })
     .await
 }
 
-async fn until_there(
-    enrolment: &Enrolment,
+async fn retry_with_backoff(
+    bootstrapper: &Bootstrapper,
     is_final: impl Fn(&IdentityError) -> bool,
     attempt: impl AsyncFn() -> Result<Identity, IdentityError>,
 ) -> Result<Identity, IdentityError> {
-    let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MOST);
+    let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
     loop {
         match attempt().await {
             Ok(identity) => return Ok(identity),
             Err(error) if is_final(&error) => return Err(error),
             Err(error) => {
                 let wait = backoff.wait();
-                enrolment.vitals.no_identity(&error.to_string());
+                bootstrapper
+                    .readiness
+                    .set_identity_error(&error.to_string());
                 tracing::warn!(%error, retry_in = ?wait, "failed to load or bootstrap the client certificate, retrying");
                 tokio::time::sleep(wait).await;
             }
@@ -103,8 +111,11 @@ async fn until_there(
     }
 }
 
-async fn obtain_once(enrolment: &Enrolment, store: &Store) -> Result<Identity, IdentityError> {
-    let stored = match store.load(&enrolment.cluster).await {
+async fn try_load_or_bootstrap(
+    bootstrapper: &Bootstrapper,
+    store: &IdentityStore,
+) -> Result<Identity, IdentityError> {
+    let stored = match store.load(&bootstrapper.cluster).await {
         Err(IdentityError::Malformed(why)) => {
             tracing::warn!(
                 error = why,
@@ -114,37 +125,39 @@ async fn obtain_once(enrolment: &Enrolment, store: &Store) -> Result<Identity, I
         }
         stored => stored?,
     };
-    let pin = match &enrolment.trust {
-        Some(Trust::Pin(pin)) => Some(pin),
+    let pin = match &bootstrapper.trust {
+        Some(TrustAnchor::Pin(pin)) => Some(pin),
         _ => None,
     };
-    let begin = start(
+    let action = startup_action(
         stored.as_ref(),
         pin,
-        enrolment.token.is_some(),
+        bootstrapper.token.is_some(),
         clock::now(),
     );
-    match (begin, stored) {
-        (Start::Use, Some(identity)) => Ok(identity),
-        (Start::GiveUp(expiry), _) => Err(IdentityError::Expired(expiry)),
-        _ => enrolment.enrol_and_keep(store).await,
+    match (action, stored) {
+        (StartupAction::UseStored, Some(identity)) => Ok(identity),
+        (StartupAction::FailExpired(expiry), _) => Err(IdentityError::Expired(expiry)),
+        _ => bootstrapper.bootstrap_and_save(store).await,
     }
 }
 
-impl Enrolment {
-    async fn enrol_and_keep(&self, store: &Store) -> Result<Identity, IdentityError> {
-        let identity = self.enrol().await?;
+impl Bootstrapper {
+    async fn bootstrap_and_save(&self, store: &IdentityStore) -> Result<Identity, IdentityError> {
+        let identity = self.bootstrap().await?;
         store.save(&identity).await?;
         tracing::info!(cluster = self.cluster, until = %identity.not_after, "client certificate issued");
         Ok(identity)
     }
 
     /// Makes one attempt to exchange the bootstrap token for an identity.
-    pub async fn enrol(&self) -> Result<Identity, IdentityError> {
+    pub async fn bootstrap(&self) -> Result<Identity, IdentityError> {
         let token = self.token().await?;
-        let authority = match &self.trust {
-            Some(Trust::Pin(pin)) => discover::authority(&self.servers, pin, &self.vitals).await?,
-            Some(Trust::CaFile(path)) => tokio::fs::read_to_string(path)
+        let ca_pem = match &self.trust {
+            Some(TrustAnchor::Pin(pin)) => {
+                discover::discover_ca(&self.servers, pin, &self.readiness).await?
+            }
+            Some(TrustAnchor::CaFile(path)) => tokio::fs::read_to_string(path)
                 .await
                 .map_err(|error| IdentityError::CaFile(path.clone(), error.to_string()))?,
             None => return Err(IdentityError::NoTrust),
@@ -153,13 +166,13 @@ impl Enrolment {
             .map_err(|_| IdentityError::NoToken)?;
         bearer.set_sensitive(true);
         let credentials = Credentials {
-            tls: client_config(&certificates(&authority)?, None)?,
+            tls: client_config(&certificates(&ca_pem)?, None)?,
             bearer: Some(bearer),
         };
-        let channel = Channel::new(&self.servers, credentials, Arc::clone(&self.vitals));
-        let caller = Caller::new(channel.client(), DEADLINE);
+        let channel = Channel::new(&self.servers, credentials, Arc::clone(&self.readiness));
+        let caller = ApiClient::new(channel.client(), REQUEST_TIMEOUT);
         let client = request::certificate(&caller, &self.cluster).await?;
-        Identity::new(authority, client, &self.cluster)
+        Identity::new(ca_pem, client, &self.cluster)
     }
 
     /// Returns the bootstrap token. A token file is read on every call.
@@ -187,21 +200,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_done_about_a_stored_identity() {
+    fn startup_action_depends_on_expiry_pin_and_token() {
         let identity = super::super::tests::identity("m1", 100, 200).unwrap();
         let stored = Some(&identity);
         let at = |second| Timestamp::from_second(second).unwrap();
         let foreign = Some(&[0_u8; 32]);
         for (name, stored, pin, token, now, expected) in [
-            ("first start", None, None, true, 150, Start::Enrol),
-            ("restart", stored, None, false, 150, Start::Use),
+            (
+                "first start",
+                None,
+                None,
+                true,
+                150,
+                StartupAction::Bootstrap,
+            ),
+            (
+                "restart",
+                stored,
+                None,
+                false,
+                150,
+                StartupAction::UseStored,
+            ),
             (
                 "expired, with a token",
                 stored,
                 None,
                 true,
                 200,
-                Start::Enrol,
+                StartupAction::Bootstrap,
             ),
             (
                 "expired, no token",
@@ -209,7 +236,7 @@ mod tests {
                 None,
                 false,
                 200,
-                Start::GiveUp(at(200)),
+                StartupAction::FailExpired(at(200)),
             ),
             (
                 "another control plane",
@@ -217,10 +244,14 @@ mod tests {
                 foreign,
                 true,
                 150,
-                Start::Enrol,
+                StartupAction::Bootstrap,
             ),
         ] {
-            assert_eq!(start(stored, pin, token, at(now)), expected, "{name}");
+            assert_eq!(
+                startup_action(stored, pin, token, at(now)),
+                expected,
+                "{name}"
+            );
         }
     }
 }

@@ -4,31 +4,31 @@
 use std::{sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use evenkeel_member::client::Caller;
+use evenkeel_member::client::ApiClient;
 use rustls::pki_types::CertificateDer;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{IdentityError, certificates};
 use crate::{
-    readiness::Vitals,
-    transport::{Channel, Credentials, Servers, pinned, unverified},
+    readiness::Readiness,
+    transport::{Channel, Credentials, Servers, matches_pin, unverified},
 };
 
 const CLUSTER_INFO: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
-const DEADLINE: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns the PEM of the CA certificates that match the pin, from the public `cluster-info` ConfigMap and from the chain that
 /// the server presents.
-pub async fn authority(
+pub async fn discover_ca(
     servers: &Servers,
     pin: &[u8; 32],
-    vitals: &Arc<Vitals>,
+    readiness: &Arc<Readiness>,
 ) -> Result<String, IdentityError> {
     let (tls, presented) = unverified()?;
     let credentials = Credentials { tls, bearer: None };
-    let channel = Channel::new(servers, credentials, Arc::clone(vitals));
-    let caller = Caller::new(channel.client(), DEADLINE);
+    let channel = Channel::new(servers, credentials, Arc::clone(readiness));
+    let caller = ApiClient::new(channel.client(), REQUEST_TIMEOUT);
     let info = match caller.get::<Value>(CLUSTER_INFO).await {
         Ok(info) => published(&info),
         Err(failure) if failure.code().is_some() => None,
@@ -52,7 +52,7 @@ fn matching(
     pin: &[u8; 32],
 ) -> Vec<CertificateDer<'static>> {
     let mut matching: Vec<_> = certificates
-        .filter(|certificate| pinned(certificate, pin).unwrap_or(false))
+        .filter(|certificate| matches_pin(certificate, pin).unwrap_or(false))
         .collect();
     matching.dedup();
     matching
@@ -92,9 +92,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_pinned_key_is_believed() {
-        let ours = super::super::tests::identity("m1", 0, 1).unwrap().authority;
-        let theirs = super::super::tests::identity("m1", 0, 1).unwrap().authority;
+    fn only_the_pinned_key_is_trusted() {
+        let ours = super::super::tests::identity("m1", 0, 1).unwrap().ca_pem;
+        let theirs = super::super::tests::identity("m1", 0, 1).unwrap().ca_pem;
         let both = certificates(&format!("{theirs}{ours}")).unwrap();
         let (_, parsed) = X509Certificate::from_der(&both[1]).unwrap();
         let pin: [u8; 32] = Sha256::digest(parsed.public_key().raw).into();
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn cluster_info_is_read_and_nonsense_is_nothing() {
+    fn malformed_cluster_info_yields_no_ca() {
         let kubeconfig = format!(
             "apiVersion: v1\nclusters:\n- name: \"\"\n  cluster:\n    server: https://x\n    certificate-authority-data: {}\n",
             STANDARD.encode("PEM")

@@ -12,17 +12,17 @@ mod store;
 
 use std::{fmt, sync::Arc};
 
-pub use bootstrap::{Enrolment, obtain};
-use evenkeel_member::client::Failure;
+pub use bootstrap::{Bootstrapper, load_or_bootstrap};
+use evenkeel_member::client::RequestError;
 use evenkeel_shared::identity::agent_user;
 use jiff::Timestamp;
-pub use rejoin::Comeback;
-pub use renew::keep_fresh;
+pub use rejoin::Rejoiner;
+pub use renew::rotate_certificate;
 use rustls::{
     ClientConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
-pub use store::Store;
+pub use store::IdentityStore;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::transport::{self, Credentials, TrustError};
@@ -50,7 +50,7 @@ pub enum IdentityError {
     #[error(
         "the client certificate belongs to {found}, not to cluster {wanted}: check --cluster-name and --identity-dir"
     )]
-    Foreign { found: String, wanted: String },
+    WrongCluster { found: String, wanted: String },
     #[error("invalid key or certificate: {0}")]
     Malformed(String),
     #[error("failed to read or write the key and certificate in {place}: {cause}")]
@@ -63,7 +63,7 @@ pub enum IdentityError {
         "failed to request a client certificate: {}{}", .0,
         if .0.code() == Some(401) { "; the bootstrap token or current certificate is expired or invalid" } else { "" }
     )]
-    Control(#[from] Failure),
+    Control(#[from] RequestError),
     #[error(transparent)]
     Trust(#[from] TrustError),
     #[error("failed to generate a private key or certificate request: {0}")]
@@ -72,7 +72,7 @@ pub enum IdentityError {
 
 impl IdentityError {
     /// Returns whether the error is in the configuration, so that a retry cannot succeed.
-    pub fn is_final(&self) -> bool {
+    pub fn is_permanent(&self) -> bool {
         matches!(
             self,
             Self::NoToken
@@ -80,7 +80,7 @@ impl IdentityError {
                 | Self::NoTrust
                 | Self::TokenFile(..)
                 | Self::CaFile(..)
-                | Self::Foreign { .. }
+                | Self::WrongCluster { .. }
         )
     }
 }
@@ -89,7 +89,7 @@ impl IdentityError {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Identity {
     /// The control plane's CA, in PEM.
-    pub authority: String,
+    pub ca_pem: String,
     /// The private key followed by the certificate chain, in PEM.
     pub client: String,
     /// The start of the certificate's validity.
@@ -108,13 +108,13 @@ impl fmt::Debug for Identity {
 
 impl Identity {
     /// Parses the PEM texts, and checks that the certificate was issued to this cluster's agent.
-    pub fn new(authority: String, client: String, cluster: &str) -> Result<Self, IdentityError> {
+    pub fn new(ca_pem: String, client: String, cluster: &str) -> Result<Self, IdentityError> {
         let malformed = |what: &str| IdentityError::Malformed(what.to_owned());
         let chain = certificates(&client)?;
         let first = chain.first().ok_or_else(|| malformed("no certificate"))?;
         PrivateKeyDer::from_pem_slice(client.as_bytes())
             .map_err(|_| malformed("no private key"))?;
-        if certificates(&authority)?.is_empty() {
+        if certificates(&ca_pem)?.is_empty() {
             return Err(malformed("no certificate authority"));
         }
         let (_, parsed) = X509Certificate::from_der(first)
@@ -126,19 +126,19 @@ impl Identity {
             .and_then(|name| name.as_str().ok())
             .unwrap_or_default();
         if user != agent_user(cluster) {
-            return Err(IdentityError::Foreign {
+            return Err(IdentityError::WrongCluster {
                 found: user.to_owned(),
                 wanted: cluster.to_owned(),
             });
         }
-        let moment = |seconds| {
+        let timestamp = |seconds| {
             Timestamp::from_second(seconds)
                 .map_err(|_| malformed("the certificate's validity period is out of range"))
         };
-        let not_before = moment(parsed.validity().not_before.timestamp())?;
-        let not_after = moment(parsed.validity().not_after.timestamp())?;
+        let not_before = timestamp(parsed.validity().not_before.timestamp())?;
+        let not_after = timestamp(parsed.validity().not_after.timestamp())?;
         Ok(Self {
-            authority,
+            ca_pem,
             client,
             not_before,
             not_after,
@@ -160,7 +160,7 @@ impl Identity {
         client: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
     ) -> Result<Arc<ClientConfig>, IdentityError> {
         Ok(transport::client_config(
-            &certificates(&self.authority)?,
+            &certificates(&self.ca_pem)?,
             client,
         )?)
     }
@@ -199,29 +199,29 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn reads_its_own_and_refuses_another_clusters() {
+    fn the_certificate_of_another_cluster_is_rejected() {
         let own = identity("m1", 1_000, 4_000).unwrap();
         assert_eq!(own.not_before.as_second(), 1_000);
         assert_eq!(own.not_after.as_second(), 4_000);
         assert!(own.credentials().is_ok());
-        let error = Identity::new(own.authority.clone(), own.client.clone(), "m2").unwrap_err();
+        let error = Identity::new(own.ca_pem.clone(), own.client.clone(), "m2").unwrap_err();
         assert!(
-            matches!(&error, IdentityError::Foreign { found, .. } if found.ends_with(":m1")),
+            matches!(&error, IdentityError::WrongCluster { found, .. } if found.ends_with(":m1")),
             "{error}"
         );
         assert!(!format!("{own:?}").contains("PRIVATE"));
     }
 
     #[test]
-    fn damaged_files_are_told_apart() {
+    fn errors_name_the_missing_part() {
         let own = identity("m1", 1, 2).unwrap();
-        let only_certificate = own.authority.clone();
-        for (authority, client, what) in [
-            (own.authority.as_str(), "", "no certificate"),
-            (&own.authority, &only_certificate, "no private key"),
+        let only_certificate = own.ca_pem.clone();
+        for (ca_pem, client, what) in [
+            (own.ca_pem.as_str(), "", "no certificate"),
+            (&own.ca_pem, &only_certificate, "no private key"),
             ("", &own.client, "no certificate authority"),
         ] {
-            let error = Identity::new(authority.to_owned(), client.to_owned(), "m1").unwrap_err();
+            let error = Identity::new(ca_pem.to_owned(), client.to_owned(), "m1").unwrap_err();
             assert!(error.to_string().contains(what), "{error}");
         }
     }

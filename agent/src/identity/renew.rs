@@ -2,25 +2,25 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use evenkeel_member::{backoff::Backoff, client::Caller, clock};
+use evenkeel_member::{backoff::Backoff, client::ApiClient, clock};
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Enrolment, Identity, IdentityError, Store, request};
+use super::{Bootstrapper, Identity, IdentityError, IdentityStore, request};
 use crate::{metrics, transport::Channel};
 
-const DEADLINE: Duration = Duration::from_secs(15);
-const RETRY_FIRST: Duration = Duration::from_secs(5);
-const RETRY_MOST: Duration = Duration::from_mins(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_mins(5);
 /// The limit on one sleep, because the wall clock may be adjusted meanwhile.
-const LONGEST_SLEEP: Duration = Duration::from_hours(1);
+const MAX_SLEEP: Duration = Duration::from_hours(1);
 /// Certificate validity has a resolution of one second.
-const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
+const MIN_RENEWAL_DELAY: Duration = Duration::from_secs(1);
 
 /// Returns the time of the next renewal: after two thirds of the lifetime, plus up to 5% of it for `jitter` in 0..=1, so that
 /// agents that registered together do not renew together.
-fn renewal_due(not_before: Timestamp, not_after: Timestamp, spread: f64) -> Timestamp {
+fn renewal_due(not_before: Timestamp, not_after: Timestamp, jitter: f64) -> Timestamp {
     let lifetime = not_after.duration_since(not_before).as_secs_f64().max(0.0);
-    let wait = lifetime * (2.0 / 3.0 + spread.clamp(0.0, 1.0) / 20.0);
+    let wait = lifetime * (2.0 / 3.0 + jitter.clamp(0.0, 1.0) / 20.0);
     SignedDuration::try_from_secs_f64(wait)
         .ok()
         .and_then(|wait| not_before.checked_add(wait).ok())
@@ -29,29 +29,29 @@ fn renewal_due(not_before: Timestamp, not_after: Timestamp, spread: f64) -> Time
 
 /// Returns the minimum delay after a renewal, since with a clock that runs ahead every new certificate is due at once. It is a
 /// quarter of the remaining validity, so that a short certificate does not expire, or of the lifetime if it appears expired.
-fn pause(not_before: Timestamp, not_after: Timestamp, now: Timestamp) -> Duration {
+fn min_renewal_delay(not_before: Timestamp, not_after: Timestamp, now: Timestamp) -> Duration {
     let from = if now < not_after { now } else { not_before };
     let left = Duration::try_from(not_after.duration_since(from)).unwrap_or_default();
-    (left / 4).clamp(SHORTEST_PAUSE, LONGEST_SLEEP)
+    (left / 4).clamp(MIN_RENEWAL_DELAY, MAX_SLEEP)
 }
 
 /// Rotates the certificate until the task is aborted.
-pub async fn keep_fresh(
+pub async fn rotate_certificate(
     mut identity: Identity,
-    enrolment: Enrolment,
-    store: Store,
+    bootstrapper: Bootstrapper,
+    store: IdentityStore,
     channel: Channel,
 ) -> Infallible {
-    let caller = Caller::new(channel.client(), DEADLINE);
-    let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MOST);
+    let caller = ApiClient::new(channel.client(), REQUEST_TIMEOUT);
+    let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
     loop {
         let due = renewal_due(identity.not_before, identity.not_after, rand::random());
         wait_until(due).await;
-        let renewals = &enrolment.vitals.metrics.certificate_renewals;
-        match renewed(&identity, &enrolment, &caller).await {
+        let renewals = &bootstrapper.readiness.metrics.certificate_renewals;
+        match request_renewal(&identity, &bootstrapper, &caller).await {
             Ok(next) => {
                 match next.credentials() {
-                    Ok(credentials) => channel.exchange(credentials),
+                    Ok(credentials) => channel.set_credentials(credentials),
                     Err(error) => {
                         tracing::error!(%error, "failed to load the renewed client certificate");
                         renewals.get_or_create(&metrics::FAILED).inc();
@@ -60,7 +60,9 @@ pub async fn keep_fresh(
                     }
                 }
                 renewals.get_or_create(&metrics::OK).inc();
-                enrolment.vitals.identity(next.not_after);
+                bootstrapper
+                    .readiness
+                    .set_certificate_expiry(next.not_after);
                 tracing::info!(until = %next.not_after, "client certificate renewed");
                 while let Err(error) = store.save(&next).await {
                     let wait = backoff.wait();
@@ -69,7 +71,7 @@ pub async fn keep_fresh(
                 }
                 backoff.reset();
                 identity = next;
-                let wait = pause(identity.not_before, identity.not_after, clock::now());
+                let wait = min_renewal_delay(identity.not_before, identity.not_after, clock::now());
                 tokio::time::sleep(wait).await;
             }
             Err(error) => {
@@ -83,27 +85,27 @@ pub async fn keep_fresh(
 }
 
 /// Requests a new certificate. It authenticates with the current one while that is valid, and otherwise with the token.
-async fn renewed(
+async fn request_renewal(
     identity: &Identity,
-    enrolment: &Enrolment,
-    caller: &Caller,
+    bootstrapper: &Bootstrapper,
+    caller: &ApiClient,
 ) -> Result<Identity, IdentityError> {
     if identity.not_after <= clock::now() {
-        return match enrolment.enrol().await {
+        return match bootstrapper.bootstrap().await {
             Err(IdentityError::NoToken) => Err(IdentityError::Expired(identity.not_after)),
-            enrolled => enrolled,
+            result => result,
         };
     }
-    let client = request::certificate(caller, &enrolment.cluster).await?;
-    Identity::new(identity.authority.clone(), client, &enrolment.cluster)
+    let client = request::certificate(caller, &bootstrapper.cluster).await?;
+    Identity::new(identity.ca_pem.clone(), client, &bootstrapper.cluster)
 }
 
-async fn wait_until(moment: Timestamp) {
-    while let Ok(left) = Duration::try_from(moment.duration_since(clock::now())) {
+async fn wait_until(time: Timestamp) {
+    while let Ok(left) = Duration::try_from(time.duration_since(clock::now())) {
         if left.is_zero() {
             return;
         }
-        tokio::time::sleep(left.min(LONGEST_SLEEP)).await;
+        tokio::time::sleep(left.min(MAX_SLEEP)).await;
     }
 }
 
@@ -114,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn after_two_thirds() {
+    fn renewal_is_due_after_two_thirds_of_the_lifetime() {
         let at = |second| Timestamp::from_second(second).unwrap();
         assert_eq!(renewal_due(at(0), at(300), 0.0), at(200));
         assert_eq!(renewal_due(at(0), at(300), 1.0), at(215));
@@ -132,7 +134,7 @@ mod tests {
             ("no lifetime", 0, 0, 1),
             ("long", 1_000_000, 0, 3600),
         ] {
-            let wait = pause(at(0), at(not_after), at(now));
+            let wait = min_renewal_delay(at(0), at(not_after), at(now));
             assert_eq!(wait, Duration::from_secs(seconds), "{name}");
         }
     }
@@ -140,7 +142,7 @@ mod tests {
     proptest! {
         /// At least a quarter of the lifetime remains for retries.
         #[test]
-        fn always_leaves_room(from in 0_i64..4_000_000_000, life in 1_i64..1_000_000_000, spread in 0.0..=1.0_f64) {
+        fn renewal_leaves_time_for_retries(from in 0_i64..4_000_000_000, life in 1_i64..1_000_000_000, spread in 0.0..=1.0_f64) {
             let start = Timestamp::from_second(from).unwrap();
             let end = Timestamp::from_second(from + life).unwrap();
             let due = renewal_due(start, end, spread);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use evenkeel_member::{backoff::Backoff, client::Caller};
+use evenkeel_member::{backoff::Backoff, client::ApiClient};
 use evenkeel_shared::identity::{AGENT_SIGNER, AGENTS_GROUP, agent_user};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 use serde_json::{Value, json};
@@ -11,22 +11,22 @@ use tokio::time::Instant;
 
 use super::IdentityError;
 
-const PATH: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
+const CSR_PATH: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 /// The exact key usages that the approver requires.
 const USAGES: [&str; 3] = ["digital signature", "key encipherment", "client auth"];
 /// The time allowed between creating the request and receiving the certificate.
-const ISSUE_DEADLINE: Duration = Duration::from_mins(2);
+const ISSUE_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The state of a CertificateSigningRequest.
 #[derive(Debug, PartialEq, Eq)]
-enum Progress {
+enum CsrState {
     Issued(String),
     Pending,
-    Refused(String),
+    Denied(String),
 }
 
 /// Generates a key and obtains a certificate for it. Returns one PEM text with the key and the chain.
-pub async fn certificate(caller: &Caller, cluster: &str) -> Result<String, IdentityError> {
+pub async fn certificate(caller: &ApiClient, cluster: &str) -> Result<String, IdentityError> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
@@ -38,23 +38,23 @@ pub async fn certificate(caller: &Caller, cluster: &str) -> Result<String, Ident
         .push(DnType::CommonName, agent_user(cluster));
     let pem = params.serialize_request(&key)?.pem()?;
     let name = format!("{cluster}-{:08x}", rand::random::<u32>());
-    let mut answer: Value = caller.create(PATH, &body(&name, &pem)).await?;
-    let path = format!("{PATH}/{name}");
-    let deadline = Instant::now() + ISSUE_DEADLINE;
+    let mut csr: Value = caller.create(CSR_PATH, &body(&name, &pem)).await?;
+    let path = format!("{CSR_PATH}/{name}");
+    let deadline = Instant::now() + ISSUE_TIMEOUT;
     let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
     loop {
-        match progress(&answer) {
-            Progress::Issued(chain) => return Ok(format!("{}{chain}", key.serialize_pem())),
-            Progress::Refused(why) => return Err(IdentityError::Denied(why)),
-            Progress::Pending => {}
+        match csr_state(&csr) {
+            CsrState::Issued(chain) => return Ok(format!("{}{chain}", key.serialize_pem())),
+            CsrState::Denied(why) => return Err(IdentityError::Denied(why)),
+            CsrState::Pending => {}
         }
         let wait = backoff.wait();
         if Instant::now() + wait > deadline {
-            return Err(IdentityError::NotIssued(ISSUE_DEADLINE));
+            return Err(IdentityError::NotIssued(ISSUE_TIMEOUT));
         }
         tokio::time::sleep(wait).await;
         match caller.get(&path).await {
-            Ok(newer) => answer = newer,
+            Ok(newer) => csr = newer,
             Err(failure) if failure.is_passing() => {}
             Err(failure) => return Err(failure.into()),
         }
@@ -74,23 +74,23 @@ fn body(name: &str, request: &str) -> Value {
     })
 }
 
-fn progress(request: &Value) -> Progress {
+fn csr_state(request: &Value) -> CsrState {
     let status = &request["status"];
     for condition in status["conditions"].as_array().into_iter().flatten() {
         if matches!(condition["type"].as_str(), Some("Denied" | "Failed")) {
             let part = |name: &str| condition[name].as_str().unwrap_or_default().to_owned();
-            return Progress::Refused(format!("{}: {}", part("reason"), part("message")));
+            return CsrState::Denied(format!("{}: {}", part("reason"), part("message")));
         }
     }
     match status["certificate"].as_str() {
-        None | Some("") => Progress::Pending,
+        None | Some("") => CsrState::Pending,
         Some(encoded) => match STANDARD
             .decode(encoded)
             .ok()
             .and_then(|pem| String::from_utf8(pem).ok())
         {
-            Some(pem) => Progress::Issued(pem),
-            None => Progress::Refused("status.certificate is not base64-encoded PEM".to_owned()),
+            Some(pem) => CsrState::Issued(pem),
+            None => CsrState::Denied("status.certificate is not base64-encoded PEM".to_owned()),
         },
     }
 }
@@ -100,32 +100,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn progress_of_a_request() {
-        let refused = |why: &str| Progress::Refused(why.to_owned());
+    fn csr_state_follows_conditions_and_certificate() {
+        let denied = |why: &str| CsrState::Denied(why.to_owned());
         for (status, expected) in [
-            (json!(null), Progress::Pending),
+            (json!(null), CsrState::Pending),
             (
                 json!({"conditions": [{"type": "Approved"}]}),
-                Progress::Pending,
+                CsrState::Pending,
             ),
             (
                 json!({"conditions": [{"type": "Denied", "reason": "No", "message": "not yours"}]}),
-                refused("No: not yours"),
+                denied("No: not yours"),
             ),
             (
                 json!({"conditions": [{"type": "Approved"}, {"type": "Failed", "reason": "Signer", "message": "off"}]}),
-                refused("Signer: off"),
+                denied("Signer: off"),
             ),
             (
                 json!({"certificate": STANDARD.encode("PEM")}),
-                Progress::Issued("PEM".to_owned()),
+                CsrState::Issued("PEM".to_owned()),
             ),
             (
                 json!({"certificate": "%%"}),
-                refused("status.certificate is not base64-encoded PEM"),
+                denied("status.certificate is not base64-encoded PEM"),
             ),
         ] {
-            assert_eq!(progress(&json!({ "status": status })), expected);
+            assert_eq!(csr_state(&json!({ "status": status })), expected);
         }
     }
 }

@@ -6,29 +6,29 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use evenkeel_member::client::Caller;
+use evenkeel_member::client::ApiClient;
 use serde_json::{Value, json};
 
 use super::{Identity, IdentityError};
 
 /// The file or Secret key for the control plane's CA.
-const AUTHORITY: &str = "ca.crt";
+const CA_FILE: &str = "ca.crt";
 /// The file or Secret key for both the private key and the certificate, so that they are replaced atomically.
-const CLIENT: &str = "client.pem";
+const CLIENT_FILE: &str = "client.pem";
 
 /// The storage backend for the identity.
 #[derive(Clone)]
-pub enum Store {
+pub enum IdentityStore {
     Directory(PathBuf),
     Secret {
-        member: Caller,
+        member: ApiClient,
         namespace: String,
         name: String,
     },
 }
 
-impl Store {
-    fn place(&self) -> String {
+impl IdentityStore {
+    fn location(&self) -> String {
         match self {
             Self::Directory(directory) => directory.display().to_string(),
             Self::Secret {
@@ -39,7 +39,7 @@ impl Store {
 
     fn failed(&self, cause: &dyn std::fmt::Display) -> IdentityError {
         IdentityError::Store {
-            place: self.place(),
+            place: self.location(),
             cause: cause.to_string(),
         }
     }
@@ -48,10 +48,10 @@ impl Store {
     pub async fn load(&self, cluster: &str) -> Result<Option<Identity>, IdentityError> {
         let parts = match self {
             Self::Directory(directory) => {
-                let read = |name: &str| read_if_there(directory.join(name));
-                let (authority, client) = tokio::try_join!(read(AUTHORITY), read(CLIENT))
+                let read = |name: &str| read_if_exists(directory.join(name));
+                let (ca_pem, client) = tokio::try_join!(read(CA_FILE), read(CLIENT_FILE))
                     .map_err(|error| self.failed(&error))?;
-                authority.zip(client)
+                ca_pem.zip(client)
             }
             Self::Secret {
                 member,
@@ -67,11 +67,11 @@ impl Store {
                     let text = STANDARD.decode(secret["data"][key].as_str()?).ok()?;
                     String::from_utf8(text).ok().filter(|text| !text.is_empty())
                 };
-                secret.and_then(|secret| part(&secret, AUTHORITY).zip(part(&secret, CLIENT)))
+                secret.and_then(|secret| part(&secret, CA_FILE).zip(part(&secret, CLIENT_FILE)))
             }
         };
         parts
-            .map(|(authority, client)| Identity::new(authority, client, cluster))
+            .map(|(ca_pem, client)| Identity::new(ca_pem, client, cluster))
             .transpose()
     }
 
@@ -83,8 +83,8 @@ impl Store {
                 let identity = identity.clone();
                 let write = tokio::task::spawn_blocking(move || {
                     create_private(&directory)?;
-                    replace(&directory.join(AUTHORITY), identity.authority.as_bytes())?;
-                    replace(&directory.join(CLIENT), identity.client.as_bytes())
+                    replace_atomically(&directory.join(CA_FILE), identity.ca_pem.as_bytes())?;
+                    replace_atomically(&directory.join(CLIENT_FILE), identity.client.as_bytes())
                 });
                 match write.await {
                     Ok(written) => written.map_err(|error| self.failed(&error)),
@@ -98,8 +98,8 @@ impl Store {
             } => {
                 let path = format!("/api/v1/namespaces/{namespace}/secrets");
                 let data = json!({
-                    AUTHORITY: STANDARD.encode(&identity.authority),
-                    CLIENT: STANDARD.encode(&identity.client),
+                    CA_FILE: STANDARD.encode(&identity.ca_pem),
+                    CLIENT_FILE: STANDARD.encode(&identity.client),
                 });
                 let patch = json!({ "data": data });
                 let secret = json!({
@@ -122,7 +122,7 @@ impl Store {
     }
 }
 
-async fn read_if_there(path: PathBuf) -> io::Result<Option<String>> {
+async fn read_if_exists(path: PathBuf) -> io::Result<Option<String>> {
     match tokio::fs::read_to_string(&path).await {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -139,11 +139,11 @@ fn create_private(directory: &Path) -> io::Result<()> {
 }
 
 /// Writes a temporary file and renames it, so that a reader sees either the old or the new content.
-fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
+fn replace_atomically(path: &Path, text: &[u8]) -> io::Result<()> {
     use std::{io::Write, os::unix::fs::OpenOptionsExt};
-    let beside = path.with_extension("new");
+    let temporary = path.with_extension("new");
     // A temporary file that a crash left behind may have other permissions.
-    match std::fs::remove_file(&beside) {
+    match std::fs::remove_file(&temporary) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
@@ -151,10 +151,10 @@ fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
         .write(true)
         .create_new(true)
         .mode(0o600)
-        .open(&beside)?;
+        .open(&temporary)?;
     file.write_all(text)?;
     file.sync_all()?;
-    std::fs::rename(&beside, path)?;
+    std::fs::rename(&temporary, path)?;
     if let Some(directory) = path.parent() {
         std::fs::File::open(directory)?.sync_all()?;
     }
@@ -168,10 +168,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_directory_keeps_the_identity_to_itself() {
+    async fn identity_files_are_private_and_replaced() {
         let home = tempfile::tempdir().unwrap();
         let directory = home.path().join("a/b");
-        let store = Store::Directory(directory.clone());
+        let store = IdentityStore::Directory(directory.clone());
         assert_eq!(store.load("m1").await.unwrap(), None);
         let first = super::super::tests::identity("m1", 1, 2).unwrap();
         let second = super::super::tests::identity("m1", 3, 4).unwrap();
@@ -181,8 +181,8 @@ mod tests {
         store.save(&second).await.unwrap();
         assert_eq!(store.load("m1").await.unwrap(), Some(second));
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
-        assert_eq!(mode(&directory.join(CLIENT)), 0o600);
-        assert_eq!(mode(&directory.join(AUTHORITY)), 0o600);
+        assert_eq!(mode(&directory.join(CLIENT_FILE)), 0o600);
+        assert_eq!(mode(&directory.join(CA_FILE)), 0o600);
         assert_eq!(mode(&directory), 0o700);
         assert_eq!(std::fs::read_dir(&directory).unwrap().count(), 2);
     }

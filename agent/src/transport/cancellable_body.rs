@@ -11,22 +11,22 @@ use hyper::body::Incoming;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 /// A response body that ends early when its token is cancelled.
-pub struct Ending {
+pub struct CancellableBody {
     body: Incoming,
-    left: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
+    cancelled: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
 }
 
-impl Ending {
+impl CancellableBody {
     /// Wraps a body. Without a `cancelled` token, the body is passed through unchanged.
-    pub fn new(body: Incoming, left: Option<CancellationToken>) -> Self {
+    pub fn new(body: Incoming, cancelled: Option<CancellationToken>) -> Self {
         Self {
             body,
-            left: left.map(|left| Box::pin(left.cancelled_owned())),
+            cancelled: cancelled.map(|cancelled| Box::pin(cancelled.cancelled_owned())),
         }
     }
 }
 
-impl Body for Ending {
+impl Body for CancellableBody {
     type Data = Bytes;
     type Error = hyper::Error;
 
@@ -34,8 +34,8 @@ impl Body for Ending {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        if let Some(left) = &mut self.left
-            && left.as_mut().poll(context).is_ready()
+        if let Some(cancelled) = &mut self.cancelled
+            && cancelled.as_mut().poll(context).is_ready()
         {
             return Poll::Ready(None);
         }

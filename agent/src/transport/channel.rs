@@ -25,10 +25,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Connector, Servers,
-    cancellable_body::Ending,
-    endpoints::{Choice, Trouble},
+    cancellable_body::CancellableBody,
+    endpoints::{EndpointSelector, FailoverReason},
 };
-use crate::readiness::Vitals;
+use crate::readiness::Readiness;
 
 /// The HTTP/2 keepalive interval. A connection is closed if a ping gets no response within [`PING_TIMEOUT`].
 const PING_INTERVAL: Duration = Duration::from_secs(10);
@@ -36,7 +36,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(10);
 const STREAM_WINDOW: u32 = 256 * 1024;
 const CONNECTION_WINDOW: u32 = 1024 * 1024;
 /// The timeout of the `/readyz` probe of a preferred server.
-const TRY_DEADLINE: Duration = Duration::from_secs(10);
+const FAILBACK_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The credentials of a connection.
 #[derive(Clone)]
@@ -51,28 +51,33 @@ pub struct Credentials {
 pub struct Channel(Arc<Shared>);
 
 struct Shared {
-    choice: Mutex<Choice>,
-    spread: Duration,
-    open: RwLock<Open>,
-    vitals: Arc<Vitals>,
+    selector: Mutex<EndpointSelector>,
+    reconnect_jitter: Duration,
+    connection: RwLock<Connection>,
+    readiness: Arc<Readiness>,
 }
 
 /// One connection. It is dialled on the first request, and is replaced rather than redialled.
 #[derive(Clone)]
-struct Open {
+struct Connection {
     client: Client<Connector, Body>,
     credentials: Credentials,
     server: Uri,
     /// Whether the connection was ever established.
     connected: Arc<AtomicBool>,
     /// The end of the reconnect backoff. No request is sent before it.
-    from: Instant,
+    not_before: Instant,
     /// Cancelled when the agent leaves this server, which ends its watches.
-    left: CancellationToken,
+    cancelled: CancellationToken,
 }
 
-impl Open {
-    fn new(credentials: Credentials, server: Uri, from: Instant, left: CancellationToken) -> Self {
+impl Connection {
+    fn new(
+        credentials: Credentials,
+        server: Uri,
+        from: Instant,
+        cancelled: CancellationToken,
+    ) -> Self {
         let mut tls = (*credentials.tls).clone();
         tls.alpn_protocols = vec![b"h2".to_vec()];
         let connected = Arc::new(AtomicBool::new(false));
@@ -95,8 +100,8 @@ impl Open {
             credentials,
             server,
             connected,
-            from,
-            left,
+            not_before: from,
+            cancelled,
         }
     }
 
@@ -113,25 +118,29 @@ impl Open {
 
 impl Channel {
     /// Creates a channel. It connects on the first request.
-    pub fn new(servers: &Servers, credentials: Credentials, vitals: Arc<Vitals>) -> Self {
+    pub fn new(servers: &Servers, credentials: Credentials, readiness: Arc<Readiness>) -> Self {
         let now = Instant::now();
-        let choice = Choice::new(servers, now);
-        let first = choice.current().clone();
-        let open = Open::new(credentials, first, now, CancellationToken::new());
+        let selector = EndpointSelector::new(servers, now);
+        let first = selector.current().clone();
+        let connection = Connection::new(credentials, first, now, CancellationToken::new());
         Self(Arc::new(Shared {
-            choice: Mutex::new(choice),
-            spread: servers.spread,
-            open: RwLock::new(open),
-            vitals,
+            selector: Mutex::new(selector),
+            reconnect_jitter: servers.reconnect_jitter,
+            connection: RwLock::new(connection),
+            readiness,
         }))
     }
 
     /// Switches to new credentials on a new connection. Requests in flight complete on the old connection, which closes after
     /// the last of them.
-    pub fn exchange(&self, credentials: Credentials) {
-        let mut open = self.0.open.write();
-        let (server, from, left) = (open.server.clone(), open.from, open.left.clone());
-        *open = Open::new(credentials, server, from, left);
+    pub fn set_credentials(&self, credentials: Credentials) {
+        let mut connection = self.0.connection.write();
+        let (server, from, cancelled) = (
+            connection.server.clone(),
+            connection.not_before,
+            connection.cancelled.clone(),
+        );
+        *connection = Connection::new(credentials, server, from, cancelled);
     }
 
     /// Returns a Kubernetes client that uses this channel.
@@ -141,120 +150,135 @@ impl Channel {
 
     /// Waits out any reconnect backoff. The returned token is cancelled when the agent leaves the current server.
     pub async fn server(&self) -> CancellationToken {
-        self.0.open().await.left
+        self.0.connection().await.cancelled
     }
 
     /// Switches to another server, if one is available, because the current one does not accept heartbeats.
-    pub fn go_elsewhere(&self) {
-        let open = self.0.open.read().clone();
-        self.0.leave(&open, Trouble::Refuses);
+    pub fn switch_server(&self) {
+        let connection = self.0.connection.read().clone();
+        self.0
+            .fail_over(&connection, FailoverReason::HeartbeatFailed);
     }
 
     /// Fails back to a preferred server whenever one is ready again. Runs until the task is aborted.
-    pub async fn keep_near(self) {
+    pub async fn run_failback(self) {
         loop {
-            tokio::time::sleep(self.0.spread.mul_f64(rand::random_range(0.5..1.5))).await;
-            let better = self.0.choice.lock().better(Instant::now());
-            let Some((at, server)) = better else {
+            tokio::time::sleep(
+                self.0
+                    .reconnect_jitter
+                    .mul_f64(rand::random_range(0.5..1.5)),
+            )
+            .await;
+            let preferred = self.0.selector.lock().failback_candidate(Instant::now());
+            let Some((at, server)) = preferred else {
                 continue;
             };
-            let credentials = self.0.open.read().credentials.clone();
-            let (now, left) = (Instant::now(), CancellationToken::new());
-            let candidate = Open::new(credentials, server, now, left);
-            let serves = is_ready(&candidate).await;
-            let mut open = self.0.open.write();
-            self.0.choice.lock().tried(at, serves, Instant::now());
-            if serves {
-                tracing::info!(from = %open.server, to = %candidate.server, "switched back to a preferred control plane server");
-                std::mem::replace(&mut *open, candidate).left.cancel();
+            let credentials = self.0.connection.read().credentials.clone();
+            let (now, cancelled) = (Instant::now(), CancellationToken::new());
+            let candidate = Connection::new(credentials, server, now, cancelled);
+            let is_serving = is_ready(&candidate).await;
+            let mut connection = self.0.connection.write();
+            self.0
+                .selector
+                .lock()
+                .record_failback(at, is_serving, Instant::now());
+            if is_serving {
+                tracing::info!(from = %connection.server, to = %candidate.server, "switched back to a preferred control plane server");
+                std::mem::replace(&mut *connection, candidate)
+                    .cancelled
+                    .cancel();
             }
         }
     }
 }
 
-async fn is_ready(candidate: &Open) -> bool {
+async fn is_ready(candidate: &Connection) -> bool {
     let Ok(request) = candidate.request(&Uri::from_static("/readyz")) else {
         return false;
     };
-    let answer = tokio::time::timeout(TRY_DEADLINE, candidate.client.request(request)).await;
-    matches!(answer, Ok(Ok(answer)) if answer.status() == StatusCode::OK)
+    let response =
+        tokio::time::timeout(FAILBACK_PROBE_TIMEOUT, candidate.client.request(request)).await;
+    matches!(response, Ok(Ok(response)) if response.status() == StatusCode::OK)
 }
 
 impl Shared {
     /// Replaces the connection `from` with one to the next server, unless another task has already replaced it.
-    fn leave(&self, from: &Open, why: Trouble) {
-        let mut open = self.open.write();
-        if !open.is(from) {
+    fn fail_over(&self, from: &Connection, why: FailoverReason) {
+        let mut connection = self.connection.write();
+        if !connection.is(from) {
             return;
         }
-        let (now, draw) = (Instant::now(), rand::random_range(0.0..1.0));
-        let mut choice = self.choice.lock();
-        let Some(rest) = choice.leave(why, now, draw) else {
+        let (now, random) = (Instant::now(), rand::random_range(0.0..1.0));
+        let mut selector = self.selector.lock();
+        let Some(rest) = selector.leave(why, now, random) else {
             return;
         };
-        let next = choice.current().clone();
-        tracing::info!(from = %open.server, to = %next, ?why, ?rest, "control plane server unavailable, reconnecting after backoff");
-        let credentials = open.credentials.clone();
-        let next = Open::new(credentials, next, now + rest, CancellationToken::new());
-        std::mem::replace(&mut *open, next).left.cancel();
+        let next = selector.current().clone();
+        tracing::info!(from = %connection.server, to = %next, ?why, ?rest, "control plane server unavailable, reconnecting after backoff");
+        let credentials = connection.credentials.clone();
+        let next = Connection::new(credentials, next, now + rest, CancellationToken::new());
+        std::mem::replace(&mut *connection, next).cancelled.cancel();
     }
 
     /// Returns the current connection once its backoff has passed.
-    async fn open(&self) -> Open {
+    async fn connection(&self) -> Connection {
         loop {
-            let open = self.open.read().clone();
-            if open.from <= Instant::now() {
-                return open;
+            let connection = self.connection.read().clone();
+            if connection.not_before <= Instant::now() {
+                return connection;
             }
-            tokio::time::sleep_until(open.from).await;
+            tokio::time::sleep_until(connection.not_before).await;
         }
     }
 
-    async fn send(&self, request: Request<Body>) -> Result<Response<Ending>, tower::BoxError> {
+    async fn send(
+        &self,
+        request: Request<Body>,
+    ) -> Result<Response<CancellableBody>, tower::BoxError> {
         let (parts, mut body) = request.into_parts();
         let is_watch = parts
             .uri
             .query()
             .is_some_and(|query| query.split('&').any(|part| part.starts_with("watch=")));
-        let mut tries = self.choice.lock().count();
+        let mut attempts = self.selector.lock().count();
         loop {
-            let open = self.open().await;
+            let connection = self.connection().await;
             let copy = body.try_clone();
             let mut request = Request::from_parts(parts.clone(), body);
-            *request.uri_mut() = at(&open.server, &parts.uri)?;
-            if let Some(bearer) = &open.credentials.bearer {
+            *request.uri_mut() = at(&connection.server, &parts.uri)?;
+            if let Some(bearer) = &connection.credentials.bearer {
                 let headers = request.headers_mut();
                 headers.insert(header::AUTHORIZATION, bearer.clone());
             }
-            let error = match open.client.request(request).await {
+            let error = match connection.client.request(request).await {
                 Ok(response) => {
-                    self.vitals.control_plane_answered();
-                    let left = is_watch.then_some(open.left);
-                    return Ok(response.map(|body| Ending::new(body, left)));
+                    self.readiness.set_control_plane_reachable();
+                    let cancelled = is_watch.then_some(connection.cancelled);
+                    return Ok(response.map(|body| CancellableBody::new(body, cancelled)));
                 }
                 Err(error) => error,
             };
-            let was_connected = open.connected.load(Ordering::Acquire);
+            let was_connected = connection.connected.load(Ordering::Acquire);
             if error.is_connect() {
                 let why = if was_connected {
-                    Trouble::Lost
+                    FailoverReason::ConnectionLost
                 } else {
-                    Trouble::Unreachable
+                    FailoverReason::Unreachable
                 };
-                self.leave(&open, why);
+                self.fail_over(&connection, why);
                 // Nothing was sent, so the request can be retried. A connection that merely closed does not use up an attempt.
-                tries = tries.saturating_sub(usize::from(!was_connected));
-                if let Some(copy) = copy.filter(|_| tries > 0) {
+                attempts = attempts.saturating_sub(usize::from(!was_connected));
+                if let Some(copy) = copy.filter(|_| attempts > 0) {
                     body = copy;
                     continue;
                 }
             }
             let error = format!(
                 "{}: {}",
-                open.server,
-                evenkeel_member::client::chain(&error)
+                connection.server,
+                evenkeel_member::client::error_chain(&error)
             );
-            self.vitals.control_plane_silent(&error);
+            self.readiness.set_control_plane_unreachable(&error);
             return Err(error.into());
         }
     }
@@ -275,9 +299,10 @@ fn at(server: &Uri, path: &Uri) -> Result<Uri, http::Error> {
 }
 
 impl tower::Service<Request<Body>> for Channel {
-    type Response = Response<Ending>;
+    type Response = Response<CancellableBody>;
     type Error = tower::BoxError;
-    type Future = Pin<Box<dyn Future<Output = Result<Response<Ending>, tower::BoxError>> + Send>>;
+    type Future =
+        Pin<Box<dyn Future<Output = Result<Response<CancellableBody>, tower::BoxError>> + Send>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), tower::BoxError>> {
         Poll::Ready(Ok(()))

@@ -23,7 +23,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 /// The timeout for name resolution, the TCP connect and the TLS handshake together.
-const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Opens connections; `http` URLs go without TLS.
 #[derive(Clone)]
@@ -60,11 +60,11 @@ impl Connector {
                 "the connection was closed",
             ));
         }
-        let deadline = tokio::time::timeout(CONNECT_DEADLINE, self.connect_now(&uri));
+        let deadline = tokio::time::timeout(CONNECT_TIMEOUT, self.connect_now(&uri));
         let stream = deadline.await.unwrap_or_else(|_| {
             Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                format!("connect timed out after {}s", CONNECT_DEADLINE.as_secs()),
+                format!("connect timed out after {}s", CONNECT_TIMEOUT.as_secs()),
             ))
         })?;
         if let Some(connected) = connected {

@@ -18,35 +18,35 @@ use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
 /// The minimum delay before failing back to a lost server, in multiples of the reconnect jitter. The maximum is ten times that.
-const AWAY: u32 = 12;
+const MIN_FAILBACK_FACTOR: u32 = 12;
 /// The maximum time for which a failing server is avoided, in multiples of the reconnect jitter. The backoff starts at one, and
 /// is reset for a server that was in use for longer than this.
-const MOST_AVOIDED: u32 = 12;
+const MAX_AVOID_FACTOR: u32 = 12;
 /// The maximum delay between dials while all servers are failing, in multiples of the reconnect jitter.
-const MOST_RESTED: u32 = 4;
+const MAX_REDIAL_FACTOR: u32 = 4;
 
 /// The configured control plane servers.
 #[derive(Clone, Debug)]
 pub struct Servers {
     /// The URLs from `--server`. There is at least one.
-    pub near: Vec<Uri>,
+    pub primary: Vec<Uri>,
     /// The URLs that are used only while no primary server is available.
     pub fallback: Vec<Uri>,
     /// The cluster name, which determines the agent's order of the servers.
     pub cluster: String,
     /// The time window over which agents that lose a server reconnect.
-    pub spread: Duration,
+    pub reconnect_jitter: Duration,
 }
 
 /// The reason for leaving a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum FailoverReason {
     /// An established connection was closed.
-    Lost,
+    ConnectionLost,
     /// No connection could be established.
     Unreachable,
     /// The server rejects heartbeats or does not respond to them.
-    Refuses,
+    HeartbeatFailed,
 }
 
 #[derive(Debug)]
@@ -65,10 +65,14 @@ impl Candidate {
     }
 
     /// Avoids the server for an exponentially growing time.
-    fn avoid(&mut self, spread: Duration, now: Instant, draw: f64) {
-        let delay = backoff::exponential(spread, spread * MOST_AVOIDED, self.failures);
+    fn avoid(&mut self, reconnect_jitter: Duration, now: Instant, random: f64) {
+        let delay = backoff::exponential(
+            reconnect_jitter,
+            reconnect_jitter * MAX_AVOID_FACTOR,
+            self.failures,
+        );
         self.failures = self.failures.saturating_add(1);
-        self.avoided_until = Some(now + delay.mul_f64(0.5 + draw / 2.0));
+        self.avoided_until = Some(now + delay.mul_f64(0.5 + random / 2.0));
     }
 
     /// Returns `lost_until` if it is in the future. `None` sorts first, so servers without a recent loss are preferred.
@@ -79,22 +83,22 @@ impl Candidate {
 
 /// The state of one agent's server selection, which follows the rules of this [module](self).
 #[derive(Debug)]
-pub struct Choice {
+pub struct EndpointSelector {
     candidates: Vec<Candidate>,
-    spread: Duration,
+    reconnect_jitter: Duration,
     current: usize,
     /// The time at which the current server was selected.
     since: Instant,
 }
 
-impl Choice {
+impl EndpointSelector {
     pub fn new(servers: &Servers, now: Instant) -> Self {
         let in_order = |uris: &[Uri]| {
             let mut uris = uris.to_vec();
             uris.sort_by_cached_key(|uri| Sha256::digest(format!("{} {uri}", servers.cluster)));
             uris
         };
-        let uris = in_order(&servers.near)
+        let uris = in_order(&servers.primary)
             .into_iter()
             .chain(in_order(&servers.fallback));
         Self {
@@ -106,7 +110,7 @@ impl Choice {
                     failures: 0,
                 })
                 .collect(),
-            spread: servers.spread,
+            reconnect_jitter: servers.reconnect_jitter,
             current: 0,
             since: now,
         }
@@ -123,46 +127,50 @@ impl Choice {
 
     /// Leaves the current server, and returns the delay before dialling the next one, which may be the same. Returns `None` if
     /// the agent should stay connected. `random` is between 0 and 1.
-    pub fn leave(&mut self, why: Trouble, now: Instant, draw: f64) -> Option<Duration> {
-        let spread = self.spread;
+    pub fn leave(&mut self, why: FailoverReason, now: Instant, random: f64) -> Option<Duration> {
+        let reconnect_jitter = self.reconnect_jitter;
         let other = (0..self.candidates.len())
             .filter(|at| *at != self.current && !self.candidates[*at].is_avoided(now))
             .min_by_key(|at| self.candidates[*at].lost(now));
         let served = now.saturating_duration_since(self.since);
         let left = &mut self.candidates[self.current];
-        let rest = match (why, other) {
-            (Trouble::Refuses, None) => return None,
-            (Trouble::Lost, _) => {
-                let back = f64::from(AWAY) * (1.0 + 9.0 * draw);
-                left.lost_until = Some(now + spread.mul_f64(back));
-                spread.mul_f64(draw)
+        let delay = match (why, other) {
+            (FailoverReason::HeartbeatFailed, None) => return None,
+            (FailoverReason::ConnectionLost, _) => {
+                let back = f64::from(MIN_FAILBACK_FACTOR) * (1.0 + 9.0 * random);
+                left.lost_until = Some(now + reconnect_jitter.mul_f64(back));
+                reconnect_jitter.mul_f64(random)
             }
-            (Trouble::Unreachable | Trouble::Refuses, _) => {
-                if served > spread * MOST_AVOIDED {
+            (FailoverReason::Unreachable | FailoverReason::HeartbeatFailed, _) => {
+                if served > reconnect_jitter * MAX_AVOID_FACTOR {
                     left.failures = 0;
                 }
-                left.avoid(spread, now, draw);
+                left.avoid(reconnect_jitter, now, random);
                 Duration::ZERO
             }
         };
         self.since = now;
         if let Some(other) = other {
             self.current = other;
-            return Some(rest);
+            return Some(delay);
         }
-        if why == Trouble::Lost {
-            return Some(rest);
+        if why == FailoverReason::ConnectionLost {
+            return Some(delay);
         }
         let until = |at: &usize| self.candidates[*at].avoided_until.unwrap_or(now);
         self.current = (0..self.candidates.len())
             .min_by_key(until)
             .unwrap_or_default();
-        let rest = until(&self.current).saturating_duration_since(now);
-        Some(rest.min(spread * MOST_RESTED).mul_f64(0.5 + draw / 2.0))
+        let delay = until(&self.current).saturating_duration_since(now);
+        Some(
+            delay
+                .min(reconnect_jitter * MAX_REDIAL_FACTOR)
+                .mul_f64(0.5 + random / 2.0),
+        )
     }
 
     /// Returns a server that is preferred over the current one and may be tried again.
-    pub fn better(&self, now: Instant) -> Option<(usize, Uri)> {
+    pub fn failback_candidate(&self, now: Instant) -> Option<(usize, Uri)> {
         let before = self.candidates[..self.current].iter().enumerate();
         before
             .filter(|(_, candidate)| !candidate.is_avoided(now) && candidate.lost(now).is_none())
@@ -171,12 +179,12 @@ impl Choice {
     }
 
     /// Records the probe of a [`failback_candidate`](Self::failback_candidate): selects it, or extends its backoff.
-    pub fn tried(&mut self, at: usize, serves: bool, now: Instant) {
-        if serves {
+    pub fn record_failback(&mut self, at: usize, is_ready: bool, now: Instant) {
+        if is_ready {
             self.current = at;
             self.since = now;
         } else {
-            self.candidates[at].avoid(self.spread, now, 1.0);
+            self.candidates[at].avoid(self.reconnect_jitter, now, 1.0);
         }
     }
 }
@@ -185,64 +193,73 @@ impl Choice {
 mod tests {
     use super::*;
 
-    const SPREAD: Duration = Duration::from_secs(5);
+    const RECONNECT_JITTER: Duration = Duration::from_secs(5);
 
-    fn choice(cluster: &str, near: &[&str], fallback: &[&str]) -> Choice {
+    fn selector(cluster: &str, primary: &[&str], fallback: &[&str]) -> EndpointSelector {
         let uris = |names: &[&str]| {
             let uri = |name: &&str| format!("https://{name}:6443").parse().unwrap();
             names.iter().map(uri).collect()
         };
         let servers = Servers {
-            near: uris(near),
+            primary: uris(primary),
             fallback: uris(fallback),
             cluster: cluster.to_owned(),
-            spread: SPREAD,
+            reconnect_jitter: RECONNECT_JITTER,
         };
-        Choice::new(&servers, Instant::now())
+        EndpointSelector::new(&servers, Instant::now())
     }
 
-    fn name(choice: &Choice) -> String {
-        choice.current().host().unwrap_or_default().to_owned()
+    fn name(selector: &EndpointSelector) -> String {
+        selector.current().host().unwrap_or_default().to_owned()
     }
 
-    fn shares(fleet: &[Choice]) -> [usize; 3] {
-        ["a", "b", "c"].map(|server| fleet.iter().filter(|choice| name(choice) == server).count())
+    fn agents_per_server(fleet: &[EndpointSelector]) -> [usize; 3] {
+        ["a", "b", "c"].map(|server| {
+            fleet
+                .iter()
+                .filter(|selector| name(selector) == server)
+                .count()
+        })
     }
 
     #[tokio::test(start_paused = true)]
-    async fn ten_thousand_spread_and_come_elsewhere_without_a_stampede() {
+    async fn ten_thousand_agents_spread_evenly_and_fail_over_gradually() {
         let mut fleet: Vec<_> = (0..10_000)
-            .map(|n| choice(&format!("m{n}"), &["a", "b", "c"], &[]))
+            .map(|n| selector(&format!("m{n}"), &["a", "b", "c"], &[]))
             .collect();
         assert!(
-            shares(&fleet)
+            agents_per_server(&fleet)
                 .iter()
                 .all(|share| (3_100..3_600).contains(share)),
             "{:?}",
-            shares(&fleet)
+            agents_per_server(&fleet)
         );
         let now = Instant::now();
         let mut dials = [0; 50];
         for choice in fleet.iter_mut().filter(|choice| name(choice) == "a") {
-            let wait = choice.leave(Trouble::Lost, now, rand::random_range(0.0..1.0));
+            let wait = choice.leave(
+                FailoverReason::ConnectionLost,
+                now,
+                rand::random_range(0.0..1.0),
+            );
             let wait = wait.expect("the agent leaves a lost server");
             let tenth = usize::try_from(wait.as_millis() / 100).unwrap();
             dials[tenth] += 1;
         }
         // 3,300 dials in 5 s average 66 per 100 ms.
         assert!(dials.iter().all(|dials| *dials < 120), "{dials:?}");
-        let [a, b, c] = shares(&fleet);
+        let [a, b, c] = agents_per_server(&fleet);
         assert_eq!(a, 0);
         assert!(b.abs_diff(c) < 500, "{b} {c}");
 
         // The server recovers, and its agents fail back gradually.
         let mut returned = Vec::new();
         for minute in 1..=10 {
-            let now = now + Duration::from_mins(minute) + SPREAD;
+            let now = now + Duration::from_mins(minute) + RECONNECT_JITTER;
             let mut moved = 0;
             for choice in &mut fleet {
-                if let Some((at, _)) = choice.better(now) {
-                    choice.tried(at, true, now);
+                if let Some((at, _)) = choice.failback_candidate(now) {
+                    choice.record_failback(at, true, now);
                     moved += 1;
                 }
             }
@@ -250,42 +267,44 @@ mod tests {
         }
         assert!(returned.iter().all(|moved| *moved < 700), "{returned:?}");
         assert!(
-            shares(&fleet).iter().all(|share| *share > 3_100),
+            agents_per_server(&fleet).iter().all(|share| *share > 3_100),
             "{:?}",
-            shares(&fleet)
+            agents_per_server(&fleet)
         );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_fallback_is_for_when_nobody_else_answers() {
+    async fn a_fallback_is_used_only_when_all_primaries_fail() {
         let now = Instant::now();
         for cluster in ["m1", "m2", "m3", "m4", "m5"] {
-            let mut choice = choice(cluster, &["a", "b"], &["far"]);
+            let mut choice = selector(cluster, &["a", "b"], &["far"]);
             assert_ne!(name(&choice), "far");
-            let wait = choice.leave(Trouble::Unreachable, now, 0.5);
+            let wait = choice.leave(FailoverReason::Unreachable, now, 0.5);
             assert_eq!(wait, Some(Duration::ZERO));
             assert_ne!(name(&choice), "far");
-            choice.leave(Trouble::Unreachable, now, 0.5);
+            choice.leave(FailoverReason::Unreachable, now, 0.5);
             assert_eq!(name(&choice), "far");
-            assert!(choice.better(now).is_none());
-            let (at, _) = choice.better(now + SPREAD).expect("a primary server");
-            choice.tried(at, true, now + SPREAD);
+            assert!(choice.failback_candidate(now).is_none());
+            let (at, _) = choice
+                .failback_candidate(now + RECONNECT_JITTER)
+                .expect("a primary server");
+            choice.record_failback(at, true, now + RECONNECT_JITTER);
             assert_ne!(name(&choice), "far");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn while_nobody_serves_few_dial_and_all_are_soon_back() {
-        for why in [Trouble::Unreachable, Trouble::Refuses] {
+    async fn dials_are_rare_but_bounded_while_all_servers_fail() {
+        for why in [FailoverReason::Unreachable, FailoverReason::HeartbeatFailed] {
             let mut now = Instant::now();
             let end = now + Duration::from_mins(30);
-            let mut choice = choice("m1", &["a", "b", "c"], &[]);
+            let mut choice = selector("m1", &["a", "b", "c"], &[]);
             let mut dials = 0;
             while now < end {
-                let draw = rand::random_range(0.0..1.0);
+                let random = rand::random_range(0.0..1.0);
                 // An agent whose heartbeat is rejected and that has no other server retries on the same connection.
-                let wait = choice.leave(why, now, draw);
-                assert!(wait.is_none_or(|wait| wait <= SPREAD * MOST_RESTED));
+                let wait = choice.leave(why, now, random);
+                assert!(wait.is_none_or(|wait| wait <= RECONNECT_JITTER * MAX_REDIAL_FACTOR));
                 dials += u32::from(wait.is_some());
                 now += wait.unwrap_or(Duration::from_secs(2));
             }
@@ -299,27 +318,34 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn servers_that_are_restarted_one_after_the_other_are_all_used() {
         let mut now = Instant::now();
-        let mut choice = choice("m1", &["a", "b", "c"], &[]);
+        let mut choice = selector("m1", &["a", "b", "c"], &[]);
         let mut last = name(&choice);
         for _ in 0..9 {
             now += Duration::from_secs(8);
-            let wait = choice.leave(Trouble::Lost, now, 0.5);
-            assert_eq!(wait, Some(SPREAD / 2));
+            let wait = choice.leave(FailoverReason::ConnectionLost, now, 0.5);
+            assert_eq!(wait, Some(RECONNECT_JITTER / 2));
             assert_ne!(name(&choice), last);
             last = name(&choice);
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_only_server_is_waited_for() {
+    async fn a_single_server_is_redialled() {
         let now = Instant::now();
-        let mut choice = choice("m1", &["a"], &[]);
-        for draw in [0.0, 0.3, 0.99] {
-            let wait = choice.leave(Trouble::Lost, now, draw);
-            assert_eq!(wait, Some(SPREAD.mul_f64(draw)));
+        let mut choice = selector("m1", &["a"], &[]);
+        for random in [0.0, 0.3, 0.99] {
+            let wait = choice.leave(FailoverReason::ConnectionLost, now, random);
+            assert_eq!(wait, Some(RECONNECT_JITTER.mul_f64(random)));
             assert_eq!(name(&choice), "a");
         }
-        assert!(choice.better(now + SPREAD * 1000).is_none());
-        assert_eq!(choice.leave(Trouble::Refuses, now, 0.5), None);
+        assert!(
+            choice
+                .failback_candidate(now + RECONNECT_JITTER * 1000)
+                .is_none()
+        );
+        assert_eq!(
+            choice.leave(FailoverReason::HeartbeatFailed, now, 0.5),
+            None
+        );
     }
 }

@@ -26,7 +26,7 @@ pub enum MemberAccess {
     InCluster,
 }
 
-const PING: Duration = Duration::from_secs(10);
+const PING_INTERVAL: Duration = Duration::from_secs(10);
 const STREAM_WINDOW: u32 = 512 * 1024;
 const CONNECTION_WINDOW: u32 = 2 * 1024 * 1024;
 
@@ -50,18 +50,18 @@ pub async fn connect(access: &MemberAccess) -> Result<(kube::Client, http::Uri),
     let config = match access {
         MemberAccess::InCluster => Config::incluster()?,
         MemberAccess::Kubeconfig { path, context } => {
-            let refused = |cause: kube::config::KubeconfigError| MemberError::Kubeconfig {
+            let to_error = |cause: kube::config::KubeconfigError| MemberError::Kubeconfig {
                 path: path.display().to_string(),
-                cause: evenkeel_member::client::chain(&cause),
+                cause: evenkeel_member::client::error_chain(&cause),
             };
-            let kubeconfig = Kubeconfig::read_from(path).map_err(refused)?;
+            let kubeconfig = Kubeconfig::read_from(path).map_err(to_error)?;
             let options = KubeConfigOptions {
                 context: context.clone(),
                 ..KubeConfigOptions::default()
             };
             Config::from_custom_kubeconfig(kubeconfig, &options)
                 .await
-                .map_err(refused)?
+                .map_err(to_error)?
         }
     };
     if let Some(proxy) = config.proxy_url {
@@ -79,8 +79,8 @@ pub async fn connect(access: &MemberAccess) -> Result<(kube::Client, http::Uri),
     let http = Client::builder(TokioExecutor::new())
         .http2_initial_stream_window_size(STREAM_WINDOW)
         .http2_initial_connection_window_size(CONNECTION_WINDOW)
-        .http2_keep_alive_interval(PING)
-        .http2_keep_alive_timeout(PING)
+        .http2_keep_alive_interval(PING_INTERVAL)
+        .http2_keep_alive_timeout(PING_INTERVAL)
         .http2_keep_alive_while_idle(true)
         .timer(TokioTimer::new())
         .pool_timer(TokioTimer::new())

@@ -11,6 +11,6 @@ mod trust;
 
 pub use channel::{Channel, Credentials};
 pub use connector::Connector;
-pub use endpoints::{Choice, Servers, Trouble};
+pub use endpoints::{EndpointSelector, FailoverReason, Servers};
 pub use member::{MemberAccess, MemberError, connect as connect_member};
-pub use trust::{TrustError, client_config, pinned, unverified};
+pub use trust::{TrustError, client_config, matches_pin, unverified};

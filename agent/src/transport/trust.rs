@@ -29,14 +29,14 @@ fn provider() -> Arc<CryptoProvider> {
 
 /// Returns a TLS configuration that trusts these CAs and presents the client certificate, if one is given.
 pub fn client_config(
-    authorities: &[CertificateDer<'static>],
+    ca_certificates: &[CertificateDer<'static>],
     identity: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
 ) -> Result<Arc<ClientConfig>, TrustError> {
-    if authorities.is_empty() {
+    if ca_certificates.is_empty() {
         return Err(TrustError::NoCertificate);
     }
     let mut roots = RootCertStore::empty();
-    for authority in authorities {
+    for authority in ca_certificates {
         roots.add(authority.clone())?;
     }
     let builder = ClientConfig::builder_with_provider(provider())
@@ -49,7 +49,7 @@ pub fn client_config(
 }
 
 /// Returns whether the SHA-256 hash of the certificate's public key equals the pin.
-pub fn pinned(certificate: &CertificateDer<'_>, pin: &[u8; 32]) -> Result<bool, TrustError> {
+pub fn matches_pin(certificate: &CertificateDer<'_>, pin: &[u8; 32]) -> Result<bool, TrustError> {
     let (_, parsed) = X509Certificate::from_der(certificate)
         .map_err(|error| TrustError::Malformed(error.to_string()))?;
     Ok(Sha256::digest(parsed.public_key().raw).as_slice() == pin)
@@ -57,9 +57,9 @@ pub fn pinned(certificate: &CertificateDer<'_>, pin: &[u8; 32]) -> Result<bool, 
 
 /// The certificate chain that a server presented on an [`unverified`] connection.
 #[derive(Clone, Debug, Default)]
-pub struct Presented(Arc<Mutex<Vec<CertificateDer<'static>>>>);
+pub struct PresentedChain(Arc<Mutex<Vec<CertificateDer<'static>>>>);
 
-impl Presented {
+impl PresentedChain {
     /// Returns the last chain, with the leaf certificate first.
     pub fn chain(&self) -> Vec<CertificateDer<'static>> {
         self.0.lock().clone()
@@ -67,12 +67,12 @@ impl Presented {
 }
 
 /// Returns a TLS configuration that skips verification, to read public data and record the chain. Never send secrets over it.
-pub fn unverified() -> Result<(Arc<ClientConfig>, Presented), TrustError> {
-    let presented = Presented::default();
+pub fn unverified() -> Result<(Arc<ClientConfig>, PresentedChain), TrustError> {
+    let presented = PresentedChain::default();
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Witness {
+        .with_custom_certificate_verifier(Arc::new(RecordingVerifier {
             presented: presented.clone(),
             provider: provider(),
         }))
@@ -82,12 +82,12 @@ pub fn unverified() -> Result<(Arc<ClientConfig>, Presented), TrustError> {
 
 /// A verifier that accepts any chain and records it.
 #[derive(Debug)]
-struct Witness {
-    presented: Presented,
+struct RecordingVerifier {
+    presented: PresentedChain,
     provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for Witness {
+impl ServerCertVerifier for RecordingVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,

@@ -54,7 +54,7 @@ fn deployment(image: &str) -> Value {
 }
 
 /// Returns a Cluster with about 7 kB of status.
-fn cluster(beat: u32) -> Value {
+fn cluster(heartbeat: u32) -> Value {
     let enablements = (0..30)
         .map(|group| {
             let resources = (0..4).map(|n| json!({"kind": format!("Kind{n}"), "name": format!("kinds{n}")}));
@@ -71,7 +71,7 @@ fn cluster(beat: u32) -> Value {
             "nodeSummary": {"totalNum": 10, "readyNum": 9},
             "resourceSummary": {
                 "allocatable": {"cpu": "100", "memory": "500Gi", "pods": "1100"},
-                "allocated": {"cpu": beat.to_string(), "memory": format!("{beat}Gi"), "pods": beat.to_string()},
+                "allocated": {"cpu": heartbeat.to_string(), "memory": format!("{heartbeat}Gi"), "pods": heartbeat.to_string()},
             },
         },
     })

@@ -19,7 +19,7 @@ mod small;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-const MAPS: &str = "/api/v1/namespaces/a/configmaps";
+const CONFIG_MAPS: &str = "/api/v1/namespaces/a/configmaps";
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/a/leases/l";
 const WIDGET: &str = "/apis/test.example.io/v1/namespaces/a/widgets/w";
 
@@ -57,17 +57,17 @@ async fn list(server: &Arc<Server>, path: &str) -> usize {
     bytes
 }
 
-async fn put(server: &Arc<Server>, method: &str, path: &str, body: &Value) -> Value {
+async fn send_json(server: &Arc<Server>, method: &str, path: &str, body: &Value) -> Value {
     let text = Bytes::from(body.to_string());
-    let answer = send(server, method, path, "application/json", text).await;
-    serde_json::from_slice(&answer).expect("JSON")
+    let response = send(server, method, path, "application/json", text).await;
+    serde_json::from_slice(&response).expect("JSON")
 }
 
 async fn start() -> Arc<Server> {
     let server = small::builder()
         .authorizer(Arc::new(small::AllowAll))
         .build();
-    put(
+    send_json(
         &server,
         "POST",
         "/api/v1/namespaces",
@@ -131,13 +131,13 @@ fn writes(criterion: &mut Criterion) {
     let mut round = 0;
     runtime.block_on(async {
         let (collection, _) = LEASE.rsplit_once('/').expect("a collection");
-        put(&server, "POST", collection, &lease(0)).await;
+        send_json(&server, "POST", collection, &lease(0)).await;
         let (collection, _) = WIDGET.rsplit_once('/').expect("a collection");
         let widget = json!({
             "apiVersion": "test.example.io/v1", "kind": "Widget",
             "metadata": {"name": "w"}, "spec": {"size": "small"},
         });
-        put(&server, "POST", collection, &widget).await;
+        send_json(&server, "POST", collection, &widget).await;
     });
     let version = runtime.block_on(async {
         let lease = send(&server, "GET", LEASE, "application/json", Bytes::new()).await;
@@ -190,7 +190,7 @@ fn reads(criterion: &mut Criterion) {
                 "metadata": {"name": format!("m{index:05}"), "labels": {"half": (index % 2).to_string()}},
                 "data": {"text": "x".repeat(1000)},
             });
-            put(&server, "POST", MAPS, &map).await;
+            send_json(&server, "POST", CONFIG_MAPS, &map).await;
         }
         server
     });
@@ -200,11 +200,13 @@ fn reads(criterion: &mut Criterion) {
             send(&server, "GET", path, "application/json", Bytes::new())
         });
     });
-    let bytes = runtime.block_on(list(&server, MAPS));
+    let bytes = runtime.block_on(list(&server, CONFIG_MAPS));
     let mut group = criterion.benchmark_group("lists");
     group.throughput(Throughput::Bytes(bytes as u64));
     group.bench_function("list 10,000 objects (1 kB each)", |bencher| {
-        bencher.to_async(&runtime).iter(|| list(&server, MAPS));
+        bencher
+            .to_async(&runtime)
+            .iter(|| list(&server, CONFIG_MAPS));
     });
     group.finish();
     for (name, query) in [
@@ -214,7 +216,7 @@ fn reads(criterion: &mut Criterion) {
             "labelSelector=half%3D1",
         ),
     ] {
-        let path = format!("{MAPS}?{query}");
+        let path = format!("{CONFIG_MAPS}?{query}");
         criterion.bench_function(name, |bencher| {
             bencher.to_async(&runtime).iter(|| list(&server, &path));
         });
@@ -227,12 +229,12 @@ fn fan_out(criterion: &mut Criterion) {
     let (server, mut watches) = runtime.block_on(async {
         let server = start().await;
         let map = json!({"metadata": {"name": "m"}, "data": {"text": "x".repeat(1000)}});
-        put(&server, "POST", MAPS, &map).await;
+        send_json(&server, "POST", CONFIG_MAPS, &map).await;
         let mut watches = Vec::new();
         for _ in 0..WATCHERS {
             let request = Request::builder()
                 .uri(format!(
-                    "{MAPS}?watch=1&resourceVersion={}",
+                    "{CONFIG_MAPS}?watch=1&resourceVersion={}",
                     server.store().revision()
                 ))
                 .body(Full::new(Bytes::new()))
@@ -249,7 +251,7 @@ fn fan_out(criterion: &mut Criterion) {
             round += 1;
             runtime.block_on(async {
                 let patch = Bytes::from(json!({"data": {"round": round.to_string()}}).to_string());
-                let path = format!("{MAPS}/m");
+                let path = format!("{CONFIG_MAPS}/m");
                 send(
                     &server,
                     "PATCH",

@@ -17,24 +17,24 @@ fn tag(name: &str) -> u32 {
 
 impl<Name: AsRef<str>, T> ByName<Name, T> {
     /// Returns the index of a name, or as an error the index at which to insert it.
-    fn place(&self, name: &str) -> Result<usize, usize> {
-        let wanted = tag(name);
-        let from = self.tags.partition_point(|tag| *tag < wanted);
-        if self.tags.get(from) != Some(&wanted) {
+    fn search(&self, name: &str) -> Result<usize, usize> {
+        let name_tag = tag(name);
+        let from = self.tags.partition_point(|tag| *tag < name_tag);
+        if self.tags.get(from) != Some(&name_tag) {
             return Err(from);
         }
         if self.entries[from].0.as_ref() == name {
             return Ok(from);
         }
-        let alike = self.tags[from..].partition_point(|tag| *tag == wanted);
-        self.entries[from..][..alike]
+        let same_tag_count = self.tags[from..].partition_point(|tag| *tag == name_tag);
+        self.entries[from..][..same_tag_count]
             .binary_search_by(|(known, _)| known.as_ref().cmp(name))
             .map(|at| from + at)
             .map_err(|at| from + at)
     }
 
     pub fn get(&self, name: &str) -> Option<&T> {
-        self.place(name).ok().map(|at| &self.entries[at].1)
+        self.search(name).ok().map(|at| &self.entries[at].1)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -47,7 +47,7 @@ impl<Name: AsRef<str>, T> ByName<Name, T> {
 
     /// Adds an entry, or replaces the one of that name.
     pub fn insert(&mut self, name: Name, value: T) {
-        match self.place(name.as_ref()) {
+        match self.search(name.as_ref()) {
             Ok(at) => self.entries[at].1 = value,
             Err(at) => {
                 self.tags.insert(at, tag(name.as_ref()));
@@ -89,7 +89,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn finds_what_a_map_finds(
+        fn behaves_like_a_btree_map(
             mut map in collection::btree_map(NAME, any::<u8>(), 0..16),
             later in collection::vec((NAME, any::<u8>()), 0..32),
         ) {

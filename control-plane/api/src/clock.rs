@@ -2,6 +2,8 @@
 
 use jiff::Timestamp;
 
+pub use crate::compat::clock::*;
+
 /// Returns the current time, for timestamps in objects.
 pub(crate) fn now() -> Timestamp {
     #[expect(
@@ -12,6 +14,6 @@ pub(crate) fn now() -> Timestamp {
 }
 
 /// Formats a time as in `metadata`: RFC 3339 in UTC, with whole seconds.
-pub fn seconds(at: Timestamp) -> String {
+pub fn format_rfc3339(at: Timestamp) -> String {
     at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }

@@ -26,6 +26,7 @@ pub mod auth;
 mod builtin;
 mod by_name;
 pub mod clock;
+mod compat;
 pub mod crd;
 mod json_type;
 pub mod kind;
@@ -46,8 +47,13 @@ mod structural;
 mod user;
 
 pub use object::encode::{attributes_of, encode};
-pub use server::{Check, Lane, LaneOf, Limits, Role, Route, Server, ServerBuilder, VersionInfo};
+pub use server::{
+    Limits, NonResourceHandler, PriorityClassifier, PriorityLevel, ReadinessCheck, RoleFn, Server,
+    ServerBuilder, VersionInfo,
+};
+
+pub use crate::compat::root::*;
 
 /// The approximate size in bytes of the chunks of list and watch responses. A chunk fits in one HTTP/2 frame and one TLS record,
 /// and is too small for allocators to request it directly from the operating system.
-pub const PIECE: usize = 14_000;
+pub const CHUNK_SIZE: usize = 14_000;

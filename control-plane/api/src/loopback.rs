@@ -12,18 +12,18 @@ use crate::{
     kind::Kind,
     object::{encode, meta},
     request::{
-        body::Media,
+        body::MediaType,
         query::{ListOptions, WriteOptions},
     },
     server::{
         Server,
         verb::{
-            Answer, Call, create, delete,
-            delete::{DeleteOptions, Propagation},
+            ObjectResponse, ResourceRequest, create, delete,
+            delete::{DeleteOptions, PropagationPolicy},
             list, patch, read, update, write,
         },
     },
-    status::Failure,
+    status::StatusError,
 };
 
 /// The preconditions of a deletion.
@@ -81,16 +81,16 @@ impl Client {
         &self.server
     }
 
-    pub(crate) fn call(
+    pub(crate) fn request(
         &self,
         kind: &Arc<Kind>,
         verb: &str,
         namespace: Option<&str>,
         name: &str,
         subresource: Option<&str>,
-    ) -> Call {
+    ) -> ResourceRequest {
         let namespace = namespace.filter(|namespace| !namespace.is_empty());
-        Call {
+        ResourceRequest {
             user: Arc::clone(&self.user),
             attributes: Attributes {
                 verb: verb.to_owned(),
@@ -107,7 +107,7 @@ impl Client {
             subresource: subresource.map(str::to_owned),
             manager: self.manager.as_ref().to_owned(),
             now: clock::now(),
-            restricted: false,
+            is_external: false,
             leader: self.leader.clone(),
             kind: Arc::clone(kind),
         }
@@ -119,10 +119,10 @@ impl Client {
         kind: &Arc<Kind>,
         namespace: Option<&str>,
         name: &str,
-    ) -> Result<Value, Failure> {
-        let call = self.call(kind, "get", namespace, name, None);
-        let answer = read::get(&self.server, &call, "").await?;
-        Ok(answer.into_value(kind))
+    ) -> Result<Value, StatusError> {
+        let request = self.request(kind, "get", namespace, name, None);
+        let response = read::get(&self.server, &request, "").await?;
+        Ok(response.into_value(kind))
     }
 
     /// Lists the objects in one namespace or in all. `label_selector` may be empty.
@@ -131,13 +131,13 @@ impl Client {
         kind: &Arc<Kind>,
         namespace: Option<&str>,
         label_selector: &str,
-    ) -> Result<Vec<Value>, Failure> {
-        let call = self.call(kind, "list", namespace, "", None);
+    ) -> Result<Vec<Value>, StatusError> {
+        let request = self.request(kind, "list", namespace, "", None);
         let options = ListOptions {
             label_selector: label_selector.to_owned(),
             ..ListOptions::default()
         };
-        let page = list::list(&self.server, &call, &options).await?;
+        let page = list::list(&self.server, &request, &options).await?;
         Ok(page
             .objects
             .iter()
@@ -151,9 +151,9 @@ impl Client {
         kind: &Arc<Kind>,
         namespace: Option<&str>,
         object: Value,
-    ) -> Result<Value, Failure> {
-        let answer = self.post(kind, namespace, object).await?;
-        Ok(answer.into_value(kind))
+    ) -> Result<Value, StatusError> {
+        let response = self.post(kind, namespace, object).await?;
+        Ok(response.into_value(kind))
     }
 
     /// Like [`create`](Self::create), but does not decode the result, which is cheaper for bulk writes.
@@ -162,7 +162,7 @@ impl Client {
         kind: &Arc<Kind>,
         namespace: Option<&str>,
         object: Value,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         self.post(kind, namespace, object).await.map(drop)
     }
 
@@ -171,10 +171,16 @@ impl Client {
         kind: &Arc<Kind>,
         namespace: Option<&str>,
         object: Value,
-    ) -> Result<Answer, Failure> {
-        let call = self.call(kind, "create", namespace, "", None);
-        let object = named(object, kind);
-        create::create(&self.server, &call, &WriteOptions::default(), object.into()).await
+    ) -> Result<ObjectResponse, StatusError> {
+        let request = self.request(kind, "create", namespace, "", None);
+        let object = with_type_meta(object, kind);
+        create::create(
+            &self.server,
+            &request,
+            &WriteOptions::default(),
+            object.into(),
+        )
+        .await
     }
 
     /// Updates an object, conditionally if it has a `metadata.resourceVersion`. A conflict has code 409.
@@ -183,9 +189,9 @@ impl Client {
         kind: &Arc<Kind>,
         namespace: Option<&str>,
         object: Value,
-    ) -> Result<Value, Failure> {
-        let answer = self.put(kind, namespace, object, None).await?;
-        Ok(answer.into_value(kind))
+    ) -> Result<Value, StatusError> {
+        let response = self.put(kind, namespace, object, None).await?;
+        Ok(response.into_value(kind))
     }
 
     /// Like [`update`](Self::update), but does not decode the result.
@@ -194,7 +200,7 @@ impl Client {
         kind: &Arc<Kind>,
         namespace: Option<&str>,
         object: Value,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         self.put(kind, namespace, object, None).await.map(drop)
     }
 
@@ -204,9 +210,9 @@ impl Client {
         kind: &Arc<Kind>,
         namespace: Option<&str>,
         object: Value,
-    ) -> Result<Value, Failure> {
-        let answer = self.put(kind, namespace, object, Some("status")).await?;
-        Ok(answer.into_value(kind))
+    ) -> Result<Value, StatusError> {
+        let response = self.put(kind, namespace, object, Some("status")).await?;
+        Ok(response.into_value(kind))
     }
 
     /// Like [`update_status`](Self::update_status), but does not decode the result.
@@ -215,7 +221,7 @@ impl Client {
         kind: &Arc<Kind>,
         namespace: Option<&str>,
         object: Value,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         let written = self.put(kind, namespace, object, Some("status")).await;
         written.map(drop)
     }
@@ -226,11 +232,17 @@ impl Client {
         namespace: Option<&str>,
         object: Value,
         subresource: Option<&str>,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<ObjectResponse, StatusError> {
         let name = meta::name(&object).to_owned();
-        let call = self.call(kind, "update", namespace, &name, subresource);
-        let object = named(object, kind);
-        update::update(&self.server, &call, &WriteOptions::default(), object.into()).await
+        let request = self.request(kind, "update", namespace, &name, subresource);
+        let object = with_type_meta(object, kind);
+        update::update(
+            &self.server,
+            &request,
+            &WriteOptions::default(),
+            object.into(),
+        )
+        .await
     }
 
     /// Stores an object without defaulting, validation or admission, for changes that no API request may make. The write is
@@ -240,18 +252,26 @@ impl Client {
         kind: &Arc<Kind>,
         namespace: Option<&str>,
         mut object: Value,
-    ) -> Result<Value, Failure> {
+    ) -> Result<Value, StatusError> {
         let name = meta::name(&object).to_owned();
-        let call = self.call(kind, "update", namespace, &name, None);
-        let Some(revision) = write::condition(&object)? else {
-            return Err(Failure::internal("metadata.resourceVersion is required"));
+        let request = self.request(kind, "update", namespace, &name, None);
+        let Some(revision) = write::expected_revision(&object)? else {
+            return Err(StatusError::internal(
+                "metadata.resourceVersion is required",
+            ));
         };
         write::complete(&mut object, kind);
         let change = Change::Put(encode::encode(&object, kind));
         let precondition = Precondition::At(revision);
-        let stored = write::commit(&self.server, &call, call.key(&name), precondition, change)
-            .await
-            .map_err(write::not_committed)?;
+        let stored = write::commit(
+            &self.server,
+            &request,
+            request.key(&name),
+            precondition,
+            change,
+        )
+        .await
+        .map_err(write::commit_error)?;
         Ok(encode::decode(&stored, kind))
     }
 
@@ -264,22 +284,22 @@ impl Client {
         subresource: Option<&str>,
         patch: &Value,
         field_manager: &str,
-    ) -> Result<Value, Failure> {
+    ) -> Result<Value, StatusError> {
         let text = patch.to_string();
         let options = WriteOptions {
             field_manager: field_manager.to_owned(),
             ..WriteOptions::default()
         };
-        let call = self.call(kind, "patch", namespace, name, subresource);
-        let answer = patch::patch(
+        let request = self.request(kind, "patch", namespace, name, subresource);
+        let response = patch::patch(
             &self.server,
-            &call,
+            &request,
             &options,
-            Media::MergePatch,
+            MediaType::MergePatch,
             text.as_bytes(),
         )
         .await?;
-        Ok(answer.into_value(kind))
+        Ok(response.into_value(kind))
     }
 
     /// Applies a configuration (server-side apply). `force` takes fields from other managers; without it a conflict has
@@ -291,24 +311,24 @@ impl Client {
         config: Value,
         subresource: Option<&str>,
         force: bool,
-    ) -> Result<Value, Failure> {
+    ) -> Result<Value, StatusError> {
         let name = meta::name(&config).to_owned();
-        let text = named(config, kind).to_string();
+        let text = with_type_meta(config, kind).to_string();
         let options = WriteOptions {
             field_manager: self.manager.as_ref().to_owned(),
             force,
             ..WriteOptions::default()
         };
-        let call = self.call(kind, "patch", namespace, &name, subresource);
-        let answer = patch::patch(
+        let request = self.request(kind, "patch", namespace, &name, subresource);
+        let response = patch::patch(
             &self.server,
-            &call,
+            &request,
             &options,
-            Media::ApplyYaml,
+            MediaType::ApplyYaml,
             text.as_bytes(),
         )
         .await?;
-        Ok(answer.into_value(kind))
+        Ok(response.into_value(kind))
     }
 
     /// Deletes an object, or marks it for deletion if it has finalizers. Dependents are collected in the background.
@@ -318,7 +338,7 @@ impl Client {
         namespace: Option<&str>,
         name: &str,
         preconditions: &Preconditions,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         self.delete_with(kind, namespace, name, preconditions, None)
             .await
     }
@@ -328,7 +348,7 @@ impl Client {
         &self,
         kind: &Arc<Kind>,
         object: &Object,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         let preconditions = Preconditions {
             uid: Some(meta::uid(&encode::decode(object, kind)).to_owned()),
             resource_version: None,
@@ -344,22 +364,22 @@ impl Client {
         namespace: Option<&str>,
         name: &str,
         preconditions: &Preconditions,
-        propagation: Option<Propagation>,
-    ) -> Result<(), Failure> {
+        propagation: Option<PropagationPolicy>,
+    ) -> Result<(), StatusError> {
         let options = DeleteOptions {
             dry_run: false,
             propagation,
             uid: preconditions.uid.clone(),
             resource_version: preconditions.resource_version.clone(),
         };
-        let call = self.call(kind, "delete", namespace, name, None);
-        delete::delete(&self.server, &call, &options).await?;
+        let request = self.request(kind, "delete", namespace, name, None);
+        delete::delete(&self.server, &request, &options).await?;
         Ok(())
     }
 }
 
 /// Sets the `apiVersion` and `kind` of an object.
-fn named(mut object: Value, kind: &Kind) -> Value {
+fn with_type_meta(mut object: Value, kind: &Kind) -> Value {
     if let Some(fields) = object.as_object_mut() {
         fields.insert("apiVersion".into(), kind.api_version().into());
         fields.insert("kind".into(), kind.kind.into());

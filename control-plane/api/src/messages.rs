@@ -9,38 +9,38 @@ use crate::by_name::ByName;
 static TEXT: &str = include_str!("messages.txt");
 
 /// The name that marks a field whose value stands for its entire message in JSON.
-pub(super) const WHOLE: &str = "|";
+pub(super) const WHOLE_MESSAGE: &str = "|";
 
 /// The type of a field's values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
-    Text,
+pub(crate) enum FieldType {
+    String,
     Boolean,
     /// A 32-bit integer.
-    Integer,
+    Int32,
     /// A 64-bit integer.
-    Long,
+    Int64,
     Double,
     Bytes,
     Time,
     MicroTime,
     Quantity,
-    IntOrText,
+    IntOrString,
     Json,
     /// A message that wraps a list of strings.
-    Texts,
+    StringList,
     Message(MessageId),
 }
 
 /// How many values a field has, and whether it is serialized when empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Count {
+pub(crate) enum Cardinality {
     /// Omitted when zero, because the encoding does not distinguish zero from absent.
-    One,
+    OmitEmpty,
     /// Present even when zero.
-    Kept,
+    Always,
     /// Present even when zero, but only in JSON.
-    Written,
+    AlwaysInJson,
     /// Absent, or a value that may be zero: a pointer in Go.
     Optional,
     /// Like `Optional`, but serialized as null in JSON when absent.
@@ -48,8 +48,8 @@ pub(crate) enum Count {
     List,
     Map,
     /// A list that is serialized as null in JSON when absent.
-    KeptList,
-    KeptMap,
+    NullableList,
+    NullableMap,
 }
 
 #[derive(Debug)]
@@ -57,8 +57,8 @@ pub(crate) struct Field {
     pub number: u64,
     /// The JSON name, or `None` for an inlined message, whose fields belong to the enclosing one.
     pub name: Option<&'static str>,
-    pub count: Count,
-    pub form: Form,
+    pub cardinality: Cardinality,
+    pub value_type: FieldType,
 }
 
 /// The index of a message in the table.
@@ -72,17 +72,17 @@ struct Message {
     /// The declaring message and the index of each field, including the fields of inlined messages.
     by_name: ByName<&'static str, (MessageId, usize)>,
     /// See [`MessageTable::always_serialized`].
-    always: Vec<(&'static str, Option<Form>)>,
+    always_serialized: Vec<(&'static str, Option<FieldType>)>,
 }
 
-pub(crate) struct Table {
+pub(crate) struct MessageTable {
     ids: HashMap<&'static str, MessageId>,
     messages: Vec<Message>,
 }
 
-impl Table {
+impl MessageTable {
     pub fn get() -> &'static Self {
-        static TABLE: OnceLock<Table> = OnceLock::new();
+        static TABLE: OnceLock<MessageTable> = OnceLock::new();
         TABLE.get_or_init(|| Self::read(TEXT))
     }
 
@@ -93,12 +93,12 @@ impl Table {
 
     pub fn field(&self, message: MessageId, number: u64) -> Option<&Field> {
         let fields = &self.messages[message.0].fields;
-        let place = fields.binary_search_by_key(&number, |field| field.number);
-        place.ok().map(|place| &fields[place])
+        let index = fields.binary_search_by_key(&number, |field| field.number);
+        index.ok().map(|index| &fields[index])
     }
 
     /// Finds a field by its JSON name.
-    pub fn named(&self, message: MessageId, name: &str) -> Option<&Field> {
+    pub fn field_by_name(&self, message: MessageId, name: &str) -> Option<&Field> {
         let (of, at) = *self.messages[message.0].by_name.get(name)?;
         self.messages[of.0].fields.get(at)
     }
@@ -110,8 +110,8 @@ impl Table {
     }
 
     /// Returns the fields that appear in JSON even when unset: as the zero value of the given type, or else as null.
-    pub fn always(&self, message: MessageId) -> &[(&'static str, Option<Form>)] {
-        &self.messages[message.0].always
+    pub fn always_serialized(&self, message: MessageId) -> &[(&'static str, Option<FieldType>)] {
+        &self.messages[message.0].always_serialized
     }
 
     /// Returns the name of a message, such as `apps.v1.Deployment`.
@@ -132,7 +132,7 @@ impl Table {
         };
         let ids = lines()
             .enumerate()
-            .map(|(place, (name, _))| (name, MessageId(place)))
+            .map(|(index, (name, _))| (name, MessageId(index)))
             .collect::<HashMap<_, _>>();
         let messages = lines()
             .map(|(name, fields)| {
@@ -145,23 +145,30 @@ impl Table {
                     name,
                     fields,
                     by_name: ByName::default(),
-                    always: Vec::new(),
+                    always_serialized: Vec::new(),
                 }
             })
             .collect();
         let mut table = Self { ids, messages };
-        for place in 0..table.messages.len() {
-            let by_name = ByName::<&str, _>::from_iter(table.names(MessageId(place)));
-            let always = by_name.iter().filter_map(|(name, (of, at))| {
+        for index in 0..table.messages.len() {
+            let by_name = ByName::<&str, _>::from_iter(table.names(MessageId(index)));
+            let always_serialized = by_name.iter().filter_map(|(name, (of, at))| {
                 let field = &table.messages[of.0].fields[*at];
-                match field.count {
-                    Count::Kept | Count::Written => Some((*name, Some(field.form))),
-                    Count::KeptList | Count::KeptMap | Count::Nullable => Some((*name, None)),
-                    Count::One | Count::Optional | Count::List | Count::Map => None,
+                match field.cardinality {
+                    Cardinality::Always | Cardinality::AlwaysInJson => {
+                        Some((*name, Some(field.value_type)))
+                    }
+                    Cardinality::NullableList
+                    | Cardinality::NullableMap
+                    | Cardinality::Nullable => Some((*name, None)),
+                    Cardinality::OmitEmpty
+                    | Cardinality::Optional
+                    | Cardinality::List
+                    | Cardinality::Map => None,
                 }
             });
-            table.messages[place].always = always.collect();
-            table.messages[place].by_name = by_name;
+            table.messages[index].always_serialized = always_serialized.collect();
+            table.messages[index].by_name = by_name;
         }
         table
     }
@@ -169,9 +176,9 @@ impl Table {
     fn names(&self, message: MessageId) -> Vec<(&'static str, (MessageId, usize))> {
         let mut names = Vec::new();
         for (at, field) in self.messages[message.0].fields.iter().enumerate() {
-            match (field.name, field.form) {
+            match (field.name, field.value_type) {
                 (Some(name), _) => names.push((name, (message, at))),
-                (None, Form::Message(of)) => names.extend(self.names(of)),
+                (None, FieldType::Message(of)) => names.extend(self.names(of)),
                 (None, _) => {}
             }
         }
@@ -183,40 +190,40 @@ impl Field {
     /// Parses `number:name:type`.
     fn read(text: &'static str, ids: &HashMap<&'static str, MessageId>) -> Option<Self> {
         let (number, rest) = text.split_once(':')?;
-        let (name, form) = rest.split_once(':')?;
-        let (count, form) = [
-            ("*", Count::Optional),
-            ("?", Count::Nullable),
-            ("![]", Count::KeptList),
-            ("!{}", Count::KeptMap),
-            ("!", Count::Kept),
-            ("+", Count::Written),
-            ("[]", Count::List),
-            ("{}", Count::Map),
+        let (name, value_type) = rest.split_once(':')?;
+        let (cardinality, value_type) = [
+            ("*", Cardinality::Optional),
+            ("?", Cardinality::Nullable),
+            ("![]", Cardinality::NullableList),
+            ("!{}", Cardinality::NullableMap),
+            ("!", Cardinality::Always),
+            ("+", Cardinality::AlwaysInJson),
+            ("[]", Cardinality::List),
+            ("{}", Cardinality::Map),
         ]
         .into_iter()
-        .find_map(|(prefix, count)| Some((count, form.strip_prefix(prefix)?)))
-        .unwrap_or((Count::One, form));
-        let form = match form {
-            "s" => Form::Text,
-            "b" => Form::Boolean,
-            "i" => Form::Integer,
-            "l" => Form::Long,
-            "d" => Form::Double,
-            "y" => Form::Bytes,
-            "T" => Form::Time,
-            "M" => Form::MicroTime,
-            "Q" => Form::Quantity,
-            "I" => Form::IntOrText,
-            "R" => Form::Json,
-            "L" => Form::Texts,
-            name => Form::Message(*ids.get(name)?),
+        .find_map(|(prefix, cardinality)| Some((cardinality, value_type.strip_prefix(prefix)?)))
+        .unwrap_or((Cardinality::OmitEmpty, value_type));
+        let value_type = match value_type {
+            "s" => FieldType::String,
+            "b" => FieldType::Boolean,
+            "i" => FieldType::Int32,
+            "l" => FieldType::Int64,
+            "d" => FieldType::Double,
+            "y" => FieldType::Bytes,
+            "T" => FieldType::Time,
+            "M" => FieldType::MicroTime,
+            "Q" => FieldType::Quantity,
+            "I" => FieldType::IntOrString,
+            "R" => FieldType::Json,
+            "L" => FieldType::StringList,
+            name => FieldType::Message(*ids.get(name)?),
         };
         Some(Self {
             number: number.parse().ok()?,
             name: (name != "~").then_some(name),
-            count,
-            form,
+            cardinality,
+            value_type,
         })
     }
 }
@@ -226,8 +233,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_line_of_the_table_is_understood() {
-        let table = Table::get();
+    fn every_line_of_the_table_parses() {
+        let table = MessageTable::get();
         let lines = TEXT.lines().filter(|line| !line.starts_with('#'));
         for (line, fields) in lines.zip(&table.messages) {
             let mut numbers = fields
@@ -246,19 +253,20 @@ mod tests {
 
     /// Typed decoding is recursive, and only the table bounds its depth.
     #[test]
-    fn no_typed_message_holds_itself() {
-        fn depth(table: &Table, message: MessageId, above: usize) -> usize {
+    fn no_typed_message_is_recursive() {
+        fn depth(table: &MessageTable, message: MessageId, above: usize) -> usize {
             assert!(above < 32, "{message:?}");
-            let below = table.messages[message.0]
-                .fields
-                .iter()
-                .map(|field| match field.form {
-                    Form::Message(of) => depth(table, of, above + 1),
-                    _ => above,
-                });
+            let below =
+                table.messages[message.0]
+                    .fields
+                    .iter()
+                    .map(|field| match field.value_type {
+                        FieldType::Message(of) => depth(table, of, above + 1),
+                        _ => above,
+                    });
             below.max().unwrap_or(above)
         }
-        let table = Table::get();
+        let table = MessageTable::get();
         let pod = table.find("core.v1.Pod").expect("a pod");
         assert!(depth(table, pod, 0) > 4);
         let all = (0..table.messages.len()).map(MessageId);

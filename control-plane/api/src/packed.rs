@@ -20,7 +20,7 @@ pub struct Packed(PackedBytes);
 #[derive(Clone)]
 enum PackedBytes {
     Static(&'static [u8]),
-    Made(Arc<[u8]>),
+    Owned(Arc<[u8]>),
 }
 
 impl Packed {
@@ -39,7 +39,7 @@ impl Packed {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
         // Writing into memory does not fail.
         let _ = encoder.write_all(text);
-        Self(PackedBytes::Made(
+        Self(PackedBytes::Owned(
             encoder.finish().unwrap_or_default().into(),
         ))
     }
@@ -48,7 +48,7 @@ impl Packed {
     pub fn bytes(&self) -> &[u8] {
         match &self.0 {
             PackedBytes::Static(bytes) => bytes,
-            PackedBytes::Made(bytes) => bytes,
+            PackedBytes::Owned(bytes) => bytes,
         }
     }
 

@@ -5,11 +5,11 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 /// The total size of causes, in bytes, after which an `Invalid` error lists no further ones.
-pub const MAX_TOLD: usize = 1 << 20;
+pub const MAX_CAUSES_BYTES: usize = 1 << 20;
 
 /// An API error. [`body`](Self::body) returns the Status object for the response.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Failure {
+pub struct StatusError {
     /// The HTTP status code.
     pub code: StatusCode,
     /// The machine-readable reason, such as `NotFound` or `Conflict`. It is empty where kube-apiserver sends none.
@@ -26,7 +26,7 @@ pub struct Failure {
     pub warnings: Box<[String]>,
 }
 
-impl Failure {
+impl StatusError {
     /// Creates an error with only a code, a reason and a message.
     pub fn new(code: StatusCode, reason: &'static str, message: impl Into<String>) -> Self {
         Self {
@@ -55,7 +55,7 @@ impl Failure {
         self
     }
 
-    fn about(group: &str, plural: &str, name: &str) -> Value {
+    fn object_details(group: &str, plural: &str, name: &str) -> Value {
         let mut details = json!({});
         for (field, text) in [("name", name), ("group", group), ("kind", plural)] {
             if !text.is_empty() {
@@ -77,7 +77,7 @@ impl Failure {
     pub fn not_found(group: &str, plural: &str, name: &str) -> Self {
         let message = format!("{} \"{name}\" not found", Self::qualified(group, plural));
         Self::new(StatusCode::NOT_FOUND, "NotFound", message)
-            .with_details(Self::about(group, plural, name))
+            .with_details(Self::object_details(group, plural, name))
     }
 
     /// Returns the 409 error for an object that already exists.
@@ -87,7 +87,7 @@ impl Failure {
             Self::qualified(group, plural)
         );
         Self::new(StatusCode::CONFLICT, "AlreadyExists", message)
-            .with_details(Self::about(group, plural, name))
+            .with_details(Self::object_details(group, plural, name))
     }
 
     /// Returns the 409 error for a stale resourceVersion or a failed precondition. `why` uses the wording of kube-apiserver.
@@ -97,7 +97,7 @@ impl Failure {
             Self::qualified(group, plural)
         );
         Self::new(StatusCode::CONFLICT, "Conflict", message)
-            .with_details(Self::about(group, plural, name))
+            .with_details(Self::object_details(group, plural, name))
     }
 
     /// Returns the 400 error for a malformed request.
@@ -109,11 +109,11 @@ impl Failure {
     pub fn invalid(group: &str, kind: &str, name: &str, errors: &[FieldError]) -> Self {
         // Only the message is deduplicated, not the causes: kube-apiserver runs some checks twice and lists both results.
         let mut bytes = 0;
-        let told = errors.iter().take_while(|error| {
+        let reported = errors.iter().take_while(|error| {
             let more = bytes + error.path.len() + error.message.len();
-            std::mem::replace(&mut bytes, more) < MAX_TOLD
+            std::mem::replace(&mut bytes, more) < MAX_CAUSES_BYTES
         });
-        let errors = &errors[..told.count()];
+        let errors = &errors[..reported.count()];
         let mut seen = std::collections::HashSet::new();
         let texts = errors.iter().map(ToString::to_string);
         let list: Vec<_> = texts.filter(|text| seen.insert(text.clone())).collect();
@@ -126,7 +126,7 @@ impl Failure {
             .iter()
             .map(|error| json!({"reason": error.kind.as_str(), "message": error.message, "field": error.path}))
             .collect::<Vec<_>>();
-        let mut details = Self::about(group, kind, name);
+        let mut details = Self::object_details(group, kind, name);
         details["causes"] = causes.into();
         let message = format!(
             "{} \"{name}\" is invalid: {text}",
@@ -200,22 +200,22 @@ impl Failure {
 
     /// Returns a 429 error that tells the client to retry after `seconds`.
     pub fn busy_for(message: &str, seconds: u32) -> Self {
-        let mut failure = Self::new(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", message)
+        let mut error = Self::new(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", message)
             .with_details(json!({"retryAfterSeconds": seconds}));
-        failure.retry_after = Some(seconds);
-        failure
+        error.retry_after = Some(seconds);
+        error
     }
 
     /// Returns a 503 error that tells the client to retry after one second.
     pub fn unavailable(message: impl Into<String>) -> Self {
-        let mut failure = Self::new(
+        let mut error = Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "ServiceUnavailable",
             message,
         )
         .with_details(json!({"retryAfterSeconds": 1}));
-        failure.retry_after = Some(1);
-        failure
+        error.retry_after = Some(1);
+        error
     }
 
     /// Returns the Status object.

@@ -15,18 +15,18 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 /// Confidential content that must not appear in any log, metric or error.
-const MARK: &str = "m4rk3d-c0nt3nt";
+const SECRET_MARKER: &str = "m4rk3d-c0nt3nt";
 
 #[derive(Default)]
-struct Lines(Mutex<Vec<Vec<u8>>>);
+struct MemorySink(Mutex<Vec<Vec<u8>>>);
 
-impl Sink for Lines {
+impl Sink for MemorySink {
     fn write(&self, line: Vec<u8>) {
         self.0.lock().push(line);
     }
 }
 
-impl Lines {
+impl MemorySink {
     /// Returns the events that were logged since the last call.
     fn take(&self) -> Vec<Value> {
         let lines = std::mem::take(&mut *self.0.lock());
@@ -40,8 +40,8 @@ impl Lines {
     }
 }
 
-fn start(level: Level) -> (Arc<Server>, Arc<Lines>) {
-    let lines = Arc::new(Lines::default());
+fn start(level: Level) -> (Arc<Server>, Arc<MemorySink>) {
+    let lines = Arc::new(MemorySink::default());
     let tokens = StaticTokens::new(["alice", "eve"].map(|name| {
         let user = UserInfo {
             name: name.into(),
@@ -86,29 +86,29 @@ const EVE: (&str, &str) = ("authorization", "Bearer token-of-eve");
 const WIDGETS: &str = "/apis/test.example.io/v1/namespaces/a/widgets";
 
 /// Returns whether `actual` contains all of `expected`, in which `null` marks a field that must be absent.
-fn has(found: &Value, expected: &Value) -> bool {
+fn contains_fields(actual: &Value, expected: &Value) -> bool {
     match expected {
         Value::Object(fields) => fields
             .iter()
-            .all(|(name, expected)| has(&found[name], expected)),
-        expected => found == expected,
+            .all(|(name, expected)| contains_fields(&actual[name], expected)),
+        expected => actual == expected,
     }
 }
 
-async fn with_namespace(level: Level) -> (Arc<Server>, Arc<Lines>) {
+async fn with_namespace(level: Level) -> (Arc<Server>, Arc<MemorySink>) {
     let (server, lines) = start(level);
     let body = r#"{"metadata":{"name":"a"}}"#;
-    let answer = send(&server, "POST", "/api/v1/namespaces", &[ALICE], body).await;
-    assert_eq!(answer.status(), 201);
+    let response = send(&server, "POST", "/api/v1/namespaces", &[ALICE], body).await;
+    assert_eq!(response.status(), 201);
     lines.take();
     (server, lines)
 }
 
 #[tokio::test]
-async fn a_request_has_a_line() {
+async fn each_request_logs_one_event() {
     let (server, lines) = with_namespace(Level::RequestResponse).await;
     let widget = r#"{"apiVersion":"test.example.io/v1","kind":"Widget","metadata":{"generateName":"w-"},"spec":{"size":"small"}}"#;
-    let unfit = widget.replace("small", "huge");
+    let invalid = widget.replace("small", "huge");
     let named = format!("{WIDGETS}/w");
     let patched = format!("{named}?fieldManager=m");
     let note = format!("\"small\",\"note\":\"{}\"", "x".repeat(300_000));
@@ -136,7 +136,7 @@ async fn a_request_has_a_line() {
             "POST",
             WIDGETS,
             vec![ALICE],
-            &unfit,
+            &invalid,
             json!({
                 "responseStatus": {"code": 422, "status": "Failure", "reason": "Invalid", "kind": null},
                 "responseObject": {"kind": "Status", "code": 422}, "requestObject": {"spec": {"size": "huge"}},
@@ -230,17 +230,17 @@ async fn a_request_has_a_line() {
         ),
     ];
     for (name, method, path, headers, body, expected) in cases {
-        let answer = send(&server, method, path, &headers, body).await;
-        let found = lines.take();
-        let [event] = found.as_slice() else {
-            panic!("{name}: {found:?}")
+        let response = send(&server, method, path, &headers, body).await;
+        let events = lines.take();
+        let [event] = events.as_slice() else {
+            panic!("{name}: {events:?}")
         };
         assert!(
-            has(event, &expected),
+            contains_fields(event, &expected),
             "{name}: {event:#} lacks {expected:#}"
         );
         assert_eq!(
-            answer.headers()["audit-id"],
+            response.headers()["audit-id"],
             event["auditID"].as_str().unwrap()
         );
         let time = |field: &str| event[field].as_str().unwrap().parse::<jiff::Timestamp>();
@@ -256,7 +256,7 @@ async fn a_request_has_a_line() {
 }
 
 #[tokio::test]
-async fn what_goes_well_all_the_time_has_no_line() {
+async fn successful_probes_and_heartbeats_are_not_logged() {
     let (server, lines) = with_namespace(Level::Request).await;
     let leases = "/apis/coordination.k8s.io/v1/namespaces/a/leases";
     let lease = r#"{"metadata":{"name":"l"},"spec":{"holderIdentity":"x"}}"#;
@@ -285,18 +285,18 @@ async fn what_goes_well_all_the_time_has_no_line() {
 }
 
 #[tokio::test]
-async fn a_watch_has_a_line_when_it_starts_and_one_when_it_ends() {
+async fn a_watch_is_logged_when_it_starts_and_ends() {
     let (server, lines) = with_namespace(Level::RequestResponse).await;
     let path = format!("{WIDGETS}?watch=true");
-    let answer = send(&server, "GET", &path, &[ALICE, ("audit-id", "mine")], "").await;
+    let response = send(&server, "GET", &path, &[ALICE, ("audit-id", "mine")], "").await;
     let started = lines.take();
     assert_eq!(started.len(), 1);
-    assert!(has(
+    assert!(contains_fields(
         &started[0],
         &json!({"stage": "ResponseStarted", "verb": "watch", "auditID": "mine", "responseStatus": {"code": 200}})
     ));
     assert_eq!(lines.take().len(), 0);
-    drop(answer);
+    drop(response);
     let mut ended = lines.take();
     assert_eq!(ended.len(), 1);
     assert_eq!(ended[0]["stage"], "ResponseComplete");
@@ -307,36 +307,36 @@ async fn a_watch_has_a_line_when_it_starts_and_one_when_it_ends() {
     // A rejected watch has no ResponseStarted event.
     let path = format!("{path}&labelSelector=(");
     send(&server, "GET", &path, &[ALICE], "").await;
-    assert!(has(
+    assert!(contains_fields(
         &lines.take()[0],
         &json!({"stage": "ResponseComplete", "responseStatus": {"code": 400}})
     ));
 }
 
 #[tokio::test]
-async fn ids_of_clients_are_bounded() {
+async fn client_audit_ids_are_limited_in_length() {
     let (server, lines) = with_namespace(Level::Metadata).await;
-    for (sent, taken) in [
+    for (sent, accepted) in [
         ("a".repeat(64), true),
         ("a".repeat(65), false),
         (String::new(), false),
     ] {
         send(&server, "GET", WIDGETS, &[ALICE, ("audit-id", &sent)], "").await;
         let id = lines.take()[0]["auditID"].clone();
-        assert_eq!(id == sent.as_str(), taken, "{id}");
+        assert_eq!(id == sent.as_str(), accepted, "{id}");
         assert!(!id.as_str().unwrap().is_empty());
     }
 }
 
 /// The content of a confidential resource appears in no audit event, metric or error, whether the request succeeds or fails.
 #[tokio::test]
-async fn what_is_confidential_is_nowhere() {
+async fn confidential_content_never_leaks() {
     let (server, lines) = with_namespace(Level::RequestResponse).await;
     let maps = "/api/v1/namespaces/a/configmaps";
     let map = format!("{maps}/c");
-    let good = format!(r#"{{"metadata":{{"name":"c"}},"data":{{"k":"{MARK}"}}}}"#);
-    let json_patch = format!(r#"[{{"op":"test","path":"/data/k","value":"{MARK}!"}}]"#);
-    let apply = format!("apiVersion: v1\nkind: ConfigMap\ndata: {{k: {MARK}}}\n");
+    let good = format!(r#"{{"metadata":{{"name":"c"}},"data":{{"k":"{SECRET_MARKER}"}}}}"#);
+    let json_patch = format!(r#"[{{"op":"test","path":"/data/k","value":"{SECRET_MARKER}!"}}]"#);
+    let apply = format!("apiVersion: v1\nkind: ConfigMap\ndata: {{k: {SECRET_MARKER}}}\n");
     for (method, path, type_, body) in [
         ("POST", maps, "application/json", good.as_str()),
         ("POST", maps, "application/json", &good),
@@ -351,7 +351,7 @@ async fn what_is_confidential_is_nowhere() {
         ),
         ("DELETE", &map, "application/json", ""),
     ] {
-        let answer = send(
+        let response = send(
             &server,
             method,
             path,
@@ -359,18 +359,18 @@ async fn what_is_confidential_is_nowhere() {
             body,
         )
         .await;
-        let code = answer.status();
-        let text = answer.into_body().collect().await.unwrap().to_bytes();
+        let code = response.status();
+        let text = response.into_body().collect().await.unwrap().to_bytes();
         let text = String::from_utf8_lossy(&text);
         assert!(
-            code.is_success() || !text.contains(MARK),
+            code.is_success() || !text.contains(SECRET_MARKER),
             "{method} {path}: {text}"
         );
         for event in lines.take() {
-            assert!(!event.to_string().contains(MARK), "{event}");
+            assert!(!event.to_string().contains(SECRET_MARKER), "{event}");
         }
     }
     let metrics = send(&server, "GET", "/metrics", &[ALICE], "").await;
     let metrics = metrics.into_body().collect().await.unwrap().to_bytes();
-    assert!(!String::from_utf8_lossy(&metrics).contains(MARK));
+    assert!(!String::from_utf8_lossy(&metrics).contains(SECRET_MARKER));
 }

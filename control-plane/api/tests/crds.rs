@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use evenkeel_api::{Server, attributes_of, crd, crd::Definitions, kind::Registry};
+use evenkeel_api::{Server, attributes_of, crd, crd::CrdRegistrar, kind::Registry};
 use evenkeel_store::{Store, StoreOptions};
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The timeout of every wait in these tests.
 const DEADLINE: Duration = Duration::from_secs(20);
-const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const GADGETS: &str = "/apis/example.org/v1/namespaces/a/gadgets";
 
 fn server(store: &Store) -> Arc<Server> {
@@ -45,7 +45,7 @@ fn request(method: &str, path: &str, body: &Value) -> Request<Full<Bytes>> {
         .unwrap()
 }
 
-async fn ask(server: &Arc<Server>, method: &str, path: &str, body: Value) -> (StatusCode, Value) {
+async fn send(server: &Arc<Server>, method: &str, path: &str, body: Value) -> (StatusCode, Value) {
     let response = server.answer(request(method, path, &body)).await;
     let status = response.status();
     let bytes = response.into_body().collect().await.unwrap().to_bytes();
@@ -53,12 +53,17 @@ async fn ask(server: &Arc<Server>, method: &str, path: &str, body: Value) -> (St
 }
 
 /// Repeats a request until the response has the given status code.
-async fn until(server: &Arc<Server>, method: &str, path: &str, code: StatusCode) -> Value {
+async fn poll_until_status(
+    server: &Arc<Server>,
+    method: &str,
+    path: &str,
+    code: StatusCode,
+) -> Value {
     let found = async {
         loop {
-            let (status, answer) = ask(server, method, path, Value::Null).await;
+            let (status, reply) = send(server, method, path, Value::Null).await;
             if status == code {
-                return answer;
+                return reply;
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -86,37 +91,37 @@ fn gadget(name: &str, spec: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn a_definition_makes_a_kind_that_lasts_until_it_is_deleted() {
+async fn a_crd_is_served_until_it_is_deleted() {
     let attributes = attributes_of(Arc::new(Registry::new(crate::small::kinds())));
     let store = Store::in_memory(StoreOptions::new(attributes));
     let first = server(&store);
     let stop = CancellationToken::new();
     let running = tokio::spawn(
-        Definitions::load(&first)
+        CrdRegistrar::load(&first)
             .expect("the kind")
             .run(stop.clone()),
     );
     let namespace = json!({"metadata": {"name": "a"}});
-    ask(&first, "POST", "/api/v1/namespaces", namespace).await;
-    let (status, _) = ask(&first, "GET", GADGETS, Value::Null).await;
+    send(&first, "POST", "/api/v1/namespaces", namespace).await;
+    let (status, _) = send(&first, "GET", GADGETS, Value::Null).await;
     assert_eq!(status, StatusCode::NOT_FOUND);
-    let (status, made) = ask(&first, "POST", DEFINITIONS, gadgets(10)).await;
+    let (status, created) = send(&first, "POST", CRDS, gadgets(10)).await;
     assert_eq!(
-        (status, &made["spec"]["names"]["listKind"]),
+        (status, &created["spec"]["names"]["listKind"]),
         (StatusCode::CREATED, &json!("GadgetList"))
     );
-    until(&first, "GET", GADGETS, StatusCode::OK).await;
+    poll_until_status(&first, "GET", GADGETS, StatusCode::OK).await;
 
     // Custom resources are defaulted, pruned and validated.
-    let (status, made) = ask(&first, "POST", GADGETS, gadget("g", &json!({"odd": 1}))).await;
+    let (status, created) = send(&first, "POST", GADGETS, gadget("g", &json!({"odd": 1}))).await;
     assert_eq!(
-        (status, &made["spec"]),
+        (status, &created["spec"]),
         (StatusCode::CREATED, &json!({"n": 1}))
     );
     for (spec, field) in [(json!({"n": 11}), "spec.n"), (json!({"m": 1}), "spec")] {
-        let (status, failure) = ask(&first, "POST", GADGETS, gadget("bad", &spec)).await;
+        let (status, error) = send(&first, "POST", GADGETS, gadget("bad", &spec)).await;
         assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY);
-        assert_eq!(failure["details"]["causes"][0]["field"], field);
+        assert_eq!(error["details"]["causes"][0]["field"], field);
     }
 
     // Updating the CRD ends its watches, so that clients restart them with the new schema.
@@ -127,16 +132,16 @@ async fn a_definition_makes_a_kind_that_lasts_until_it_is_deleted() {
             &Value::Null,
         ))
         .await;
-    let path = format!("{DEFINITIONS}/gadgets.example.org");
+    let path = format!("{CRDS}/gadgets.example.org");
     let change = json!({"spec": {"versions": gadgets(20)["spec"]["versions"]}});
-    let (status, _) = ask(&first, "PATCH", &path, change).await;
+    let (status, _) = send(&first, "PATCH", &path, change).await;
     assert_eq!(status, StatusCode::OK);
-    let told = timeout(DEADLINE, watch.into_body().collect())
+    let events = timeout(DEADLINE, watch.into_body().collect())
         .await
         .expect("the watch ends")
         .unwrap()
         .to_bytes();
-    let event: Value = serde_json::from_slice(&told).expect("one event");
+    let event: Value = serde_json::from_slice(&events).expect("one event");
     assert_eq!(
         (&event["type"], &event["object"]["metadata"]["name"]),
         (&json!("ADDED"), &json!("g"))
@@ -146,39 +151,40 @@ async fn a_definition_makes_a_kind_that_lasts_until_it_is_deleted() {
     stop.cancel();
     running.await.unwrap();
     let second = server(&store);
-    let definitions = Definitions::load(&second).expect("the kind");
-    let (status, list) = ask(&second, "GET", GADGETS, Value::Null).await;
+    let definitions = CrdRegistrar::load(&second).expect("the kind");
+    let (status, list) = send(&second, "GET", GADGETS, Value::Null).await;
     assert_eq!(
         (status, list["items"].as_array().map(Vec::len)),
         (StatusCode::OK, Some(1))
     );
-    let (status, _) = ask(&second, "POST", GADGETS, gadget("h", &json!({"n": 15}))).await;
+    let (status, _) = send(&second, "POST", GADGETS, gadget("h", &json!({"n": 15}))).await;
     assert_eq!(status, StatusCode::CREATED);
 
     // Deleting the CRD deletes its custom resources.
     let stop = CancellationToken::new();
     let running = tokio::spawn(definitions.run(stop.clone()));
-    let (status, answer) = ask(&second, "DELETE", &path, Value::Null).await;
+    let (status, reply) = send(&second, "DELETE", &path, Value::Null).await;
     assert_eq!(
-        (status, &answer["kind"]),
+        (status, &reply["kind"]),
         (StatusCode::OK, &json!("CustomResourceDefinition"))
     );
-    until(&second, "GET", &path, StatusCode::NOT_FOUND).await;
-    until(&second, "GET", GADGETS, StatusCode::NOT_FOUND).await;
-    let left = evenkeel_store::Scope::all(evenkeel_store::Resource::new("example.org", "gadgets"));
-    assert!(store.list_and_watch(&left).0.objects.is_empty());
+    poll_until_status(&second, "GET", &path, StatusCode::NOT_FOUND).await;
+    poll_until_status(&second, "GET", GADGETS, StatusCode::NOT_FOUND).await;
+    let remaining =
+        evenkeel_store::Scope::all(evenkeel_store::Resource::new("example.org", "gadgets"));
+    assert!(store.list_and_watch(&remaining).0.objects.is_empty());
     stop.cancel();
     running.await.unwrap();
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_definition_is_named() {
+async fn crd_validation_errors_name_the_field() {
     let attributes = attributes_of(Arc::new(Registry::new(crate::small::kinds())));
     let server = server(&Store::in_memory(StoreOptions::new(attributes)));
     let with = |pointer: &str, value: Value| {
-        let mut definition = gadgets(10);
-        *definition.pointer_mut(pointer).expect("a field") = value;
-        definition
+        let mut manifest = gadgets(10);
+        *manifest.pointer_mut(pointer).expect("a field") = value;
+        manifest
     };
     let properties = "/spec/versions/0/schema/openAPIV3Schema/properties";
     let below = "spec.validation.openAPIV3Schema.properties[spec]";
@@ -249,46 +255,47 @@ async fn what_is_wrong_with_a_definition_is_named() {
             format!("{below}.x-kubernetes-validations[0].rule"),
         ),
     ];
-    for (definition, field) in table {
-        let (status, failure) = ask(&server, "POST", DEFINITIONS, definition).await;
+    for (manifest, field) in table {
+        let (status, error) = send(&server, "POST", CRDS, manifest).await;
         assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{field}");
-        let causes = failure["details"]["causes"].as_array().expect("causes");
+        let causes = error["details"]["causes"].as_array().expect("causes");
         let found = causes.iter().any(|cause| cause["field"] == *field);
         assert!(found, "{field}: {causes:?}");
     }
 }
 
 /// Returns a server with a Gadget CRD whose spec has the given schema.
-async fn with_spec(schema: Value) -> Arc<Server> {
+async fn server_with_spec_schema(schema: Value) -> Arc<Server> {
     let attributes = attributes_of(Arc::new(Registry::new(crate::small::kinds())));
     let server = server(&Store::in_memory(StoreOptions::new(attributes)));
     tokio::spawn(
-        Definitions::load(&server)
+        CrdRegistrar::load(&server)
             .expect("the kind")
             .run(CancellationToken::new()),
     );
-    ask(
+    send(
         &server,
         "POST",
         "/api/v1/namespaces",
         json!({"metadata": {"name": "a"}}),
     )
     .await;
-    let mut definition = gadgets(1);
-    definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"] = schema;
-    let (status, made) = ask(&server, "POST", DEFINITIONS, definition).await;
-    assert_eq!(status, StatusCode::CREATED, "{made}");
-    until(&server, "GET", GADGETS, StatusCode::OK).await;
+    let mut manifest = gadgets(1);
+    manifest["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"] = schema;
+    let (status, created) = send(&server, "POST", CRDS, manifest).await;
+    assert_eq!(status, StatusCode::CREATED, "{created}");
+    poll_until_status(&server, "GET", GADGETS, StatusCode::OK).await;
     server
 }
 
-async fn with_any_spec() -> Arc<Server> {
-    with_spec(json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})).await
+async fn server_with_schemaless_spec() -> Arc<Server> {
+    server_with_spec_schema(json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true}))
+        .await
 }
 
 #[tokio::test]
-async fn nothing_is_stored_that_could_not_be_read_back() {
-    let server = with_any_spec().await;
+async fn objects_that_could_not_be_decoded_again_are_rejected() {
+    let server = server_with_schemaless_spec().await;
     let deep = |levels| (0..levels).fold(json!(1), |below, _| json!({"a": below}));
     for (spec, want) in [
         (deep(111), 413),
@@ -296,75 +303,75 @@ async fn nothing_is_stored_that_could_not_be_read_back() {
         (deep(110), 201),
     ] {
         assert_eq!(
-            ask(&server, "POST", GADGETS, gadget("g", &spec)).await.0,
+            send(&server, "POST", GADGETS, gadget("g", &spec)).await.0,
             want
         );
     }
-    let (_, list) = ask(&server, "GET", GADGETS, Value::Null).await;
+    let (_, list) = send(&server, "GET", GADGETS, Value::Null).await;
     assert_eq!(list["items"][0]["spec"], deep(110));
 }
 
 #[tokio::test]
-async fn patches_do_not_grow_an_object_without_end() {
-    let server = with_any_spec().await;
-    ask(&server, "POST", GADGETS, gadget("g", &json!({}))).await;
+async fn patches_cannot_exceed_the_object_size_limit() {
+    let server = server_with_schemaless_spec().await;
+    send(&server, "POST", GADGETS, gadget("g", &json!({}))).await;
     for round in 0..6 {
         let more = json!({"spec": {round.to_string(): "x".repeat(3_000_000)}});
-        let answer = server
+        let reply = server
             .answer(request("PATCH", &format!("{GADGETS}/g"), &more))
             .await;
-        assert_eq!(answer.status(), if round < 5 { 200 } else { 413 });
+        assert_eq!(reply.status(), if round < 5 { 200 } else { 413 });
     }
 }
 
 #[tokio::test]
-async fn defaults_of_defaults_do_not_take_all_memory() {
+async fn nested_defaults_cannot_exhaust_memory() {
     let text = json!({"type": "string", "default": "x".repeat(10_000)});
     let schema = (0..12).fold(text, |below, _| {
         json!({"type": "array", "default": vec![json!({}); 10], "items": {"type": "object", "properties": {"a": below}}})
     });
-    let server = with_spec(schema).await;
-    let (status, _) = ask(&server, "POST", GADGETS, gadget("g", &json!([{}]))).await;
+    let server = server_with_spec_schema(schema).await;
+    let (status, _) = send(&server, "POST", GADGETS, gadget("g", &json!([{}]))).await;
     assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE);
 }
 
 #[tokio::test]
-async fn thousands_of_faults_make_an_answer_of_bounded_size() {
-    let server = with_any_spec().await;
+async fn thousands_of_field_errors_give_a_bounded_response() {
+    let server = server_with_schemaless_spec().await;
     let owners = (0..30_000).map(|uid| json!({"uid": uid.to_string(), "controller": true}));
     let mut object = gadget("g", &json!({}));
     object["metadata"]["ownerReferences"] = owners.collect();
-    let answer = server.answer(request("POST", GADGETS, &object)).await;
-    assert_eq!(answer.status(), StatusCode::UNPROCESSABLE_ENTITY);
-    let bytes = answer.into_body().collect().await.unwrap().to_bytes();
+    let reply = server.answer(request("POST", GADGETS, &object)).await;
+    assert_eq!(reply.status(), StatusCode::UNPROCESSABLE_ENTITY);
+    let bytes = reply.into_body().collect().await.unwrap().to_bytes();
     assert!(bytes.len() < 8 << 20, "{}", bytes.len());
 }
 
 #[tokio::test]
-async fn a_definition_cannot_have_any_number_of_versions() {
+async fn the_number_of_crd_versions_is_limited() {
     let server = server(&Store::in_memory(StoreOptions::without_attributes()));
-    let own = format!("{DEFINITIONS}/gadgets.example.org");
+    let own = format!("{CRDS}/gadgets.example.org");
     for (method, path, count, code) in [
-        ("POST", DEFINITIONS, 129, 422),
-        ("POST", DEFINITIONS, 128, 201),
+        ("POST", CRDS, 129, 422),
+        ("POST", CRDS, 128, 201),
         ("PATCH", own.as_str(), 129, 422),
     ] {
-        let mut definition = gadgets(10);
+        let mut manifest = gadgets(10);
         let versions = (1..=count).map(|number: u32| {
             json!({"name": format!("v{number}"), "served": true, "storage": number == 1,
                 "schema": {"openAPIV3Schema": {"type": "object"}}})
         });
-        definition["spec"]["versions"] = versions.collect();
-        let (status, answer) = ask(&server, method, path, definition).await;
-        assert_eq!(status.as_u16(), code, "{method} of {count}: {answer}");
+        manifest["spec"]["versions"] = versions.collect();
+        let (status, reply) = send(&server, method, path, manifest).await;
+        assert_eq!(status.as_u16(), code, "{method} of {count}: {reply}");
         if code == 422 {
-            assert_eq!(answer["details"]["causes"][0]["field"], "spec.versions");
+            assert_eq!(reply["details"]["causes"][0]["field"], "spec.versions");
         }
     }
 }
 
 #[test]
-fn openapi_documents_are_not_made_on_a_worker() {
+fn openapi_documents_are_built_on_a_blocking_thread() {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .max_blocking_threads(1)
@@ -375,13 +382,13 @@ fn openapi_documents_are_not_made_on_a_worker() {
         for path in ["/openapi/v2", "/openapi/v3", "/openapi/v3/api/v1"] {
             // The only blocking thread is busy, so a response now could only have been built on the async worker.
             let (free, freed) = tokio::sync::oneshot::channel::<()>();
-            let taken = tokio::task::spawn_blocking(move || freed.blocking_recv());
-            let mut answer = Box::pin(ask(&server, "GET", path, Value::Null));
-            let polled = futures::poll!(&mut answer);
+            let blocker = tokio::task::spawn_blocking(move || freed.blocking_recv());
+            let mut reply = Box::pin(send(&server, "GET", path, Value::Null));
+            let polled = futures::poll!(&mut reply);
             assert!(polled.is_pending(), "{path}");
             free.send(()).unwrap();
-            taken.await.unwrap().unwrap();
-            assert_eq!(answer.await.0, StatusCode::OK, "{path}");
+            blocker.await.unwrap().unwrap();
+            assert_eq!(reply.await.0, StatusCode::OK, "{path}");
         }
     });
 }

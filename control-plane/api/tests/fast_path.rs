@@ -22,7 +22,7 @@ async fn patch(server: &Arc<Server>, path: &str, type_: &str, body: &Value) -> (
 }
 
 /// Removes the resourceVersion and the managedFields times, which differ between any two requests.
-fn timeless(mut object: Value) -> Value {
+fn normalize(mut object: Value) -> Value {
     object["metadata"]["resourceVersion"].take();
     if let Some(owners) = object["metadata"]["managedFields"].as_array_mut() {
         for owner in owners.iter_mut() {
@@ -70,10 +70,10 @@ fn write() -> impl Strategy<Value = (String, &'static str, Value)> {
         (MERGE, ""),
     ];
     (select(bodies), select(kinds), "(/status)?", "[ab]").prop_map(
-        |(body, (type_, force), part, manager)| {
+        |(body, (type_, force), subresource, manager)| {
             let body = if type_ == APPLY { widget(&body) } else { body };
             (
-                format!("{WIDGET}{part}?fieldManager={manager}{force}"),
+                format!("{WIDGET}{subresource}?fieldManager={manager}{force}"),
                 type_,
                 body,
             )
@@ -103,17 +103,18 @@ async fn run(writes: Vec<(String, &str, Value)>) {
     .await;
     assert_eq!(code, StatusCode::CREATED);
     for (path, type_, body) in writes {
-        let (wanted, whole) = patch(&server, &format!("{path}&dryRun=All"), type_, &body).await;
-        let (code, short) = patch(&server, &path, type_, &body).await;
+        let (expected_code, full) =
+            patch(&server, &format!("{path}&dryRun=All"), type_, &body).await;
+        let (code, fast) = patch(&server, &path, type_, &body).await;
         assert_eq!(
-            (code, timeless(short.clone())),
-            (wanted, timeless(whole.clone()))
+            (code, normalize(fast.clone())),
+            (expected_code, normalize(full.clone()))
         );
-        if whole == last {
-            assert_eq!(short, last, "a no-op must not be stored");
+        if full == last {
+            assert_eq!(fast, last, "a no-op must not be stored");
         }
         if code.is_success() {
-            last = short;
+            last = fast;
         }
     }
 }

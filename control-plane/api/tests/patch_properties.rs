@@ -77,7 +77,7 @@ fn config() -> impl Strategy<Value = Value> {
         })
 }
 
-fn run(live: Option<&Value>, config: &Value, name: &str, second: i64) -> Value {
+fn force_apply(live: Option<&Value>, config: &Value, name: &str, second: i64) -> Value {
     let mut out = apply::apply(
         &schema(),
         live,
@@ -93,7 +93,7 @@ fn run(live: Option<&Value>, config: &Value, name: &str, second: i64) -> Value {
 }
 
 /// Returns the field set of each managedFields entry.
-fn owned(object: &Value) -> BTreeMap<String, FieldSet> {
+fn fields_by_manager(object: &Value) -> BTreeMap<String, FieldSet> {
     let entries = object["metadata"]["managedFields"].as_array();
     entries
         .into_iter()
@@ -168,38 +168,38 @@ proptest! {
     /// Repeating an apply changes nothing, not even a timestamp.
     #[test]
     fn apply_is_idempotent(first in config(), second in config()) {
-        let live = run(None, &first, "one", 0);
-        let live = run(Some(&live), &second, "two", 1);
-        let again = run(Some(&live), &second, "two", 2);
+        let live = force_apply(None, &first, "one", 0);
+        let live = force_apply(Some(&live), &second, "two", 1);
+        let again = force_apply(Some(&live), &second, "two", 2);
         prop_assert_eq!(live, again);
     }
 
     /// The result has everything that was applied.
     #[test]
     fn the_result_has_the_configuration(first in config(), second in config()) {
-        let live = run(None, &first, "one", 0);
-        let live = run(Some(&live), &second, "two", 1);
+        let live = force_apply(None, &first, "one", 0);
+        let live = force_apply(Some(&live), &second, "two", 1);
         prop_assert!(has_all(&second, &live), "{} in {}", second, live);
     }
 
     /// A manager that applies an empty configuration owns no fields.
     #[test]
     fn what_is_left_out_is_released(own in config(), other in config()) {
-        let live = run(None, &other, "other", 0);
-        let live = run(Some(&live), &own, "own", 1);
+        let live = force_apply(None, &other, "other", 0);
+        let live = force_apply(Some(&live), &own, "own", 1);
         let nothing = value!({"apiVersion": "x.io/v1", "kind": "X", "metadata": {"name": "x"}});
-        let live = run(Some(&live), &nothing, "own", 2);
-        let owners = owned(&live);
+        let live = force_apply(Some(&live), &nothing, "own", 2);
+        let owners = fields_by_manager(&live);
         prop_assert!(!owners.contains_key("\"own\" \"Apply\""));
     }
 
     /// An apply without force never takes a field from another manager.
     #[test]
     fn no_ownership_is_lost_without_force(first in config(), second in config()) {
-        let live = run(None, &first, "one", 0);
+        let live = force_apply(None, &first, "one", 0);
         let result = apply::apply(&schema(), Some(&live), &second, &manager("two", 1), false, &|_| (), &|_| None);
         if let Ok(next) = result {
-            let (before, after) = (owned(&live), owned(&next));
+            let (before, after) = (fields_by_manager(&live), fields_by_manager(&next));
             let one = "\"one\" \"Apply\"";
             prop_assert_eq!(before.get(one), after.get(one));
         }
@@ -208,7 +208,7 @@ proptest! {
     /// A field set survives a round trip through fieldsV1.
     #[test]
     fn fields_survive_their_encoding(config in config()) {
-        for set in owned(&run(None, &config, "one", 0)).values() {
+        for set in fields_by_manager(&force_apply(None, &config, "one", 0)).values() {
             prop_assert_eq!(&FieldSet::from_fields_v1(&set.to_fields_v1()).expect("fieldsV1"), set);
         }
     }
@@ -216,7 +216,7 @@ proptest! {
     /// A no-op update does not change managedFields.
     #[test]
     fn an_empty_update_keeps_owners(config in config()) {
-        let live = run(None, &config, "one", 0);
+        let live = force_apply(None, &config, "one", 0);
         let mut new = live.clone();
         track_update(&schema(), Some(&live), &mut new, &manager("two", 1));
         prop_assert_eq!(live, new);

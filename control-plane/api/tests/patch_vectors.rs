@@ -10,7 +10,7 @@ use evenkeel_api::{
     patch,
     patch::{Manager, managed::track_scale, track_update},
     schema::{Schemas, TypeRef},
-    status::Failure,
+    status::StatusError,
 };
 use jiff::{Timestamp, ToSpan};
 use serde_json::{Value, json};
@@ -43,12 +43,12 @@ struct Kind {
     has_status: bool,
 }
 
-struct World {
+struct Fixture {
     kinds: BTreeMap<String, Kind>,
     schemas: Schemas,
 }
 
-impl World {
+impl Fixture {
     fn load(fixtures: &str) -> Self {
         let schemas = Schemas::from_value(
             &serde_json::from_str(&read("merge-schema.json.gz")).expect("JSON"),
@@ -102,7 +102,7 @@ impl World {
 }
 
 /// Applies structural pruning and defaulting, as kube-apiserver does for custom resources.
-fn fill(schema: &Value, value: &mut Value) {
+fn apply_defaults(schema: &Value, value: &mut Value) {
     match value {
         Value::Object(fields) => {
             let is_closed = schema["x-kubernetes-preserve-unknown-fields"] != true
@@ -131,18 +131,18 @@ fn fill(schema: &Value, value: &mut Value) {
                     fields.remove(name);
                 }
                 if let Some(value) = fields.get_mut(name) {
-                    fill(property, value);
+                    apply_defaults(property, value);
                 }
             }
             if schema["additionalProperties"].is_object() {
                 for (_, value) in fields.iter_mut() {
-                    fill(&schema["additionalProperties"], value);
+                    apply_defaults(&schema["additionalProperties"], value);
                 }
             }
         }
         Value::Array(items) => items
             .iter_mut()
-            .for_each(|item| fill(&schema["items"], item)),
+            .for_each(|item| apply_defaults(&schema["items"], item)),
         _ => {}
     }
 }
@@ -238,7 +238,7 @@ fn missing(part: &Value, whole: &Value, path: &str) -> Option<String> {
             .iter()
             .zip(whole)
             .enumerate()
-            .find_map(|(place, (part, whole))| missing(part, whole, &format!("{path}[{place}]"))),
+            .find_map(|(index, (part, whole))| missing(part, whole, &format!("{path}[{index}]"))),
         (Value::Number(a), Value::Number(b)) if a.as_f64() == b.as_f64() => None,
         (Value::Null, _) => None,
         _ if part == whole => None,
@@ -294,7 +294,7 @@ fn target(path: &str) -> Option<Target> {
     })
 }
 
-fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize {
+fn replay(fixture: &Fixture, scenario: &Value, failures: &mut Vec<String>) -> usize {
     let id = scenario["id"].as_str().expect("id");
     let mut objects: BTreeMap<String, Value> = BTreeMap::new();
     let mut now: Timestamp = "2024-01-01T00:00:00Z".parse().expect("time");
@@ -330,7 +330,7 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
         let method = request["method"].as_str().expect("method");
         let expected = response.map(|response| &response["body"]);
         let status = response.map_or(200, |response| response["status"].as_u64().unwrap_or(0));
-        let about = expected.unwrap_or(body);
+        let subject = expected.unwrap_or(body);
         let name = target
             .name
             .clone()
@@ -342,7 +342,7 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
             format!("{}{name}", target.object)
         };
         let live = objects.get(&key).cloned();
-        let place = format!(
+        let step_label = format!(
             "{id} step {}",
             number
                 .wrapping_sub(scenario["setup"].as_array().map_or(0, Vec::len))
@@ -361,7 +361,7 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
             {
                 checked += 1;
                 if let Some(difference) = owners_differ(live, expected) {
-                    failures.push(format!("{place}: GET{difference}"));
+                    failures.push(format!("{step_label}: GET{difference}"));
                 }
             }
             continue;
@@ -395,12 +395,12 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
             }
             continue;
         }
-        let type_about = live.as_ref().unwrap_or(if about["kind"] == "Status" {
+        let kind_source = live.as_ref().unwrap_or(if subject["kind"] == "Status" {
             body
         } else {
-            about
+            subject
         });
-        let Some(kind) = world.kind(&target.version, &target.plural, type_about) else {
+        let Some(kind) = fixture.kind(&target.version, &target.plural, kind_source) else {
             continue;
         };
         let manager = Manager {
@@ -414,7 +414,7 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
         let media = request["headers"]["Content-Type"]
             .as_str()
             .unwrap_or("application/json");
-        let form = media.split(';').next().unwrap_or_default();
+        let media_type = media.split(';').next().unwrap_or_default();
         let finish = |new: &mut Value| {
             let is_status = manager.subresource.is_some();
             if kind.openapi.is_some() && kind.has_status {
@@ -438,7 +438,7 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
                 }
             }
             if let Some(schema) = &kind.openapi {
-                fill(schema, new);
+                apply_defaults(schema, new);
             }
             if !new["metadata"].is_object() {
                 new["metadata"] = json!({});
@@ -469,7 +469,7 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
                 }
             }
         };
-        let result: Result<Value, Failure> = match (method, form) {
+        let result: Result<Value, StatusError> = match (method, media_type) {
             ("PATCH", "application/apply-patch+yaml") => {
                 let force = query["force"] == "true";
                 let cell = std::cell::RefCell::new(&mut oracle);
@@ -495,9 +495,9 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
                 })
                 .map_err(Into::into)
             }
-            ("PATCH", form) => {
+            ("PATCH", media_type) => {
                 let Some(live) = &live else { continue };
-                let new = match form {
+                let new = match media_type {
                     "application/json-patch+json" => {
                         patch::json::apply(live, body.to_string().as_bytes())
                     }
@@ -532,7 +532,7 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
         let conflict = expected.is_some_and(|expected| {
             expected["details"]["causes"][0]["reason"] == "FieldManagerConflict"
         });
-        let is_ours = conflict
+        let is_patch_error = conflict
             || (status == 500
                 && expected.is_some_and(|body| {
                     body["message"]
@@ -545,7 +545,7 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
                         text.contains("managedFields") || text.contains("jsonPatchOp")
                     })
                 }))
-            || (form == "application/json-patch+json"
+            || (media_type == "application/json-patch+json"
                 && expected.is_some_and(|body| {
                     body["message"]
                         == "the server rejected our request due to an error in our request"
@@ -554,11 +554,13 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
             Ok(new) if status < 300 => {
                 checked += 1;
                 if let Some(problem) = problem {
-                    failures.push(format!("{place}: result {problem}"));
+                    failures.push(format!("{step_label}: result {problem}"));
                 }
                 if let Some(expected) = expected {
                     if let Some(difference) = owners_differ(&new, expected) {
-                        failures.push(format!("{place}: {method} {form} owners{difference}"));
+                        failures.push(format!(
+                            "{step_label}: {method} {media_type} owners{difference}"
+                        ));
                     }
                     if kind.openapi.is_some() {
                         let have = without_managed(&new);
@@ -567,7 +569,7 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
                             || missing(&want, &have, "").is_some()
                         {
                             failures.push(format!(
-                                "{place}: {method} object\n  have {have}\n  want {want}"
+                                "{step_label}: {method} object\n  have {have}\n  want {want}"
                             ));
                         }
                     }
@@ -576,13 +578,16 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
                     objects.insert(key, new);
                 }
             }
-            Ok(_) if is_ours => {
-                failures.push(format!("{place}: passed, expected {}", about["message"]));
+            Ok(_) if is_patch_error => {
+                failures.push(format!(
+                    "{step_label}: passed, expected {}",
+                    subject["message"]
+                ));
             }
-            Err(failure) if status < 300 => {
-                failures.push(format!("{place}: {} expected 2xx", failure.message));
+            Err(error) if status < 300 => {
+                failures.push(format!("{step_label}: {} expected 2xx", error.message));
             }
-            Err(failure) if is_ours => {
+            Err(error) if is_patch_error => {
                 checked += 1;
                 // Only the message of a conflict is compared: kubectl prints it as the list of fields to resolve.
                 let comparable = |mut status: Value| {
@@ -591,9 +596,11 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
                     }
                     sorted(status)
                 };
-                let (have, about) = (comparable(failure.body()), &comparable(about.clone()));
-                if have != *about {
-                    failures.push(format!("{place}: status\n  have {have}\n  want {about}"));
+                let (have, subject) = (comparable(error.body()), &comparable(subject.clone()));
+                if have != *subject {
+                    failures.push(format!(
+                        "{step_label}: status\n  have {have}\n  want {subject}"
+                    ));
                 }
             }
             // The step tests validation, paths or options, which are out of scope here.
@@ -603,14 +610,14 @@ fn replay(world: &World, scenario: &Value, failures: &mut Vec<String>) -> usize 
     checked
 }
 
-fn run(topic: &str, fixtures: &str, least: usize) {
-    let world = World::load(fixtures);
+fn run(topic: &str, fixtures: &str, min_checked: usize) {
+    let fixture = Fixture::load(fixtures);
     let mut failures = Vec::new();
     let mut checked = 0;
     let only = std::env::var("SCENARIO").unwrap_or_default();
     for scenario in lines(&format!("scenarios/{topic}.jsonl.gz")) {
         if scenario["id"].as_str().expect("id").contains(&only) {
-            checked += replay(&world, &scenario, &mut failures);
+            checked += replay(&fixture, &scenario, &mut failures);
         }
     }
     println!(
@@ -624,7 +631,7 @@ fn run(topic: &str, fixtures: &str, least: usize) {
         failures.join("\n")
     );
     assert!(
-        checked >= least || !only.is_empty(),
+        checked >= min_checked || !only.is_empty(),
         "only {checked} steps were checked"
     );
 }

@@ -15,14 +15,14 @@ use tokio_util::sync::CancellationToken;
 /// The timeout of every wait in these tests.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-struct Running {
+struct TestServer {
     address: std::net::SocketAddr,
     shutdown: CancellationToken,
     task: JoinHandle<std::io::Result<()>>,
     server: Arc<Server>,
 }
 
-impl Running {
+impl TestServer {
     async fn start(builder: ServerBuilder) -> Self {
         let server = builder.authorizer(Arc::new(crate::small::AllowAll)).build();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -50,18 +50,18 @@ impl Running {
     async fn raw(&self, request: &str) -> (u16, String, Vec<u8>) {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = Vec::new();
-        timeout(DEADLINE, stream.read_to_end(&mut answer))
+        let mut response = Vec::new();
+        timeout(DEADLINE, stream.read_to_end(&mut response))
             .await
             .expect("a response in time")
             .unwrap();
-        let end = answer
+        let end = response
             .windows(4)
             .position(|window| window == b"\r\n\r\n")
             .expect("a head");
-        let head = String::from_utf8(answer[..end].to_vec()).unwrap();
+        let head = String::from_utf8(response[..end].to_vec()).unwrap();
         let code = head[9..12].parse().unwrap();
-        let mut body = answer[end + 4..].to_vec();
+        let mut body = response[end + 4..].to_vec();
         if head.to_lowercase().contains("transfer-encoding: chunked") {
             body = unchunk(&body);
         }
@@ -141,11 +141,11 @@ fn widget(name: &str) -> Value {
 }
 
 const WIDGETS: &str = "/apis/test.example.io/v1/namespaces/a/widgets";
-const MAPS: &str = "/api/v1/namespaces/a/configmaps";
+const CONFIG_MAPS: &str = "/api/v1/namespaces/a/configmaps";
 
 #[tokio::test]
-async fn an_object_lives_and_goes() {
-    let server = Running::start(crate::small::builder()).await;
+async fn an_object_is_created_patched_and_deleted() {
+    let server = TestServer::start(crate::small::builder()).await;
     let created = server.ok("POST", WIDGETS, widget("w")).await;
     assert_eq!(created["metadata"]["generation"], 1);
     assert_eq!(created["spec"]["color"], "blue");
@@ -176,8 +176,8 @@ async fn an_object_lives_and_goes() {
 }
 
 #[tokio::test]
-async fn requests_that_are_refused() {
-    let server = Running::start(crate::small::builder()).await;
+async fn invalid_requests_are_rejected() {
+    let server = TestServer::start(crate::small::builder()).await;
     server.ok("POST", WIDGETS, widget("w")).await;
     let bad_size = json!({
         "apiVersion": "test.example.io/v1", "kind": "Widget",
@@ -247,9 +247,9 @@ async fn requests_that_are_refused() {
         ("GET", "/api/v1/pods/%zz", String::new(), 400, "BadRequest"),
     ];
     for (method, path, body, code, reason) in table {
-        let (found, _, status) = server.send(method, path, "", &body).await;
+        let (actual_code, _, status) = server.send(method, path, "", &body).await;
         assert_eq!(
-            (found, status["reason"].as_str()),
+            (actual_code, status["reason"].as_str()),
             (code, Some(reason)),
             "{method} {path}: {status}"
         );
@@ -258,8 +258,8 @@ async fn requests_that_are_refused() {
 }
 
 #[tokio::test]
-async fn requests_are_made_as_whom_the_headers_name() {
-    let server = Running::start(crate::small::builder()).await;
+async fn impersonation_headers_change_the_user() {
+    let server = TestServer::start(crate::small::builder()).await;
     let table = [
         ("Impersonate-User: alice\r\n", 200),
         (
@@ -270,22 +270,22 @@ async fn requests_are_made_as_whom_the_headers_name() {
         ("Impersonate-Group: devs\r\n", 400),
     ];
     for (headers, want) in table {
-        let (code, _, status) = server.send("GET", MAPS, headers, "").await;
+        let (code, _, status) = server.send("GET", CONFIG_MAPS, headers, "").await;
         assert_eq!(code, want, "{headers}: {status}");
     }
     server.stop().await;
 }
 
 #[tokio::test]
-async fn limits_are_kept() {
+async fn body_and_url_limits_are_enforced() {
     let limits = Limits {
         max_body: 1000,
         max_url: 500,
         ..Limits::default()
     };
-    let server = Running::start(crate::small::builder().limits(limits)).await;
+    let server = TestServer::start(crate::small::builder().limits(limits)).await;
     let map = json!({"metadata": {"name": "m"}, "data": {"k": "x".repeat(2000)}}).to_string();
-    let (code, _, status) = server.send("POST", MAPS, "", &map).await;
+    let (code, _, status) = server.send("POST", CONFIG_MAPS, "", &map).await;
     assert_eq!(
         (code, &status["reason"]),
         (413, &json!("RequestEntityTooLarge"))
@@ -293,7 +293,7 @@ async fn limits_are_kept() {
     let (code, _, _) = server
         .send(
             "GET",
-            &format!("{MAPS}?labelSelector={}", "x".repeat(600)),
+            &format!("{CONFIG_MAPS}?labelSelector={}", "x".repeat(600)),
             "",
             "",
         )
@@ -303,23 +303,25 @@ async fn limits_are_kept() {
 }
 
 #[tokio::test]
-async fn pages_of_one_snapshot() {
-    let server = Running::start(crate::small::builder()).await;
+async fn list_pages_come_from_one_snapshot() {
+    let server = TestServer::start(crate::small::builder()).await;
     for name in ["a", "b", "c", "d", "e"] {
         server
-            .ok("POST", MAPS, json!({"metadata": {"name": name}}))
+            .ok("POST", CONFIG_MAPS, json!({"metadata": {"name": name}}))
             .await;
     }
     let first = server
-        .ok("GET", &format!("{MAPS}?limit=2"), Value::Null)
+        .ok("GET", &format!("{CONFIG_MAPS}?limit=2"), Value::Null)
         .await;
     assert_eq!(first["metadata"]["remainingItemCount"], 3);
-    server.ok("DELETE", &format!("{MAPS}/d"), Value::Null).await;
+    server
+        .ok("DELETE", &format!("{CONFIG_MAPS}/d"), Value::Null)
+        .await;
     let token = first["metadata"]["continue"].as_str().unwrap();
     let rest = server
         .ok(
             "GET",
-            &format!("{MAPS}?limit=10&continue={token}"),
+            &format!("{CONFIG_MAPS}?limit=10&continue={token}"),
             Value::Null,
         )
         .await;
@@ -348,19 +350,19 @@ async fn pages_of_one_snapshot() {
 
 #[tokio::test]
 async fn a_watch_sees_objects_enter_and_leave_its_selection() {
-    let server = Running::start(crate::small::builder()).await;
-    let begin = server.ok("GET", MAPS, Value::Null).await["metadata"]["resourceVersion"]
+    let server = TestServer::start(crate::small::builder()).await;
+    let begin = server.ok("GET", CONFIG_MAPS, Value::Null).await["metadata"]["resourceVersion"]
         .as_str()
         .unwrap()
         .to_owned();
     server
         .ok(
             "POST",
-            MAPS,
+            CONFIG_MAPS,
             json!({"metadata": {"name": "m", "labels": {"t": "x"}}}),
         )
         .await;
-    let path = format!("{MAPS}/m");
+    let path = format!("{CONFIG_MAPS}/m");
     server.patch(&path, json!({"data": {"v": "1"}})).await;
     server
         .patch(&path, json!({"metadata": {"labels": {"t": "y"}}}))
@@ -371,7 +373,7 @@ async fn a_watch_sees_objects_enter_and_leave_its_selection() {
     server.ok("DELETE", &path, Value::Null).await;
     let (code, _, body) = server
         .raw(&format!(
-            "GET {MAPS}?watch=1&labelSelector=t%3Dx&resourceVersion={begin}&timeoutSeconds=1 HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
+            "GET {CONFIG_MAPS}?watch=1&labelSelector=t%3Dx&resourceVersion={begin}&timeoutSeconds=1 HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
         ))
         .await;
     assert_eq!(code, 200);
@@ -389,7 +391,7 @@ async fn a_watch_sees_objects_enter_and_leave_its_selection() {
 
 #[tokio::test]
 async fn a_renewal_changes_no_resource_version() {
-    let server = Running::start(crate::small::builder()).await;
+    let server = TestServer::start(crate::small::builder()).await;
     let path = "/apis/coordination.k8s.io/v1/namespaces/a/leases";
     let lease = server
         .ok("POST", path, json!({"metadata": {"name": "l"}, "spec": {"renewTime": "2026-01-01T00:00:00.000000Z"}}))
@@ -411,12 +413,12 @@ async fn a_renewal_changes_no_resource_version() {
 }
 
 #[tokio::test]
-async fn a_namespace_takes_its_content_with_it() {
-    let server = Running::start(crate::small::builder()).await;
+async fn deleting_a_namespace_deletes_its_content() {
+    let server = TestServer::start(crate::small::builder()).await;
     server
         .ok(
             "POST",
-            MAPS,
+            CONFIG_MAPS,
             json!({"metadata": {"name": "held", "finalizers": ["x.io/hold"]}}),
         )
         .await;
@@ -438,7 +440,7 @@ async fn a_namespace_takes_its_content_with_it() {
     let (code, _, status) = server
         .send(
             "POST",
-            MAPS,
+            CONFIG_MAPS,
             "",
             &json!({"metadata": {"name": "new"}}).to_string(),
         )
@@ -449,7 +451,7 @@ async fn a_namespace_takes_its_content_with_it() {
     );
     server
         .patch(
-            &format!("{MAPS}/held"),
+            &format!("{CONFIG_MAPS}/held"),
             json!({"metadata": {"finalizers": null}}),
         )
         .await;
@@ -467,10 +469,10 @@ async fn a_namespace_takes_its_content_with_it() {
 }
 
 #[tokio::test]
-async fn dependents_follow_their_owner() {
-    let server = Running::start(crate::small::builder()).await;
+async fn deleting_an_owner_deletes_its_dependents() {
+    let server = TestServer::start(crate::small::builder()).await;
     let owner = server
-        .ok("POST", MAPS, json!({"metadata": {"name": "owner"}}))
+        .ok("POST", CONFIG_MAPS, json!({"metadata": {"name": "owner"}}))
         .await;
     let reference = json!([{
         "apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": owner["metadata"]["uid"],
@@ -478,15 +480,20 @@ async fn dependents_follow_their_owner() {
     server
         .ok(
             "POST",
-            MAPS,
+            CONFIG_MAPS,
             json!({"metadata": {"name": "one", "ownerReferences": reference}}),
         )
         .await;
     server
-        .ok("DELETE", &format!("{MAPS}/owner"), Value::Null)
+        .ok("DELETE", &format!("{CONFIG_MAPS}/owner"), Value::Null)
         .await;
     let waited = timeout(DEADLINE, async {
-        while server.send("GET", &format!("{MAPS}/one"), "", "").await.0 != 404 {
+        while server
+            .send("GET", &format!("{CONFIG_MAPS}/one"), "", "")
+            .await
+            .0
+            != 404
+        {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
@@ -496,10 +503,10 @@ async fn dependents_follow_their_owner() {
 
 #[tokio::test]
 async fn watches_end_when_the_server_stops() {
-    let server = Running::start(crate::small::builder()).await;
+    let server = TestServer::start(crate::small::builder()).await;
     let mut stream = TcpStream::connect(server.address).await.unwrap();
     stream
-        .write_all(format!("GET {MAPS}?watch=1 HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes())
+        .write_all(format!("GET {CONFIG_MAPS}?watch=1 HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes())
         .await
         .unwrap();
     let mut head = [0; 12];
@@ -518,7 +525,7 @@ async fn watches_end_when_the_server_stops() {
 
 #[tokio::test]
 async fn discovery_health_and_metrics() {
-    let server = Running::start(crate::small::builder()).await;
+    let server = TestServer::start(crate::small::builder()).await;
     for (path, code, accept, want) in [
         ("/healthz", 200, "", "ok"),
         ("/readyz?verbose", 200, "", "readyz check passed"),
@@ -540,8 +547,8 @@ async fn discovery_health_and_metrics() {
         ("/openapi/v2", 200, "", "#/definitions/"),
         ("/nothing", 404, "", "404 page not found"),
     ] {
-        let (found, _, body) = server.send("GET", path, accept, "").await;
-        assert_eq!(found, code, "{path}");
+        let (actual_code, _, body) = server.send("GET", path, accept, "").await;
+        assert_eq!(actual_code, code, "{path}");
         assert!(body.to_string().contains(want), "{path}: {body}");
     }
     let (_, head, _) = server.send("GET", "/apis", "", "").await;

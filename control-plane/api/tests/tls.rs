@@ -36,12 +36,12 @@ use tokio_util::sync::CancellationToken;
 
 const DEADLINE: Duration = Duration::from_secs(20);
 
-struct Authority {
+struct TestCa {
     issuer: Issuer<'static, KeyPair>,
     certificate: CertificateDer<'static>,
 }
 
-impl Authority {
+impl TestCa {
     fn new() -> Self {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
@@ -98,9 +98,9 @@ impl Authority {
 }
 
 /// An authorizer that allows only one user.
-struct Only(&'static str);
+struct AllowOnly(&'static str);
 
-impl Authorizer for Only {
+impl Authorizer for AllowOnly {
     fn authorize(&self, user: &UserInfo, _: &Attributes) -> Decision {
         if user.name == self.0 {
             Decision::Allow
@@ -127,37 +127,37 @@ impl Authenticator for Revocable {
     }
 }
 
-struct Running {
+struct TestServer {
     server: Arc<Server>,
-    identities: Arc<Revocable>,
+    authenticator: Arc<Revocable>,
     address: std::net::SocketAddr,
     certificates: watch::Sender<Arc<ServerConfig>>,
     shutdown: CancellationToken,
     task: tokio::task::JoinHandle<std::io::Result<()>>,
 }
 
-async fn start(authority: &Authority, limits: Limits) -> Running {
+async fn start(ca: &TestCa, limits: Limits) -> TestServer {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     #[expect(clippy::disallowed_methods, reason = "tests may read the clock")]
     let clock = Arc::new(jiff::Timestamp::now);
-    let identities = Arc::new(Revocable(
+    let authenticator = Arc::new(Revocable(
         CertificateAuthenticator::new(clock),
         AtomicU64::new(0),
     ));
     let server = crate::small::builder()
         .limits(limits)
-        .authenticator(Arc::clone(&identities) as _)
-        .authorizer(Arc::new(Only("alice")))
+        .authenticator(Arc::clone(&authenticator) as _)
+        .authorizer(Arc::new(AllowOnly("alice")))
         .build();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let (certificates, receiver) = watch::channel(authority.server());
+    let (certificates, receiver) = watch::channel(ca.server());
     let shutdown = CancellationToken::new();
     let serving = Arc::clone(&server).serve(listener, Some(receiver), shutdown.clone());
     let task = tokio::spawn(serving);
-    Running {
+    TestServer {
         server,
-        identities,
+        authenticator,
         address,
         certificates,
         shutdown,
@@ -165,7 +165,7 @@ async fn start(authority: &Authority, limits: Limits) -> Running {
     }
 }
 
-impl Running {
+impl TestServer {
     async fn connect(&self, config: ClientConfig) -> std::io::Result<TlsStream<TcpStream>> {
         let stream = TcpStream::connect(self.address).await?;
         let name = ServerName::try_from("localhost").unwrap();
@@ -213,29 +213,29 @@ impl Running {
 }
 
 #[tokio::test]
-async fn a_certificate_is_who_one_is() {
-    let authority = Authority::new();
-    let server = start(&authority, Limits::default()).await;
+async fn a_client_certificate_identifies_the_user() {
+    let ca = TestCa::new();
+    let server = start(&ca, Limits::default()).await;
     for (name, protocol, code) in [
         (Some("alice"), b"h2".as_slice(), StatusCode::OK),
         (Some("alice"), b"http/1.1", StatusCode::OK),
         (Some("bob"), b"h2", StatusCode::FORBIDDEN),
         (None, b"h2", StatusCode::FORBIDDEN),
     ] {
-        let config = authority.client(name, protocol);
-        let (found, body) = server.get(config, "/api/v1/configmaps").await;
-        assert_eq!(found, code, "{name:?} {body:?}");
+        let config = ca.client(name, protocol);
+        let (actual_code, body) = server.get(config, "/api/v1/configmaps").await;
+        assert_eq!(actual_code, code, "{name:?} {body:?}");
     }
-    let config = authority.client(None, b"h2");
+    let config = ca.client(None, b"h2");
     assert_eq!(server.get(config, "/healthz").await.0, StatusCode::OK);
     server.stop().await;
 }
 
 /// Revoking a certificate must take effect at once on open connections, and must end their watches.
 #[tokio::test]
-async fn an_identity_that_is_taken_back_counts_for_nothing_that_is_open() {
-    let authority = Authority::new();
-    let server = start(&authority, Limits::default()).await;
+async fn revocation_applies_to_open_connections_and_watches() {
+    let ca = TestCa::new();
+    let server = start(&ca, Limits::default()).await;
     let alice = Arc::new(UserInfo {
         name: "alice".to_owned(),
         ..UserInfo::default()
@@ -243,39 +243,39 @@ async fn an_identity_that_is_taken_back_counts_for_nothing_that_is_open() {
     let create = async |path: &str| {
         let object = Full::new(Bytes::from_static(br#"{"metadata": {"name": "a"}}"#));
         let request = Request::post(path).body(object).unwrap();
-        let answer = server.server.answer_as(Arc::clone(&alice), request).await;
-        assert_eq!(answer.status(), StatusCode::CREATED);
+        let response = server.server.answer_as(Arc::clone(&alice), request).await;
+        assert_eq!(response.status(), StatusCode::CREATED);
     };
     create("/api/v1/namespaces").await;
-    let stream = server.connect(authority.client(Some("alice"), b"h2")).await;
+    let stream = server.connect(ca.client(Some("alice"), b"h2")).await;
     let (sender, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream.unwrap()))
             .await
             .unwrap();
     tokio::spawn(connection);
-    let ask = async |query: &str| {
+    let list_config_maps = async |query: &str| {
         let request = Request::get(format!("https://localhost/api/v1/configmaps{query}"))
             .body(Empty::<Bytes>::new())
             .unwrap();
         sender.clone().send_request(request).await.unwrap()
     };
-    let watch = ask("?watch=true").await;
+    let watch = list_config_maps("?watch=true").await;
     assert_eq!(watch.status(), StatusCode::OK);
 
-    server.identities.1.store(1, Ordering::Relaxed);
+    server.authenticator.1.store(1, Ordering::Relaxed);
     create("/api/v1/namespaces/a/configmaps").await;
-    let told = timeout(DEADLINE, watch.into_body().collect()).await;
-    let told = told.expect("the watch ends").unwrap().to_bytes();
-    assert!(told.is_empty(), "{told:?}");
-    assert_eq!(ask("").await.status(), StatusCode::FORBIDDEN);
+    let events = timeout(DEADLINE, watch.into_body().collect()).await;
+    let events = events.expect("the watch ends").unwrap().to_bytes();
+    assert!(events.is_empty(), "{events:?}");
+    assert_eq!(list_config_maps("").await.status(), StatusCode::FORBIDDEN);
     server.stop().await;
 }
 
 #[tokio::test]
-async fn the_serving_certificate_changes_while_it_serves() {
-    let (old, new) = (Authority::new(), Authority::new());
+async fn the_serving_certificate_rotates_without_a_restart() {
+    let (old, new) = (TestCa::new(), TestCa::new());
     let server = start(&old, Limits::default()).await;
-    let get = |authority: &Authority| server.get(authority.client(None, b"h2"), "/healthz");
+    let get = |ca: &TestCa| server.get(ca.client(None, b"h2"), "/healthz");
     assert_eq!(get(&old).await.0, StatusCode::OK);
     server.certificates.send(new.server()).unwrap();
     assert_eq!(get(&new).await.0, StatusCode::OK);
@@ -284,13 +284,13 @@ async fn the_serving_certificate_changes_while_it_serves() {
 }
 
 #[tokio::test]
-async fn a_handshake_that_does_not_come_is_not_waited_for() {
-    let authority = Authority::new();
+async fn a_stalled_handshake_times_out() {
+    let ca = TestCa::new();
     let limits = Limits {
         handshake_timeout: Duration::from_millis(50),
         ..Limits::default()
     };
-    let server = start(&authority, limits).await;
+    let server = start(&ca, limits).await;
     let mut silent = TcpStream::connect(server.address).await.unwrap();
     let mut rest = Vec::new();
     timeout(DEADLINE, silent.read_to_end(&mut rest))
@@ -303,15 +303,15 @@ async fn a_handshake_that_does_not_come_is_not_waited_for() {
 
 /// Simulates a pulled cable: the connection stays open, but the client does not answer pings.
 #[tokio::test]
-async fn a_client_that_is_gone_without_a_word_is_let_go() {
-    let authority = Authority::new();
+async fn an_unresponsive_client_is_disconnected() {
+    let ca = TestCa::new();
     let limits = Limits {
         ping_interval: Duration::from_millis(50),
         ping_timeout: Duration::from_millis(50),
         ..Limits::default()
     };
-    let server = start(&authority, limits).await;
-    let config = authority.client(Some("alice"), b"h2");
+    let server = start(&ca, limits).await;
+    let config = ca.client(Some("alice"), b"h2");
     let mut gone = server.connect(config).await.unwrap();
     // Send the HTTP/2 preface with empty settings, and nothing after it.
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -328,17 +328,17 @@ async fn a_client_that_is_gone_without_a_word_is_let_go() {
 
 #[tokio::test]
 async fn connections_beyond_the_limit_are_closed() {
-    let authority = Authority::new();
+    let ca = TestCa::new();
     let limits = Limits {
         max_connections: 1,
         ..Limits::default()
     };
-    let server = start(&authority, limits).await;
-    let first = server.connect(authority.client(None, b"h2")).await.unwrap();
-    assert!(server.connect(authority.client(None, b"h2")).await.is_err());
+    let server = start(&ca, limits).await;
+    let first = server.connect(ca.client(None, b"h2")).await.unwrap();
+    assert!(server.connect(ca.client(None, b"h2")).await.is_err());
     drop(first);
     timeout(DEADLINE, async {
-        while server.connect(authority.client(None, b"h2")).await.is_err() {
+        while server.connect(ca.client(None, b"h2")).await.is_err() {
             tokio::task::yield_now().await;
         }
     })
@@ -348,10 +348,10 @@ async fn connections_beyond_the_limit_are_closed() {
 }
 
 #[tokio::test]
-async fn a_server_that_others_stand_in_for_lets_its_clients_go_and_takes_new_ones() {
-    let authority = Authority::new();
-    let server = start(&authority, Limits::default()).await;
-    let config = || authority.client(Some("alice"), b"h2");
+async fn a_server_drains_its_connections_and_accepts_new_ones() {
+    let ca = TestCa::new();
+    let server = start(&ca, Limits::default()).await;
+    let config = || ca.client(Some("alice"), b"h2");
     let stream = TokioIo::new(server.connect(config()).await.unwrap());
     let (mut sender, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), stream)
@@ -379,21 +379,21 @@ async fn a_server_that_others_stand_in_for_lets_its_clients_go_and_takes_new_one
 }
 
 #[tokio::test]
-async fn one_identity_that_asks_too_much_is_told_when_to_come_back_and_others_are_served() {
-    let authority = Authority::new();
+async fn the_rate_limit_applies_per_user() {
+    let ca = TestCa::new();
     let limits = Limits {
         max_rate_per_identity: 1,
         ..Limits::default()
     };
-    let server = start(&authority, limits).await;
+    let server = start(&ca, limits).await;
     let mut codes = Vec::new();
     for _ in 0..6 {
-        let config = authority.client(Some("bob"), b"h2");
+        let config = ca.client(Some("bob"), b"h2");
         codes.push(server.get(config, "/api/v1/configmaps").await.0.as_u16());
     }
     assert_eq!(codes[..4], [403; 4], "the burst is four seconds");
     assert!(codes.contains(&429), "{codes:?}");
-    let alice = authority.client(Some("alice"), b"h2");
+    let alice = ca.client(Some("alice"), b"h2");
     let (code, _) = server.get(alice, "/api/v1/configmaps").await;
     assert_eq!(code, StatusCode::OK);
     server.stop().await;

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use evenkeel_api::{
     Server, attributes_of,
-    kind::{Derivation, Kind, Registry, Storage, Surroundings},
+    kind::{ChangeTracker, Kind, Registry, Storage, VirtualResource},
     server::body::Body,
 };
 use evenkeel_store::{Object, Resource, Store, StoreOptions};
@@ -24,17 +24,17 @@ struct Notes {
 #[derive(Default)]
 struct Mood {
     word: Mutex<&'static str>,
-    told: Surroundings,
+    changes: ChangeTracker,
 }
 
 impl Mood {
-    fn turn(&self, word: &'static str) {
+    fn set(&self, word: &'static str) {
         *self.word.lock() = word;
-        self.told.all_changed();
+        self.changes.all_changed();
     }
 }
 
-impl Derivation for Notes {
+impl VirtualResource for Notes {
     fn source(&self) -> Resource {
         Resource::new("", "configmaps")
     }
@@ -57,8 +57,8 @@ impl Derivation for Notes {
             .collect()
     }
 
-    fn surroundings(&self) -> Option<&Surroundings> {
-        self.mood.as_ref().map(|mood| &mood.told)
+    fn surroundings(&self) -> Option<&ChangeTracker> {
+        self.mood.as_ref().map(|mood| &mood.changes)
     }
 }
 
@@ -75,15 +75,15 @@ fn server(notes: Notes) -> Arc<Server> {
         .build()
 }
 
-async fn ask(server: &Arc<Server>, method: &str, path: &str, body: &Value) -> (u16, Value) {
+async fn send(server: &Arc<Server>, method: &str, path: &str, body: &Value) -> (u16, Value) {
     let request = Request::builder()
         .method(method)
         .uri(path)
         .header(header::CONTENT_TYPE, "application/json")
         .body(Full::new(Bytes::from(body.to_string())));
-    let answer = server.answer(request.expect("a request")).await;
-    let code = answer.status().as_u16();
-    let body = answer.into_body().collect().await.expect("a body");
+    let response = server.answer(request.expect("a request")).await;
+    let code = response.status().as_u16();
+    let body = response.into_body().collect().await.expect("a body");
     (
         code,
         serde_json::from_slice(&body.to_bytes()).unwrap_or_default(),
@@ -91,19 +91,19 @@ async fn ask(server: &Arc<Server>, method: &str, path: &str, body: &Value) -> (u
 }
 
 async fn write(server: &Arc<Server>, method: &str, path: &str, body: Value) {
-    let (code, answer) = ask(server, method, path, &body).await;
-    assert!(code < 300, "{method} {path}: {answer}");
+    let (code, response) = send(server, method, path, &body).await;
+    assert!(code < 300, "{method} {path}: {response}");
 }
 
-const MAPS: &str = "/api/v1/namespaces/a/configmaps";
+const CONFIG_MAPS: &str = "/api/v1/namespaces/a/configmaps";
 const NOTES: &str = "/apis/test.example.io/v1/namespaces/a/notes";
 
-async fn filled(notes: Notes) -> Arc<Server> {
+async fn populated_server(notes: Notes) -> Arc<Server> {
     let server = server(notes);
     let namespace = json!({"metadata": {"name": "a"}});
     write(&server, "POST", "/api/v1/namespaces", namespace).await;
     let map = json!({"metadata": {"name": "m"}, "data": {"x": "1", "y": "2"}});
-    write(&server, "POST", MAPS, map).await;
+    write(&server, "POST", CONFIG_MAPS, map).await;
     server
 }
 
@@ -116,13 +116,13 @@ fn names(list: &Value) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn what_is_made_is_read_and_listed_and_written_by_nobody() {
-    let server = filled(Notes::default()).await;
-    let (code, note) = ask(&server, "GET", &format!("{NOTES}/m.x"), &Value::Null).await;
+async fn virtual_objects_are_read_only() {
+    let server = populated_server(Notes::default()).await;
+    let (code, note) = send(&server, "GET", &format!("{NOTES}/m.x"), &Value::Null).await;
     assert_eq!((code, &note["text"]), (200, &json!("1")));
     assert_eq!(note["kind"], "Note");
     assert_eq!(note["metadata"]["namespace"], "a");
-    let (_, map) = ask(&server, "GET", &format!("{MAPS}/m"), &Value::Null).await;
+    let (_, map) = send(&server, "GET", &format!("{CONFIG_MAPS}/m"), &Value::Null).await;
     assert_eq!(
         note["metadata"]["resourceVersion"],
         map["metadata"]["resourceVersion"]
@@ -136,7 +136,7 @@ async fn what_is_made_is_read_and_listed_and_written_by_nobody() {
             vec!["m.x"],
         ),
     ] {
-        let (code, list) = ask(&server, "GET", &path, &Value::Null).await;
+        let (code, list) = send(&server, "GET", &path, &Value::Null).await;
         assert_eq!(code, 200, "{path}: {list}");
         assert_eq!(names(&list), expected, "{path}");
     }
@@ -150,10 +150,10 @@ async fn what_is_made_is_read_and_listed_and_written_by_nobody() {
         ("DELETE", NOTES.to_owned(), 405),
     ];
     for (method, path, expected) in table {
-        let (code, answer) = ask(&server, method, &path, &json!({})).await;
-        assert_eq!(code, expected, "{method} {path}: {answer}");
+        let (code, response) = send(&server, method, &path, &json!({})).await;
+        assert_eq!(code, expected, "{method} {path}: {response}");
     }
-    let (_, resources) = ask(&server, "GET", "/apis/test.example.io/v1", &Value::Null).await;
+    let (_, resources) = send(&server, "GET", "/apis/test.example.io/v1", &Value::Null).await;
     let all = resources["resources"].as_array().expect("resources");
     let notes = all.iter().find(|resource| resource["name"] == "notes");
     assert_eq!(
@@ -193,49 +193,52 @@ impl Events {
     }
 
     /// Returns the type and object name of the next `count` events.
-    async fn told(&mut self, count: usize) -> Vec<String> {
-        let mut told = Vec::new();
+    async fn next_summaries(&mut self, count: usize) -> Vec<String> {
+        let mut summaries = Vec::new();
         for _ in 0..count {
             let event = self.next().await;
             let name = event["object"]["metadata"]["name"].as_str();
             let type_ = event["type"].as_str().expect("a type");
-            told.push(format!("{type_} {}", name.expect("a name")));
+            summaries.push(format!("{type_} {}", name.expect("a name")));
         }
-        told
+        summaries
     }
 }
 
 #[tokio::test]
-async fn a_watch_is_told_what_changes_of_what_is_made() {
-    let server = filled(Notes::default()).await;
+async fn a_watch_sees_changes_to_virtual_objects() {
+    let server = populated_server(Notes::default()).await;
     let mut watch = Events::open(&server, "labelSelector=key%21%3Dw").await;
-    assert_eq!(watch.told(2).await, ["ADDED m.x", "ADDED m.y"]);
+    assert_eq!(watch.next_summaries(2).await, ["ADDED m.x", "ADDED m.y"]);
     let begin = server.store().revision();
     let put = async |data: Value| {
         let map = json!({"metadata": {"name": "m"}, "data": data});
-        write(&server, "PUT", &format!("{MAPS}/m"), map).await;
+        write(&server, "PUT", &format!("{CONFIG_MAPS}/m"), map).await;
     };
     put(json!({"x": "1", "y": "3", "z": "4", "w": "5"})).await;
-    assert_eq!(watch.told(2).await, ["MODIFIED m.y", "ADDED m.z"]);
+    assert_eq!(watch.next_summaries(2).await, ["MODIFIED m.y", "ADDED m.z"]);
     put(json!({"x": "1", "z": "4"})).await;
-    assert_eq!(watch.told(1).await, ["DELETED m.y"]);
+    assert_eq!(watch.next_summaries(1).await, ["DELETED m.y"]);
     // A watch from an earlier resourceVersion receives the net changes since then.
     let mut late = Events::open(&server, &format!("resourceVersion={begin}")).await;
-    assert_eq!(late.told(2).await, ["ADDED m.z", "DELETED m.y"]);
-    write(&server, "DELETE", &format!("{MAPS}/m"), json!({})).await;
-    assert_eq!(watch.told(2).await, ["DELETED m.x", "DELETED m.z"]);
-    assert_eq!(late.told(2).await, ["DELETED m.x", "DELETED m.z"]);
+    assert_eq!(late.next_summaries(2).await, ["ADDED m.z", "DELETED m.y"]);
+    write(&server, "DELETE", &format!("{CONFIG_MAPS}/m"), json!({})).await;
+    assert_eq!(
+        watch.next_summaries(2).await,
+        ["DELETED m.x", "DELETED m.z"]
+    );
+    assert_eq!(late.next_summaries(2).await, ["DELETED m.x", "DELETED m.z"]);
 }
 
 /// A virtual kind with inputs besides its source can be watched, and watchers see changes to those inputs.
 #[tokio::test]
-async fn a_watch_is_told_when_something_else_than_the_source_changes() {
+async fn a_watch_sees_changes_to_other_inputs() {
     let mood = Arc::<Mood>::default();
     let notes = Notes {
         mood: Some(Arc::clone(&mood)),
     };
-    let server = filled(notes).await;
-    let (_, list) = ask(&server, "GET", NOTES, &Value::Null).await;
+    let server = populated_server(notes).await;
+    let (_, list) = send(&server, "GET", NOTES, &Value::Null).await;
     let version = |of: &Value| -> u64 {
         let text = of["metadata"]["resourceVersion"].as_str();
         text.expect("a version").parse().expect("a number")
@@ -243,8 +246,8 @@ async fn a_watch_is_told_when_something_else_than_the_source_changes() {
     let from = format!("resourceVersion={}", version(&list));
     let mut watch = Events::open(&server, &from).await;
     let map = json!({"metadata": {"name": "other"}});
-    write(&server, "POST", MAPS, map).await;
-    mood.turn("merry");
+    write(&server, "POST", CONFIG_MAPS, map).await;
+    mood.set("merry");
     let event = watch.next().await;
     assert_eq!(
         (&event["type"], &event["object"]["mood"]),
@@ -252,11 +255,17 @@ async fn a_watch_is_told_when_something_else_than_the_source_changes() {
     );
     // Informers ignore an update that has the same resourceVersion.
     assert!(version(&event["object"]) > version(&list), "{event}");
-    assert_eq!(watch.told(1).await, ["MODIFIED m.y"]);
+    assert_eq!(watch.next_summaries(1).await, ["MODIFIED m.y"]);
     // An unchanged object is not sent again, and a watch that starts later does not miss the change.
-    mood.turn("merry");
+    mood.set("merry");
     let mut late = Events::open(&server, &from).await;
-    assert_eq!(late.told(2).await, ["MODIFIED m.x", "MODIFIED m.y"]);
-    write(&server, "DELETE", &format!("{MAPS}/m"), json!({})).await;
-    assert_eq!(watch.told(2).await, ["DELETED m.x", "DELETED m.y"]);
+    assert_eq!(
+        late.next_summaries(2).await,
+        ["MODIFIED m.x", "MODIFIED m.y"]
+    );
+    write(&server, "DELETE", &format!("{CONFIG_MAPS}/m"), json!({})).await;
+    assert_eq!(
+        watch.next_summaries(2).await,
+        ["DELETED m.x", "DELETED m.y"]
+    );
 }

@@ -9,19 +9,19 @@ use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full};
 use serde_json::{Value, json};
 
-const MAPS: &str = "/api/v1/namespaces/a/configmaps";
+const CONFIG_MAPS: &str = "/api/v1/namespaces/a/configmaps";
 
 async fn send(server: &Arc<Server>, method: &str, path: &str, body: &Value) -> Response<Body> {
     let body = Full::new(Bytes::from(body.to_string()));
     let request = Request::builder().method(method).uri(path).body(body);
-    let answer = server.answer(request.expect("a request")).await;
-    assert!(answer.status().is_success(), "{method} {path}");
-    answer
+    let response = server.answer(request.expect("a request")).await;
+    assert!(response.status().is_success(), "{method} {path}");
+    response
 }
 
 /// A watch that lost events must end with 410 Gone. Otherwise its client would resume without a relist and miss them.
 #[tokio::test]
-async fn a_watch_that_lags_is_told_that_it_has_to_begin_anew() {
+async fn a_lagging_watch_ends_with_410() {
     let registry = Arc::new(Registry::new(crate::small::kinds()));
     let mut options = StoreOptions::new(attributes_of(Arc::clone(&registry)));
     options.watcher_events = 3;
@@ -30,11 +30,11 @@ async fn a_watch_that_lags_is_told_that_it_has_to_begin_anew() {
         .build();
     let namespace = json!({"metadata": {"name": "a"}});
     send(&server, "POST", "/api/v1/namespaces", &namespace).await;
-    let path = format!("{MAPS}?watch=true&resourceVersion=1");
+    let path = format!("{CONFIG_MAPS}?watch=true&resourceVersion=1");
     let mut watch = send(&server, "GET", &path, &Value::Null).await.into_body();
     for number in 0..10 {
         let map = json!({"metadata": {"name": format!("m{number}")}});
-        send(&server, "POST", MAPS, &map).await;
+        send(&server, "POST", CONFIG_MAPS, &map).await;
     }
     let mut lines = Vec::new();
     while let Some(frame) = watch.frame().await {
@@ -54,7 +54,7 @@ async fn a_watch_that_lags_is_told_that_it_has_to_begin_anew() {
 
 /// A `timeoutSeconds` that overflows the clock must not panic the handler.
 #[tokio::test]
-async fn a_watch_may_be_asked_to_last_longer_than_time() {
+async fn a_huge_watch_timeout_does_not_panic() {
     let registry = Arc::new(Registry::new(crate::small::kinds()));
     let options = StoreOptions::new(attributes_of(Arc::clone(&registry)));
     let server = Server::builder(Store::in_memory(options), registry)
@@ -63,23 +63,30 @@ async fn a_watch_may_be_asked_to_last_longer_than_time() {
     let namespace = json!({"metadata": {"name": "a"}});
     send(&server, "POST", "/api/v1/namespaces", &namespace).await;
     for seconds in [i64::MAX, i64::MAX / 1_000_000_000] {
-        let path = format!("{MAPS}?watch=true&allowWatchBookmarks=true&timeoutSeconds={seconds}");
+        let path =
+            format!("{CONFIG_MAPS}?watch=true&allowWatchBookmarks=true&timeoutSeconds={seconds}");
         let mut watch = send(&server, "GET", &path, &Value::Null).await.into_body();
         let name = format!("m{}", seconds % 10);
-        send(&server, "POST", MAPS, &json!({"metadata": {"name": name}})).await;
+        send(
+            &server,
+            "POST",
+            CONFIG_MAPS,
+            &json!({"metadata": {"name": name}}),
+        )
+        .await;
         assert!(watch.frame().await.is_some_and(|frame| frame.is_ok()));
     }
 }
 
 /// After a restore, a client can hold a resourceVersion from the future. It must get 410 Gone instead of a silent watch.
 #[tokio::test(start_paused = true)]
-async fn a_watch_from_a_revision_that_never_was_has_to_begin_anew() {
+async fn a_watch_from_a_future_revision_ends_with_410() {
     let registry = Arc::new(Registry::new(crate::small::kinds()));
     let options = StoreOptions::new(attributes_of(Arc::clone(&registry)));
     let server = Server::builder(Store::in_memory(options), registry)
         .authorizer(Arc::new(crate::small::AllowAll))
         .build();
-    let path = format!("{MAPS}?watch=true&resourceVersion=99999999");
+    let path = format!("{CONFIG_MAPS}?watch=true&resourceVersion=99999999");
     let watch = send(&server, "GET", &path, &Value::Null).await.into_body();
     let lines = watch.collect().await.expect("an end").to_bytes();
     let event: Value = serde_json::from_slice(&lines).expect("one line");

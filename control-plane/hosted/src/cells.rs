@@ -34,51 +34,51 @@ pub struct Cell {
 }
 
 /// JSON pointers to the settings of a node pool in one provider's config. A pointer is empty if there is no such setting.
-struct Words {
+struct PoolPointers {
     labels: &'static str,
     zones: &'static str,
     taints: &'static str,
-    machine: &'static str,
+    instance_type: &'static str,
     /// The autoscaling switch. If it is empty, the pool autoscales whenever an autoscaler runs.
     scaling: &'static str,
-    most: &'static str,
-    wanted: &'static str,
+    max_nodes: &'static str,
+    desired_nodes: &'static str,
     /// The key of the node label that holds the pool's name.
-    pool: &'static str,
+    pool_label: &'static str,
 }
 
-const fn words(provider: Provider) -> Words {
+const fn pool_pointers(provider: Provider) -> PoolPointers {
     match provider {
-        Provider::Aks => Words {
+        Provider::Aks => PoolPointers {
             labels: "/nodeLabels",
             zones: "/availabilityZones",
             taints: "/nodeTaints",
-            machine: "/vmSize",
+            instance_type: "/vmSize",
             scaling: "/enableAutoScaling",
-            most: "/maxCount",
-            wanted: "/count",
-            pool: "kubernetes.azure.com/agentpool",
+            max_nodes: "/maxCount",
+            desired_nodes: "/count",
+            pool_label: "kubernetes.azure.com/agentpool",
         },
-        Provider::Eks => Words {
+        Provider::Eks => PoolPointers {
             labels: "/labels",
             zones: "",
             taints: "/taints",
-            machine: "/instanceType",
+            instance_type: "/instanceType",
             scaling: "",
-            most: "/maxSize",
-            wanted: "/desiredSize",
-            pool: "eks.amazonaws.com/nodegroup",
+            max_nodes: "/maxSize",
+            desired_nodes: "/desiredSize",
+            pool_label: "eks.amazonaws.com/nodegroup",
         },
-        Provider::Gke => Words {
+        Provider::Gke => PoolPointers {
             labels: "/config/labels",
             zones: "/locations",
             taints: "/config/taints",
-            machine: "/config/machineType",
+            instance_type: "/config/machineType",
             scaling: "/autoscaling/enabled",
-            most: "/autoscaling/maxNodeCount",
+            max_nodes: "/autoscaling/maxNodeCount",
             // GKE's config only has the pool's initial size.
-            wanted: "",
-            pool: "cloud.google.com/gke-nodepool",
+            desired_nodes: "",
+            pool_label: "cloud.google.com/gke-nodepool",
         },
     }
 }
@@ -90,7 +90,7 @@ pub fn cells(
     upstream: &Value,
     zones: &BTreeMap<String, Vec<String>>,
 ) -> Vec<Cell> {
-    let words = words(provider);
+    let pointers = pool_pointers(provider);
     let location = provider.location(upstream).to_lowercase();
     let mut cells = Vec::new();
     let pools = upstream[provider.pools_field()].as_array();
@@ -98,46 +98,46 @@ pub fn cells(
         let Some(name) = pool[provider.pool_name_field()].as_str() else {
             continue;
         };
-        let named = pool.pointer(words.zones).and_then(Value::as_array);
+        let named = pool.pointer(pointers.zones).and_then(Value::as_array);
         let named = named.into_iter().flatten().filter_map(Value::as_str);
-        let mut places = named.map(str::to_owned).collect::<Vec<_>>();
-        if places.is_empty() {
-            places = zones.get(name).cloned().unwrap_or_default();
+        let mut pool_zones = named.map(str::to_owned).collect::<Vec<_>>();
+        if pool_zones.is_empty() {
+            pool_zones = zones.get(name).cloned().unwrap_or_default();
         }
-        if places.is_empty() {
-            places.push(String::new());
+        if pool_zones.is_empty() {
+            pool_zones.push(String::new());
         }
-        places.sort();
-        places.dedup();
-        let labels = pool.pointer(words.labels).and_then(Value::as_object);
+        pool_zones.sort();
+        pool_zones.dedup();
+        let labels = pool.pointer(pointers.labels).and_then(Value::as_object);
         let labels = labels
             .into_iter()
             .flatten()
             .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
         let mut labels = labels.collect::<BTreeMap<_, _>>();
-        labels.insert(words.pool.to_owned(), name.to_owned());
-        let machine = pool.pointer(words.machine).and_then(Value::as_str);
+        labels.insert(pointers.pool_label.to_owned(), name.to_owned());
+        let machine = pool.pointer(pointers.instance_type).and_then(Value::as_str);
         if let Some(machine) = machine.filter(|machine| !machine.is_empty()) {
             labels.insert(INSTANCE_TYPE.to_owned(), machine.to_owned());
         }
-        let taints = pool.pointer(words.taints).and_then(Value::as_array);
+        let taints = pool.pointer(pointers.taints).and_then(Value::as_array);
         let taints = taints.into_iter().flatten().filter_map(taint);
         let taints = taints.collect::<Vec<_>>();
         // The maximum only applies to pools that autoscale.
-        let bounded =
-            words.scaling.is_empty() || pool.pointer(words.scaling) == Some(&Value::Bool(true));
+        let bounded = pointers.scaling.is_empty()
+            || pool.pointer(pointers.scaling) == Some(&Value::Bool(true));
         let per_zone = if provider == Provider::Gke {
-            places.len() as u64
+            pool_zones.len() as u64
         } else {
             1
         };
         let most = pool
-            .pointer(words.most)
+            .pointer(pointers.max_nodes)
             .and_then(Value::as_u64)
             .filter(|_| bounded);
-        let wanted = pool.pointer(words.wanted).and_then(Value::as_u64);
-        cells.extend(places.into_iter().map(|place| {
-            let zone = zone_label(provider, &location, &place);
+        let wanted = pool.pointer(pointers.desired_nodes).and_then(Value::as_u64);
+        cells.extend(pool_zones.into_iter().map(|pool_zone| {
+            let zone = zone_label(provider, &location, &pool_zone);
             let mut labels = labels.clone();
             for (key, value) in [(ZONE, &*zone), (REGION, region(provider, &location))] {
                 if !value.is_empty() {
@@ -176,13 +176,13 @@ fn region(provider: Provider, location: &str) -> &str {
 }
 
 /// Parses a taint given as `key=value:NoSchedule`, or as an object with the cloud's spelling of the effect.
-fn taint(given: &Value) -> Option<Taint> {
-    let (key, value, effect) = if let Some(text) = given.as_str() {
+fn taint(raw: &Value) -> Option<Taint> {
+    let (key, value, effect) = if let Some(text) = raw.as_str() {
         let (taint, effect) = text.rsplit_once(':')?;
         let (key, value) = taint.split_once('=').unwrap_or((taint, ""));
         (key, value, effect)
     } else {
-        let text = |field: &str| given[field].as_str();
+        let text = |field: &str| raw[field].as_str();
         (
             text("key")?,
             text("value").unwrap_or_default(),
@@ -259,7 +259,7 @@ mod tests {
         }
     }
     #[test]
-    fn their_nodes_are_known_before_they_are_there() {
+    fn cells_have_the_labels_and_taints_of_future_nodes() {
         let none = BTreeMap::new();
         let gke = json!({"zone": "us-central1-a", "nodePools": [{"name": "p", "locations": ["us-central1-a"],
             "config": {"machineType": "n2-standard-4", "labels": {"team": "a"}, "taints": [

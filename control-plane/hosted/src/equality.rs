@@ -6,24 +6,24 @@ use evenkeel_shared::hosted::table::{Field, Form, Use};
 use serde_json::Value;
 
 /// Returns whether two optional values of a field are semantically equal. Null equals absent, but an empty value does not.
-pub fn same(field: &Field, a: Option<&Value>, b: Option<&Value>) -> bool {
-    match (given(a), given(b)) {
+pub fn values_equal(field: &Field, a: Option<&Value>, b: Option<&Value>) -> bool {
+    match (non_null(a), non_null(b)) {
         (a, b) if a == b => true,
-        (Some(a), Some(b)) if field.version => same_version(a, b),
-        (Some(a), Some(b)) if !field.named_by.is_empty() => is_one(field, a, b),
+        (Some(a), Some(b)) if field.version => versions_match(a, b),
+        (Some(a), Some(b)) if !field.named_by.is_empty() => refers_to_same_object(field, a, b),
         (Some(a), Some(b)) => canonical(field.form, field, a) == canonical(field.form, field, b),
         _ => false,
     }
 }
 
 /// Returns the value unless it is absent or null.
-pub fn given(value: Option<&Value>) -> Option<&Value> {
+pub fn non_null(value: Option<&Value>) -> Option<&Value> {
     value.filter(|value| !value.is_null())
 }
 
 /// Returns whether a value leaves the choice to the cloud: it is empty, and the field is either create-only or always has a
 /// value in the cloud. Configs migrated from Rancher have many such values.
-pub fn is_left(field: &Field, value: &Value) -> bool {
+pub fn defers_to_cloud(field: &Field, value: &Value) -> bool {
     let is_empty = match value {
         Value::String(text) => text.is_empty(),
         Value::Array(items) => items.is_empty(),
@@ -34,19 +34,21 @@ pub fn is_left(field: &Field, value: &Value) -> bool {
 }
 
 /// Returns whether two structs share an identifier (such as `id` or `name`) and agree on every field that both set.
-fn is_one(field: &Field, a: &Value, b: &Value) -> bool {
+fn refers_to_same_object(field: &Field, a: &Value, b: &Value) -> bool {
     let [a, b] = [a, b].map(|value| canonical(field.form, field, value));
-    let said = |name: &str| Some((a.get(name)?, b.get(name)?));
-    let mut names = field.named_by.iter().filter_map(|name| said(name));
+    let both_set = |name: &str| Some((a.get(name)?, b.get(name)?));
+    let mut names = field.named_by.iter().filter_map(|name| both_set(name));
     let members = a.as_object().into_iter().flatten();
-    let mut members = members.filter_map(|(name, _)| said(name));
+    let mut members = members.filter_map(|(name, _)| both_set(name));
     a == b || (names.any(|(a, b)| a == b) && members.all(|(a, b)| a == b))
 }
 
 /// Normalizes a value for comparison by dropping order, duplicates, nulls and insignificant empty fields.
 fn canonical(form: Form, field: &Field, value: &Value) -> Value {
     match (form, value) {
-        (Form::Set(_), Value::Array(items)) if field.any_is_empty && is_any(items) => {
+        (Form::Set(_), Value::Array(items))
+            if field.any_is_empty && allows_all_addresses(items) =>
+        {
             Value::Array(Vec::new())
         }
         (Form::Set(element), Value::Array(items)) => {
@@ -59,7 +61,7 @@ fn canonical(form: Form, field: &Field, value: &Value) -> Value {
         (Form::Whole(fields) | Form::Struct(fields), Value::Object(members)) => fields
             .iter()
             .filter_map(|field| {
-                let member = given(members.get(field.name)).filter(|member| **member != "")?;
+                let member = non_null(members.get(field.name)).filter(|member| **member != "")?;
                 Some((field.name.to_owned(), canonical(field.form, field, member)))
             })
             .collect::<serde_json::Map<_, _>>()
@@ -80,13 +82,13 @@ fn canonical(form: Form, field: &Field, value: &Value) -> Value {
 }
 
 /// Returns whether the CIDR blocks are exactly `0.0.0.0/0`, with or without `::/0`.
-fn is_any(blocks: &[Value]) -> bool {
+fn allows_all_addresses(blocks: &[Value]) -> bool {
     let is_all = |block: &Value| *block == "0.0.0.0/0" || *block == "::/0";
     blocks.iter().all(is_all) && blocks.iter().any(|block| *block == "0.0.0.0/0")
 }
 
 /// Returns whether one version is a prefix of the other: `1.34` matches `1.34.2`, which matches `1.34.2-gke.1`.
-fn same_version(a: &Value, b: &Value) -> bool {
+fn versions_match(a: &Value, b: &Value) -> bool {
     let (Some(a), Some(b)) = (a.as_str(), b.as_str()) else {
         return a == b;
     };
@@ -97,10 +99,10 @@ fn same_version(a: &Value, b: &Value) -> bool {
 
 /// Returns whether version `a` is older than `b`. Non-numeric components count as 0.
 pub fn is_older(a: &str, b: &str) -> bool {
-    parts(a) < parts(b)
+    version_components(a) < version_components(b)
 }
 
-fn parts(version: &str) -> Vec<u64> {
+fn version_components(version: &str) -> Vec<u64> {
     version
         .trim_start_matches('v')
         .split(['.', '-'])
@@ -109,7 +111,7 @@ fn parts(version: &str) -> Vec<u64> {
 }
 
 /// Returns the minor version, if there is one.
-pub fn minor(version: &str) -> Option<u64> {
+pub fn minor_version(version: &str) -> Option<u64> {
     version
         .trim_start_matches('v')
         .split('.')
@@ -170,16 +172,27 @@ mod tests {
         ];
         for (name, a, b, want) in table {
             let field = field(name);
-            assert_eq!(same(&field, Some(&a), Some(&b)), want, "{name}: {a} {b}");
-            assert_eq!(same(&field, Some(&b), Some(&a)), want, "{name}: {b} {a}");
-            assert!(!same(&field, Some(&a), None), "{name}: {a} is not absent");
-            assert!(same(&field, Some(&null), None), "null is absent");
+            assert_eq!(
+                values_equal(&field, Some(&a), Some(&b)),
+                want,
+                "{name}: {a} {b}"
+            );
+            assert_eq!(
+                values_equal(&field, Some(&b), Some(&a)),
+                want,
+                "{name}: {b} {a}"
+            );
+            assert!(
+                !values_equal(&field, Some(&a), None),
+                "{name}: {a} is not absent"
+            );
+            assert!(values_equal(&field, Some(&null), None), "null is absent");
         }
     }
 
     /// A value that is spelled differently from the cloud's must not be pushed, or cause a conflict when it later changes.
     #[test]
-    fn what_can_be_said_in_several_ways() {
+    fn equivalent_spellings_are_equal() {
         let template = |id: &str, name: &str, version: i64| json!({"id": id, "name": name, "version": version});
         let whole = template("lt-1", "n", 1);
         let taint = |value: &str| json!([{"key": "k", "value": value, "effect": "NO_EXECUTE"}]);
@@ -212,8 +225,16 @@ mod tests {
                 _ => json!("mine"),
             };
             let field = fields.iter().find(|field| field.name == name).unwrap();
-            assert_eq!(same(field, Some(&value), Some(&shown)), want, "{value}");
-            assert_eq!(same(field, Some(&shown), Some(&value)), want, "{value}");
+            assert_eq!(
+                values_equal(field, Some(&value), Some(&shown)),
+                want,
+                "{value}"
+            );
+            assert_eq!(
+                values_equal(field, Some(&shown), Some(&value)),
+                want,
+                "{value}"
+            );
         }
     }
 

@@ -6,9 +6,12 @@
 
 pub mod cells;
 pub mod change;
+mod compat;
 pub mod equality;
 pub mod merge;
 pub mod operation;
 pub mod plan;
 pub mod provider;
 pub mod reconcile;
+
+pub use crate::compat::root::*;

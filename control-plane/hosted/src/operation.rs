@@ -5,9 +5,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::change::Change;
+pub use crate::compat::operation::*;
 
 /// The hours after which the slowest operations, and operations that Evenkeel did not start, are reported as overdue.
-pub const LONGEST_PATIENCE: i64 = 24;
+pub const MAX_OVERDUE_HOURS: i64 = 24;
 
 /// One change to a cluster in its cloud. A provider may need several requests for it, but they form one long-running
 /// operation that [`crate::provider::Cloud::poll`] tracks.
@@ -97,7 +98,7 @@ impl Operation {
             Self::UpdatePool { call, .. }
                 if matches!(call.as_str(), "poolVersion" | "launchTemplate") =>
             {
-                LONGEST_PATIENCE
+                MAX_OVERDUE_HOURS
             }
             Self::Upgrade { .. } | Self::DeletePool { .. } | Self::DeleteCluster => 3,
             _ => 1,

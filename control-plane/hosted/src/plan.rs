@@ -4,14 +4,14 @@ use evenkeel_shared::hosted::Provider;
 use serde_json::Value;
 
 use crate::{
-    change::{Change, Step},
-    equality::{is_older, minor},
-    merge::{Outcome, Push},
+    change::{Change, PathSegment},
+    equality::{is_older, minor_version},
+    merge::{MergeOutcome, Push},
     operation::Operation,
 };
 
 /// The number of minor versions that a node pool may be behind its control plane.
-const SKEW: u64 = 3;
+const MAX_MINOR_SKEW: u64 = 3;
 
 /// The operations to run, and the changes that are blocked.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -24,9 +24,9 @@ pub struct Plan {
 
 /// Orders the operations: the control plane upgrade, other cluster updates in field table order, then pool creations,
 /// updates and deletions. Version changes that would violate the version skew policy wait.
-pub fn plan(provider: Provider, upstream: &Value, outcome: &Outcome) -> Plan {
+pub fn plan(provider: Provider, upstream: &Value, outcome: &MergeOutcome) -> Plan {
     let mut plan = Plan::default();
-    let standing = upstream["kubernetesVersion"].as_str().unwrap_or_default();
+    let current = upstream["kubernetesVersion"].as_str().unwrap_or_default();
     let mut calls = Vec::<(Option<&str>, &'static str, Vec<Change>)>::new();
     let mut upgrade = None;
     for Push {
@@ -36,19 +36,21 @@ pub fn plan(provider: Provider, upstream: &Value, outcome: &Outcome) -> Plan {
     } in &outcome.pushes
     {
         let pool = match &change.path.0[..] {
-            [Step::Field(field), Step::Key(name), ..] if field == provider.pools_field() => {
+            [PathSegment::Field(field), PathSegment::Key(name), ..]
+                if field == provider.pools_field() =>
+            {
                 Some(name.as_str())
             }
             _ => None,
         };
         let to = change.to.as_ref().and_then(Value::as_str);
         match (pool, version, to) {
-            (None, true, Some(to)) => match skewed(provider, upstream, to) {
+            (None, true, Some(to)) => match skew_violation(provider, upstream, to) {
                 Some(why) => plan.waiting.push((change.path.to_string(), why)),
                 None => upgrade = Some(to.to_owned()),
             },
-            (Some(_), true, Some(to)) if is_ahead(to, standing) => {
-                let why = format!("the control plane is at {standing} and must be upgraded first");
+            (Some(_), true, Some(to)) if is_ahead(to, current) => {
+                let why = format!("the control plane is at {current} and must be upgraded first");
                 plan.waiting.push((change.path.to_string(), why));
             }
             _ => match calls
@@ -62,16 +64,16 @@ pub fn plan(provider: Provider, upstream: &Value, outcome: &Outcome) -> Plan {
     }
     let operations = &mut plan.operations;
     operations.extend(upgrade.map(|version| Operation::Upgrade { version }));
-    let (of_pools, mut of_cluster): (Vec<_>, Vec<_>) =
+    let (pool_calls, mut cluster_calls): (Vec<_>, Vec<_>) =
         calls.into_iter().partition(|(pool, ..)| pool.is_some());
     // GKE's network policy add-on must be enabled before network policies, and disabled after them.
-    of_cluster.sort_by_key(|(_, _, changes)| {
+    cluster_calls.sort_by_key(|(_, _, changes)| {
         let mut changes = changes.iter();
         !changes.any(|change| {
             change.path.to_string() == "networkPolicyEnabled" && change.to == Some(false.into())
         })
     });
-    for (_, call, changes) in of_cluster {
+    for (_, call, changes) in cluster_calls {
         let call = call.to_owned();
         operations.push(Operation::UpdateCluster { call, changes });
     }
@@ -79,9 +81,9 @@ pub fn plan(provider: Provider, upstream: &Value, outcome: &Outcome) -> Plan {
         let version = ["version", "orchestratorVersion"]
             .iter()
             .find_map(|field| config[*field].as_str());
-        if let Some(version) = version.filter(|version| is_ahead(version, standing)) {
+        if let Some(version) = version.filter(|version| is_ahead(version, current)) {
             let why = format!(
-                "version {version}: the control plane is at {standing} and must be upgraded first"
+                "version {version}: the control plane is at {current} and must be upgraded first"
             );
             let path = format!("{}[{name}]", provider.pools_field());
             plan.waiting.push((path, why));
@@ -92,7 +94,7 @@ pub fn plan(provider: Provider, upstream: &Value, outcome: &Outcome) -> Plan {
             config: config.clone(),
         });
     }
-    for (pool, call, changes) in of_pools {
+    for (pool, call, changes) in pool_calls {
         operations.push(Operation::UpdatePool {
             name: pool.unwrap_or_default().to_owned(),
             call: call.to_owned(),
@@ -105,25 +107,25 @@ pub fn plan(provider: Provider, upstream: &Value, outcome: &Outcome) -> Plan {
 }
 
 /// Returns whether a pool's version is newer than the control plane's. Patch versions count only if both have one.
-fn is_ahead(pool: &str, standing: &str) -> bool {
-    !standing.is_empty() && !pool.starts_with(standing) && is_older(standing, pool)
+fn is_ahead(pool: &str, current: &str) -> bool {
+    !current.is_empty() && !pool.starts_with(current) && is_older(current, pool)
 }
 
 /// Returns why the control plane cannot be upgraded to `version` yet, if a pool would fall too far behind.
-fn skewed(provider: Provider, upstream: &Value, version: &str) -> Option<String> {
-    let wanted = minor(version)?;
+fn skew_violation(provider: Provider, upstream: &Value, version: &str) -> Option<String> {
+    let target_minor = minor_version(version)?;
     let pools = upstream[provider.pools_field()].as_array()?;
     pools.iter().find_map(|pool| {
         let field = match provider {
             Provider::Aks => "orchestratorVersion",
             Provider::Eks | Provider::Gke => "version",
         };
-        let standing = pool[field].as_str()?;
-        (minor(standing)? + SKEW < wanted).then(|| {
+        let current = pool[field].as_str()?;
+        (minor_version(current)? + MAX_MINOR_SKEW < target_minor).then(|| {
             let name = pool[provider.pool_name_field()]
                 .as_str()
                 .unwrap_or_default();
-            format!("upgrade pool {name} first: it is at {standing}, and may be at most {SKEW} minor versions behind")
+            format!("upgrade pool {name} first: it is at {current}, and may be at most {MAX_MINOR_SKEW} minor versions behind")
         })
     })
 }

@@ -15,6 +15,7 @@ use evenkeel_shared::hosted::Provider;
 use futures::future::BoxFuture;
 use serde_json::Value;
 
+pub use crate::compat::provider::*;
 use crate::operation::Operation;
 
 /// The config and credential of one cluster, from which [`Clouds::connect`] builds a client.
@@ -73,13 +74,13 @@ pub trait Cloud: Send + Sync {
         &'a self,
         operation: &'a Operation,
         token: &'a str,
-    ) -> BoxFuture<'a, Result<Found, CloudError>>;
+    ) -> BoxFuture<'a, Result<OperationLookup, CloudError>>;
 
     /// Returns the account of the credential, in the form of [`Observation::account`].
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>>;
 
     /// Returns the credentials for installing the agent: the API server's URL, its CA and a short-lived token.
-    fn access(&self) -> BoxFuture<'_, Result<Access, CloudError>>;
+    fn access(&self) -> BoxFuture<'_, Result<ClusterAccess, CloudError>>;
 }
 
 /// The state of a cluster as its cloud reports it.
@@ -144,7 +145,7 @@ pub enum Progress {
 
 /// The result of looking up a request whose response was lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum OperationLookup {
     /// The cloud received the request. The operation is running or has run under this ID.
     Running(String),
     /// The requested state has been reached.
@@ -155,7 +156,7 @@ pub enum Found {
 
 /// The credentials for a hosted cluster's API server.
 #[derive(Clone)]
-pub struct Access {
+pub struct ClusterAccess {
     /// The URL of the API server.
     pub server: String,
     /// The CA bundle, in PEM format.
@@ -164,7 +165,7 @@ pub struct Access {
     pub token: String,
 }
 
-impl fmt::Debug for Access {
+impl fmt::Debug for ClusterAccess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Access")
             .field("server", &self.server)

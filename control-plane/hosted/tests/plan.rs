@@ -2,7 +2,7 @@
 
 use evenkeel_hosted::{
     change::{Change, Path},
-    merge::{Outcome, Push},
+    merge::{MergeOutcome, Push},
     operation::Operation,
     plan::plan,
 };
@@ -37,26 +37,26 @@ fn upstream(version: &str, pool: &str) -> Value {
 type Row = (
     &'static str,
     Value,
-    Outcome,
+    MergeOutcome,
     &'static [&'static str],
     &'static [(&'static str, &'static str)],
 );
 
 #[test]
-fn what_goes_first_and_what_waits() {
+fn operations_are_ordered_and_version_skew_blocks_upgrades() {
     let create = |version: Value| vec![("new".to_owned(), json!({"version": version}))];
     let table: Vec<Row> = vec![
         (
             "nothing",
             upstream("1.33", "1.33"),
-            Outcome::default(),
+            MergeOutcome::default(),
             &[],
             &[],
         ),
         (
             "versions first, then the cluster's calls, new pools, changes, deletions",
             upstream("1.33", "1.32"),
-            Outcome {
+            MergeOutcome {
                 pushes: vec![
                     of_pool("a", "maxSize", "scaling", "3"),
                     leaf("tags", "tags", "x"),
@@ -66,7 +66,7 @@ fn what_goes_first_and_what_waits() {
                 ],
                 create: create(json!("1.33")),
                 delete: vec!["old".into()],
-                ..Outcome::default()
+                ..MergeOutcome::default()
             },
             &[
                 "upgrade the control plane to 1.34",
@@ -82,13 +82,13 @@ fn what_goes_first_and_what_waits() {
         (
             "leaves of one call go together",
             upstream("1.33", "1.33"),
-            Outcome {
+            MergeOutcome {
                 pushes: vec![
                     of_pool("a", "minSize", "scaling", "1"),
                     of_pool("b", "minSize", "scaling", "1"),
                     of_pool("a", "maxSize", "scaling", "3"),
                 ],
-                ..Outcome::default()
+                ..MergeOutcome::default()
             },
             &["update scaling of pool a", "update scaling of pool b"],
             &[],
@@ -96,13 +96,13 @@ fn what_goes_first_and_what_waits() {
         (
             "a pool's version waits for the control plane's",
             upstream("1.33", "1.33"),
-            Outcome {
+            MergeOutcome {
                 pushes: vec![
                     leaf("kubernetesVersion", "version", "1.34"),
                     of_pool("a", "version", "poolVersion", "1.34"),
                 ],
                 create: create(json!("1.34")),
-                ..Outcome::default()
+                ..MergeOutcome::default()
             },
             &["upgrade the control plane to 1.34"],
             &[
@@ -119,9 +119,9 @@ fn what_goes_first_and_what_waits() {
         (
             "three minors behind is allowed",
             upstream("1.33", "1.31"),
-            Outcome {
+            MergeOutcome {
                 pushes: vec![leaf("kubernetesVersion", "version", "1.34")],
-                ..Outcome::default()
+                ..MergeOutcome::default()
             },
             &["upgrade the control plane to 1.34"],
             &[],
@@ -129,9 +129,9 @@ fn what_goes_first_and_what_waits() {
         (
             "four minors behind is not allowed",
             upstream("1.33", "1.30"),
-            Outcome {
+            MergeOutcome {
                 pushes: vec![leaf("kubernetesVersion", "version", "1.34")],
-                ..Outcome::default()
+                ..MergeOutcome::default()
             },
             &[],
             &[(
@@ -142,9 +142,9 @@ fn what_goes_first_and_what_waits() {
         (
             "a pool that takes the cloud's version",
             upstream("1.33", "1.33"),
-            Outcome {
+            MergeOutcome {
                 create: create(Value::Null),
-                ..Outcome::default()
+                ..MergeOutcome::default()
             },
             &["create pool new"],
             &[],
@@ -178,7 +178,7 @@ fn what_goes_first_and_what_waits() {
 
 /// GKE rejects disabling the network policy add-on while network policies are still enabled.
 #[test]
-fn network_policies_go_before_their_controller() {
+fn network_policies_are_disabled_before_their_addon() {
     let push = |path: Path, call: &'static str, on: bool| Push {
         change: Change {
             path,
@@ -192,12 +192,12 @@ fn network_policies_go_before_their_controller() {
         .field("networkPolicyConfig");
     let policies = Path::default().field("networkPolicyEnabled");
     for (on, first) in [(true, "update addons"), (false, "update networkPolicy")] {
-        let outcome = Outcome {
+        let outcome = MergeOutcome {
             pushes: vec![
                 push(controller.clone(), "addons", on),
                 push(policies.clone(), "networkPolicy", on),
             ],
-            ..Outcome::default()
+            ..MergeOutcome::default()
         };
         let plan = plan(Provider::Gke, &json!({}), &outcome);
         assert_eq!(plan.operations[0].title(), first);

@@ -1,6 +1,6 @@
 //! Tests of the three-way merge for every field shape and every combination of absent, null, empty and other values.
 
-use evenkeel_hosted::merge::{Input, Outcome, merge, overlay};
+use evenkeel_hosted::merge::{MergeInput, MergeOutcome, merge, overlay};
 use evenkeel_shared::hosted::{ConflictPolicy, Provider};
 use serde_json::{Value, json};
 
@@ -93,7 +93,7 @@ fn shapes() -> Vec<Shape> {
 }
 
 #[derive(Debug, PartialEq)]
-struct Result {
+struct Expected {
     desired: Side,
     synced: Side,
     pushed: bool,
@@ -101,16 +101,16 @@ struct Result {
 }
 
 /// Returns the expected merge result from an independent statement of the rules. Null counts as absent.
-fn table(d: &Side, u: &Side, b: &Side, absence: bool, policy: &ConflictPolicy) -> Result {
+fn table(d: &Side, u: &Side, b: &Side, absence: bool, policy: &ConflictPolicy) -> Expected {
     let given = |side: &Side| side.clone().filter(|value| !value.is_null());
     let (d, u, b) = (given(d), given(u), given(b));
-    let result = |desired: &Side, synced: &Side| Result {
+    let result = |desired: &Side, synced: &Side| Expected {
         desired: desired.clone(),
         synced: synced.clone(),
         pushed: false,
         conflict: false,
     };
-    let push = |synced: &Side| Result {
+    let push = |synced: &Side| Expected {
         pushed: true,
         ..result(&d, synced)
     };
@@ -133,7 +133,7 @@ fn table(d: &Side, u: &Side, b: &Side, absence: bool, policy: &ConflictPolicy) -
         (false, false) => match policy {
             ConflictPolicy::PreferUpstream => result(&u, &u),
             ConflictPolicy::PreferDesired => push(&b),
-            _ => Result {
+            _ => Expected {
                 conflict: true,
                 ..result(&d, &b)
             },
@@ -141,8 +141,8 @@ fn table(d: &Side, u: &Side, b: &Side, absence: bool, policy: &ConflictPolicy) -
     }
 }
 
-fn run(desired: &Value, upstream: &Value, synced: &Value, policy: &ConflictPolicy) -> Outcome {
-    merge(&Input {
+fn run(desired: &Value, upstream: &Value, synced: &Value, policy: &ConflictPolicy) -> MergeOutcome {
+    merge(&MergeInput {
         provider: Provider::Eks,
         desired,
         upstream,
@@ -169,7 +169,7 @@ fn every_shape_and_every_combination() {
                         let [desired, upstream, synced] =
                             [d, u, b].map(|side| (shape.config)(side.clone()));
                         let got = run(&desired, &upstream, &synced, &policy);
-                        assert_eq!(!is_still(&got), want.pushed, "{case}: pushed");
+                        assert_eq!(!has_no_operations(&got), want.pushed, "{case}: pushed");
                         assert_eq!(!got.conflicts.is_empty(), want.conflict, "{case}: conflict");
                         let clean = |config: Value| without_nulls(&config);
                         let (config, base) =
@@ -189,7 +189,7 @@ fn every_shape_and_every_combination() {
     assert_eq!(cases, 3 * (6 * 125 + 27));
 }
 
-fn is_still(outcome: &Outcome) -> bool {
+fn has_no_operations(outcome: &MergeOutcome) -> bool {
     outcome.pushes.is_empty() && outcome.create.is_empty() && outcome.delete.is_empty()
 }
 
@@ -240,7 +240,7 @@ fn an_atomic_group_is_one_leaf() {
 
 /// If only one field of an atomic group is managed, it must be sent as a scalar. The EKS client reads an object as false.
 #[test]
-fn one_field_of_a_group_is_a_field() {
+fn a_single_field_of_a_group_is_sent_as_a_scalar() {
     let cloud = json!({"publicAccess": true, "privateAccess": true});
     let got = run(
         &json!({"privateAccess": false}),
@@ -264,9 +264,9 @@ fn one_field_of_a_group_is_a_field() {
 /// Clouds omit a pool's bounds while autoscaling is off. Enabling autoscaling in the spec must be a push, not a permanent
 /// conflict.
 #[test]
-fn a_pool_starts_to_scale_itself() {
-    type Place = fn(Value) -> Value;
-    let table: [(Provider, Place, [&str; 3], &str); 2] = [
+fn enabling_autoscaling_is_pushed() {
+    type Wrap = fn(Value) -> Value;
+    let table: [(Provider, Wrap, [&str; 3], &str); 2] = [
         (
             Provider::Aks,
             |fields| fields,
@@ -280,16 +280,16 @@ fn a_pool_starts_to_scale_itself() {
             "nodePools[p].autoscaling.enabled+minNodeCount+maxNodeCount",
         ),
     ];
-    for (provider, place, [on, least, most], path) in table {
+    for (provider, wrap, [on, least, most], path) in table {
         let pools = |fields: Value| {
-            let mut pool = place(fields);
+            let mut pool = wrap(fields);
             pool["name"] = json!("p");
             json!({"nodePools": [pool]})
         };
         let wanted = json!({on: true, least: 1, most: 3});
         let off = pools(json!({on: false}));
         let read = |desired: &Value, upstream: &Value, synced: &Value| {
-            merge(&Input {
+            merge(&MergeInput {
                 provider,
                 desired,
                 upstream,
@@ -311,23 +311,30 @@ fn a_pool_starts_to_scale_itself() {
         let scales = pools(wanted.clone());
         let got = read(&scales, &off, &scales);
         let idle = pools(json!({on: false, least: 1, most: 3}));
-        assert!(is_still(&got) && got.config == idle, "{}", got.config);
+        assert!(
+            has_no_operations(&got) && got.config == idle,
+            "{}",
+            got.config
+        );
         // Bounds are not pushed while autoscaling is off.
         let got = read(&idle, &off, &off);
-        assert!(is_still(&got) && got.conflicts.is_empty(), "{provider:?}");
+        assert!(
+            has_no_operations(&got) && got.conflicts.is_empty(),
+            "{provider:?}"
+        );
     }
 }
 
 /// Create-only fields must not conflict if the config leaves them empty, as configs migrated from Rancher do, or if the cloud
 /// never reports them.
 #[test]
-fn what_creation_decided_is_no_conflict() {
+fn empty_create_only_fields_do_not_conflict() {
     let config = json!({"ipAllocationPolicy": {"clusterIpv4CidrBlock": "", "createSubnetwork": true, "useIpAliases": true},
         "nodePools": [{"name": "p", "config": {"serviceAccount": "", "oauthScopes": []}}, {"name": "q"}]});
     let cloud = json!({"ipAllocationPolicy": {"clusterIpv4CidrBlock": "10.4.0.0/14", "useIpAliases": true},
         "nodePools": [{"name": "p", "config": {"serviceAccount": "default", "oauthScopes": ["s"]}}, {"name": "q"}]});
     let read = |desired: &Value, upstream: &Value, synced: &Value| {
-        merge(&Input {
+        merge(&MergeInput {
             provider: Provider::Gke,
             desired,
             upstream,
@@ -338,7 +345,10 @@ fn what_creation_decided_is_no_conflict() {
         })
     };
     let got = read(&config, &cloud, &json!({}));
-    assert!(is_still(&got) && got.conflicts.is_empty(), "{got:?}");
+    assert!(
+        has_no_operations(&got) && got.conflicts.is_empty(),
+        "{got:?}"
+    );
     assert_eq!(got.config, config, "the config is unchanged");
     let shown = overlay(Provider::Gke.fields(), &cloud, &config, &got.synced);
     let block = &shown["ipAllocationPolicy"]["clusterIpv4CidrBlock"];
@@ -376,14 +386,14 @@ fn a_version_may_leave_the_patch_to_the_cloud() {
         let case = format!("d {d} u {u} b {b}");
         assert_eq!(got.config, version(config), "{case}");
         assert_eq!(got.synced, version(base), "{case}");
-        assert_eq!(!is_still(&got), pushed, "{case}");
+        assert_eq!(!has_no_operations(&got), pushed, "{case}");
         assert!(got.conflicts.is_empty(), "{case}");
     }
 }
 
 /// Changing a field from the empty string must not conflict, and an empty list of zones must not be pushed.
 #[test]
-fn an_empty_value_may_mean_what_the_cloud_says() {
+fn an_empty_value_can_select_the_cloud_default() {
     let own = |what: &str| format!("{what}.googleapis.com/kubernetes");
     let pools = |image: &str| json!([{"name": "p", "config": {"imageType": image}}]);
     let cloud = json!({"loggingService": own("logging"), "monitoringService": own("monitoring"), "locations": ["a"],
@@ -392,7 +402,7 @@ fn an_empty_value_may_mean_what_the_cloud_says() {
     let mut edited = empty.clone();
     edited["loggingService"] = json!("none");
     for (desired, pushes) in [(&empty, 0), (&edited, 1)] {
-        let got = merge(&Input {
+        let got = merge(&MergeInput {
             provider: Provider::Gke,
             desired,
             upstream: &cloud,
@@ -410,10 +420,10 @@ fn an_empty_value_may_mean_what_the_cloud_says() {
 /// A stale read that briefly lacks a key must not count as agreement with the key's removal from the spec. Otherwise the value
 /// that the console has set since would be adopted silently.
 #[test]
-fn a_reading_from_before_the_edit_proves_no_agreement() {
+fn a_stale_read_does_not_advance_the_base() {
     let tags = |tags: Value| json!({"tags": tags});
     let read = |upstream: &Value, synced: &Value, is_current: bool| {
-        merge(&Input {
+        merge(&MergeInput {
             provider: Provider::Eks,
             desired: &tags(json!({})),
             upstream,
@@ -433,7 +443,7 @@ fn a_reading_from_before_the_edit_proves_no_agreement() {
 
 /// A group that both sides created with different values stays a conflict across reconciles, so the console's values survive.
 #[test]
-fn what_both_sides_made_stays_a_conflict() {
+fn a_group_created_on_both_sides_stays_a_conflict() {
     let group = |size: i64, label: &str| {
         json!({"nodeGroups": [{"nodegroupName": "other"},
             {"nodegroupName": "g", "maxSize": size, "minSize": 1, "labels": {"l": label}}]})
@@ -445,18 +455,18 @@ fn what_both_sides_made_stays_a_conflict() {
         let held = got.conflicts.iter().map(|conflict| conflict.path.as_str());
         let held = held.collect::<Vec<_>>();
         assert_eq!(held, ["nodeGroups[g].maxSize", "nodeGroups[g].labels[l]"]);
-        assert!(is_still(&got), "{:?}", got.pushes);
+        assert!(has_no_operations(&got), "{:?}", got.pushes);
         synced = got.synced;
     }
     // Deleting the group on either side is also a conflict.
     let gone = json!({"nodeGroups": [{"nodegroupName": "other"}]});
     for (d, u) in [(&here, &gone), (&gone, &there)] {
         let got = run(d, u, &synced, &ConflictPolicy::Hold);
-        assert!(is_still(&got) && got.conflicts[0].path == "nodeGroups[g]");
+        assert!(has_no_operations(&got) && got.conflicts[0].path == "nodeGroups[g]");
     }
     // The spec takes the cloud's values, which resolves the conflict.
     let got = run(&there, &there, &synced, &ConflictPolicy::Hold);
-    assert!(is_still(&got) && got.conflicts.is_empty());
+    assert!(has_no_operations(&got) && got.conflicts.is_empty());
     let got = run(
         &group(3, "there"),
         &there,
@@ -468,7 +478,7 @@ fn what_both_sides_made_stays_a_conflict() {
 
 /// Tests the special cases of the merge. The arguments are the desired, upstream and base configs.
 #[test]
-fn rules_beside_the_table() {
+fn merge_special_cases() {
     let eks = |d: Value, u: Value, b: Value| run(&d, &u, &b, &ConflictPolicy::Hold);
     let pools = |names: &[&str]| {
         let groups = names.iter().map(|name| json!({"nodegroupName": name}));
@@ -476,7 +486,7 @@ fn rules_beside_the_table() {
     };
     // An imported cluster without fields manages nothing, whatever is upstream.
     let got = eks(json!({"imported": true}), pools(&["a", "b"]), json!(null));
-    assert!(is_still(&got) && got.adopted.is_empty() && got.managed.is_empty());
+    assert!(has_no_operations(&got) && got.adopted.is_empty() && got.managed.is_empty());
     // In an imported cluster that manages one group's labels, the other group stays unmanaged.
     let labelled =
         json!({"imported": true, "nodeGroups": [{"nodegroupName": "a", "labels": {"t": "x"}}]});
@@ -502,11 +512,11 @@ fn rules_beside_the_table() {
     );
     // rancher#31896: a group that is created in the console is adopted if Evenkeel created the cluster.
     let got = eks(pools(&["a"]), pools(&["a", "b"]), pools(&["a"]));
-    assert!(is_still(&got));
+    assert!(has_no_operations(&got));
     assert_eq!(got.config, pools(&["a", "b"]));
     // rancher#28967: a group that is deleted in the console is not recreated.
     let got = eks(pools(&["a", "b"]), pools(&["a"]), pools(&["a", "b"]));
-    assert!(is_still(&got));
+    assert!(has_no_operations(&got));
     assert_eq!(got.config, pools(&["a"]));
     // rancher#29023: an unrelated edit of the spec before the next refresh does not recreate it either.
     let tagged = |mut config: Value, tag: &str| {
@@ -535,7 +545,7 @@ fn rules_beside_the_table() {
     // A version cannot be downgraded.
     let version = |version: &str| json!({"kubernetesVersion": version});
     let got = eks(version("1.30"), version("1.34"), version("1.34"));
-    assert!(is_still(&got) && got.conflicts[0].reason.contains("cannot be downgraded"));
+    assert!(has_no_operations(&got) && got.conflicts[0].reason.contains("cannot be downgraded"));
     // rancher#37608: foreign tags are adopted, and never removed.
     let got = eks(
         json!({"tags": {"a": "1"}}),
@@ -547,10 +557,10 @@ fn rules_beside_the_table() {
 }
 
 #[test]
-fn what_the_cloud_owns_is_observed() {
+fn cloud_managed_fields_are_never_pushed() {
     let pool = |count: i64, on: bool| json!({"nodePools": [{"name": "p", "count": count, "enableAutoScaling": on}]});
     let aks = |d: &Value, u: &Value, b: &Value| {
-        merge(&Input {
+        merge(&MergeInput {
             provider: Provider::Aks,
             desired: d,
             upstream: u,
@@ -562,10 +572,10 @@ fn what_the_cloud_owns_is_observed() {
     };
     let got = aks(&pool(3, true), &pool(7, true), &pool(3, true));
     assert_eq!(got.config, pool(7, true), "the autoscaler's count is shown");
-    assert!(is_still(&got));
+    assert!(has_no_operations(&got));
     let got = aks(&pool(9, true), &pool(7, true), &pool(7, true));
     assert!(
-        is_still(&got),
+        has_no_operations(&got),
         "an autoscaled count is never pushed, whatever the policy"
     );
     assert!(got.conflicts[0].reason.contains("enableAutoScaling"));
@@ -594,7 +604,7 @@ fn what_the_cloud_owns_is_observed() {
             pools["nodePools"].as_array_mut().unwrap().push(other);
             pools
         };
-        let got = merge(&Input {
+        let got = merge(&MergeInput {
             provider: Provider::Aks,
             desired: &json!({"nodePools": [{"name": "other"}]}),
             upstream: &with(7),

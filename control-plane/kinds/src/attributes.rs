@@ -3,8 +3,8 @@
 
 use std::{borrow::Cow, collections::HashMap, fmt, sync::Arc};
 
-use evenkeel_api::kind::{FieldPlace, Kind};
-use evenkeel_store::{Attributes, AttributesOf, Resource};
+use evenkeel_api::kind::{FieldMapping, Kind};
+use evenkeel_store::{AttributeExtractor, Attributes, Resource};
 use serde::{
     Deserializer,
     de::{DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor},
@@ -13,49 +13,55 @@ use serde::{
 type Field = (Box<str>, Box<str>);
 
 /// Returns the attribute extractor for these kinds. For other kinds it extracts only labels.
-pub fn attributes_of(kinds: &[Kind]) -> AttributesOf {
+pub fn attributes_of(kinds: &[Kind]) -> AttributeExtractor {
     let fields = kinds
         .iter()
         .map(|kind| {
-            let places = kind.selectable_fields.iter();
+            let selectable = kind.selectable_fields.iter();
             (
                 kind.resource(),
-                places.map(|field| kind.field_place(field)).collect(),
+                selectable.map(|field| kind.field_place(field)).collect(),
             )
         })
-        .collect::<HashMap<Resource, Vec<FieldPlace>>>();
+        .collect::<HashMap<Resource, Vec<FieldMapping>>>();
     Arc::new(move |resource: &Resource, json: &[u8]| {
-        let places = fields.get(resource).map(Vec::as_slice).unwrap_or_default();
-        read(json, places)
+        let selectable = fields.get(resource).map(Vec::as_slice).unwrap_or_default();
+        read(json, selectable)
     })
 }
 
-fn read(json: &[u8], places: &[FieldPlace]) -> Attributes {
-    let paths = places.iter().map(|place| place.path).collect::<Vec<_>>();
-    let mut found = Found {
+fn read(json: &[u8], selectable: &[FieldMapping]) -> Attributes {
+    let paths = selectable
+        .iter()
+        .map(|selectable_field| selectable_field.path)
+        .collect::<Vec<_>>();
+    let mut found = Extracted {
         paths: &paths,
         labels: Vec::new(),
         fields: Vec::new(),
-        is_all: false,
+        stopped_early: false,
     };
     let mut input = serde_json::Deserializer::from_slice(json);
-    let level = Level {
+    let level = PathVisitor {
         found: &mut found,
         prefix: String::new(),
     };
-    if level.deserialize(&mut input).is_err() && !found.is_all {
+    if level.deserialize(&mut input).is_err() && !found.stopped_early {
         return Attributes::default();
     }
     found.labels.sort();
-    let mut fields = places
+    let mut fields = selectable
         .iter()
-        .map(|place| {
+        .map(|selectable_field| {
             let value = found
                 .fields
                 .iter()
-                .find(|(path, value)| path.as_ref() == place.path && !value.is_empty())
-                .map_or_else(|| place.absent.into(), |(_, value)| value.clone());
-            (place.field.into(), value)
+                .find(|(path, value)| path.as_ref() == selectable_field.path && !value.is_empty())
+                .map_or_else(
+                    || selectable_field.absent.into(),
+                    |(_, value)| value.clone(),
+                );
+            (selectable_field.field.into(), value)
         })
         .collect::<Vec<Field>>();
     fields.sort();
@@ -65,21 +71,21 @@ fn read(json: &[u8], places: &[FieldPlace]) -> Attributes {
     }
 }
 
-struct Found<'p> {
+struct Extracted<'p> {
     paths: &'p [&'p str],
     labels: Vec<Field>,
     fields: Vec<Field>,
     /// Whether parsing stopped early because nothing more was needed. The deserializer reports that as an error.
-    is_all: bool,
+    stopped_early: bool,
 }
 
 /// Visits the JSON value at the dotted path `prefix`.
-struct Level<'f, 'p> {
-    found: &'f mut Found<'p>,
+struct PathVisitor<'f, 'p> {
+    found: &'f mut Extracted<'p>,
     prefix: String,
 }
 
-impl<'de> DeserializeSeed<'de> for Level<'_, '_> {
+impl<'de> DeserializeSeed<'de> for PathVisitor<'_, '_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<(), D::Error> {
@@ -87,16 +93,16 @@ impl<'de> DeserializeSeed<'de> for Level<'_, '_> {
     }
 }
 
-impl Level<'_, '_> {
+impl PathVisitor<'_, '_> {
     /// Records a scalar if its path is a selectable field.
-    fn keep(self, value: &str) {
+    fn record(self, value: &str) {
         if self.found.paths.contains(&self.prefix.as_str()) {
             self.found.fields.push((self.prefix.into(), value.into()));
         }
     }
 }
 
-impl<'de> Visitor<'de> for Level<'_, '_> {
+impl<'de> Visitor<'de> for PathVisitor<'_, '_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -117,12 +123,12 @@ impl<'de> Visitor<'de> for Level<'_, '_> {
             if path == "metadata.labels" {
                 map.next_value_seed(Labels(&mut *self.found))?;
             } else if deeper || path == "metadata" {
-                map.next_value_seed(Level {
+                map.next_value_seed(PathVisitor {
                     found: &mut *self.found,
                     prefix: path,
                 })?;
                 if self.found.paths.is_empty() {
-                    self.found.is_all = true;
+                    self.found.stopped_early = true;
                     break;
                 }
             } else {
@@ -138,27 +144,27 @@ impl<'de> Visitor<'de> for Level<'_, '_> {
     }
 
     fn visit_str<E>(self, value: &str) -> Result<(), E> {
-        self.keep(value);
+        self.record(value);
         Ok(())
     }
 
     fn visit_bool<E>(self, value: bool) -> Result<(), E> {
-        self.keep(if value { "true" } else { "false" });
+        self.record(if value { "true" } else { "false" });
         Ok(())
     }
 
     fn visit_i64<E>(self, value: i64) -> Result<(), E> {
-        self.keep(&value.to_string());
+        self.record(&value.to_string());
         Ok(())
     }
 
     fn visit_u64<E>(self, value: u64) -> Result<(), E> {
-        self.keep(&value.to_string());
+        self.record(&value.to_string());
         Ok(())
     }
 
     fn visit_f64<E>(self, value: f64) -> Result<(), E> {
-        self.keep(&value.to_string());
+        self.record(&value.to_string());
         Ok(())
     }
 
@@ -167,7 +173,7 @@ impl<'de> Visitor<'de> for Level<'_, '_> {
     }
 }
 
-struct Labels<'f, 'p>(&'f mut Found<'p>);
+struct Labels<'f, 'p>(&'f mut Extracted<'p>);
 
 impl<'de> DeserializeSeed<'de> for Labels<'_, '_> {
     type Value = ();
@@ -194,23 +200,23 @@ mod tests {
 
     #[test]
     fn labels_and_fields_are_read() {
-        let place = |field, path, absent| FieldPlace {
+        let selectable_field = |field, path, absent| FieldMapping {
             field,
             path,
             absent,
         };
-        let places = [
-            place("status.phase", "status.phase", ""),
-            place("type", "type", ""),
-            place("spec.unschedulable", "spec.unschedulable", "false"),
-            place("status.successful", "status.succeeded", "0"),
+        let selectable = [
+            selectable_field("status.phase", "status.phase", ""),
+            selectable_field("type", "type", ""),
+            selectable_field("spec.unschedulable", "spec.unschedulable", "false"),
+            selectable_field("status.successful", "status.succeeded", "0"),
         ];
         let object = json!({
             "metadata": {"name": "a", "labels": {"b": "2", "a": "1"}, "annotations": {"type": "x"}},
             "type": "Opaque", "status": {"phase": "Active", "succeeded": 3, "conditions": [{"type": "y"}]},
             "data": {"status": {"phase": "z"}},
         });
-        let found = read(object.to_string().as_bytes(), &places);
+        let found = read(object.to_string().as_bytes(), &selectable);
         assert_eq!(found.labels, pairs(&[("a", "1"), ("b", "2")]));
         let fields = [
             ("spec.unschedulable", "false"),

@@ -3,55 +3,55 @@
 
 use std::fmt;
 
-use evenkeel_api::status::MAX_TOLD;
+use evenkeel_api::status::MAX_CAUSES_BYTES;
 use evenkeel_shared::{field::FieldError, validate::names};
 use serde_json::Value;
 
-use crate::json::{list, word};
+use crate::json::{as_str, list};
 
 /// The path of a field in an object, as a linked list that borrows its parent.
 #[derive(Clone, Copy, Debug)]
-pub enum Place<'a> {
+pub enum FieldPath<'a> {
     /// The start of a path: a top-level field or a dotted path.
     Root(&'a str),
     /// `.name`; the name may be a dotted path.
-    Field(&'a Place<'a>, &'a str),
+    Field(&'a FieldPath<'a>, &'a str),
     /// `[3]`
-    Index(&'a Place<'a>, usize),
+    Index(&'a FieldPath<'a>, usize),
     /// `[key]`
-    Key(&'a Place<'a>, &'a str),
+    Key(&'a FieldPath<'a>, &'a str),
 }
 
-impl Place<'_> {
+impl FieldPath<'_> {
     /// Returns the path of a child field.
-    pub const fn field<'b>(&'b self, name: &'b str) -> Place<'b> {
-        Place::Field(self, name)
+    pub const fn field<'b>(&'b self, name: &'b str) -> FieldPath<'b> {
+        FieldPath::Field(self, name)
     }
 
     /// Returns the path of a list element.
-    pub const fn index(&self, index: usize) -> Place<'_> {
-        Place::Index(self, index)
+    pub const fn index(&self, index: usize) -> FieldPath<'_> {
+        FieldPath::Index(self, index)
     }
 
     /// Returns the path of a map entry.
-    pub const fn key<'b>(&'b self, key: &'b str) -> Place<'b> {
-        Place::Key(self, key)
+    pub const fn key<'b>(&'b self, key: &'b str) -> FieldPath<'b> {
+        FieldPath::Key(self, key)
     }
 }
 
-impl fmt::Display for Place<'_> {
+impl fmt::Display for FieldPath<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Root(name) | Self::Field(Place::Root(""), name) => f.write_str(name),
-            Self::Field(holder, name) => write!(f, "{holder}.{name}"),
-            Self::Index(holder, index) => write!(f, "{holder}[{index}]"),
-            Self::Key(holder, key) => write!(f, "{holder}[{key}]"),
+            Self::Root(name) | Self::Field(FieldPath::Root(""), name) => f.write_str(name),
+            Self::Field(parent, name) => write!(f, "{parent}.{name}"),
+            Self::Index(parent, index) => write!(f, "{parent}[{index}]"),
+            Self::Key(parent, key) => write!(f, "{parent}[{key}]"),
         }
     }
 }
 
 /// Calls `check` with each element of a list and its path.
-pub fn each<'v>(of: &'v Value, at: Place<'_>, mut check: impl FnMut(&'v Value, Place<'_>)) {
+pub fn each<'v>(of: &'v Value, at: FieldPath<'_>, mut check: impl FnMut(&'v Value, FieldPath<'_>)) {
     for (index, item) in list(of).iter().enumerate() {
         check(item, at.index(index));
     }
@@ -59,25 +59,25 @@ pub fn each<'v>(of: &'v Value, at: Place<'_>, mut check: impl FnMut(&'v Value, P
 
 /// A list of field errors, worded as kube-apiserver words them.
 #[derive(Debug, Default)]
-pub struct Faults {
+pub struct FieldErrors {
     /// Capped at the size that a Status reports, because some checks produce output that is quadratic in the input.
-    kept: Vec<FieldError>,
+    errors: Vec<FieldError>,
     bytes: usize,
     count: usize,
 }
 
-impl Faults {
+impl FieldErrors {
     fn push(&mut self, error: FieldError) {
         self.count += 1;
-        if self.bytes < MAX_TOLD {
+        if self.bytes < MAX_CAUSES_BYTES {
             self.bytes += error.path.len() + error.message.len();
-            self.kept.push(error);
+            self.errors.push(error);
         }
     }
 
     /// Returns the retained errors.
-    pub fn found(self) -> Vec<FieldError> {
-        self.kept
+    pub fn into_vec(self) -> Vec<FieldError> {
+        self.errors
     }
 
     /// Returns the number of errors so far, including those over the cap.
@@ -85,17 +85,17 @@ impl Faults {
         self.count
     }
 
-    pub fn required(&mut self, at: Place<'_>, why: &str) {
+    pub fn required(&mut self, at: FieldPath<'_>, why: &str) {
         self.push(FieldError::required(at.to_string(), why));
     }
 
-    pub fn invalid(&mut self, at: Place<'_>, value: impl Into<Value>, why: &str) {
+    pub fn invalid(&mut self, at: FieldPath<'_>, value: impl Into<Value>, why: &str) {
         let error = FieldError::invalid(at.to_string(), &value.into(), why);
         self.push(error);
     }
 
     /// Adds an Invalid error that prints `shown` instead of the value's JSON, as kube-apiserver does for its Go types.
-    pub fn invalid_as(&mut self, at: Place<'_>, shown: &str, why: &str) {
+    pub fn invalid_as(&mut self, at: FieldPath<'_>, shown: &str, why: &str) {
         let mut error = FieldError::invalid(at.to_string(), &Value::Null, why);
         error.message = format!("Invalid value: {shown}");
         if !why.is_empty() {
@@ -105,7 +105,7 @@ impl Faults {
     }
 
     /// Adds an Invalid error for a label selector, printing `matchLabels` before `matchExpressions`.
-    pub fn invalid_selector(&mut self, at: Place<'_>, selector: &Value, why: &str) {
+    pub fn invalid_selector(&mut self, at: FieldPath<'_>, selector: &Value, why: &str) {
         let parts = ["matchLabels", "matchExpressions"].map(|part| (part, &selector[part]));
         let parts = parts.iter().filter(|(_, value)| !value.is_null());
         let parts = parts.map(|(part, value)| format!("\"{part}\":{value}"));
@@ -114,95 +114,95 @@ impl Faults {
     }
 
     /// Adds an Invalid error that omits the value.
-    pub fn wrong(&mut self, at: Place<'_>, why: &str) {
+    pub fn invalid_omitted(&mut self, at: FieldPath<'_>, why: &str) {
         let mut error = FieldError::invalid(at.to_string(), &Value::Null, why);
         error.message = format!("Invalid value: {why}");
         self.push(error);
     }
 
-    pub fn not_supported(&mut self, at: Place<'_>, value: impl Into<Value>, known: &[&str]) {
+    pub fn not_supported(&mut self, at: FieldPath<'_>, value: impl Into<Value>, known: &[&str]) {
         let error = FieldError::not_supported(at.to_string(), &value.into(), known);
         self.push(error);
     }
 
     /// Adds an Unsupported error that prints `shown` verbatim as the value.
-    pub fn not_supported_as(&mut self, at: Place<'_>, shown: &str, known: &[&str]) {
+    pub fn not_supported_as(&mut self, at: FieldPath<'_>, shown: &str, known: &[&str]) {
         let mut error = FieldError::not_supported(at.to_string(), &Value::Null, known);
         error.message = error.message.replacen("null", shown, 1);
         self.push(error);
     }
 
-    pub fn forbidden(&mut self, at: Place<'_>, why: &str) {
+    pub fn forbidden(&mut self, at: FieldPath<'_>, why: &str) {
         self.push(FieldError::forbidden(at.to_string(), why));
     }
 
-    pub fn duplicate(&mut self, at: Place<'_>, value: impl Into<Value>) {
+    pub fn duplicate(&mut self, at: FieldPath<'_>, value: impl Into<Value>) {
         let error = FieldError::duplicate(at.to_string(), &value.into());
         self.push(error);
     }
 
     /// Adds a Duplicate error that prints `shown` verbatim as the value.
-    pub fn duplicate_as(&mut self, at: Place<'_>, shown: &str) {
+    pub fn duplicate_as(&mut self, at: FieldPath<'_>, shown: &str) {
         let mut error = FieldError::duplicate(at.to_string(), &Value::Null);
         error.message = format!("Duplicate value: {shown}");
         self.push(error);
     }
 
-    pub fn not_found(&mut self, at: Place<'_>, value: impl Into<Value>) {
+    pub fn not_found(&mut self, at: FieldPath<'_>, value: impl Into<Value>) {
         let error = FieldError::not_found(at.to_string(), &value.into());
         self.push(error);
     }
 
     /// Adds a NotFound error with a detail message.
-    pub fn not_found_as(&mut self, at: Place<'_>, value: impl Into<Value>, why: &str) {
+    pub fn not_found_as(&mut self, at: FieldPath<'_>, value: impl Into<Value>, why: &str) {
         let mut error = FieldError::not_found(at.to_string(), &value.into());
         error.message = format!("{}: {why}", error.message);
         self.push(error);
     }
 
-    pub fn too_long(&mut self, at: Place<'_>, most: usize) {
-        self.push(FieldError::too_long(at.to_string(), most));
+    pub fn too_long(&mut self, at: FieldPath<'_>, max: usize) {
+        self.push(FieldError::too_long(at.to_string(), max));
     }
 
-    pub fn too_many(&mut self, at: Place<'_>, count: usize, most: usize) {
-        let error = FieldError::too_many(at.to_string(), count, most);
+    pub fn too_many(&mut self, at: FieldPath<'_>, count: usize, max: usize) {
+        let error = FieldError::too_many(at.to_string(), count, max);
         self.push(error);
     }
 }
 
 /// Checks that many fields share.
-impl Faults {
+impl FieldErrors {
     /// Adds one Invalid error for each message of a name validator.
-    pub fn spelling(&mut self, at: Place<'_>, text: &str, wrong: Vec<String>) {
-        for why in wrong {
+    pub fn invalid_each(&mut self, at: FieldPath<'_>, text: &str, messages: Vec<String>) {
+        for why in messages {
             self.invalid(at, text, &why);
         }
     }
 
-    pub fn subdomain(&mut self, at: Place<'_>, name: &str) {
-        self.spelling(at, name, names::subdomain(name));
+    pub fn subdomain(&mut self, at: FieldPath<'_>, name: &str) {
+        self.invalid_each(at, name, names::subdomain(name));
     }
 
-    pub fn dns_label(&mut self, at: Place<'_>, name: &str) {
-        self.spelling(at, name, names::dns_label(name));
+    pub fn dns_label(&mut self, at: FieldPath<'_>, name: &str) {
+        self.invalid_each(at, name, names::dns_label(name));
     }
 
-    pub fn qualified_name(&mut self, at: Place<'_>, name: &str) {
-        self.spelling(at, name, names::qualified_name(name));
+    pub fn qualified_name(&mut self, at: FieldPath<'_>, name: &str) {
+        self.invalid_each(at, name, names::qualified_name(name));
     }
 
     /// Requires each of `fields` to be a non-empty string or list.
-    pub fn needed(&mut self, object: &Value, at: Place<'_>, fields: &[&str]) {
+    pub fn require_fields(&mut self, object: &Value, at: FieldPath<'_>, fields: &[&str]) {
         for field in fields {
             let value = &object[*field];
-            if word(value).is_empty() && list(value).is_empty() {
+            if as_str(value).is_empty() && list(value).is_empty() {
                 self.required(at.field(field), "");
             }
         }
     }
 
     /// Rejects a negative number. An absent value passes.
-    pub fn not_negative(&mut self, at: Place<'_>, value: &Value) {
+    pub fn not_negative(&mut self, at: FieldPath<'_>, value: &Value) {
         if value.as_i64().is_some_and(|value| value < 0) {
             let why = "must be greater than or equal to 0";
             self.invalid(at, value.clone(), why);
@@ -210,22 +210,22 @@ impl Faults {
     }
 
     /// Rejects a negative number in any of `fields`.
-    pub fn none_negative(&mut self, object: &Value, at: Place<'_>, fields: &[&str]) {
+    pub fn none_negative(&mut self, object: &Value, at: FieldPath<'_>, fields: &[&str]) {
         for field in fields {
             self.not_negative(at.field(field), &object[*field]);
         }
     }
 
     /// Rejects a string that is not in `known`. An absent value passes.
-    pub fn one_of(&mut self, at: Place<'_>, value: &Value, known: &[&str]) {
+    pub fn one_of(&mut self, at: FieldPath<'_>, value: &Value, known: &[&str]) {
         if value.as_str().is_some_and(|word| !known.contains(&word)) {
             self.not_supported(at, value.clone(), known);
         }
     }
 
     /// Requires a string that is in `known`.
-    pub fn word_of(&mut self, at: Place<'_>, value: &Value, known: &[&str]) {
-        if word(value).is_empty() {
+    pub fn required_one_of(&mut self, at: FieldPath<'_>, value: &Value, known: &[&str]) {
+        if as_str(value).is_empty() {
             self.required(at, "");
         } else {
             self.one_of(at, value, known);
@@ -233,29 +233,29 @@ impl Faults {
     }
 
     /// Rejects a number outside the inclusive range. An absent value passes.
-    pub fn within(&mut self, at: Place<'_>, value: &Value, least: i64, most: i64) {
+    pub fn in_range(&mut self, at: FieldPath<'_>, value: &Value, min: i64, max: i64) {
         if let Some(number) = value.as_i64()
-            && !(least..=most).contains(&number)
+            && !(min..=max).contains(&number)
         {
-            let why = format!("must be between {least} and {most}, inclusive");
+            let why = format!("must be between {min} and {max}, inclusive");
             self.invalid(at, number, &why);
         }
     }
 
     /// Validates a port number or name. An absent port counts as 0.
-    pub fn port(&mut self, at: Place<'_>, port: &Value) {
+    pub fn port(&mut self, at: FieldPath<'_>, port: &Value) {
         match port.as_str() {
             Some(name) => self.port_name(at, name),
-            None => self.within(at, &port.as_i64().unwrap_or_default().into(), 1, 65535),
+            None => self.in_range(at, &port.as_i64().unwrap_or_default().into(), 1, 65535),
         }
     }
 
-    pub fn port_name(&mut self, at: Place<'_>, name: &str) {
-        self.spelling(at, name, names::port_name(name));
+    pub fn port_name(&mut self, at: FieldPath<'_>, name: &str) {
+        self.invalid_each(at, name, names::port_name(name));
     }
 
     /// Validates a domain-prefixed path such as `acme.io/foo`.
-    pub fn domain_path(&mut self, at: Place<'_>, text: &str) {
+    pub fn domain_path(&mut self, at: FieldPath<'_>, text: &str) {
         if text.is_empty() {
             self.required(at, "");
             return;
@@ -279,37 +279,37 @@ impl Faults {
     }
 
     /// Validates label keys and values. All errors are reported at the path of the map.
-    pub fn labels(&mut self, at: Place<'_>, labels: &Value) {
+    pub fn labels(&mut self, at: FieldPath<'_>, labels: &Value) {
         for (key, value) in labels.as_object().into_iter().flatten() {
-            let value = word(value);
+            let value = as_str(value);
             self.qualified_name(at, key);
-            self.spelling(at, value, names::label_value(value));
+            self.invalid_each(at, value, names::label_value(value));
         }
     }
 
     /// Validates a label selector.
-    pub fn selector(&mut self, at: Place<'_>, selector: &Value) {
+    pub fn selector(&mut self, at: FieldPath<'_>, selector: &Value) {
         self.labels(at.field("matchLabels"), &selector["matchLabels"]);
         let expressions = at.field("matchExpressions");
         each(&selector["matchExpressions"], expressions, |part, at| {
-            let (values, place) = (&part["values"], at.field("values"));
-            match word(&part["operator"]) {
+            let (values, field_path) = (&part["values"], at.field("values"));
+            match as_str(&part["operator"]) {
                 "In" | "NotIn" if list(values).is_empty() => {
                     let why = "must be specified when `operator` is 'In' or 'NotIn'";
-                    self.required(place, why);
+                    self.required(field_path, why);
                 }
                 "Exists" | "DoesNotExist" if !list(values).is_empty() => {
                     let why = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
-                    self.forbidden(place, why);
+                    self.forbidden(field_path, why);
                 }
                 "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
                 other => {
                     self.invalid(at.field("operator"), other, "not a valid selector operator");
                 }
             }
-            self.qualified_name(at.field("key"), word(&part["key"]));
-            each(values, place, |value, at| {
-                self.spelling(at, word(value), names::label_value(word(value)));
+            self.qualified_name(at.field("key"), as_str(&part["key"]));
+            each(values, field_path, |value, at| {
+                self.invalid_each(at, as_str(value), names::label_value(as_str(value)));
             });
         });
     }
@@ -321,15 +321,15 @@ mod tests {
 
     use super::*;
 
-    fn texts(check: impl FnOnce(&mut Faults)) -> Vec<String> {
-        let mut faults = Faults::default();
-        check(&mut faults);
-        faults.found().iter().map(ToString::to_string).collect()
+    fn texts(check: impl FnOnce(&mut FieldErrors)) -> Vec<String> {
+        let mut errors = FieldErrors::default();
+        check(&mut errors);
+        errors.into_vec().iter().map(ToString::to_string).collect()
     }
 
     #[test]
-    fn places_are_written_as_the_reference_server_does() {
-        let root = Place::Root("");
+    fn paths_are_formatted_like_kube_apiserver() {
+        let root = FieldPath::Root("");
         let spec = root.field("spec");
         let ports = spec.field("ports");
         let port = ports.index(2);
@@ -343,17 +343,17 @@ mod tests {
             {"key": "x", "operator": "In"}, {"key": "x", "operator": "Exists", "values": ["v"]},
             {"key": "x", "operator": "Near"}, {"key": "x", "operator": "In", "values": ["-"]},
         ]});
-        let found = texts(|faults| faults.selector(Place::Root("s"), &selector));
+        let found = texts(|errors| errors.selector(FieldPath::Root("s"), &selector));
         assert_eq!(found.len(), 5, "{found:#?}");
         assert!(found[4].starts_with("s.matchExpressions[3].values[0]: Invalid value"));
     }
 
     #[test]
-    fn faults_beyond_what_is_told_take_no_memory() {
-        let (mut faults, why) = (Faults::default(), "x".repeat(MAX_TOLD / 4));
+    fn errors_over_the_cap_are_counted_but_not_retained() {
+        let (mut errors, why) = (FieldErrors::default(), "x".repeat(MAX_CAUSES_BYTES / 4));
         for _ in 0..100 {
-            faults.forbidden(Place::Root("spec"), &why);
+            errors.forbidden(FieldPath::Root("spec"), &why);
         }
-        assert_eq!((faults.count(), faults.found().len()), (100, 4));
+        assert_eq!((errors.count(), errors.into_vec().len()), (100, 4));
     }
 }

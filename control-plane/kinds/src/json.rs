@@ -22,7 +22,7 @@ pub fn at<'a>(object: &'a Value, pointer: &str) -> &'a Value {
 }
 
 /// Returns a mutable reference to the value at a path of field names.
-pub fn within<'a>(object: &'a mut Value, fields: &[&str]) -> Option<&'a mut Value> {
+pub fn nested_mut<'a>(object: &'a mut Value, fields: &[&str]) -> Option<&'a mut Value> {
     fields
         .iter()
         .try_fold(object, |value, field| value.get_mut(field))
@@ -47,7 +47,7 @@ pub fn items<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
 }
 
 /// Returns the value as a string, or an empty string.
-pub fn word(value: &Value) -> &str {
+pub fn as_str(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
@@ -101,7 +101,7 @@ pub fn child<'a>(object: &'a mut Value, field: &str) -> Option<&'a mut Value> {
 }
 
 /// Iterates mutably over the elements of a list field that are objects.
-pub fn each<'a>(object: &'a mut Value, field: &str) -> impl Iterator<Item = &'a mut Value> {
+pub fn each_mut<'a>(object: &'a mut Value, field: &str) -> impl Iterator<Item = &'a mut Value> {
     object
         .get_mut(field)
         .and_then(Value::as_array_mut)
@@ -117,7 +117,7 @@ pub fn drop_field(object: &mut Value, field: &str) {
 }
 
 /// Copies a field from `old` to `new`, or removes it from `new` if `old` lacks it.
-pub fn keep(new: &mut Value, old: &Value, field: &str) {
+pub fn copy_field(new: &mut Value, old: &Value, field: &str) {
     let Some(fields) = new.as_object_mut() else {
         return;
     };
@@ -133,28 +133,28 @@ pub fn keep(new: &mut Value, old: &Value, field: &str) {
 
 /// Removes null and empty-list fields, which kube-apiserver's Go types do not distinguish from absent ones. The status is
 /// left as written.
-pub fn drop_nothing(object: &mut Value) {
+pub fn drop_empty(object: &mut Value) {
     for (name, value) in object.as_object_mut().into_iter().flatten() {
         if name != "status" {
-            drop_within(value);
+            drop_empty_nested(value);
         }
     }
     if let Some(fields) = object.as_object_mut() {
-        fields.retain(|name, value| name == "status" || !is_nothing(value));
+        fields.retain(|name, value| name == "status" || !is_null_or_empty(value));
     }
 }
 
-fn is_nothing(value: &Value) -> bool {
+fn is_null_or_empty(value: &Value) -> bool {
     value.is_null() || value.as_array().is_some_and(Vec::is_empty)
 }
 
-fn drop_within(value: &mut Value) {
+fn drop_empty_nested(value: &mut Value) {
     match value {
         Value::Object(fields) => fields.retain(|_, value| {
-            drop_within(value);
-            !is_nothing(value)
+            drop_empty_nested(value);
+            !is_null_or_empty(value)
         }),
-        Value::Array(items) => items.iter_mut().for_each(drop_within),
+        Value::Array(items) => items.iter_mut().for_each(drop_empty_nested),
         _ => {}
     }
 }

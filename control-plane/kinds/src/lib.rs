@@ -28,11 +28,11 @@ use evenkeel_api::{
     protobuf::Decoder,
     schema::TypeRef,
 };
-use evenkeel_store::AttributesOf;
+use evenkeel_store::AttributeExtractor;
 pub use fleet::{explanation::kinds as explanations, inventory::decisions, kinds as fleet};
 
 /// Attaches the protobuf decoder and the merge schema to a built-in kind.
-fn typed(kind: Kind) -> Kind {
+fn with_schema(kind: Kind) -> Kind {
     let message = Decoder::of(&kind.api_version(), kind.kind);
     Kind {
         schema: schema::of(&kind).or_else(|| message.and_then(TypeRef::of_message)),
@@ -43,7 +43,7 @@ fn typed(kind: Kind) -> Kind {
 
 /// Returns the ServiceAccount kind with `tokens` as its TokenRequest subresource.
 pub fn service_accounts(tokens: Subresource) -> Kind {
-    typed(Kind {
+    with_schema(Kind {
         subresources: vec![tokens],
         ..builtin::core::service_account()
     })
@@ -55,7 +55,7 @@ pub fn definitions() -> Definitions {
 }
 
 /// Returns the function with which the store extracts labels and selectable fields from objects of these kinds.
-pub fn attributes() -> AttributesOf {
+pub fn attributes() -> AttributeExtractor {
     let kinds = kubernetes().into_iter().chain(fleet()).collect::<Vec<_>>();
     attributes::attributes_of(&kinds)
 }

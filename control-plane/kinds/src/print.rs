@@ -37,14 +37,14 @@ pub fn duration(seconds: i64) -> String {
 
 /// Formats the time since the timestamp at a pointer, or `<unknown>` if there is none.
 pub fn since(object: &Value, pointer: &str, now: Timestamp) -> String {
-    moment(object, pointer).map_or_else(
+    timestamp(object, pointer).map_or_else(
         || UNKNOWN.into(),
         |then| duration(now.as_second() - then.as_second()),
     )
 }
 
 /// Parses the timestamp at a pointer.
-pub fn moment(object: &Value, pointer: &str) -> Option<Timestamp> {
+pub fn timestamp(object: &Value, pointer: &str) -> Option<Timestamp> {
     text(object, pointer).parse().ok()
 }
 
@@ -71,7 +71,7 @@ pub fn selector(object: &Value, pointer: &str) -> String {
         .collect::<Vec<_>>();
     for expression in items(object, &format!("{pointer}/matchExpressions")) {
         let key = text(expression, "/key");
-        let values = texts(items(expression, "/values")).join(",");
+        let values = strings(items(expression, "/values")).join(",");
         let part = match text(expression, "/operator") {
             "In" => format!("{key} in ({values})"),
             "NotIn" => format!("{key} notin ({values})"),
@@ -87,12 +87,12 @@ pub fn selector(object: &Value, pointer: &str) -> String {
 }
 
 /// Returns the strings in a list.
-pub fn texts(items: &[Value]) -> Vec<&str> {
+pub fn strings(items: &[Value]) -> Vec<&str> {
     items.iter().filter_map(Value::as_str).collect()
 }
 
 /// Joins the value at the pointer `field` of each list element with commas.
-pub fn column(list: &[Value], field: &str) -> String {
+pub fn join_field(list: &[Value], field: &str) -> String {
     list.iter()
         .map(|item| text(item, field))
         .collect::<Vec<_>>()
@@ -116,7 +116,7 @@ pub fn access_modes(modes: &[Value]) -> String {
         ("ReadWriteMany", "RWX"),
         ("ReadWriteOncePod", "RWOP"),
     ];
-    let modes = texts(modes);
+    let modes = strings(modes);
     all.iter()
         .filter(|(mode, _)| modes.contains(mode))
         .map(|(_, short)| *short)

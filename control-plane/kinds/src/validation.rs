@@ -4,7 +4,7 @@ use evenkeel_shared::field::FieldError;
 use serde_json::Value;
 
 use crate::{
-    field_errors::{Faults, Place},
+    field_errors::{FieldErrors, FieldPath},
     json::at,
 };
 
@@ -14,20 +14,20 @@ fn pointer(path: &str) -> String {
 
 /// Returns an error for each of the dotted `paths` whose value changed.
 pub fn immutable(new: &Value, old: &Value, paths: &[&str]) -> Vec<FieldError> {
-    let mut faults = Faults::default();
+    let mut errors = FieldErrors::default();
     for path in paths {
         let (now, before) = (at(new, &pointer(path)), at(old, &pointer(path)));
-        let (place, why) = (Place::Root(path), "field is immutable");
+        let (field_path, why) = (FieldPath::Root(path), "field is immutable");
         if now == before {
             continue;
         }
         if now["matchLabels"].is_object() || now["matchExpressions"].is_array() {
-            faults.invalid_selector(place, now, why);
+            errors.invalid_selector(field_path, now, why);
         } else {
-            faults.invalid(place, now.clone(), why);
+            errors.invalid(field_path, now.clone(), why);
         }
     }
-    faults.found()
+    errors.into_vec()
 }
 
 /// Parses a percentage: digits followed by `%`.
@@ -38,7 +38,7 @@ fn percent(text: &str) -> Option<u64> {
 }
 
 /// Returns whether an integer or percentage is zero. An unparsable string counts as zero.
-pub fn is_none(value: &Value) -> bool {
+pub fn is_zero(value: &Value) -> bool {
     let number = |text: &str| percent(text).or_else(|| text.parse().ok());
     value.as_i64() == Some(0)
         || value
@@ -47,25 +47,25 @@ pub fn is_none(value: &Value) -> bool {
 }
 
 /// Requires a non-negative integer or a percentage.
-pub fn number_or_percent(value: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn number_or_percent(value: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if value.as_str().is_some_and(|text| percent(text).is_none()) {
         let why = "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')";
-        faults.invalid(at, value.clone(), why);
+        errors.invalid(at, value.clone(), why);
     } else {
-        faults.not_negative(at, value);
+        errors.not_negative(at, value);
     }
 }
 
 /// Rejects a percentage above 100%.
-pub fn not_more_than_all(value: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn at_most_100_percent(value: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let percent = value.as_str().and_then(percent);
     if percent.is_some_and(|percent| percent > 100) {
-        faults.invalid(at, value.clone(), "must not be greater than 100%");
+        errors.invalid(at, value.clone(), "must not be greater than 100%");
     }
 }
 
 /// Rejects changes to `fields`, and to `immutable` itself, once `immutable` is true (ConfigMap and Secret).
-pub fn frozen(new: &Value, old: &Value, fields: &[&str]) -> Vec<FieldError> {
+pub fn immutable_when_marked(new: &Value, old: &Value, fields: &[&str]) -> Vec<FieldError> {
     if old["immutable"] != true {
         return Vec::new();
     }

@@ -4,12 +4,12 @@ use std::hint::black_box;
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use evenkeel_placement::topology_spread::{
-    Incoming, Labels, Node,
+    IncomingPod, Labels, Node,
     axis::Axes,
     batch::{Request, place},
-    defaults::{Applicable, Defaults, Owners},
-    filter::{Filter, Verdict},
-    nodes::{Places, by_name},
+    defaults::{ApplicableConstraints, Defaults, Owners},
+    filter::{Filter, FilterResult},
+    nodes::{NodeSet, by_name},
     score::score,
 };
 use k8s_openapi::{
@@ -52,12 +52,12 @@ fn labels() -> Labels {
 
 fn axes(nodes: &[Node], constraints: &[TopologySpreadConstraint]) -> Axes {
     let (labels, spec) = (labels(), PodSpec::default());
-    let pod = Incoming {
+    let pod = IncomingPod {
         namespace: "default",
         labels: &labels,
         spec: &spec,
     };
-    let applicable = Applicable::new(
+    let applicable = ApplicableConstraints::new(
         constraints,
         &labels,
         &Defaults::default(),
@@ -104,7 +104,7 @@ fn one_pod(c: &mut Criterion) {
             b.iter(|| {
                 let filter = Filter::new(&axes);
                 let feasible: Vec<usize> = (0..count)
-                    .filter(|&at| filter.verdict(at) == Verdict::Success)
+                    .filter(|&at| filter.verdict(at) == FilterResult::Success)
                     .collect();
                 black_box(score(&axes, &feasible))
             });
@@ -156,28 +156,28 @@ fn workloads(c: &mut Criterion) {
     group.throughput(Throughput::Elements(100_000));
     let nodes = cells(1000, 3);
     let capacity = vec![u64::MAX; nodes.len()];
-    let mut places = Places::new(nodes);
+    let mut node_set = NodeSet::new(nodes);
     let (labels, spec) = (labels(), PodSpec::default());
     for each in &MIXES {
         let constraints = mix(each);
         group.bench_function(each.0, |b| {
             b.iter(|| {
                 for _ in 0..1000 {
-                    let pod = Incoming {
+                    let pod = IncomingPod {
                         namespace: "default",
                         labels: &labels,
                         spec: &spec,
                     };
-                    let applicable = Applicable::new(
+                    let applicable = ApplicableConstraints::new(
                         &constraints,
                         &labels,
                         &Defaults::default(),
                         &Owners::default(),
                     );
-                    let axes = places.axes(pod, applicable, &[]);
+                    let axes = node_set.axes(pod, applicable, &[]);
                     let _ = black_box(place(Request {
                         axes: &axes,
-                        order: places.order(),
+                        order: node_set.order(),
                         capacity: &capacity,
                         replicas: 100,
                     }));

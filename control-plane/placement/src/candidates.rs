@@ -8,10 +8,11 @@ use std::{
 use evenkeel_shared::{placement::ClusterAffinity, taint};
 use k8s_openapi::api::core::v1::Toleration;
 
+pub use crate::compat::candidates::*;
 use crate::{
     affinity,
     fleet::{Apis, ClusterView},
-    reservations::Others,
+    reservations::OtherWorkloads,
 };
 
 /// The workload to schedule, reduced to the fields that the filters read.
@@ -26,7 +27,7 @@ pub struct Workload<'a> {
     /// The clusters that the workload is being evicted from.
     pub leaving: &'a [String],
     /// The clusters of other workloads in its affinity and anti-affinity groups.
-    pub others: Option<&'a Others>,
+    pub others: Option<&'a OtherWorkloads>,
 }
 
 /// The reason why a cluster is not eligible for a workload.
@@ -71,14 +72,14 @@ impl Rejection {
 }
 
 /// A workload together with the lookups that are reused for every cluster of the fleet.
-struct Known<'a> {
+struct FilterState<'a> {
     workload: Workload<'a>,
     current: HashSet<&'a str>,
     /// The last API list checked, and whether it contains the workload's kind. Most clusters share one list.
     served: Option<(&'a Arc<Apis>, bool)>,
 }
 
-impl<'a> Known<'a> {
+impl<'a> FilterState<'a> {
     fn new(workload: Workload<'a>) -> Self {
         Self {
             workload,
@@ -109,17 +110,22 @@ pub fn admit(
     tolerations: &[Toleration],
     cluster: &ClusterView,
 ) -> Result<(), Rejection> {
-    judge(&mut Known::new(workload), affinity, tolerations, cluster)
+    filter_cluster(
+        &mut FilterState::new(workload),
+        affinity,
+        tolerations,
+        cluster,
+    )
 }
 
-fn judge<'a>(
-    known: &mut Known<'a>,
+fn filter_cluster<'a>(
+    state: &mut FilterState<'a>,
     affinity: Option<&ClusterAffinity>,
     tolerations: &[Toleration],
     cluster: &'a ClusterView,
 ) -> Result<(), Rejection> {
-    let workload = known.workload;
-    let has_it = known.current.contains(cluster.name.as_str());
+    let workload = state.workload;
+    let is_current = state.current.contains(cluster.name.as_str());
     if cluster.terminating {
         return Err(Rejection::Terminating);
     }
@@ -129,7 +135,7 @@ fn judge<'a>(
     if workload.leaving.contains(&cluster.name) {
         return Err(Rejection::Leaving);
     }
-    if !has_it && let Some(taint) = taint::first_untolerated(&cluster.taints, tolerations) {
+    if !is_current && let Some(taint) = taint::first_untolerated(&cluster.taints, tolerations) {
         let value = taint.value.as_deref().unwrap_or_default();
         let equals = if value.is_empty() { "" } else { "=" };
         return Err(Rejection::Taint(format!(
@@ -137,7 +143,7 @@ fn judge<'a>(
             taint.key, taint.effect
         )));
     }
-    if !has_it && let Some(others) = workload.others {
+    if !is_current && let Some(others) = workload.others {
         let name = cluster.name.as_str();
         if others
             .near
@@ -150,8 +156,8 @@ fn judge<'a>(
             return Err(Rejection::NotAway);
         }
     }
-    let keeps = has_it && !cluster.apis_complete;
-    if !keeps && !known.is_served(cluster) {
+    let keeps = is_current && !cluster.apis_complete;
+    if !keeps && !state.is_served(cluster) {
         return Err(Rejection::Api);
     }
     Ok(())
@@ -166,42 +172,45 @@ pub fn candidates<'a>(
     fleet: impl IntoIterator<Item = &'a ClusterView>,
     mut rejects: impl FnMut(&'a ClusterView, &Rejection),
 ) -> (Vec<(&'a ClusterView, u32)>, BTreeMap<Rejection, usize>) {
-    let mut known = Known::new(workload);
+    let mut state = FilterState::new(workload);
     let fleet = fleet.into_iter();
-    let mut fit = Vec::with_capacity(fleet.size_hint().0);
+    let mut eligible = Vec::with_capacity(fleet.size_hint().0);
     let mut rejected = BTreeMap::new();
     for cluster in fleet {
         let tier = (0..).zip(tiers).find(|(_, affinity)| {
             affinity.is_none_or(|affinity| affinity::matches(affinity, cluster))
         });
         let (tier, affinity) = tier.map_or((0, tiers.first()), |(tier, at)| (tier, Some(at)));
-        match judge(
-            &mut known,
+        match filter_cluster(
+            &mut state,
             affinity.copied().flatten(),
             tolerations,
             cluster,
         ) {
-            Ok(()) => fit.push((cluster, tier)),
+            Ok(()) => eligible.push((cluster, tier)),
             Err(rejection) => {
                 rejects(cluster, &rejection);
                 *rejected.entry(rejection).or_insert(0) += 1;
             }
         }
     }
-    (fit, rejected)
+    (eligible, rejected)
 }
 
 /// Formats the message for a workload that fits no cluster: `0/3 clusters are available: 2 cluster(s) …, 1 cluster(s) ….`
-pub fn explain(rejected: &BTreeMap<Rejection, usize>) -> String {
+pub fn no_fit_message(rejected: &BTreeMap<Rejection, usize>) -> String {
     let total = rejected.values().sum::<usize>();
     if total == 0 {
         return "0/0 clusters are available: no cluster has joined.".into();
     }
-    format!("0/{total} clusters are available: {}.", reasons(rejected))
+    format!(
+        "0/{total} clusters are available: {}.",
+        format_rejections(rejected)
+    )
 }
 
 /// Formats rejection counts as `2 cluster(s) …, 1 cluster(s) …`.
-pub fn reasons(rejected: &BTreeMap<Rejection, usize>) -> String {
+pub fn format_rejections(rejected: &BTreeMap<Rejection, usize>) -> String {
     rejected
         .iter()
         .map(|(rejection, count)| format!("{count} {}", rejection.text()))

@@ -4,6 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use evenkeel_shared::policy::{PreemptionBehavior, PropagationSpec, ResourceSelector};
 
+pub use crate::compat::claim::*;
 use crate::selector;
 
 /// A resource template, reduced to the fields that resource selectors read.
@@ -23,7 +24,7 @@ pub struct Template<'a> {
 
 /// A PropagationPolicy or ClusterPropagationPolicy that may claim a template.
 #[derive(Clone, Copy, Debug)]
-pub struct Contender<'a> {
+pub struct CandidatePolicy<'a> {
     /// The policy's namespace; empty for a ClusterPropagationPolicy.
     pub namespace: &'a str,
     /// The policy's name.
@@ -35,7 +36,7 @@ pub struct Contender<'a> {
 }
 
 /// API groups that are never propagated, because their objects describe the fleet or belong to the control plane.
-const OWN_GROUPS: &[&str] = &[
+const CONTROL_PLANE_GROUPS: &[&str] = &[
     "apps.karmada.io",
     "cluster.karmada.io",
     "work.karmada.io",
@@ -50,19 +51,19 @@ const OWN_GROUPS: &[&str] = &[
 ];
 
 /// Core kinds that are never resource templates. A namespace is propagated automatically with the objects in it.
-const OWN_CORE_KINDS: &[&str] = &["Event", "Node", "Namespace"];
+const CONTROL_PLANE_CORE_KINDS: &[&str] = &["Event", "Node", "Namespace"];
 
 /// Returns whether objects of a kind can be resource templates.
 pub fn is_template_kind(group: &str, kind: &str) -> bool {
     if group.is_empty() {
-        return !OWN_CORE_KINDS.contains(&kind);
+        return !CONTROL_PLANE_CORE_KINDS.contains(&kind);
     }
-    !OWN_GROUPS.contains(&group) && !group.ends_with(".evenkeel.io")
+    !CONTROL_PLANE_GROUPS.contains(&group) && !group.ends_with(".evenkeel.io")
 }
 
 /// How specifically a policy selects a template. The most specific policy wins among equal explicit priorities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Closeness {
+pub enum ImplicitPriority {
     /// The policy selects all objects of the kind.
     All,
     /// The policy selects the template by labels.
@@ -77,7 +78,7 @@ fn group(api_version: &str) -> &str {
 
 /// Returns the implicit priority with which a selector matches a template, if it does. The label selector is ignored if a
 /// name is set. The version in `apiVersion` is always ignored, because all versions of a kind serve the same objects.
-pub fn selects(selector: &ResourceSelector, template: Template<'_>) -> Option<Closeness> {
+pub fn selects(selector: &ResourceSelector, template: Template<'_>) -> Option<ImplicitPriority> {
     if group(&selector.api_version) != group(template.api_version)
         || selector.kind != template.kind
         || (!selector.namespace.is_empty() && selector.namespace != template.namespace)
@@ -85,16 +86,21 @@ pub fn selects(selector: &ResourceSelector, template: Template<'_>) -> Option<Cl
         return None;
     }
     if !selector.name.is_empty() {
-        return (selector.name == template.name).then_some(Closeness::Name);
+        return (selector.name == template.name).then_some(ImplicitPriority::Name);
     }
     match &selector.label_selector {
-        None => Some(Closeness::All),
-        Some(labels) => selector::matches(labels, template.labels).then_some(Closeness::Labels),
+        None => Some(ImplicitPriority::All),
+        Some(labels) => {
+            selector::matches(labels, template.labels).then_some(ImplicitPriority::Labels)
+        }
     }
 }
 
 /// Returns the highest implicit priority among the policy's selectors that match the template.
-pub fn closeness(spec: &PropagationSpec, template: Template<'_>) -> Option<Closeness> {
+pub fn implicit_priority(
+    spec: &PropagationSpec,
+    template: Template<'_>,
+) -> Option<ImplicitPriority> {
     spec.resource_selectors
         .iter()
         .filter_map(|selector| selects(selector, template))
@@ -109,13 +115,13 @@ pub fn closeness(spec: &PropagationSpec, template: Template<'_>) -> Option<Close
 /// 4. the name that sorts first wins.
 pub fn claim<'a>(
     template: Template<'_>,
-    policies: impl IntoIterator<Item = Contender<'a>>,
-) -> Option<Contender<'a>> {
+    policies: impl IntoIterator<Item = CandidatePolicy<'a>>,
+) -> Option<CandidatePolicy<'a>> {
     policies
         .into_iter()
         .filter(|policy| !policy.terminating)
         .filter(|policy| policy.namespace.is_empty() || policy.namespace == template.namespace)
-        .filter_map(|policy| Some((closeness(policy.spec, template)?, policy)))
+        .filter_map(|policy| Some((implicit_priority(policy.spec, template)?, policy)))
         .max_by_key(|(closeness, policy)| {
             (
                 !policy.namespace.is_empty(),
@@ -136,29 +142,29 @@ pub fn claim<'a>(
 /// Several preempting policies are ranked as in [`claim`].
 pub fn reclaim<'a>(
     template: Template<'_>,
-    policies: impl IntoIterator<Item = Contender<'a>>,
+    policies: impl IntoIterator<Item = CandidatePolicy<'a>>,
     holder: (&str, &str),
-) -> Option<Contender<'a>> {
+) -> Option<CandidatePolicy<'a>> {
     let policies: Vec<_> = policies.into_iter().collect();
-    let is_holder = |policy: &Contender<'_>| (policy.namespace, policy.name) == holder;
-    let held = claim(template, policies.iter().copied().filter(is_holder));
-    let Some(held) = held else {
+    let is_holder = |policy: &CandidatePolicy<'_>| (policy.namespace, policy.name) == holder;
+    let current = claim(template, policies.iter().copied().filter(is_holder));
+    let Some(current) = current else {
         return claim(template, policies);
     };
-    let priority = |policy: &Contender<'_>| policy.spec.priority.unwrap_or_default();
-    let may_take = |policy: &Contender<'_>| {
-        let is_wide = policy.namespace.is_empty();
+    let priority = |policy: &CandidatePolicy<'_>| policy.spec.priority.unwrap_or_default();
+    let may_preempt = |policy: &CandidatePolicy<'_>| {
+        let is_cluster_wide = policy.namespace.is_empty();
         policy.spec.preemption == Some(PreemptionBehavior::Always)
-            && if is_wide == held.namespace.is_empty() {
-                priority(policy) > priority(&held)
+            && if is_cluster_wide == current.namespace.is_empty() {
+                priority(policy) > priority(&current)
             } else {
-                !is_wide
+                !is_cluster_wide
             }
     };
     let contenders = policies
         .iter()
         .copied()
-        .filter(|policy| is_holder(policy) || may_take(policy));
+        .filter(|policy| is_holder(policy) || may_preempt(policy));
     claim(template, contenders)
 }
 
@@ -169,7 +175,7 @@ mod tests {
     type Row<'a> = (&'a str, (&'a str, &'a str), (&'a str, i32, bool), &'a str);
 
     #[test]
-    fn a_policy_keeps_what_it_claims_unless_one_that_may_takes_it() {
+    fn a_policy_keeps_its_claim_unless_preempted() {
         let labels = BTreeMap::new();
         let template = Template {
             api_version: "apps/v1",
@@ -223,7 +229,7 @@ mod tests {
         for (name, holder, (namespace, priority, always), expected) in table {
             let old = selecting("web", 5, false);
             let new = selecting("web", priority, always);
-            let contender = |namespace, name, spec| Contender {
+            let contender = |namespace, name, spec| CandidatePolicy {
                 namespace,
                 name,
                 spec,

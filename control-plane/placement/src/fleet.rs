@@ -110,8 +110,8 @@ impl ClusterView {
         let ready = cluster
             .condition(well_known::READY)
             .map(|ready| ready.status.as_str());
-        for (key, wanted) in implied_taints(ready) {
-            if !wanted {
+        for (key, required) in implied_taints(ready) {
+            if !required {
                 taint::remove(&mut taints, key, well_known::NO_SCHEDULE);
             } else if !taint::has(&taints, key, well_known::NO_SCHEDULE) {
                 taints.push(Taint {
@@ -196,12 +196,21 @@ pub fn prefetch(fleet: &[Arc<ClusterView>]) {
         ));
         black_box(cluster.name.bytes().next());
     }
-    for room in fleet
+    for resources in fleet
         .iter()
         .filter_map(|cluster| cluster.resources.as_ref())
     {
-        black_box((room.pods, room.free.is_empty(), room.pending.is_empty()));
-        black_box(room.nodes.iter().fold(0, |all, nodes| all | nodes.count));
+        black_box((
+            resources.pods,
+            resources.free.is_empty(),
+            resources.pending.is_empty(),
+        ));
+        black_box(
+            resources
+                .nodes
+                .iter()
+                .fold(0, |all, nodes| all | nodes.count),
+        );
     }
 }
 

@@ -22,6 +22,7 @@ pub mod candidates;
 pub mod capacity;
 pub mod claim;
 pub mod cluster_spread;
+mod compat;
 pub mod decision;
 pub mod division;
 pub mod fleet;
@@ -30,3 +31,5 @@ pub mod selector;
 pub mod topology;
 pub mod topology_spread;
 pub mod unsupported;
+
+pub use crate::compat::root::*;

@@ -16,23 +16,23 @@ use std::{
 
 use evenkeel_shared::binding::{ReplicaRequirements, WorkloadAffinityGroups};
 
-use crate::capacity::{Replica, Taken};
+use crate::capacity::{ReplicaRequests, ReservedCapacity};
 
 /// The time after which observed replicas are assumed to be in the resource summary, even if it has not changed.
-pub const REPORTED: i64 = 15;
+pub const REPORT_DELAY_SECONDS: i64 = 15;
 /// The time after an agent observes replicas during which a new resource summary may still not include them.
-pub const OLDER: i64 = 2;
+pub const STALE_REPORT_SECONDS: i64 = 2;
 /// The time after which a reservation expires, even if the replicas were never observed.
-pub const LONGEST: i64 = 600;
+pub const RESERVATION_TTL_SECONDS: i64 = 600;
 
 /// A map by cluster name. It uses a fast hasher because every decision looks up every cluster.
 pub type ByCluster<T> = HashMap<Arc<str>, T, foldhash::fast::RandomState>;
 
 /// The effect of all other workloads on the one being scheduled.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Others {
+pub struct OtherWorkloads {
     /// The capacity reserved for other workloads, by cluster.
-    pub taken: Arc<ByCluster<Taken>>,
+    pub taken: Arc<ByCluster<ReservedCapacity>>,
     /// This workload's replicas that agents have observed but that are not in a resource summary yet, by cluster.
     pub unreported: BTreeMap<Arc<str>, i64>,
     /// The clusters that run every other scheduled workload of its affinity group; `None` if there is no such workload.
@@ -43,7 +43,7 @@ pub struct Others {
 
 /// The replicas of a workload in one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Copy<'a> {
+pub struct ClusterReplicas<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
     /// The replicas assigned to the cluster.
@@ -54,7 +54,7 @@ pub struct Copy<'a> {
 
 /// A workload's current placement, as recorded in its binding.
 #[derive(Clone, Copy, Debug)]
-pub struct Holding<'a> {
+pub struct WorkloadPlacement<'a> {
     /// The workload's namespace, which scopes its affinity groups.
     pub namespace: &'a str,
     /// The affinity and anti-affinity groups that the workload belongs to.
@@ -62,42 +62,43 @@ pub struct Holding<'a> {
     /// The requirements of one replica.
     pub requirements: Option<&'a ReplicaRequirements>,
     /// The workload's replicas in each target cluster.
-    pub copies: &'a [Copy<'a>],
+    pub copies: &'a [ClusterReplicas<'a>],
 }
 
 /// A workload's replicas in one cluster, not all of which are in the cluster's resource summary yet.
 #[derive(Clone, Debug)]
-struct Share {
+struct Reservation {
     replicas: i64,
     /// The replicas that the resource summary includes.
     counted: i64,
     /// The replicas that the agent has observed. `observed_at` is when that number last changed.
     seen: i64,
-    since: i64,
-    begun: i64,
+    observed_at: i64,
+    reserved_at: i64,
 }
 
-impl Share {
+impl Reservation {
     /// Releases replicas that the summary includes by now, or all on expiry. `reported` is when the summary last changed.
-    fn settle(&mut self, now: i64, reported: Option<i64>) {
-        let is_new = reported.is_some_and(|reported| reported - self.since >= OLDER);
-        if self.seen < self.counted || is_new || now - self.since >= REPORTED {
+    fn release(&mut self, now: i64, reported: Option<i64>) {
+        let is_new =
+            reported.is_some_and(|reported| reported - self.observed_at >= STALE_REPORT_SECONDS);
+        if self.seen < self.counted || is_new || now - self.observed_at >= REPORT_DELAY_SECONDS {
             self.counted = self.seen;
         }
-        if now - self.begun >= LONGEST {
+        if now - self.reserved_at >= RESERVATION_TTL_SECONDS {
             self.counted = self.replicas;
         }
     }
 
-    fn is_over(&self) -> bool {
+    fn is_released(&self) -> bool {
         self.counted >= self.replicas
     }
 }
 
 /// A group of workloads: its namespace, its name, and whether it is an anti-affinity group.
-type Group = (Box<str>, Box<str>, bool);
+type AffinityGroup = (Box<str>, Box<str>, bool);
 
-fn groups(namespace: &str, groups: Option<&WorkloadAffinityGroups>) -> Vec<Group> {
+fn groups(namespace: &str, groups: Option<&WorkloadAffinityGroups>) -> Vec<AffinityGroup> {
     let Some(groups) = groups else {
         return Vec::new();
     };
@@ -113,60 +114,64 @@ fn groups(namespace: &str, groups: Option<&WorkloadAffinityGroups>) -> Vec<Group
 
 /// The reservations and group memberships of one workload.
 #[derive(Clone, Debug, Default)]
-pub struct Held {
+pub struct WorkloadReservations {
     requirements: Option<ReplicaRequirements>,
-    shares: BTreeMap<Arc<str>, Share>,
-    groups: Vec<Group>,
+    reservations: BTreeMap<Arc<str>, Reservation>,
+    groups: Vec<AffinityGroup>,
     /// The workload's target clusters; tracked only if it belongs to a group.
     clusters: BTreeSet<Arc<str>>,
 }
 
 /// The reservations of all workloads, by key. The state is derived from bindings, their status and resource summaries.
 #[derive(Debug)]
-pub struct Occupancy<K> {
-    held: HashMap<K, Held>,
+pub struct ReservationTracker<K> {
+    workloads: HashMap<K, WorkloadReservations>,
     /// The sum of all reservations, by cluster.
-    taken: Arc<ByCluster<Taken>>,
-    members: HashMap<Group, BTreeSet<K>>,
-    settled: i64,
+    taken: Arc<ByCluster<ReservedCapacity>>,
+    members: HashMap<AffinityGroup, BTreeSet<K>>,
+    last_release: i64,
     freed: u64,
 }
 
-impl<K> Default for Occupancy<K> {
+impl<K> Default for ReservationTracker<K> {
     fn default() -> Self {
         Self {
-            held: HashMap::new(),
+            workloads: HashMap::new(),
             taken: Arc::default(),
             members: HashMap::new(),
-            settled: i64::MIN,
+            last_release: i64::MIN,
             freed: 0,
         }
     }
 }
 
-impl<K: Clone + Eq + Hash + Ord> Occupancy<K> {
+impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
     /// Returns the effect of all other workloads on the one at `key`, which stays in the tracker.
     pub fn others_of(
         &mut self,
         key: &K,
         namespace: &str,
-        wanted: Option<&WorkloadAffinityGroups>,
-    ) -> Others {
+        affinity_groups: Option<&WorkloadAffinityGroups>,
+    ) -> OtherWorkloads {
         let held = self.withdraw(key);
-        let others = self.others(&held, namespace, wanted);
+        let others = self.others(&held, namespace, affinity_groups);
         // `others` shares the sums, so this insertion copies them on write.
         self.insert(key, held);
         others
     }
 
     /// Removes a workload and returns its entry, so that only the other workloads remain.
-    pub fn withdraw(&mut self, key: &K) -> Held {
-        let Some(held) = self.held.remove(key) else {
-            return Held::default();
+    pub fn withdraw(&mut self, key: &K) -> WorkloadReservations {
+        let Some(held) = self.workloads.remove(key) else {
+            return WorkloadReservations::default();
         };
-        let replica = Replica::new(held.requirements.as_ref());
-        for (cluster, share) in &held.shares {
-            self.count(cluster, &replica, share.counted - share.replicas);
+        let replica = ReplicaRequests::new(held.requirements.as_ref());
+        for (cluster, reservation) in &held.reservations {
+            self.adjust_reserved(
+                cluster,
+                &replica,
+                reservation.counted - reservation.replicas,
+            );
         }
         for group in &held.groups {
             if let Some(members) = self.members.get_mut(group) {
@@ -182,23 +187,23 @@ impl<K: Clone + Eq + Hash + Ord> Occupancy<K> {
     /// Returns the effect of the tracked workloads on one that was withdrawn or has not been added yet.
     pub fn others(
         &self,
-        held: &Held,
+        held: &WorkloadReservations,
         namespace: &str,
-        wanted: Option<&WorkloadAffinityGroups>,
-    ) -> Others {
-        let mut others = Others {
+        affinity_groups: Option<&WorkloadAffinityGroups>,
+    ) -> OtherWorkloads {
+        let mut others = OtherWorkloads {
             taken: Arc::clone(&self.taken),
-            ..Others::default()
+            ..OtherWorkloads::default()
         };
-        for (cluster, share) in &held.shares {
-            let unreported = share.seen.min(share.replicas) - share.counted;
+        for (cluster, reservation) in &held.reservations {
+            let unreported = reservation.seen.min(reservation.replicas) - reservation.counted;
             if unreported > 0 {
                 others.unreported.insert(Arc::clone(cluster), unreported);
             }
         }
-        for group in groups(namespace, wanted) {
+        for group in groups(namespace, affinity_groups) {
             for member in self.members.get(&group).into_iter().flatten() {
-                let Some(member) = self.held.get(member) else {
+                let Some(member) = self.workloads.get(member) else {
                     continue;
                 };
                 if group.2 {
@@ -217,7 +222,7 @@ impl<K: Clone + Eq + Hash + Ord> Occupancy<K> {
 
     /// Returns whether a workload has a reservation or belongs to a group.
     pub fn remembers(&self, key: &K) -> bool {
-        self.held.contains_key(key)
+        self.workloads.contains_key(key)
     }
 
     /// Returns a counter that increases whenever reserved capacity is released.
@@ -228,7 +233,7 @@ impl<K: Clone + Eq + Hash + Ord> Occupancy<K> {
     /// Removes a deleted workload. Returns the other members of its groups, which must be rescheduled.
     pub fn remove(&mut self, key: &K) -> Vec<K> {
         let held = self.withdraw(key);
-        self.freed += u64::from(!held.shares.is_empty());
+        self.freed += u64::from(!held.reservations.is_empty());
         let members = held
             .groups
             .iter()
@@ -239,109 +244,128 @@ impl<K: Clone + Eq + Hash + Ord> Occupancy<K> {
 
     /// Adds a workload with its current placement; `before` is its withdrawn entry. If its clusters or groups changed,
     /// returns the other members of its groups, which must be rescheduled.
-    pub fn put(&mut self, key: &K, before: Held, holding: &Holding<'_>, now: i64) -> Vec<K> {
-        let Held {
-            mut shares,
+    pub fn put(
+        &mut self,
+        key: &K,
+        before: WorkloadReservations,
+        placement: &WorkloadPlacement<'_>,
+        now: i64,
+    ) -> Vec<K> {
+        let WorkloadReservations {
+            mut reservations,
             clusters: was,
             groups: had,
             ..
         } = before;
-        let mut held = Held {
-            requirements: holding.requirements.cloned(),
-            groups: groups(holding.namespace, holding.groups),
-            ..Held::default()
+        let mut held = WorkloadReservations {
+            requirements: placement.requirements.cloned(),
+            groups: groups(placement.namespace, placement.groups),
+            ..WorkloadReservations::default()
         };
-        let mut is_less = false;
-        for copy in holding.copies {
+        let mut scaled_down = false;
+        for copy in placement.copies {
             if !held.groups.is_empty() {
                 held.clusters.insert(copy.cluster.into());
             }
-            let known = shares.remove_entry(copy.cluster);
+            let known = reservations.remove_entry(copy.cluster);
             if known.is_none() && copy.seen >= copy.replicas {
                 continue;
             }
-            let (cluster, mut share) = known.unwrap_or_else(|| {
-                let share = Share {
+            let (cluster, mut reservation) = known.unwrap_or_else(|| {
+                let reservation = Reservation {
                     replicas: copy.replicas,
                     counted: copy.seen,
                     seen: copy.seen,
-                    since: now,
-                    begun: now,
+                    observed_at: now,
+                    reserved_at: now,
                 };
-                (copy.cluster.into(), share)
+                (copy.cluster.into(), reservation)
             });
-            if copy.replicas > share.replicas {
-                share.begun = now;
+            if copy.replicas > reservation.replicas {
+                reservation.reserved_at = now;
             }
-            is_less |= copy.replicas < share.replicas;
-            share.replicas = copy.replicas;
-            if copy.seen != share.seen {
-                share.seen = copy.seen;
-                share.since = now;
-                share.counted = share.counted.min(copy.seen);
+            scaled_down |= copy.replicas < reservation.replicas;
+            reservation.replicas = copy.replicas;
+            if copy.seen != reservation.seen {
+                reservation.seen = copy.seen;
+                reservation.observed_at = now;
+                reservation.counted = reservation.counted.min(copy.seen);
             }
-            if !share.is_over() {
-                held.shares.insert(cluster, share);
+            if !reservation.is_released() {
+                held.reservations.insert(cluster, reservation);
             }
         }
         // Any remaining reservations are in clusters that the workload has left.
-        self.freed += u64::from(is_less || !shares.is_empty());
+        self.freed += u64::from(scaled_down || !reservations.is_empty());
         let moved = held.clusters != was || held.groups != had;
-        let mut concerned = BTreeSet::new();
+        let mut affected = BTreeSet::new();
         for group in held.groups.iter().filter(|_| moved) {
             let members = self.members.get(group);
-            concerned.extend(members.into_iter().flatten().cloned());
+            affected.extend(members.into_iter().flatten().cloned());
         }
         self.insert(key, held);
-        concerned.into_iter().collect()
+        affected.into_iter().collect()
     }
 
-    fn insert(&mut self, key: &K, held: Held) {
-        let replica = Replica::new(held.requirements.as_ref());
-        for (cluster, share) in &held.shares {
-            self.count(cluster, &replica, share.replicas - share.counted);
+    fn insert(&mut self, key: &K, held: WorkloadReservations) {
+        let replica = ReplicaRequests::new(held.requirements.as_ref());
+        for (cluster, reservation) in &held.reservations {
+            self.adjust_reserved(
+                cluster,
+                &replica,
+                reservation.replicas - reservation.counted,
+            );
         }
         for group in &held.groups {
             let members = self.members.entry(group.clone()).or_default();
             members.insert(key.clone());
         }
-        if !held.shares.is_empty() || !held.groups.is_empty() {
-            self.held.insert(key.clone(), held);
+        if !held.reservations.is_empty() || !held.groups.is_empty() {
+            self.workloads.insert(key.clone(), held);
         }
     }
 
     /// Releases reservations that have expired or that resource summaries now include, at most once per second. Returns
     /// whether any reservation remains. `reported` returns the time at which a cluster's summary last changed.
     pub fn settle(&mut self, now: i64, reported: impl Fn(&str) -> Option<i64>) -> bool {
-        if now == self.settled {
+        if now == self.last_release {
             return !self.taken.is_empty();
         }
-        self.settled = now;
+        self.last_release = now;
         let mut freed = Vec::new();
-        self.held.retain(|_, held| {
+        self.workloads.retain(|_, held| {
             let requirements = held.requirements.as_ref();
-            held.shares.retain(|cluster, share| {
-                let before = share.counted;
+            held.reservations.retain(|cluster, reservation| {
+                let before = reservation.counted;
                 // The summary matters only if some observed replicas are not counted yet.
-                let reported = (share.seen != before).then(|| reported(cluster));
-                share.settle(now, reported.flatten());
-                if share.counted != before {
-                    let replicas = before - share.counted;
+                let reported = (reservation.seen != before).then(|| reported(cluster));
+                reservation.release(now, reported.flatten());
+                if reservation.counted != before {
+                    let replicas = before - reservation.counted;
                     freed.push((Arc::clone(cluster), requirements.cloned(), replicas));
                 }
-                !share.is_over()
+                !reservation.is_released()
             });
-            !held.shares.is_empty() || !held.groups.is_empty()
+            !held.reservations.is_empty() || !held.groups.is_empty()
         });
         self.freed += u64::from(!freed.is_empty());
         for (cluster, requirements, replicas) in freed {
-            self.count(&cluster, &Replica::new(requirements.as_ref()), replicas);
+            self.adjust_reserved(
+                &cluster,
+                &ReplicaRequests::new(requirements.as_ref()),
+                replicas,
+            );
         }
         !self.taken.is_empty()
     }
 
     /// Adds replicas to a cluster's reserved capacity, or releases them if the count is negative.
-    fn count(&mut self, cluster: &Arc<str>, replica: &Replica<'_>, replicas: i64) {
+    fn adjust_reserved(
+        &mut self,
+        cluster: &Arc<str>,
+        replica: &ReplicaRequests<'_>,
+        replicas: i64,
+    ) {
         let all = Arc::make_mut(&mut self.taken);
         let taken = all.entry(Arc::clone(cluster)).or_default();
         taken.add(replica, replicas);
@@ -361,57 +385,57 @@ mod tests {
         serde_json::from_value(json!({"resourceRequest": {"cpu": cpu}})).unwrap()
     }
 
-    fn pods(occupancy: &Occupancy<u8>, cluster: &str) -> i64 {
-        let taken = occupancy.taken.get(cluster);
-        taken.map_or(0, Taken::pods)
+    fn pods(tracker: &ReservationTracker<u8>, cluster: &str) -> i64 {
+        let taken = tracker.taken.get(cluster);
+        taken.map_or(0, ReservedCapacity::pods)
     }
 
-    struct World {
-        occupancy: Occupancy<u8>,
+    struct Fixture {
+        tracker: ReservationTracker<u8>,
         reported: Option<i64>,
     }
 
-    impl World {
+    impl Fixture {
         fn put(&mut self, key: u8, now: i64, copies: &[(&str, i64, i64)]) {
             let copies: Vec<_> = copies
                 .iter()
-                .map(|&(cluster, replicas, seen)| Copy {
+                .map(|&(cluster, replicas, seen)| ClusterReplicas {
                     cluster,
                     replicas,
                     seen,
                 })
                 .collect();
             let requirements = needs("500m");
-            let holding = Holding {
+            let placement = WorkloadPlacement {
                 namespace: "shop",
                 groups: None,
                 requirements: Some(&requirements),
                 copies: &copies,
             };
-            let before = self.occupancy.withdraw(&key);
-            self.occupancy.put(&key, before, &holding, now);
+            let before = self.tracker.withdraw(&key);
+            self.tracker.put(&key, before, &placement, now);
         }
 
         fn settle(&mut self, now: i64) -> i64 {
-            self.occupancy.settle(now, |_| self.reported);
-            pods(&self.occupancy, "a")
+            self.tracker.settle(now, |_| self.reported);
+            pods(&self.tracker, "a")
         }
     }
 
-    fn world() -> World {
-        World {
-            occupancy: Occupancy::default(),
+    fn fixture() -> Fixture {
+        Fixture {
+            tracker: ReservationTracker::default(),
             reported: None,
         }
     }
 
     #[test]
-    fn a_share_is_taken_until_it_is_in_the_report() {
-        let mut world = world();
+    fn capacity_is_reserved_until_the_summary_includes_it() {
+        let mut world = fixture();
         world.put(1, 0, &[("a", 4, 0)]);
         world.put(2, 0, &[("a", 2, 0), ("b", 1, 0)]);
         assert_eq!(world.settle(1), 6);
-        assert_eq!(pods(&world.occupancy, "b"), 1);
+        assert_eq!(pods(&world.tracker, "b"), 1);
         world.put(1, 2, &[("a", 4, 4)]);
         assert_eq!(world.settle(3), 6, "observed, but not in the summary");
         world.reported = Some(3);
@@ -420,18 +444,18 @@ mod tests {
         assert_eq!(world.settle(5), 2, "a newer summary has arrived");
         world.put(2, 6, &[("a", 2, 2)]);
         assert_eq!(world.settle(7), 2);
-        assert_eq!(pods(&world.occupancy, "b"), 0, "it left b");
+        assert_eq!(pods(&world.tracker, "b"), 0, "it left b");
         assert_eq!(
-            world.settle(6 + REPORTED),
+            world.settle(6 + REPORT_DELAY_SECONDS),
             0,
             "released although the summary is unchanged"
         );
-        assert!(world.occupancy.taken.is_empty() && world.occupancy.held.is_empty());
+        assert!(world.tracker.taken.is_empty() && world.tracker.workloads.is_empty());
     }
 
     #[test]
-    fn what_is_there_after_a_restart_takes_nothing_beside_the_report() {
-        let mut world = world();
+    fn running_replicas_reserve_nothing_after_a_restart() {
+        let mut world = fixture();
         world.put(1, 0, &[("a", 4, 4)]);
         assert_eq!(world.settle(1), 0);
         world.put(1, 2, &[("a", 6, 4)]);
@@ -441,9 +465,9 @@ mod tests {
     }
 
     #[test]
-    fn room_that_is_there_again_is_counted() {
-        let mut world = world();
-        let count = |world: &World| world.occupancy.freed();
+    fn releases_increase_the_counter() {
+        let mut world = fixture();
+        let count = |world: &Fixture| world.tracker.freed();
         world.put(1, 0, &[("a", 4, 0), ("b", 1, 0)]);
         world.put(2, 0, &[("a", 2, 0)]);
         world.put(1, 1, &[("a", 4, 0), ("b", 2, 0)]);
@@ -452,27 +476,27 @@ mod tests {
         assert_eq!(count(&world), 1, "scaled down");
         world.put(1, 1, &[("a", 3, 0)]);
         assert_eq!(count(&world), 2, "it left b");
-        world.occupancy.remove(&2);
+        world.tracker.remove(&2);
         assert_eq!(count(&world), 3, "deleted");
-        world.settle(LONGEST);
+        world.settle(RESERVATION_TTL_SECONDS);
         assert_eq!(count(&world), 4, "expired");
-        world.occupancy.remove(&1);
+        world.tracker.remove(&1);
         assert_eq!(count(&world), 4, "no reservation was left");
     }
 
     #[test]
-    fn what_is_never_made_is_given_up() {
-        let mut world = world();
+    fn reservations_of_unobserved_replicas_expire() {
+        let mut world = fixture();
         world.put(1, 0, &[("a", 4, 0)]);
-        assert!(world.occupancy.remembers(&1));
-        assert_eq!(world.settle(LONGEST - 1), 4);
-        assert_eq!(world.settle(LONGEST), 0);
-        assert!(!world.occupancy.remembers(&1));
+        assert!(world.tracker.remembers(&1));
+        assert_eq!(world.settle(RESERVATION_TTL_SECONDS - 1), 4);
+        assert_eq!(world.settle(RESERVATION_TTL_SECONDS), 0);
+        assert!(!world.tracker.remembers(&1));
     }
 
     #[test]
-    fn groups_are_of_a_namespace_and_are_told_when_a_member_moves() {
-        let mut occupancy = Occupancy::<u8>::default();
+    fn groups_are_namespaced_and_members_are_requeued_when_one_moves() {
+        let mut tracker = ReservationTracker::<u8>::default();
         let near = WorkloadAffinityGroups {
             affinity_group: "app=web".into(),
             anti_affinity_group: "tier=db".into(),
@@ -480,34 +504,34 @@ mod tests {
         let mut put = |key: u8, namespace: &str, clusters: &[&str]| {
             let copies: Vec<_> = clusters
                 .iter()
-                .map(|cluster| Copy {
+                .map(|cluster| ClusterReplicas {
                     cluster,
                     replicas: 0,
                     seen: 0,
                 })
                 .collect();
-            let holding = Holding {
+            let placement = WorkloadPlacement {
                 namespace,
                 groups: Some(&near),
                 requirements: None,
                 copies: &copies,
             };
-            let before = occupancy.withdraw(&key);
-            occupancy.put(&key, before, &holding, 0)
+            let before = tracker.withdraw(&key);
+            tracker.put(&key, before, &placement, 0)
         };
-        let nobody: [u8; 0] = [];
-        assert_eq!(put(1, "shop", &["a", "b"]), nobody);
+        let no_members: [u8; 0] = [];
+        assert_eq!(put(1, "shop", &["a", "b"]), no_members);
         assert_eq!(put(2, "shop", &["b", "c"]), [1]);
-        assert_eq!(put(2, "shop", &["b", "c"]), nobody, "nothing changed");
-        assert_eq!(put(3, "bank", &["d"]), nobody);
+        assert_eq!(put(2, "shop", &["b", "c"]), no_members, "nothing changed");
+        assert_eq!(put(3, "bank", &["d"]), no_members);
         assert_eq!(put(4, "shop", &[]), [1, 2]);
-        let held = occupancy.withdraw(&4);
-        let others = occupancy.others(&held, "shop", Some(&near));
+        let held = tracker.withdraw(&4);
+        let others = tracker.others(&held, "shop", Some(&near));
         let names =
             |names: &BTreeSet<Arc<str>>| names.iter().map(ToString::to_string).collect::<Vec<_>>();
         assert_eq!(others.near.as_ref().map(names), Some(vec!["b".to_owned()]));
         assert_eq!(names(&others.away), ["a", "b", "c"]);
-        let alone = occupancy.others(&held, "elsewhere", Some(&near));
+        let alone = tracker.others(&held, "elsewhere", Some(&near));
         assert_eq!((alone.near, alone.away.len()), (None, 0));
     }
 }

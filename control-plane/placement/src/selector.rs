@@ -43,7 +43,7 @@ pub fn matches(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> b
         && requirements.into_iter().all(|part| {
             let values = part.values.as_deref().unwrap_or_default();
             let label = labels.get(&part.key).map(String::as_str);
-            is_of_labels(&part.operator)
+            is_label_operator(&part.operator)
                 && requirement(&part.operator, values, label) == Some(true)
                 && is_well_formed(&part.key, values)
         })
@@ -58,20 +58,20 @@ pub(crate) fn is_well_formed(key: &str, values: &[String]) -> bool {
 }
 
 /// Returns false for `Gt` and `Lt`, which only node selectors support.
-fn is_of_labels(operator: &str) -> bool {
+fn is_label_operator(operator: &str) -> bool {
     !matches!(operator, "Gt" | "Lt")
 }
 
 /// A conjunction of requirements, possibly from several selectors. An empty conjunction matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Requirements {
-    all: Vec<Part>,
+    all: Vec<Requirement>,
     /// Whether any requirement is malformed, in which case nothing matches.
-    unreadable: bool,
+    malformed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Part {
+struct Requirement {
     key: String,
     operator: String,
     values: Vec<String>,
@@ -84,7 +84,7 @@ impl Requirements {
         for part in selector.match_expressions.iter().flatten() {
             let values = part.values.as_deref().unwrap_or_default();
             requirements.require(&part.key, &part.operator, values);
-            requirements.unreadable |= !is_of_labels(&part.operator);
+            requirements.malformed |= !is_label_operator(&part.operator);
         }
         requirements
     }
@@ -105,8 +105,8 @@ impl Requirements {
 
     /// Adds a requirement from the fields of a `LabelSelectorRequirement` or a `NodeSelectorRequirement`.
     pub fn require(&mut self, key: &str, operator: &str, values: &[String]) {
-        self.unreadable |= requirement(operator, values, None).is_none();
-        self.all.push(Part {
+        self.malformed |= requirement(operator, values, None).is_none();
+        self.all.push(Requirement {
             key: key.to_owned(),
             operator: operator.to_owned(),
             values: values.to_vec(),
@@ -116,7 +116,7 @@ impl Requirements {
     /// Adds all requirements of `other`.
     pub fn and(&mut self, other: Self) {
         self.all.extend(other.all);
-        self.unreadable |= other.unreadable;
+        self.malformed |= other.malformed;
     }
 
     /// Returns whether the labels satisfy all requirements.
@@ -126,7 +126,7 @@ impl Requirements {
 
     /// Like [`Self::matches`], but looks labels up through a function.
     pub fn matches_by<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
-        !self.unreadable
+        !self.malformed
             && self.all.iter().all(|part| {
                 requirement(&part.operator, &part.values, label(&part.key)) == Some(true)
             })
@@ -185,7 +185,7 @@ mod tests {
     }
     /// `matches` and `Requirements::matches` must agree.
     #[test]
-    fn a_conjunction_is_its_selector() {
+    fn requirements_match_like_their_selector() {
         let labels = BTreeMap::from([("a".to_owned(), "1".to_owned())]);
         let table = [
             (serde_json::json!({}), true),

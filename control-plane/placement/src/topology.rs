@@ -58,8 +58,8 @@ impl Topology {
 
     /// Returns whether it is unknown if the cell's nodes have this label.
     pub fn is_unknown(&self, cell: &Cell, label: &str) -> bool {
-        let looked_at = cell.potential == 0 && self.labels.iter().any(|known| known == label);
-        !looked_at && !cell.labels.contains_key(label)
+        let is_reported = cell.potential == 0 && self.labels.iter().any(|known| known == label);
+        !is_reported && !cell.labels.contains_key(label)
     }
 
     /// Returns the number of pods that fit on nodes that an autoscaler could add.

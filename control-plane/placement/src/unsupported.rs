@@ -8,9 +8,10 @@ use evenkeel_shared::{
 };
 
 use crate::claim::is_template_kind;
+pub use crate::compat::unsupported::*;
 
 /// Returns the errors for which admission rejects a policy, in addition to schema validation.
-pub fn refused(spec: &PropagationSpec) -> Vec<FieldError> {
+pub fn admission_errors(spec: &PropagationSpec) -> Vec<FieldError> {
     let placement = &spec.placement;
     let mut errors = Vec::new();
     if spec.association {
@@ -31,7 +32,7 @@ pub fn refused(spec: &PropagationSpec) -> Vec<FieldError> {
             "OnViolation requires topologySpreadConstraints or inheritTopologySpreadConstraints",
         ));
     }
-    for (field, asked) in [
+    for (field, is_set) in [
         (
             "topologySpreadConstraints",
             !placement.topology_spread_constraints.is_empty(),
@@ -41,7 +42,7 @@ pub fn refused(spec: &PropagationSpec) -> Vec<FieldError> {
             placement.inherit_topology_spread_constraints,
         ),
     ] {
-        if duplicated && asked {
+        if duplicated && is_set {
             errors.push(FieldError::forbidden(
                 format!("spec.placement.{field}"),
                 "cannot be combined with replicaSchedulingType Duplicated, which gives every cluster all replicas",
@@ -50,7 +51,7 @@ pub fn refused(spec: &PropagationSpec) -> Vec<FieldError> {
     }
     // Inherited constraints do not conflict, because a template without any is divided by the policy's strategy.
     if !placement.topology_spread_constraints.is_empty() && !duplicated {
-        errors.extend(beside_a_spread(placement));
+        errors.extend(topology_spread_conflicts(placement));
     }
     errors
 }
@@ -63,7 +64,7 @@ fn is_duplicated(placement: &Placement) -> bool {
 }
 
 /// Returns errors for the fields that assign replicas to clusters, and so conflict with topology spread constraints.
-fn beside_a_spread(placement: &Placement) -> Vec<FieldError> {
+fn topology_spread_conflicts(placement: &Placement) -> Vec<FieldError> {
     let why = "cannot be combined with topology spread constraints, which already determine how many replicas each cluster gets";
     let mut paths = Vec::new();
     for (i, term) in placement.cluster_affinities.iter().enumerate() {
@@ -87,7 +88,7 @@ fn beside_a_spread(placement: &Placement) -> Vec<FieldError> {
 }
 
 /// Returns warnings, each with its field path, for settings that Karmada accepts and ignores.
-pub fn idle(spec: &PropagationSpec) -> Vec<String> {
+pub fn admission_warnings(spec: &PropagationSpec) -> Vec<String> {
     let placement = &spec.placement;
     let mut warnings = Vec::new();
     if let Some(strategy) = &placement.replica_scheduling {

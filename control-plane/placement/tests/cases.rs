@@ -4,11 +4,11 @@ use proptest::prelude::ProptestConfig;
 
 /// Runs `cases` cases, unless `PROPTEST_CASES` is set. Failures are not persisted: add a regression test instead.
 pub fn cases(cases: u32) -> ProptestConfig {
-    let asked = std::env::var("PROPTEST_CASES")
+    let from_env = std::env::var("PROPTEST_CASES")
         .ok()
-        .and_then(|asked| asked.parse().ok());
+        .and_then(|from_env| from_env.parse().ok());
     ProptestConfig {
-        cases: asked.unwrap_or(cases),
+        cases: from_env.unwrap_or(cases),
         failure_persistence: None,
         ..ProptestConfig::default()
     }

@@ -4,11 +4,11 @@
 use std::{collections::BTreeMap, fs::File, path::PathBuf};
 
 use evenkeel_placement::topology_spread::{
-    Incoming, Labels, Node, PlacedPod,
+    IncomingPod, Labels, Node, PlacedPod,
     affinity::{NodeAffinity, tolerates_all},
     axis::Axes,
-    defaults::{Applicable, Defaults, Owners},
-    filter::{Filter, Verdict},
+    defaults::{ApplicableConstraints, Defaults, Owners},
+    filter::{Filter, FilterResult},
     score::{Score, score},
     validate,
 };
@@ -175,7 +175,7 @@ impl Case {
         }
     }
 
-    fn applicable(&self) -> Applicable {
+    fn applicable(&self) -> ApplicableConstraints {
         let mut owners = Owners::default();
         let mut defaults = Defaults::default();
         if let Some(given) = &self.defaults {
@@ -224,11 +224,11 @@ impl Case {
             .topology_spread_constraints
             .as_deref()
             .unwrap_or_default();
-        Applicable::new(own, &self.meta.labels, &defaults, &owners)
+        ApplicableConstraints::new(own, &self.meta.labels, &defaults, &owners)
     }
 
     fn axes(&self) -> Axes {
-        let pod = Incoming {
+        let pod = IncomingPod {
             namespace: &self.meta.namespace,
             labels: &self.meta.labels,
             spec: &self.spec,
@@ -247,23 +247,23 @@ impl Case {
     }
 }
 
-fn word(verdict: Verdict) -> &'static str {
-    match verdict {
-        Verdict::Success => "Success",
-        Verdict::Unschedulable(_) => "Unschedulable",
-        Verdict::UnschedulableAndUnresolvable { .. } => "UnschedulableAndUnresolvable",
+fn status_code(result: FilterResult) -> &'static str {
+    match result {
+        FilterResult::Success => "Success",
+        FilterResult::Unschedulable(_) => "Unschedulable",
+        FilterResult::UnschedulableAndUnresolvable { .. } => "UnschedulableAndUnresolvable",
     }
 }
 
 /// Returns the filter results and scores in the format of the recordings.
-fn answer(case: &Case, axes: &Axes, rejected: &[bool]) -> Value {
+fn filter_and_score(case: &Case, axes: &Axes, rejected: &[bool]) -> Value {
     let filter = Filter::new(axes);
     let verdicts: Vec<_> = (0..case.nodes.len())
         .map(|node| {
             if rejected[node] {
                 "UnschedulableAndUnresolvable"
             } else {
-                word(filter.verdict(node))
+                status_code(filter.verdict(node))
             }
         })
         .collect();
@@ -286,7 +286,7 @@ fn answer(case: &Case, axes: &Axes, rejected: &[bool]) -> Value {
         .nodes
         .iter()
         .zip(&verdicts)
-        .map(|(node, &verdict)| (node.name.clone(), verdict.into()))
+        .map(|(node, &result)| (node.name.clone(), result.into()))
         .collect();
     serde_json::json!({
         "filter": filter, "scoreSkipped": skipped,
@@ -295,19 +295,19 @@ fn answer(case: &Case, axes: &Axes, rejected: &[bool]) -> Value {
 }
 
 #[test]
-fn filter_and_score_as_the_real_plugin() {
+fn filter_and_score_match_kube_scheduler() {
     let mut wrong = Vec::new();
     let cases = cases("filterScore");
     for recorded in &cases {
         let case = Case::new(recorded, "pod");
         let axes = case.axes();
         let expect = &recorded["expect"];
-        let alone = answer(&case, &axes, &vec![false; case.nodes.len()]);
-        let combined = answer(&case, &axes, &case.rejected());
-        let same = |answer: &Value, expect: &Value| {
+        let alone = filter_and_score(&case, &axes, &vec![false; case.nodes.len()]);
+        let combined = filter_and_score(&case, &axes, &case.rejected());
+        let same = |response: &Value, expect: &Value| {
             ["filter", "scoreSkipped", "score", "rawScore"]
                 .iter()
-                .all(|part| answer[part] == expect[part])
+                .all(|part| response[part] == expect[part])
         };
         if axes.hard.is_empty() != expect["preFilterSkipped"]
             || !same(&alone, expect)
@@ -329,7 +329,7 @@ fn filter_and_score_as_the_real_plugin() {
 }
 
 #[test]
-fn sequences_as_the_real_plugin() {
+fn sequences_match_kube_scheduler() {
     let mut wrong = Vec::new();
     let cases = cases("sequence");
     for recorded in &cases {
@@ -340,7 +340,7 @@ fn sequences_as_the_real_plugin() {
             let axes = case.axes();
             let filter = Filter::new(&axes);
             let feasible: Vec<_> = (0..case.nodes.len())
-                .filter(|&node| !rejected[node] && filter.verdict(node) == Verdict::Success)
+                .filter(|&node| !rejected[node] && filter.verdict(node) == FilterResult::Success)
                 .collect();
             counts.push(feasible.len());
             let scores = score(&axes, &feasible);
@@ -387,7 +387,7 @@ fn sequences_as_the_real_plugin() {
 }
 
 #[test]
-fn validation_as_the_real_api_server() {
+fn validation_matches_kube_apiserver() {
     let mut wrong = Vec::new();
     let cases = cases("validation");
     for recorded in &cases {

@@ -4,23 +4,26 @@ use evenkeel_placement::fleet::ClusterView;
 
 /// The templates that a change of one cluster affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
+pub enum AffectedTemplates {
     /// The cluster is new or may have become eligible, so any template may now be scheduled to it.
-    Everybody,
+    All,
     /// The cluster was deleted or became less eligible, which affects only the templates that have a Work in it.
-    Holders,
+    PlacedInCluster,
 }
 
 /// Compares two states of a cluster. `None` means that the cluster does not exist in that state.
-pub fn reach(before: Option<&ClusterView>, after: Option<&ClusterView>) -> Reach {
+pub fn affected_templates(
+    before: Option<&ClusterView>,
+    after: Option<&ClusterView>,
+) -> AffectedTemplates {
     let (Some(before), Some(after)) = (before, after) else {
         return if after.is_some() {
-            Reach::Everybody
+            AffectedTemplates::All
         } else {
-            Reach::Holders
+            AffectedTemplates::PlacedInCluster
         };
     };
-    let has_less = before.ready >= after.ready
+    let is_no_more_eligible = before.ready >= after.ready
         && before.terminating <= after.terminating
         && before.taints.iter().all(|taint| {
             let mut taints = after.taints.iter();
@@ -36,10 +39,10 @@ pub fn reach(before: Option<&ClusterView>, after: Option<&ClusterView>) -> Reach
         taints: before.taints.clone(),
         ..after.clone()
     };
-    if has_less && rest.is_alike(before) {
-        Reach::Holders
+    if is_no_more_eligible && rest.is_alike(before) {
+        AffectedTemplates::PlacedInCluster
     } else {
-        Reach::Everybody
+        AffectedTemplates::All
     }
 }
 
@@ -50,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_nothing_there_hears_only_of_what_is_offered() {
+    fn only_a_more_eligible_cluster_affects_all_templates() {
         let cluster = |ready: bool, taints: &[&str], region: &str| ClusterView {
             name: "a".into(),
             region: region.into(),
@@ -65,40 +68,60 @@ mod tests {
                 .collect(),
             ..ClusterView::default()
         };
-        let well = cluster(true, &[], "eu");
-        let silent = cluster(false, &["unreachable"], "eu");
+        let healthy = cluster(true, &[], "eu");
+        let unreachable = cluster(false, &["unreachable"], "eu");
         let cordoned = cluster(true, &["cordon"], "eu");
         let elsewhere = cluster(false, &["unreachable"], "us");
-        let going = ClusterView {
+        let deleting = ClusterView {
             terminating: true,
-            ..well.clone()
+            ..healthy.clone()
         };
         for (name, before, after, expected) in [
-            ("joined", None, Some(&well), Reach::Everybody),
-            ("deleted", Some(&well), None, Reach::Holders),
-            ("terminating", Some(&well), Some(&going), Reach::Holders),
-            ("unreachable", Some(&well), Some(&silent), Reach::Holders),
-            ("Ready again", Some(&silent), Some(&well), Reach::Everybody),
+            ("joined", None, Some(&healthy), AffectedTemplates::All),
+            (
+                "deleted",
+                Some(&healthy),
+                None,
+                AffectedTemplates::PlacedInCluster,
+            ),
+            (
+                "terminating",
+                Some(&healthy),
+                Some(&deleting),
+                AffectedTemplates::PlacedInCluster,
+            ),
+            (
+                "unreachable",
+                Some(&healthy),
+                Some(&unreachable),
+                AffectedTemplates::PlacedInCluster,
+            ),
+            (
+                "Ready again",
+                Some(&unreachable),
+                Some(&healthy),
+                AffectedTemplates::All,
+            ),
             (
                 "it is cordoned",
-                Some(&well),
+                Some(&healthy),
                 Some(&cordoned),
-                Reach::Holders,
+                AffectedTemplates::PlacedInCluster,
             ),
             (
                 "another taint",
-                Some(&silent),
+                Some(&unreachable),
                 Some(&cordoned),
-                Reach::Everybody,
+                AffectedTemplates::All,
             ),
             (
                 "unreachable, and in another region",
-                Some(&well),
+                Some(&healthy),
                 Some(&elsewhere),
-                Reach::Everybody,
+                AffectedTemplates::All,
             ),
         ] {
-            assert_eq!(reach(before, after), expected, "{name}");
+            assert_eq!(affected_templates(before, after), expected, "{name}");
         }
     }
 }

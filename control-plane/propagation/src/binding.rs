@@ -15,7 +15,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 
 use super::{
     lazy,
-    template::{Facts, group_of},
+    template::{TemplateInfo, group_of},
 };
 
 /// The policy that claims a template.
@@ -31,12 +31,12 @@ pub struct Claim {
 
 /// The settings that a dependency inherits from the workloads that need it. If they differ, the setting that is on wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Inherited {
+pub struct InheritedSettings {
     pub preserve: bool,
     pub overwrite: bool,
 }
 
-impl Inherited {
+impl InheritedSettings {
     pub fn add(&mut self, dependent: &ResourceBindingSpec) {
         self.preserve |= dependent.preserve_resources_on_deletion == Some(true);
         self.overwrite |= dependent.conflict_resolution == Some(ConflictResolution::Overwrite);
@@ -99,14 +99,14 @@ fn label<'a>(binding: &'a ResourceBinding, key: &str) -> &'a str {
 }
 
 /// Returns the namespace and name of the policy that claims a binding. The namespace is empty for a cluster-wide policy.
-pub fn holder(binding: &ResourceBinding) -> Option<(&str, &str)> {
-    let notes = binding.metadata.annotations.as_ref()?;
-    let note = |key: &str| notes.get(key).map(String::as_str);
-    match note(well_known::CLUSTER_POLICY_NAME_ANNOTATION) {
+pub fn claiming_policy(binding: &ResourceBinding) -> Option<(&str, &str)> {
+    let annotations = binding.metadata.annotations.as_ref()?;
+    let lookup = |key: &str| annotations.get(key).map(String::as_str);
+    match lookup(well_known::CLUSTER_POLICY_NAME_ANNOTATION) {
         Some(name) => Some(("", name)),
         None => Some((
-            note(well_known::POLICY_NAMESPACE_ANNOTATION)?,
-            note(well_known::POLICY_NAME_ANNOTATION)?,
+            lookup(well_known::POLICY_NAMESPACE_ANNOTATION)?,
+            lookup(well_known::POLICY_NAME_ANNOTATION)?,
         )),
     }
 }
@@ -120,7 +120,7 @@ pub fn full_name((namespace, name): (&str, &str)) -> String {
 }
 
 /// Returns whether a binding refers to a template's group, kind, namespace and name.
-pub fn belongs(binding: &ResourceBinding, template: &Facts) -> bool {
+pub fn refers_to(binding: &ResourceBinding, template: &TemplateInfo) -> bool {
     let reference = &binding.spec.resource;
     reference.kind == template.kind
         && reference.name == template.name
@@ -129,14 +129,14 @@ pub fn belongs(binding: &ResourceBinding, template: &Facts) -> bool {
 }
 
 /// Returns whether a binding refers to this object, and not to a deleted object of the same name.
-pub fn is_made_for(binding: &ResourceBinding, template: &Facts) -> bool {
+pub fn is_bound_to(binding: &ResourceBinding, template: &TemplateInfo) -> bool {
     let uid = &binding.spec.resource.uid;
-    belongs(binding, template) && (uid.is_empty() || *uid == template.uid)
+    refers_to(binding, template) && (uid.is_empty() || *uid == template.uid)
 }
 
 /// Returns whether a binding is owned by a deleted template of the same name. A binding that was imported without its owner is
 /// not, and the template adopts it.
-pub fn has_former_owner(binding: &ResourceBinding, template: &Facts) -> bool {
+pub fn has_former_owner(binding: &ResourceBinding, template: &TemplateInfo) -> bool {
     let mut owners = binding.metadata.owner_references.iter().flatten();
     owners.any(|owner| owner.kind == template.kind && owner.uid != template.uid)
 }
@@ -145,20 +145,20 @@ pub fn has_former_owner(binding: &ResourceBinding, template: &Facts) -> bool {
 ///
 /// Labels, annotations and fields that other writers own are kept. The permanent ID is the UID of the template for which the
 /// binding was created, and survives a restore of both objects from a backup.
-pub fn wanted(
-    template: &Facts,
+pub fn desired(
+    template: &TemplateInfo,
     claim: &Claim,
-    standing: Option<&ResourceBinding>,
+    current: Option<&ResourceBinding>,
 ) -> ResourceBinding {
-    let mut binding = standing.cloned().unwrap_or_default();
+    let mut binding = current.cloned().unwrap_or_default();
     metadata(&mut binding.metadata, template, Some(claim));
     spec(&mut binding.spec, template, &claim.spec);
     binding
 }
 
 /// Returns the attached binding of a dependency that no policy claims. It follows the workloads that depend on it.
-pub fn attached(template: &Facts, standing: Option<&ResourceBinding>) -> ResourceBinding {
-    let mut binding = standing.cloned().unwrap_or_default();
+pub fn attached(template: &TemplateInfo, current: Option<&ResourceBinding>) -> ResourceBinding {
+    let mut binding = current.cloned().unwrap_or_default();
     metadata(&mut binding.metadata, template, None);
     spec(&mut binding.spec, template, &PropagationSpec::default());
     binding.spec.placement = None;
@@ -169,12 +169,16 @@ pub fn attached(template: &Facts, standing: Option<&ResourceBinding>) -> Resourc
 
 /// Returns the binding with its placement unchanged, for a template that is not scheduled again. If `claimed` is true, the
 /// binding keeps its policy's labels and annotations, so that no other policy can claim the template.
-pub fn kept(template: &Facts, standing: &ResourceBinding, claimed: bool) -> ResourceBinding {
-    let mut binding = standing.clone();
+pub fn with_current_placement(
+    template: &TemplateInfo,
+    current: &ResourceBinding,
+    claimed: bool,
+) -> ResourceBinding {
+    let mut binding = current.clone();
     if !claimed {
         unclaim(&mut binding.metadata);
     }
-    own(&mut binding.metadata, template);
+    set_common_metadata(&mut binding.metadata, template);
     binding.spec.resource = reference(template);
     binding
 }
@@ -190,17 +194,17 @@ fn unclaim(metadata: &mut ObjectMeta) {
     if let Some(labels) = &mut metadata.labels {
         labels.retain(|key, _| !POLICY_LABELS.contains(&key.as_str()));
     }
-    let notes = metadata.annotations.take().map(|mut notes| {
-        notes.retain(|key, _| !POLICY_ANNOTATIONS.contains(&key.as_str()));
-        notes
+    let annotations = metadata.annotations.take().map(|mut annotations| {
+        annotations.retain(|key, _| !POLICY_ANNOTATIONS.contains(&key.as_str()));
+        annotations
     });
     // The store drops an empty map, and the binding must equal what is read back.
-    metadata.annotations = notes.filter(|notes| !notes.is_empty());
+    metadata.annotations = annotations.filter(|annotations| !annotations.is_empty());
 }
 
-fn metadata(metadata: &mut ObjectMeta, template: &Facts, claim: Option<&Claim>) {
+fn metadata(metadata: &mut ObjectMeta, template: &TemplateInfo, claim: Option<&Claim>) {
     unclaim(metadata);
-    own(metadata, template);
+    set_common_metadata(metadata, template);
     let Some(claim) = claim else {
         return;
     };
@@ -229,7 +233,7 @@ fn metadata(metadata: &mut ObjectMeta, template: &Facts, claim: Option<&Claim>) 
 }
 
 /// Sets the metadata that does not depend on the policy: namespace, permanent ID, finalizer and owner reference.
-fn own(metadata: &mut ObjectMeta, template: &Facts) {
+fn set_common_metadata(metadata: &mut ObjectMeta, template: &TemplateInfo) {
     metadata.namespace = (!template.namespace.is_empty()).then(|| template.namespace.clone());
     metadata
         .labels
@@ -252,7 +256,7 @@ fn own(metadata: &mut ObjectMeta, template: &Facts) {
 }
 
 /// Omits the resourceVersion. Status aggregation changes it, so recording it would cause an endless loop of writes.
-fn reference(template: &Facts) -> ObjectReference {
+fn reference(template: &TemplateInfo) -> ObjectReference {
     ObjectReference {
         api_version: template.api_version.clone(),
         kind: template.kind.clone(),
@@ -264,21 +268,21 @@ fn reference(template: &Facts) -> ObjectReference {
 }
 
 /// Returns a template's workload affinity groups, each as `key=value` of a label. A template without the label has no group.
-pub fn groups(template: &Facts, placement: &Placement) -> Option<WorkloadAffinityGroups> {
-    let wanted = placement.workload_affinity.as_ref()?;
+pub fn groups(template: &TemplateInfo, placement: &Placement) -> Option<WorkloadAffinityGroups> {
+    let desired = placement.workload_affinity.as_ref()?;
     let group = |term: &Option<WorkloadAffinityTerm>| {
         let key = &term.as_ref()?.group_by_label_key;
         let value = template.labels.get(key)?;
         Some(format!("{key}={value}"))
     };
     let groups = WorkloadAffinityGroups {
-        affinity_group: group(&wanted.affinity).unwrap_or_default(),
-        anti_affinity_group: group(&wanted.anti_affinity).unwrap_or_default(),
+        affinity_group: group(&desired.affinity).unwrap_or_default(),
+        anti_affinity_group: group(&desired.anti_affinity).unwrap_or_default(),
     };
     (groups != WorkloadAffinityGroups::default()).then_some(groups)
 }
 
-fn spec(spec: &mut ResourceBindingSpec, template: &Facts, policy: &PropagationSpec) {
+fn spec(spec: &mut ResourceBindingSpec, template: &TemplateInfo, policy: &PropagationSpec) {
     spec.resource = reference(template);
     spec.replicas = template.replicas.unwrap_or_default();
     spec.replica_requirements.clone_from(&template.requirements);
@@ -323,16 +327,16 @@ const AFFINITY_ANNOTATION: &str = "placement.evenkeel.io/affinity";
 
 /// Returns the name of the affinity term that selected a binding's clusters, or an empty string.
 pub fn affinity_in_use(binding: &ResourceBinding) -> &str {
-    let notes = binding.metadata.annotations.as_ref();
-    let noted = notes.and_then(|notes| notes.get(AFFINITY_ANNOTATION));
+    let annotations = binding.metadata.annotations.as_ref();
+    let recorded = annotations.and_then(|annotations| annotations.get(AFFINITY_ANNOTATION));
     let status = binding.status.as_ref();
-    noted
+    recorded
         .or(status.map(|status| &status.scheduler_observed_affinity_name))
         .map_or("", String::as_str)
 }
 
 /// Records the affinity term that selected a binding's clusters. An empty name removes the record.
-pub fn chosen_by(binding: &mut ResourceBinding, affinity: &str) {
+pub fn set_affinity_in_use(binding: &mut ResourceBinding, affinity: &str) {
     let affinity = (!affinity.is_empty()).then(|| affinity.to_owned());
     annotate(binding, AFFINITY_ANNOTATION, affinity);
 }
@@ -355,21 +359,22 @@ pub fn annotate(binding: &mut ResourceBinding, key: &str, value: Option<String>)
 }
 
 /// Returns whether `rescheduleTriggeredAt` requests a rescheduling that has not happened yet.
-pub fn is_fresh_asked(binding: &ResourceBinding) -> bool {
-    let asked = binding.spec.reschedule_triggered_at.as_ref();
-    asked.is_some_and(|asked| {
-        let made = binding.metadata.annotations.as_ref();
-        let made = made.and_then(|notes| notes.get(well_known::RESCHEDULED_ANNOTATION));
-        made != Some(&asked.0.to_string())
+pub fn is_reschedule_requested(binding: &ResourceBinding) -> bool {
+    let requested = binding.spec.reschedule_triggered_at.as_ref();
+    requested.is_some_and(|requested| {
+        let handled = binding.metadata.annotations.as_ref();
+        let handled =
+            handled.and_then(|annotations| annotations.get(well_known::RESCHEDULED_ANNOTATION));
+        handled != Some(&requested.0.to_string())
     })
 }
 
 /// Records that the rescheduling requested by `rescheduleTriggeredAt`, if any, has happened.
-pub fn decided(binding: &mut ResourceBinding) {
-    if let Some(asked) = &binding.spec.reschedule_triggered_at {
-        let asked = asked.0.to_string();
-        let notes = binding.metadata.annotations.get_or_insert_default();
-        notes.insert(well_known::RESCHEDULED_ANNOTATION.to_owned(), asked);
+pub fn mark_rescheduled(binding: &mut ResourceBinding) {
+    if let Some(requested) = &binding.spec.reschedule_triggered_at {
+        let requested = requested.0.to_string();
+        let annotations = binding.metadata.annotations.get_or_insert_default();
+        annotations.insert(well_known::RESCHEDULED_ANNOTATION.to_owned(), requested);
     }
 }
 
@@ -385,7 +390,7 @@ pub fn is_suspended(spec: &ResourceBindingSpec, cluster: &str) -> bool {
 }
 
 /// Returns the annotations with which a Work and its manifest refer to their binding.
-pub fn references(namespace: &str, name: &str) -> BTreeMap<String, String> {
+pub fn binding_annotations(namespace: &str, name: &str) -> BTreeMap<String, String> {
     if namespace.is_empty() {
         [(well_known::CLUSTER_BINDING_NAME_ANNOTATION, name)]
             .map(owned)

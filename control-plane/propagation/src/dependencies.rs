@@ -21,7 +21,7 @@ pub struct Dependency {
 }
 
 /// The JSON pointers at which a pod volume can name a Secret.
-const SECRETS_OF_VOLUMES: [&str; 10] = [
+const VOLUME_SECRET_PATHS: [&str; 10] = [
     "/secret/secretName",
     "/azureFile/secretName",
     "/cephfs/secretRef/name",
@@ -74,17 +74,17 @@ pub fn dependencies(object: &Value) -> Option<Vec<Dependency>> {
         }
         _ => return None,
     };
-    let mut mentioned = BTreeSet::new();
+    let mut referenced = BTreeSet::new();
     if let Some(spec) = object.pointer(pod) {
-        of_pod(spec, &mut mentioned);
+        collect_pod_references(spec, &mut referenced);
     }
     // The member creates a claim of this name from the StatefulSet's `volumeClaimTemplates`.
     for claim in items(object, "/spec/volumeClaimTemplates") {
         let name = claim["metadata"]["name"].as_str().unwrap_or_default();
-        mentioned.remove(&("PersistentVolumeClaim", name));
+        referenced.remove(&("PersistentVolumeClaim", name));
     }
     Some(
-        mentioned
+        referenced
             .into_iter()
             .filter(|(_, name)| !name.is_empty())
             .map(|(kind, name)| named(kind, name))
@@ -97,10 +97,10 @@ fn items<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = &'a Value>
     list.into_iter().flatten()
 }
 
-fn of_pod<'a>(spec: &'a Value, mentioned: &mut BTreeSet<(&'static str, &'a str)>) {
+fn collect_pod_references<'a>(spec: &'a Value, referenced: &mut BTreeSet<(&'static str, &'a str)>) {
     let mut add = |kind: &'static str, at: &'a Value, pointer: &str| {
         if let Some(name) = at.pointer(pointer).and_then(Value::as_str) {
-            mentioned.insert((kind, name));
+            referenced.insert((kind, name));
         }
     };
     if spec["serviceAccountName"] != "default" {
@@ -122,7 +122,7 @@ fn of_pod<'a>(spec: &'a Value, mentioned: &mut BTreeSet<(&'static str, &'a str)>
         }
     }
     for volume in items(spec, "/volumes") {
-        for pointer in SECRETS_OF_VOLUMES {
+        for pointer in VOLUME_SECRET_PATHS {
             add("Secret", volume, pointer);
         }
         add("ConfigMap", volume, "/configMap/name");

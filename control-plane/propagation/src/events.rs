@@ -11,16 +11,16 @@ pub const SUCCEEDED: &str = "ScheduleBindingSucceed";
 pub const FAILED: &str = "ScheduleBindingFailed";
 
 /// The maximum length of an Event's message.
-const LONGEST: usize = 1024;
+const MAX_MESSAGE_CHARS: usize = 1024;
 
 /// An Event about a scheduling decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct News {
+pub struct SchedulingEvent {
     pub scheduled: bool,
     pub message: String,
 }
 
-impl News {
+impl SchedulingEvent {
     /// Returns the Event's reason.
     pub fn reason(&self) -> &'static str {
         if self.scheduled { SUCCEEDED } else { FAILED }
@@ -29,29 +29,33 @@ impl News {
 
 /// Returns an Event if the decision has a new placement or a new failure reason. A failure with only a new message gets none:
 /// its counts change whenever a cluster joins or leaves, and the `Scheduled` condition shows them.
-pub fn of(before: Option<&ResourceBindingStatus>, decision: &Decision) -> Option<News> {
-    let said = before.and_then(|status| condition::find(&status.conditions, well_known::SCHEDULED));
-    let is_known = said.is_some_and(|said| {
-        let same = said.reason == decision.reason;
-        same && (!decision.scheduled || said.message == decision.message)
+pub fn scheduling_event(
+    before: Option<&ResourceBindingStatus>,
+    decision: &Decision,
+) -> Option<SchedulingEvent> {
+    let previous =
+        before.and_then(|status| condition::find(&status.conditions, well_known::SCHEDULED));
+    let is_unchanged = previous.is_some_and(|previous| {
+        let same = previous.reason == decision.reason;
+        same && (!decision.scheduled || previous.message == decision.message)
     });
-    if is_known {
+    if is_unchanged {
         return None;
     }
     let mut message = decision.message.clone();
-    let against = decision.against();
-    if decision.scheduled && !against.is_empty() {
-        message = format!("{message} {against}");
+    let not_chosen = decision.against();
+    if decision.scheduled && !not_chosen.is_empty() {
+        message = format!("{message} {not_chosen}");
     }
-    Some(News {
+    Some(SchedulingEvent {
         scheduled: decision.scheduled,
-        message: message.chars().take(LONGEST).collect(),
+        message: message.chars().take(MAX_MESSAGE_CHARS).collect(),
     })
 }
 
 /// An event on a template, and on its binding if it has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Notice {
+pub struct TemplateEvent {
     /// The Event's reason, in CamelCase.
     pub reason: &'static str,
     pub message: String,
@@ -59,11 +63,11 @@ pub struct Notice {
     pub warning: bool,
 }
 
-impl Notice {
+impl TemplateEvent {
     pub fn warning(reason: &'static str, message: &str) -> Self {
         Self {
             reason,
-            message: message.chars().take(LONGEST).collect(),
+            message: message.chars().take(MAX_MESSAGE_CHARS).collect(),
             warning: true,
         }
     }
@@ -77,11 +81,11 @@ impl Notice {
 }
 
 /// Returns the warnings about problems that the binding's status did not show before.
-pub fn notices(
+pub fn problem_events(
     before: Option<&ResourceBindingStatus>,
     after: &ResourceBindingStatus,
     problems: &Problems,
-) -> Vec<Notice> {
+) -> Vec<TemplateEvent> {
     let message = |status: &ResourceBindingStatus, type_: &str| {
         condition::find(&status.conditions, type_).map(|found| found.message.clone())
     };
@@ -90,8 +94,8 @@ pub fn notices(
         (before.and_then(|before| message(before, type_)).as_ref() != Some(&after)).then_some(after)
     };
     let failed = changed(well_known::FULLY_APPLIED).filter(|_| problems.has_failure);
-    let failed = failed.map(|message| Notice::warning("ApplyFailed", &message));
-    let degraded =
-        changed(well_known::DEGRADED).map(|message| Notice::warning("PodsNotRunning", &message));
+    let failed = failed.map(|message| TemplateEvent::warning("ApplyFailed", &message));
+    let degraded = changed(well_known::DEGRADED)
+        .map(|message| TemplateEvent::warning("PodsNotRunning", &message));
     failed.into_iter().chain(degraded).collect()
 }

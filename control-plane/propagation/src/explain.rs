@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use evenkeel_placement::{
     decision::{
         Decision,
-        explanation::{Answer, Term, Verdict},
+        explanation::{ClusterOutcome, ClusterResult, TermResult},
     },
     topology_spread::explain::ConstraintReport,
 };
@@ -18,27 +18,27 @@ use evenkeel_shared::{
 };
 
 use super::{
-    binding::{full_name, holder},
+    binding::{claiming_policy, full_name},
     status,
     work::targets,
 };
 
 /// The maximum number of clusters that a group names. Its count includes all of them.
-const NAMED: usize = 1000;
+const MAX_NAMED_CLUSTERS: usize = 1000;
 
 /// Returns the spec of a binding's explanation.
 pub fn spec(binding: &ResourceBinding) -> ExplanationSpec {
     ExplanationSpec {
         resource: binding.spec.resource.clone(),
-        policy: holder(binding).map(full_name).unwrap_or_default(),
+        policy: claiming_policy(binding).map(full_name).unwrap_or_default(),
         replicas: binding.spec.replicas,
     }
 }
 
 /// Returns the explanation of a decision. `current` is the stored binding, and `desired` is the binding after the decision.
 pub fn status(
-    standing: &ResourceBinding,
-    wanted: &ResourceBinding,
+    current: &ResourceBinding,
+    desired: &ResourceBinding,
     decision: &Decision,
     fleet: usize,
 ) -> ExplanationStatus {
@@ -51,17 +51,17 @@ pub fn status(
         Some((last, tried)) => (Some(last), tried),
         None => (None, terms),
     };
-    let clusters = clusters(standing, wanted, last);
+    let clusters = clusters(current, desired, last);
     let shown: BTreeSet<&str> = clusters.iter().map(|one| one.name.as_str()).collect();
     let others = last.map(|term| {
         let others = term.clusters.iter();
         groups(others.filter(|one| !shown.contains(one.cluster.as_str())))
     });
-    let against = decision.against();
-    let summary = match against.as_str() {
+    let not_chosen = decision.against();
+    let summary = match not_chosen.as_str() {
         _ if !decision.scheduled => decision.message.clone(),
         "" => decision.message.clone(),
-        against => format!("{} {against}", decision.message),
+        not_chosen => format!("{} {not_chosen}", decision.message),
     };
     ExplanationStatus {
         scheduled: Some(decision.scheduled),
@@ -69,7 +69,7 @@ pub fn status(
         summary,
         fleet: count(fleet),
         others: others.unwrap_or_default(),
-        tried: tried.iter().map(refused).collect(),
+        tried: tried.iter().map(failed_term).collect(),
         constraints: last.map(spread).unwrap_or_default(),
         clusters,
     }
@@ -79,7 +79,7 @@ fn count(number: usize) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-fn refused(term: &Term) -> TermExplanation {
+fn failed_term(term: &TermResult) -> TermExplanation {
     TermExplanation {
         name: term.name.clone(),
         reason: term.refusal.clone().unwrap_or_default(),
@@ -88,24 +88,24 @@ fn refused(term: &Term) -> TermExplanation {
 }
 
 /// Returns the outcome's message without the leading `cluster(s)`, which only makes sense after a count.
-fn why(answer: &Answer) -> String {
-    let text = answer.text();
+fn outcome_reason(outcome: &ClusterOutcome) -> String {
+    let text = outcome.text();
     text.strip_prefix("cluster(s) ")
         .map_or(text.clone(), str::to_owned)
 }
 
-fn groups<'a>(verdicts: impl Iterator<Item = &'a Verdict>) -> Vec<ClusterGroup> {
-    let mut groups = BTreeMap::<&Answer, ClusterGroup>::new();
-    for verdict in verdicts {
+fn groups<'a>(results: impl Iterator<Item = &'a ClusterResult>) -> Vec<ClusterGroup> {
+    let mut groups = BTreeMap::<&ClusterOutcome, ClusterGroup>::new();
+    for result in results {
         let group = groups
-            .entry(&verdict.answer)
+            .entry(&result.answer)
             .or_insert_with(|| ClusterGroup {
-                reason: why(&verdict.answer),
+                reason: outcome_reason(&result.answer),
                 ..ClusterGroup::default()
             });
         group.count += 1;
-        if group.names.len() < NAMED {
-            group.names.push(verdict.cluster.clone());
+        if group.names.len() < MAX_NAMED_CLUSTERS {
+            group.names.push(result.cluster.clone());
         }
     }
     groups.into_values().collect()
@@ -113,59 +113,59 @@ fn groups<'a>(verdicts: impl Iterator<Item = &'a Verdict>) -> Vec<ClusterGroup> 
 
 /// Explains each cluster that is chosen, still has the workload, or is being evicted from.
 fn clusters(
-    standing: &ResourceBinding,
-    wanted: &ResourceBinding,
-    term: Option<&Term>,
+    current: &ResourceBinding,
+    desired: &ResourceBinding,
+    term: Option<&TermResult>,
 ) -> Vec<ClusterExplanation> {
-    let items = standing
+    let items = current
         .status
         .as_ref()
         .map(|status| status.aggregated_status.as_slice())
         .unwrap_or_default();
-    let seen = standing.status.as_ref().map(status::seen);
-    let seen: BTreeMap<&str, i64> = seen.into_iter().flatten().collect();
+    let running_replicas = current.status.as_ref().map(status::reported_replicas);
+    let running_replicas: BTreeMap<&str, i64> = running_replicas.into_iter().flatten().collect();
     let items: BTreeMap<&str, &AggregatedStatusItem> = items
         .iter()
         .map(|item| (item.cluster_name.as_str(), item))
         .collect();
-    let verdicts: BTreeMap<&str, &Verdict> = term
+    let results: BTreeMap<&str, &ClusterResult> = term
         .into_iter()
         .flat_map(|term| &term.clusters)
-        .map(|verdict| (verdict.cluster.as_str(), verdict))
+        .map(|result| (result.cluster.as_str(), result))
         .collect();
-    let chosen: BTreeMap<&str, i64> = wanted
+    let chosen: BTreeMap<&str, i64> = desired
         .spec
         .clusters
         .iter()
         .map(|target| (target.name.as_str(), i64::from(target.replicas)))
         .collect();
-    let mut names = targets(&wanted.spec);
+    let mut names = targets(&desired.spec);
     names.extend(items.keys());
-    names.extend(standing.spec.clusters.iter().map(|one| one.name.as_str()));
+    names.extend(current.spec.clusters.iter().map(|one| one.name.as_str()));
     let reason = |name: &str| {
-        let mut tasks = wanted.spec.graceful_eviction_tasks.iter();
+        let mut tasks = desired.spec.graceful_eviction_tasks.iter();
         if let Some(task) = tasks.find(|task| task.from_cluster == name) {
             return format!("being evicted: {}", task.message);
         }
         if chosen.contains_key(name) {
-            return match verdicts.get(name) {
-                Some(verdict) if !matches!(verdict.answer, Answer::Chosen(_)) => {
+            return match results.get(name) {
+                Some(result) if !matches!(result.answer, ClusterOutcome::Chosen(_)) => {
                     format!(
                         "kept from the last placement, but it {}",
-                        why(&verdict.answer)
+                        outcome_reason(&result.answer)
                     )
                 }
                 _ => "chosen".to_owned(),
             };
         }
-        if let Some(needing) = wanted.spec.required_by.iter().find(|one| {
+        if let Some(dependent) = desired.spec.required_by.iter().find(|one| {
             let mut clusters = one.clusters.iter();
             clusters.any(|target| target.name == name)
         }) {
-            return format!("required by binding {}", needing.name);
+            return format!("required by binding {}", dependent.name);
         }
-        match verdicts.get(name) {
-            Some(verdict) => format!("no longer chosen: it {}", why(&verdict.answer)),
+        match results.get(name) {
+            Some(result) => format!("no longer chosen: it {}", outcome_reason(&result.answer)),
             None => "no longer chosen".to_owned(),
         }
     };
@@ -174,9 +174,9 @@ fn clusters(
         .map(|name| ClusterExplanation {
             name: name.to_owned(),
             replicas: chosen.get(name).copied().unwrap_or(0),
-            running: seen.get(name).copied(),
+            running: running_replicas.get(name).copied(),
             health: items.get(name).and_then(|item| item.health.clone()),
-            room: verdicts.get(name).and_then(|verdict| verdict.room),
+            room: results.get(name).and_then(|result| result.room),
             reason: reason(name),
         })
         .collect()
@@ -194,7 +194,7 @@ pub fn add_problems(status: &mut ExplanationStatus, problems: &status::Problems)
     }
 }
 
-fn spread(term: &Term) -> Vec<SpreadExplanation> {
+fn spread(term: &TermResult) -> Vec<SpreadExplanation> {
     let skew = |report: &ConstraintReport| Skew {
         minimum: report.minimum,
         skew: report.skew,

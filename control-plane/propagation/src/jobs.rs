@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use super::{
     binding::{annotate, annotation},
     prune::prune,
-    work::wanted_in,
+    work::desired_clusters,
 };
 
 /// On a binding, until the whole Job has finished: the [`Outcome`] by cluster, as JSON.
@@ -32,7 +32,7 @@ const FINISHED_ANNOTATION: &str = "propagation.evenkeel.io/finished-in";
 /// On a Work: its share of the completions before overrides.
 pub const SHARE_ANNOTATION: &str = "propagation.evenkeel.io/completions";
 /// More outcomes would not fit into an annotation. The Works still hold the others.
-const MOST_OUTCOMES: usize = 1000;
+const MAX_OUTCOMES: usize = 1000;
 
 /// How a Job ended in one cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -85,8 +85,9 @@ fn outcomes(binding: &ResourceBinding) -> BTreeMap<String, Outcome> {
 
 fn share(work: &Work) -> Option<i64> {
     let annotations = work.metadata.annotations.as_ref();
-    let noted = annotations.and_then(|all| all.get(SHARE_ANNOTATION)?.parse().ok());
-    noted.or_else(|| completions::wanted(work.spec.workload.manifests.first()?).ok()?)
+    let recorded = annotations.and_then(|all| all.get(SHARE_ANNOTATION)?.parse().ok());
+    recorded
+        .or_else(|| completions::desired_completions(work.spec.workload.manifests.first()?).ok()?)
 }
 
 /// Returns whether a template is a Job that has finished.
@@ -125,7 +126,7 @@ pub fn record(binding: &mut ResourceBinding, template: &Value, works: &BTreeMap<
         })
     };
     for (cluster, work) in works.iter().filter(|(_, work)| is_of_this_job(work)) {
-        if let Some(outcome) = Outcome::of(work).filter(|_| outcomes.len() < MOST_OUTCOMES) {
+        if let Some(outcome) = Outcome::of(work).filter(|_| outcomes.len() < MAX_OUTCOMES) {
             outcomes.entry(cluster.clone()).or_insert(outcome);
         }
     }
@@ -136,18 +137,18 @@ pub fn record(binding: &mut ResourceBinding, template: &Value, works: &BTreeMap<
 
 /// Keeps the manifest of a Job's Work in two cases. A finished Job would run again under another name. And a manifest that
 /// differs only in what is pruned is not worth an apply, since an older agent can apply a Job only once.
-pub fn keep_manifest(work: &mut Work, standing: &Work) {
-    let wanted = work.spec.workload.manifests.first_mut();
-    let Some((wanted, stands)) = wanted.zip(standing.spec.workload.manifests.first()) else {
+pub fn keep_manifest(work: &mut Work, current: &Work) {
+    let desired = work.spec.workload.manifests.first_mut();
+    let Some((desired, existing)) = desired.zip(current.spec.workload.manifests.first()) else {
         return;
     };
-    if !is_job(stands) {
+    if !is_job(existing) {
         return;
     }
     let is_renamed = ["namespace", "name"]
         .iter()
-        .any(|field| wanted["metadata"][field] != stands["metadata"][field]);
-    let mut pruned = stands.clone();
+        .any(|field| desired["metadata"][field] != existing["metadata"][field]);
+    let mut pruned = existing.clone();
     prune(&mut pruned);
     let listed = well_known::MANAGED_ANNOTATIONS_ANNOTATION;
     if let Some(annotations) = pruned
@@ -156,11 +157,11 @@ pub fn keep_manifest(work: &mut Work, standing: &Work) {
     {
         annotations.insert(
             listed.to_owned(),
-            wanted["metadata"]["annotations"][listed].clone(),
+            desired["metadata"]["annotations"][listed].clone(),
         );
     }
-    if pruned == *wanted || (is_renamed && Outcome::of(standing).is_some()) {
-        wanted.clone_from(stands);
+    if pruned == *desired || (is_renamed && Outcome::of(current).is_some()) {
+        desired.clone_from(existing);
     }
 }
 
@@ -169,9 +170,9 @@ pub fn keep_whole(decision: &mut Decision, binding: &ResourceBindingSpec) {
     if decision.clusters.len() < 2 || !is_divided(binding, &decision.clusters) {
         return;
     }
-    let has_it = |name: &str| binding.clusters.iter().any(|target| target.name == name);
+    let is_target = |name: &str| binding.clusters.iter().any(|target| target.name == name);
     let clusters = decision.clusters.iter();
-    let chosen = clusters.min_by_key(|target| (!has_it(&target.name), -target.replicas));
+    let chosen = clusters.min_by_key(|target| (!is_target(&target.name), -target.replicas));
     let whole = chosen.map(|target| TargetCluster {
         replicas: binding.replicas,
         ..target.clone()
@@ -218,13 +219,13 @@ pub fn assign(
         return assignment;
     }
     let (spec, outcomes) = (&binding.spec, outcomes(binding));
-    let wanted = wanted_in(spec);
+    let desired = desired_clusters(spec);
     let live = works.iter();
     let live: BTreeMap<&str, &Work> = live
         .filter(|(_, work)| work.metadata.deletion_timestamp.is_none())
         .map(|(cluster, work)| (cluster.as_str(), work))
         .collect();
-    let total = completions::wanted(template).ok().flatten();
+    let total = completions::desired_completions(template).ok().flatten();
     let total = total.filter(|_| !is_indexed(template));
     if total.is_some() {
         let shares = live.iter();
@@ -251,7 +252,7 @@ pub fn assign(
         // Each cluster runs the whole Job, so the replacement of a cluster that has finished it has nothing to do.
         let replaced = outcomes
             .keys()
-            .filter(|name| !wanted.contains(name.as_str()));
+            .filter(|name| !desired.contains(name.as_str()));
         let replacements = joining.into_iter().take(replaced.count());
         assignment
             .idle
@@ -262,7 +263,7 @@ pub fn assign(
     let unfinished = unfinished.filter(|(name, _)| !outcomes.contains_key(*name));
     let (staying, leaving): (Vec<_>, Vec<_>) = unfinished
         .map(|(name, share)| (name.clone(), *share))
-        .partition(|(name, _)| wanted.contains(name.as_str()));
+        .partition(|(name, _)| desired.contains(name.as_str()));
     let covered = staying.iter().map(|(_, share)| *share);
     let covered = covered.chain(outcomes.values().map(|outcome| outcome.share));
     let mut rest = covered.fold(total, i64::saturating_sub).max(0);

@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use super::{
     binding::{Claim, annotation},
-    template::Facts,
+    template::TemplateInfo,
 };
 
 /// On a binding: the generation of the template when a `Lazy` policy last saw it. It is used if the digest is missing.
@@ -46,31 +46,31 @@ pub fn is_lazy(claim: &Claim) -> bool {
 pub fn defer(
     claim: &mut Claim,
     object: Option<&Value>,
-    template: &Facts,
-    standing: &ResourceBinding,
+    template: &TemplateInfo,
+    current: &ResourceBinding,
 ) {
     if !is_lazy(claim) {
         return;
     }
-    let is_unchanged = match annotation(standing, DIGEST_ANNOTATION).zip(object) {
+    let is_unchanged = match annotation(current, DIGEST_ANNOTATION).zip(object) {
         Some((seen, object)) => seen == digest(object),
-        None => annotation(standing, GENERATION_ANNOTATION)
+        None => annotation(current, GENERATION_ANNOTATION)
             .is_none_or(|seen| seen == template.generation.to_string()),
     };
     if !is_unchanged {
         return;
     }
-    let has = &standing.spec;
+    let applied = &current.spec;
     let spec = &mut claim.spec;
-    spec.placement = has.placement.clone().unwrap_or_default();
-    spec.propagate_deps = has.propagate_deps;
-    spec.scheduler_name.clone_from(&has.scheduler_name);
-    spec.failover.clone_from(&has.failover);
+    spec.placement = applied.placement.clone().unwrap_or_default();
+    spec.propagate_deps = applied.propagate_deps;
+    spec.scheduler_name.clone_from(&applied.scheduler_name);
+    spec.failover.clone_from(&applied.failover);
     spec.conflict_resolution
-        .clone_from(&has.conflict_resolution);
-    spec.preserve_resources_on_deletion = has.preserve_resources_on_deletion;
-    spec.suspension = has.suspension.as_ref().map(|held| Suspension {
-        dispatching: held.dispatching,
-        dispatching_on_clusters: held.dispatching_on_clusters.clone(),
+        .clone_from(&applied.conflict_resolution);
+    spec.preserve_resources_on_deletion = applied.preserve_resources_on_deletion;
+    spec.suspension = applied.suspension.as_ref().map(|suspension| Suspension {
+        dispatching: suspension.dispatching,
+        dispatching_on_clusters: suspension.dispatching_on_clusters.clone(),
     });
 }

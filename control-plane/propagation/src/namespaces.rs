@@ -17,12 +17,12 @@ use serde_json::Value;
 
 use super::{
     overrides,
-    overrides::{Applied, OverrideError},
+    overrides::{AppliedOverrides, OverrideError},
     prune::prune,
     skipped::SkippedNamespaces,
-    work::{derived_id, stamped},
+    work::{derived_id, with_tracking_metadata},
 };
-use crate::plan::{Action, Step};
+use crate::plan::{Action, PlannedAction};
 
 /// On a Work: the name of the Namespace that it delivers.
 pub const NAMESPACE_ANNOTATION: &str = "propagation.evenkeel.io/namespace";
@@ -33,7 +33,7 @@ pub fn is_propagated(name: &str, skipped: &SkippedNamespaces) -> bool {
 }
 
 /// Calls [`is_propagated`] with the default of `--skipped-propagating-namespaces`.
-pub fn follows(name: &str) -> bool {
+pub fn is_propagated_by_default(name: &str) -> bool {
     is_propagated(name, &SkippedNamespaces::default())
 }
 
@@ -49,79 +49,79 @@ pub fn is_placed_in(placement: &Placement, cluster: &ClusterView) -> bool {
 }
 
 /// Returns whether a Work delivers this Namespace.
-pub fn carries(work: &Work, namespace: &str) -> bool {
+pub fn delivers(work: &Work, namespace: &str) -> bool {
     work.metadata
         .annotations
         .as_ref()
-        .and_then(|notes| notes.get(NAMESPACE_ANNOTATION))
+        .and_then(|annotations| annotations.get(NAMESPACE_ANNOTATION))
         .is_some_and(|name| name == namespace)
 }
 
 /// The failure of an override policy on a Namespace in one cluster.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Misfit {
+pub struct OverrideFailure {
     pub cluster: String,
     pub error: OverrideError,
     /// Whether the Namespace is delivered without this policy.
-    pub left_out: bool,
+    pub skipped_policy: bool,
 }
 
 /// The writes and the override failures for one Namespace.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Wanted {
-    pub steps: Vec<Step>,
-    pub misfits: Vec<Misfit>,
+pub struct NamespacePlan {
+    pub steps: Vec<PlannedAction>,
+    pub failures: Vec<OverrideFailure>,
 }
 
 /// Plans the Works of one Namespace. `targets` are the clusters that need it, `works` are its current Works by cluster, and
 /// `overrides` are the ClusterOverridePolicies that select it, in the order in which they apply.
-pub fn decide(
+pub fn plan_namespace(
     namespace: Option<&Value>,
-    wanted: &BTreeMap<String, Arc<ClusterView>>,
+    targets: &BTreeMap<String, Arc<ClusterView>>,
     works: &BTreeMap<String, Work>,
     overrides: &[Arc<overrides::Policy>],
-) -> Wanted {
-    let living = namespace.filter(|object| object.pointer("/metadata/deletionTimestamp").is_none());
-    let (mut steps, mut misfits) = (Vec::new(), Vec::new());
+) -> NamespacePlan {
+    let live = namespace.filter(|object| object.pointer("/metadata/deletionTimestamp").is_none());
+    let (mut steps, mut failures) = (Vec::new(), Vec::new());
     for (cluster, work) in works {
-        let needed = living.is_some() && wanted.contains_key(cluster);
+        let needed = live.is_some() && targets.contains_key(cluster);
         if !needed && work.metadata.deletion_timestamp.is_none() {
             let action = Action::DeleteWork {
                 cluster: cluster.clone(),
             };
-            steps.push(Step {
+            steps.push(PlannedAction {
                 action,
                 reason: "the cluster does not need the namespace",
             });
         }
     }
-    let Some(object) = living else {
-        return Wanted { steps, misfits };
+    let Some(object) = live else {
+        return NamespacePlan { steps, failures };
     };
-    for (cluster, view) in wanted {
-        let standing = works.get(cluster);
-        if standing.is_some_and(|work| work.metadata.deletion_timestamp.is_some()) {
+    for (cluster, view) in targets {
+        let current = works.get(cluster);
+        if current.is_some_and(|work| work.metadata.deletion_timestamp.is_some()) {
             continue;
         }
-        let Some((copy, applied)) = overridden(object, view, overrides, &mut misfits) else {
+        let Some((copy, applied)) = overridden(object, view, overrides, &mut failures) else {
             // As for other kinds, a failed override leaves the existing Work unchanged.
             continue;
         };
-        let work = wanted_work(object, copy, &applied, cluster, standing);
+        let work = render_work(object, copy, &applied, cluster, current);
         let cluster = cluster.clone();
-        let action = match standing {
+        let action = match current {
             None => Action::CreateWork { cluster, work },
-            Some(standing) if standing.spec != work.spec || standing.metadata != work.metadata => {
+            Some(current) if current.spec != work.spec || current.metadata != work.metadata => {
                 Action::UpdateWork { cluster, work }
             }
             Some(_) => continue,
         };
-        steps.push(Step {
+        steps.push(PlannedAction {
             action,
             reason: "the cluster needs the namespace",
         });
     }
-    Wanted { steps, misfits }
+    NamespacePlan { steps, failures }
 }
 
 /// Returns the Namespace as overridden for a cluster, and the overrides that were applied.
@@ -132,37 +132,37 @@ fn overridden(
     object: &Value,
     view: &ClusterView,
     overrides: &[Arc<overrides::Policy>],
-    misfits: &mut Vec<Misfit>,
-) -> Option<(Value, Applied)> {
+    failures: &mut Vec<OverrideFailure>,
+) -> Option<(Value, AppliedOverrides)> {
     let mut pruned = object.clone();
     prune(&mut pruned);
-    let mut fitting: Vec<&overrides::Policy> = overrides.iter().map(Arc::as_ref).collect();
+    let mut applicable: Vec<&overrides::Policy> = overrides.iter().map(Arc::as_ref).collect();
     loop {
         let mut copy = pruned.clone();
-        let error = match overrides::apply(&mut copy, fitting.iter().copied(), view) {
+        let error = match overrides::apply(&mut copy, applicable.iter().copied(), view) {
             Ok(applied) => return Some((copy, applied)),
             Err(error) => error,
         };
-        let place = fitting.iter().position(|policy| {
+        let index = applicable.iter().position(|policy| {
             policy.name == error.policy
-                && policy.unread.is_none()
+                && policy.decode_error.is_none()
                 && policy.spec.resource_selectors.is_empty()
         });
-        misfits.push(Misfit {
+        failures.push(OverrideFailure {
             cluster: view.name.clone(),
             error,
-            left_out: place.is_some(),
+            skipped_policy: index.is_some(),
         });
-        fitting.remove(place?);
+        applicable.remove(index?);
     }
 }
 
-fn wanted_work(
+fn render_work(
     object: &Value,
     copy: Value,
-    applied: &Applied,
+    applied: &AppliedOverrides,
     cluster: &str,
-    standing: Option<&Work>,
+    current: Option<&Work>,
 ) -> Work {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     let namespace = names::execution_namespace(cluster);
@@ -171,21 +171,21 @@ fn wanted_work(
         well_known::WORK_ID_LABEL.to_owned(),
         derived_id(&format!("namespace/{name}"), cluster),
     )]);
-    let mut notes = BTreeMap::from([(
+    let mut manifest_annotations = BTreeMap::from([(
         well_known::CONFLICT_RESOLUTION_ANNOTATION.to_owned(),
         well_known::CONFLICT_ABORT.to_owned(),
     )]);
 
-    let mut work = standing.cloned().unwrap_or_default();
+    let mut work = current.cloned().unwrap_or_default();
     work.status = None;
     let metadata = &mut work.metadata;
     metadata.name = Some(work_name.clone());
     metadata.namespace = Some(namespace.clone());
     metadata.labels.get_or_insert_default().extend(ids.clone());
     let annotations = metadata.annotations.get_or_insert_default();
-    annotations.extend(notes.clone());
-    annotations.retain(|key, _| !overrides::NOTES.contains(&key.as_str()));
-    annotations.extend(overrides::notes(applied));
+    annotations.extend(manifest_annotations.clone());
+    annotations.retain(|key, _| !overrides::APPLIED_ANNOTATIONS.contains(&key.as_str()));
+    annotations.extend(overrides::applied_annotations(applied));
     annotations.insert(NAMESPACE_ANNOTATION.to_owned(), name.to_owned());
     let finalizers = metadata.finalizers.get_or_insert_default();
     if !finalizers
@@ -194,11 +194,16 @@ fn wanted_work(
     {
         finalizers.push(well_known::EXECUTION_FINALIZER.to_owned());
     }
-    notes.insert(well_known::WORK_NAMESPACE_ANNOTATION.to_owned(), namespace);
-    notes.insert(well_known::WORK_NAME_ANNOTATION.to_owned(), work_name);
+    manifest_annotations.insert(well_known::WORK_NAMESPACE_ANNOTATION.to_owned(), namespace);
+    manifest_annotations.insert(well_known::WORK_NAME_ANNOTATION.to_owned(), work_name);
     work.spec = WorkSpec {
         workload: WorkloadTemplate {
-            manifests: vec![stamped(copy, &object["metadata"], ids, notes)],
+            manifests: vec![with_tracking_metadata(
+                copy,
+                &object["metadata"],
+                ids,
+                manifest_annotations,
+            )],
         },
         suspend_dispatching: false,
         preserve_resources_on_deletion: true,
@@ -232,7 +237,7 @@ mod tests {
 
     /// A ClusterOverridePolicy that selects Namespaces must change them.
     #[test]
-    fn a_namespace_differs_as_cluster_wide_override_policies_say() {
+    fn cluster_override_policies_apply_to_namespaces() {
         let policy = |operator: &str, selectors: &Value| {
             let spec = json!({"resourceSelectors": selectors, "overrideRules": [{
                 "targetCluster": {"clusterNames": ["b"]},
@@ -241,15 +246,15 @@ mod tests {
             Arc::new(overrides::Policy {
                 namespace: String::new(),
                 name: "teams".into(),
-                unread: None,
+                decode_error: None,
                 spec: serde_json::from_value(spec).unwrap(),
             })
         };
-        let team = |step: &Step| match &step.action {
+        let team = |step: &PlannedAction| match &step.action {
             Action::CreateWork { cluster, work } => {
                 let manifest = &work.spec.workload.manifests[0];
                 let notes = work.metadata.annotations.as_ref().unwrap();
-                let is_noted = notes.contains_key(overrides::NOTES[0]);
+                let is_noted = notes.contains_key(overrides::APPLIED_ANNOTATIONS[0]);
                 let team = manifest["metadata"]["labels"]["team"].clone();
                 (cluster.clone(), team, is_noted)
             }
@@ -267,29 +272,29 @@ mod tests {
             ("mend", &namespaces, vec![blue("a")], Some(false)),
             ("mend", &everything, vec![blue("a"), blue("b")], Some(true)),
         ];
-        for (operator, selectors, expected, left_out) in table {
+        for (operator, selectors, expected, skipped_policy) in table {
             let overrides = [policy(operator, selectors)];
             let fleet = clusters(&["a", "b"]);
-            let wanted = decide(Some(&shop()), &fleet, &BTreeMap::new(), &overrides);
+            let wanted = plan_namespace(Some(&shop()), &fleet, &BTreeMap::new(), &overrides);
             let teams: Vec<_> = wanted.steps.iter().map(team).collect();
             assert_eq!(teams, expected, "{operator} {selectors}");
-            let misfits = wanted.misfits.iter();
-            let misfits: Vec<_> = misfits
-                .map(|one| (one.cluster.as_str(), one.left_out))
+            let failures = wanted.failures.iter();
+            let failures: Vec<_> = failures
+                .map(|one| (one.cluster.as_str(), one.skipped_policy))
                 .collect();
-            let expected: Vec<_> = left_out
-                .map(|left_out| ("b", left_out))
+            let expected: Vec<_> = skipped_policy
+                .map(|skipped_policy| ("b", skipped_policy))
                 .into_iter()
                 .collect();
-            assert_eq!(misfits, expected, "{operator} {selectors}");
+            assert_eq!(failures, expected, "{operator} {selectors}");
         }
     }
 
     #[test]
-    fn a_namespace_goes_where_its_content_goes_and_stays() {
+    fn a_namespace_follows_its_objects_and_is_preserved() {
         let mut works = BTreeMap::new();
         let steps = |namespace: Option<&Value>, names: &[&str], works: &BTreeMap<String, Work>| {
-            decide(namespace, &clusters(names), works, &[]).steps
+            plan_namespace(namespace, &clusters(names), works, &[]).steps
         };
         for step in steps(Some(&shop()), &["a", "b"], &works) {
             let Action::CreateWork { cluster, work } = step.action else {
@@ -299,7 +304,7 @@ mod tests {
         }
         assert_eq!(works.len(), 2);
         let work = &works["a"];
-        assert!(carries(work, "shop") && !carries(work, "other"));
+        assert!(delivers(work, "shop") && !delivers(work, "other"));
         assert!(work.spec.preserve_resources_on_deletion);
         let manifest = &work.spec.workload.manifests[0];
         assert_eq!(manifest["metadata"]["labels"]["team"], "blue");
@@ -318,14 +323,14 @@ mod tests {
     }
 
     #[test]
-    fn which_namespaces_follow() {
+    fn system_and_default_namespaces_are_not_propagated() {
         for (name, expected) in [
             ("shop", true),
             ("default", false),
             ("kube-system", false),
             ("karmada-es-a", false),
         ] {
-            assert_eq!(follows(name), expected, "{name}");
+            assert_eq!(is_propagated_by_default(name), expected, "{name}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_placement::claim::{Contender, claim, reclaim};
+use evenkeel_placement::claim::{CandidatePolicy, claim, reclaim};
 use evenkeel_shared::{
     binding::ResourceBinding,
     policy::{ActivationPreference, PropagationPolicy, PropagationSpec},
@@ -10,7 +10,7 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::{binding, binding::Claim, lazy, template::Facts};
+use super::{binding, binding::Claim, lazy, template::TemplateInfo};
 
 /// A PropagationPolicy or a ClusterPropagationPolicy.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,7 +22,7 @@ pub struct Policy {
     pub id: String,
     pub terminating: bool,
     /// Whether the policy could not be decoded. It then claims no new templates, and keeps those that it has.
-    pub unread: bool,
+    pub undecodable: bool,
     pub spec: PropagationSpec,
     /// The resourceVersion of a `Lazy` policy.
     pub lazy_since: Option<u64>,
@@ -50,7 +50,7 @@ impl Policy {
             name: policy.name().to_owned(),
             id,
             terminating: policy.metadata.deletion_timestamp.is_some(),
-            unread: false,
+            undecodable: false,
             lazy_since: (policy.spec.activation_preference == Some(ActivationPreference::Lazy))
                 .then_some(revision),
             spec: policy.spec,
@@ -64,7 +64,7 @@ impl Policy {
             name: name.to_owned(),
             id: String::new(),
             terminating: false,
-            unread: true,
+            undecodable: true,
             spec: PropagationSpec::default(),
             lazy_since: None,
         }
@@ -76,7 +76,7 @@ impl Policy {
         self.namespace.is_empty() && selectors.any(|selector| selector.kind == "Namespace")
     }
 
-    fn is(&self, contender: &Contender<'_>) -> bool {
+    fn is(&self, contender: &CandidatePolicy<'_>) -> bool {
         self.namespace == contender.namespace && self.name == contender.name
     }
 
@@ -89,8 +89,8 @@ impl Policy {
         }
     }
 
-    fn contender(&self) -> Contender<'_> {
-        Contender {
+    fn contender(&self) -> CandidatePolicy<'_> {
+        CandidatePolicy {
             namespace: &self.namespace,
             name: &self.name,
             spec: &self.spec,
@@ -101,28 +101,28 @@ impl Policy {
 
 /// The claim on a template.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub enum Claimed {
+pub enum ClaimState {
     /// A policy claims the template, with these effective settings.
     By(Box<Claim>),
     /// The policy of this name claims the template, but cannot be decoded.
-    Unread(String),
+    Undecodable(String),
     /// No policy claims the template.
     #[default]
-    Free,
+    Unclaimed,
 }
 
-impl Claimed {
+impl ClaimState {
     /// Returns the claiming policy, if it could be decoded.
     pub fn policy(&self) -> Option<&Claim> {
         match self {
             Self::By(claim) => Some(claim),
-            Self::Unread(_) | Self::Free => None,
+            Self::Undecodable(_) | Self::Unclaimed => None,
         }
     }
 }
 
 /// Returns the policy that would claim an object without a binding, whether or not it is `Lazy`.
-pub fn best_match(policies: &[Arc<Policy>], template: &Facts) -> Option<Claim> {
+pub fn best_match(policies: &[Arc<Policy>], template: &TemplateInfo) -> Option<Claim> {
     let chosen = claim(
         template.selectable(),
         policies.iter().map(|policy| policy.contender()),
@@ -141,20 +141,20 @@ pub fn best_match(policies: &[Arc<Policy>], template: &Facts) -> Option<Claim> {
 pub fn activated(
     policies: &[Arc<Policy>],
     object: Option<&Value>,
-    template: &Facts,
-    standing: Option<&ResourceBinding>,
-) -> Result<Claimed, String> {
+    template: &TemplateInfo,
+    current: Option<&ResourceBinding>,
+) -> Result<ClaimState, String> {
     let contenders = policies.iter().map(|policy| policy.contender());
-    let standing = standing.filter(|binding| binding::is_made_for(binding, template));
-    let chosen = match standing.and_then(binding::holder) {
+    let current = current.filter(|binding| binding::is_bound_to(binding, template));
+    let chosen = match current.and_then(binding::claiming_policy) {
         Some(holder) => {
             let is_holder =
                 |policy: &Policy| (policy.namespace.as_str(), policy.name.as_str()) == holder;
             if policies
                 .iter()
-                .any(|policy| policy.unread && is_holder(policy))
+                .any(|policy| policy.undecodable && is_holder(policy))
             {
-                return Ok(Claimed::Unread(binding::full_name(holder)));
+                return Ok(ClaimState::Undecodable(binding::full_name(holder)));
             }
             reclaim(template.selectable(), contenders, holder)
         }
@@ -162,12 +162,12 @@ pub fn activated(
     };
     let policy = chosen.and_then(|chosen| policies.iter().find(|policy| policy.is(&chosen)));
     let Some(policy) = policy else {
-        return Ok(Claimed::Free);
+        return Ok(ClaimState::Unclaimed);
     };
     let mut claim = policy.claim();
     if let Some(since) = policy.lazy_since {
-        match standing.filter(|binding| binding.spec.placement.is_some()) {
-            Some(standing) => lazy::defer(&mut claim, object, template, standing),
+        match current.filter(|binding| binding.spec.placement.is_some()) {
+            Some(current) => lazy::defer(&mut claim, object, template, current),
             None if template
                 .resource_version
                 .parse()
@@ -177,5 +177,5 @@ pub fn activated(
             }
         }
     }
-    Ok(Claimed::By(Box::new(claim)))
+    Ok(ClaimState::By(Box::new(claim)))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use evenkeel_placement::decision::cells::Pod;
+use evenkeel_placement::decision::cells::PodTemplateInfo;
 use evenkeel_shared::{
     binding::{NodeClaim, ReplicaRequirements},
     quantity::Quantity,
@@ -31,7 +31,7 @@ pub fn replicas(object: &Value) -> Option<i32> {
 }
 
 /// Returns the pod template of a workload, or the Pod itself, or `None` for a kind that is not divided.
-fn pod_of(object: &Value) -> Option<&Value> {
+fn pod_template(object: &Value) -> Option<&Value> {
     match object["kind"].as_str()? {
         "Deployment" | "StatefulSet" | "ReplicaSet" | "Job" => object.pointer("/spec/template"),
         "Pod" => Some(object),
@@ -44,18 +44,18 @@ fn pod_of(object: &Value) -> Option<&Value> {
 /// The requests are the sum over all containers, or those of the largest init container if that is more, plus the pod
 /// overhead. A limit without a request counts as the request.
 pub fn requirements(object: &Value) -> Option<ReplicaRequirements> {
-    let spec = &pod_of(object)?["spec"];
+    let spec = &pod_template(object)?["spec"];
     let mut requests = Requests::new();
     let containers = |field: &str| spec[field].as_array().into_iter().flatten();
     for container in containers("containers") {
-        for (name, amount) in of_container(container) {
+        for (name, amount) in container_requests(container) {
             *requests.entry(name).or_default() += amount;
         }
     }
     for container in containers("initContainers") {
-        for (name, amount) in of_container(container) {
-            let most = requests.entry(name).or_default();
-            *most = amount.max(*most);
+        for (name, amount) in container_requests(container) {
+            let largest = requests.entry(name).or_default();
+            *largest = amount.max(*largest);
         }
     }
     for (name, amount) in amounts(&spec["overhead"]) {
@@ -81,7 +81,7 @@ pub fn requirements(object: &Value) -> Option<ReplicaRequirements> {
 
 type Requests = BTreeMap<String, Quantity>;
 
-fn of_container(container: &Value) -> Requests {
+fn container_requests(container: &Value) -> Requests {
     let mut requests = amounts(&container["resources"]["limits"]);
     requests.extend(amounts(&container["resources"]["requests"]));
     requests
@@ -111,9 +111,9 @@ fn read<T: DeserializeOwned>(value: Option<&Value>) -> Option<T> {
 }
 
 /// Returns the pod labels and constraints that topology spreading uses.
-pub fn pod(object: &Value) -> Option<Pod> {
-    let pod = pod_of(object)?;
-    Some(Pod {
+pub fn pod(object: &Value) -> Option<PodTemplateInfo> {
+    let pod = pod_template(object)?;
+    Some(PodTemplateInfo {
         labels: read(pod.pointer("/metadata/labels")).unwrap_or_default(),
         constraints: read(pod.pointer("/spec/topologySpreadConstraints")).unwrap_or_default(),
         // These kinds always have a selector. For other kinds, the caller checks whether a Service selects the pods.
@@ -123,7 +123,7 @@ pub fn pod(object: &Value) -> Option<Pod> {
 }
 
 /// Sets the replica count of a manifest. A manifest without that field, or of a kind without replicas, is not changed.
-pub fn revise(object: &mut Value, replicas: i32) {
+pub fn set_replicas(object: &mut Value, replicas: i32) {
     let field = match object["kind"].as_str() {
         Some("Deployment" | "StatefulSet" | "ReplicaSet") => "/spec/replicas",
         Some("Job") => "/spec/parallelism",
@@ -135,7 +135,7 @@ pub fn revise(object: &mut Value, replicas: i32) {
 }
 
 /// Sets the `completions` of a Job's manifest.
-pub fn complete(object: &mut Value, completions: i64) {
+pub fn set_completions(object: &mut Value, completions: i64) {
     if let Some(number) = object.pointer_mut("/spec/completions") {
         *number = completions.into();
     }

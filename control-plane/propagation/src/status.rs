@@ -23,7 +23,7 @@ pub const OUTDATED: &str = "the agent has not applied the latest change yet";
 /// Replaces [`OUTDATED`] and [`WAITING`] while dispatching to the cluster is suspended.
 pub const SUSPENDED: &str = "dispatching is suspended, so the latest change is not applied";
 /// The maximum number of clusters that a condition names.
-const NAMED: usize = 5;
+const MAX_NAMED_CLUSTERS: usize = 5;
 
 /// The state of a binding's Works, as the planner knows it.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +33,7 @@ pub struct Delivery {
     /// The clusters whose Work does not hold the current manifest yet.
     pub outdated: BTreeSet<String>,
     /// Why a Work cannot be rendered or written, by cluster.
-    pub faults: BTreeMap<String, String>,
+    pub errors: BTreeMap<String, String>,
     pub job: Assignment,
 }
 
@@ -53,7 +53,7 @@ impl Problems {
         cluster: impl Fn(&str) -> Option<&'a ClusterView>,
     ) -> Self {
         let mut problems = Self {
-            has_failure: !delivery.faults.is_empty() || delivery.job.unassigned > 0,
+            has_failure: !delivery.errors.is_empty() || delivery.job.unassigned > 0,
             degraded: Vec::new(),
         };
         for (name, work) in works {
@@ -77,7 +77,7 @@ impl Problems {
         let causes = self.degraded.iter();
         let causes = causes.map(|(cluster, cause)| format!("{cluster} ({})", cause.message));
         let causes: Vec<_> = causes.collect();
-        (!causes.is_empty()).then(|| format!("Pods are not running in {}", listed(causes)))
+        (!causes.is_empty()).then(|| format!("Pods are not running in {}", join_truncated(causes)))
     }
 }
 
@@ -143,7 +143,7 @@ fn item(cluster: &str, work: &Work, is_outdated: bool) -> AggregatedStatusItem {
 }
 
 /// Returns the last reported number of replicas in each cluster.
-pub fn seen(status: &ResourceBindingStatus) -> Vec<(&str, i64)> {
+pub fn reported_replicas(status: &ResourceBindingStatus) -> Vec<(&str, i64)> {
     status
         .aggregated_status
         .iter()
@@ -159,18 +159,24 @@ pub fn seen(status: &ResourceBindingStatus) -> Vec<(&str, i64)> {
 
 /// Returns the replicas that exist in each cluster, or `None` for an object that reports no count or has completed. `kind` is
 /// the template's kind: a Deployment without replicas omits the field, which counts as 0.
-pub fn made<'a>(kind: &str, status: &'a ResourceBindingStatus) -> BTreeMap<&'a str, Option<i64>> {
+pub fn created_replicas<'a>(
+    kind: &str,
+    status: &'a ResourceBindingStatus,
+) -> BTreeMap<&'a str, Option<i64>> {
     let none = (kind == "Deployment").then_some(0);
     let items = status.aggregated_status.iter();
     items
         .filter_map(|item| {
             let reported = item.status.as_ref()?;
-            let is_over = reported.get("completionTime").is_some();
+            let is_completed = reported.get("completionTime").is_some();
             let counted = reported["replicas"]
                 .as_i64()
                 .or(reported["active"].as_i64())
                 .or(none);
-            Some((item.cluster_name.as_str(), counted.filter(|_| !is_over)))
+            Some((
+                item.cluster_name.as_str(),
+                counted.filter(|_| !is_completed),
+            ))
         })
         .collect()
 }
@@ -181,25 +187,25 @@ pub fn made<'a>(kind: &str, status: &'a ResourceBindingStatus) -> BTreeMap<&'a s
 /// - For a duplicated workload, the sum reaches the template's replicas long before the last cluster is done, which
 ///   `kubectl rollout status` would take for success. Its new generation therefore counts as observed only once every member
 ///   object is healthy or has exceeded its progress deadline.
-pub fn countable(
+pub fn for_aggregation(
     items: &[AggregatedStatusItem],
     spec: &ResourceBindingSpec,
 ) -> Vec<AggregatedStatusItem> {
-    const NOT_WHEN_STALE: &[&str] = &[
+    const DROPPED_WHEN_STALE: &[&str] = &[
         "readyReplicas",
         "availableReplicas",
         "numberReady",
         "numberAvailable",
         "conditions",
     ];
-    let given = spec
+    let assigned = spec
         .clusters
         .iter()
         .map(|target| i64::from(target.replicas));
-    let is_repeated = given.sum::<i64>() > i64::from(spec.replicas);
+    let is_duplicated = assigned.sum::<i64>() > i64::from(spec.replicas);
     let mut items = items.to_vec();
     for item in &mut items {
-        if is_repeated && item.health != Some(Health::Healthy) && !rollout::is_stuck(item) {
+        if is_duplicated && item.health != Some(Health::Healthy) && !rollout::is_stuck(item) {
             let status = item.status.as_mut().and_then(Value::as_object_mut);
             status.and_then(|status| status.remove("resourceTemplateGeneration"));
         }
@@ -207,7 +213,7 @@ pub fn countable(
             continue;
         }
         if let Some(status) = item.status.as_mut().and_then(Value::as_object_mut) {
-            for field in NOT_WHEN_STALE {
+            for field in DROPPED_WHEN_STALE {
                 status.remove(*field);
             }
         }
@@ -244,7 +250,7 @@ pub fn render(
         .clone_from(&decision.affinity_name);
 
     let Delivery { targets, job, .. } = delivery;
-    let applied = delivery.faults.is_empty()
+    let applied = delivery.errors.is_empty()
         && job.unassigned == 0
         && !(targets.is_empty() && job.idle.is_empty())
         && items.len() == targets.len()
@@ -259,7 +265,7 @@ pub fn render(
         if !clusters.is_empty() {
             success = format!(
                 "{success}. {remark} {}",
-                listed(clusters.iter().cloned().collect())
+                join_truncated(clusters.iter().cloned().collect())
             );
         }
     }
@@ -302,7 +308,7 @@ pub fn render(
 fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
     let Delivery {
         targets,
-        faults,
+        errors,
         job,
         ..
     } = delivery;
@@ -320,7 +326,7 @@ fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
         .iter()
         .filter_map(
             |target| match items.iter().find(|item| item.cluster_name == **target) {
-                _ if faults.contains_key(target) => Some(format!("{target} ({})", faults[target])),
+                _ if errors.contains_key(target) => Some(format!("{target} ({})", errors[target])),
                 None => Some(format!("{target} (Work not created)")),
                 Some(item) if item.applied => None,
                 Some(item) => Some(format!("{target} ({})", item.applied_message)),
@@ -330,13 +336,13 @@ fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
     if missing.is_empty() {
         return "Works of former clusters are still being removed".into();
     }
-    format!("Not applied in {}", listed(missing))
+    format!("Not applied in {}", join_truncated(missing))
 }
 
 /// Joins the first few items, and counts the others.
-fn listed(mut items: Vec<String>) -> String {
-    let more = items.len().saturating_sub(NAMED);
-    items.truncate(NAMED);
+fn join_truncated(mut items: Vec<String>) -> String {
+    let more = items.len().saturating_sub(MAX_NAMED_CLUSTERS);
+    items.truncate(MAX_NAMED_CLUSTERS);
     match more {
         0 => items.join(", "),
         more => format!("{} and {more} more", items.join(", ")),
@@ -352,7 +358,7 @@ mod tests {
     /// After scaling from two to five replicas in each of three clusters, `kubectl rollout status` must not report success when
     /// only six of the fifteen exist.
     #[test]
-    fn whole_copies_are_observed_when_they_are_there() {
+    fn a_duplicated_workload_is_observed_once_healthy_or_stuck() {
         let observed = |replicas: [i32; 2], health: &str, progressing: &str| {
             let targets = [("a", replicas[0]), ("b", replicas[1])];
             let targets =
@@ -363,7 +369,7 @@ mod tests {
                 json!({"clusterName": "a", "health": health, "status": {
                 "resourceTemplateGeneration": 3, "conditions": [{"type": "Progressing", "status": progressing}]}}),
             );
-            let items = countable(&[item.expect("an item")], &spec.expect("a spec"));
+            let items = for_aggregation(&[item.expect("an item")], &spec.expect("a spec"));
             items[0].status.as_ref().expect("a status")["resourceTemplateGeneration"] == 3
         };
         assert!(!observed([5, 5], "Unhealthy", "True"));
@@ -373,11 +379,11 @@ mod tests {
     }
 
     #[test]
-    fn a_deployment_that_says_no_number_has_none_yet() {
+    fn a_deployment_without_a_replica_count_has_zero() {
         let status =
             json!({"aggregatedStatus": [{"clusterName": "a", "status": {"conditions": []}}]});
         let status: ResourceBindingStatus = serde_json::from_value(status).expect("a status");
-        assert_eq!(made("Deployment", &status)["a"], Some(0));
-        assert_eq!(made("Service", &status)["a"], None);
+        assert_eq!(created_replicas("Deployment", &status)["a"], Some(0));
+        assert_eq!(created_replicas("Service", &status)["a"], None);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 pub use evenkeel_placement::claim::is_template_kind;
-use evenkeel_placement::{claim::Template, decision::cells::Pod};
+use evenkeel_placement::{claim::Template, decision::cells::PodTemplateInfo};
 use evenkeel_shared::binding::ReplicaRequirements;
 use serde_json::Value;
 
@@ -11,7 +11,7 @@ use super::replicas::{pod, replicas, requirements};
 
 /// The identity, labels and scheduling inputs of a resource template.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Facts {
+pub struct TemplateInfo {
     pub api_version: String,
     pub kind: String,
     /// Empty for a cluster-scoped template.
@@ -27,10 +27,10 @@ pub struct Facts {
     /// The requests and node constraints of one replica.
     pub requirements: Option<ReplicaRequirements>,
     /// The pod labels and constraints that topology spreading uses.
-    pub pod: Option<Pod>,
+    pub pod: Option<PodTemplateInfo>,
 }
 
-impl Facts {
+impl TemplateInfo {
     pub fn of(object: &Value) -> Self {
         let text = |pointer: &str| {
             object
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_template() {
+    fn system_and_fleet_kinds_are_not_templates() {
         assert!(is_template_kind("apps", "Deployment"));
         assert!(is_template_kind("", "ConfigMap"));
         assert!(is_template_kind("rbac.authorization.k8s.io", "ClusterRole"));

@@ -18,11 +18,11 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use super::{
-    binding::{id_label, is_suspended, permanent_id, references},
+    binding::{binding_annotations, id_label, is_suspended, permanent_id},
     jobs,
     overrides::{self, OverrideError, Policy},
     prune::prune,
-    replicas::{complete, replicas, revise},
+    replicas::{replicas, set_completions, set_replicas},
     template::is_volume,
 };
 use crate::failover::{graceful_eviction, state_preservation};
@@ -30,13 +30,13 @@ use crate::failover::{graceful_eviction, state_preservation};
 /// Returns the clusters that should have a Work: the binding's targets, those of the bindings that depend on it, and those
 /// with a graceful eviction in progress.
 pub fn targets(binding: &ResourceBindingSpec) -> BTreeSet<&str> {
-    let mut targets = wanted_in(binding);
-    targets.extend(graceful_eviction::keeping(binding));
+    let mut targets = desired_clusters(binding);
+    targets.extend(graceful_eviction::clusters_keeping_work(binding));
     targets
 }
 
 /// Returns the clusters whose Work is kept up to date: [`targets`] without those that are being evicted from.
-pub fn wanted_in(binding: &ResourceBindingSpec) -> BTreeSet<&str> {
+pub fn desired_clusters(binding: &ResourceBindingSpec) -> BTreeSet<&str> {
     let required = binding
         .required_by
         .iter()
@@ -51,13 +51,13 @@ pub fn wanted_in(binding: &ResourceBindingSpec) -> BTreeSet<&str> {
 
 /// The parts of a Work that depend on the other Works of its cluster and its binding.
 #[derive(Clone, Copy, Debug)]
-pub struct Slot<'a> {
+pub struct WorkParams<'a> {
     /// The Work's name.
     pub name: &'a str,
     /// The cluster's share of a Job's completions.
     pub completions: Option<i64>,
     /// The existing Work.
-    pub standing: Option<&'a Work>,
+    pub current: Option<&'a Work>,
 }
 
 /// Renders the desired Work of a binding for one cluster, keeping the metadata that other writers added. `metadata` is the
@@ -71,24 +71,24 @@ pub fn render(
     binding: &ResourceBinding,
     cluster: &ClusterView,
     overrides: &[Arc<Policy>],
-    slot: Slot<'_>,
+    params: WorkParams<'_>,
 ) -> Result<Work, OverrideError> {
-    let (name, standing) = (slot.name.to_owned(), slot.standing);
+    let (name, current) = (params.name.to_owned(), params.current);
     let (view, cluster) = (cluster, cluster.name.as_str());
     let mut copy = pruned.clone();
     divide(&mut copy, &binding.spec, cluster);
-    if let Some(share) = slot.completions {
-        complete(&mut copy, share);
+    if let Some(share) = params.completions {
+        set_completions(&mut copy, share);
     }
     let state = state_preservation::labels(&binding.spec, cluster);
     if !state.is_empty() {
-        let labels = stamp(&mut copy, "labels");
+        let labels = metadata_map(&mut copy, "labels");
         labels.extend(state.into_iter().map(|(key, value)| (key, value.into())));
     }
     let applied = overrides::apply(&mut copy, overrides.iter().map(Arc::as_ref), view)?;
     let reference = &binding.spec.resource;
     let namespace = names::execution_namespace(cluster);
-    let work_id = standing
+    let work_id = current
         .and_then(|work| {
             work.metadata
                 .labels
@@ -112,13 +112,13 @@ pub fn render(
         ),
         (well_known::WORK_ID_LABEL.to_owned(), work_id),
     ]);
-    let mut notes = references(binding.namespace(), binding.name());
-    notes.insert(
+    let mut manifest_annotations = binding_annotations(binding.namespace(), binding.name());
+    manifest_annotations.insert(
         well_known::CONFLICT_RESOLUTION_ANNOTATION.to_owned(),
         conflict.to_owned(),
     );
 
-    let mut work = standing.cloned().unwrap_or_default();
+    let mut work = current.cloned().unwrap_or_default();
     work.status = None;
     work.metadata.name = Some(name.clone());
     work.metadata.namespace = Some(namespace.clone());
@@ -126,13 +126,15 @@ pub fn render(
         .labels
         .get_or_insert_default()
         .extend(ids.clone());
-    let standing_notes = work.metadata.annotations.get_or_insert_default();
-    standing_notes.retain(|key, _| !overrides::NOTES.contains(&key.as_str()));
-    standing_notes.extend(notes.clone());
-    standing_notes.extend(overrides::notes(&applied));
-    let share = slot.completions.or(pruned["spec"]["completions"].as_i64());
+    let work_annotations = work.metadata.annotations.get_or_insert_default();
+    work_annotations.retain(|key, _| !overrides::APPLIED_ANNOTATIONS.contains(&key.as_str()));
+    work_annotations.extend(manifest_annotations.clone());
+    work_annotations.extend(overrides::applied_annotations(&applied));
+    let share = params
+        .completions
+        .or(pruned["spec"]["completions"].as_i64());
     if let Some(share) = share.filter(|_| evenkeel_shared::job::is_job(pruned)) {
-        standing_notes.insert(jobs::SHARE_ANNOTATION.to_owned(), share.to_string());
+        work_annotations.insert(jobs::SHARE_ANNOTATION.to_owned(), share.to_string());
     }
     let placement = binding.spec.placement.as_ref();
     let spreads = placement.is_some_and(|placement| {
@@ -140,9 +142,9 @@ pub fn render(
             || placement.inherit_topology_spread_constraints
     });
     if spreads {
-        standing_notes.insert(REPORT_CELLS_ANNOTATION.to_owned(), "true".to_owned());
+        work_annotations.insert(REPORT_CELLS_ANNOTATION.to_owned(), "true".to_owned());
     } else {
-        standing_notes.remove(REPORT_CELLS_ANNOTATION);
+        work_annotations.remove(REPORT_CELLS_ANNOTATION);
     }
     let finalizers = work.metadata.finalizers.get_or_insert_default();
     // The agent removes the finalizer once it has deleted or released the member object.
@@ -152,9 +154,9 @@ pub fn render(
     {
         finalizers.push(well_known::EXECUTION_FINALIZER.to_owned());
     }
-    notes.insert(well_known::WORK_NAMESPACE_ANNOTATION.to_owned(), namespace);
-    notes.insert(well_known::WORK_NAME_ANNOTATION.to_owned(), name);
-    let manifest = stamped(copy, metadata, ids, notes);
+    manifest_annotations.insert(well_known::WORK_NAMESPACE_ANNOTATION.to_owned(), namespace);
+    manifest_annotations.insert(well_known::WORK_NAME_ANNOTATION.to_owned(), name);
+    let manifest = with_tracking_metadata(copy, metadata, ids, manifest_annotations);
     work.spec = WorkSpec {
         workload: WorkloadTemplate {
             manifests: vec![manifest],
@@ -168,7 +170,7 @@ pub fn render(
 }
 
 /// Returns a cluster's replica count after overrides, or `None` if the kind has no replicas or an override fails.
-pub fn overridden(
+pub fn overridden_replicas(
     template: &Value,
     binding: &ResourceBindingSpec,
     cluster: &ClusterView,
@@ -186,26 +188,30 @@ fn divide(manifest: &mut Value, binding: &ResourceBindingSpec, cluster: &str) {
     let mut targets = binding.clusters.iter();
     let target = targets.find(|target| target.name == cluster);
     if let (Some(target), Some(_)) = (target, replicas(manifest)) {
-        revise(manifest, target.replicas);
+        set_replicas(manifest, target.replicas);
     }
 }
 
 /// Adds the labels and annotations that identify a manifest's template, binding and Work. `metadata` is the template's.
-pub(super) fn stamped(
+pub(super) fn with_tracking_metadata(
     mut manifest: Value,
     metadata: &Value,
     ids: BTreeMap<String, String>,
-    notes: BTreeMap<String, String>,
+    manifest_annotations: BTreeMap<String, String>,
 ) -> Value {
     let uid = metadata["uid"].as_str().unwrap_or_default();
     let generation = metadata["generation"].as_i64().unwrap_or_default();
-    let labels = stamp(&mut manifest, "labels");
+    let labels = metadata_map(&mut manifest, "labels");
     labels.insert(well_known::MANAGED_LABEL.to_owned(), "true".into());
     labels.extend(ids.into_iter().map(|(key, value)| (key, value.into())));
     let managed_labels = joined(labels.keys());
 
-    let annotations = stamp(&mut manifest, "annotations");
-    annotations.extend(notes.into_iter().map(|(key, value)| (key, value.into())));
+    let annotations = metadata_map(&mut manifest, "annotations");
+    annotations.extend(
+        manifest_annotations
+            .into_iter()
+            .map(|(key, value)| (key, value.into())),
+    );
     annotations.insert(well_known::TEMPLATE_UID_ANNOTATION.to_owned(), uid.into());
     annotations.insert(
         well_known::TEMPLATE_GENERATION_ANNOTATION.to_owned(),
@@ -221,12 +227,12 @@ pub(super) fn stamped(
     manifest
 }
 
-fn stamp<'a>(manifest: &'a mut Value, field: &str) -> &'a mut Map<String, Value> {
-    let place = &mut manifest["metadata"][field];
-    if !place.is_object() {
-        *place = json!({});
+fn metadata_map<'a>(manifest: &'a mut Value, field: &str) -> &'a mut Map<String, Value> {
+    let map = &mut manifest["metadata"][field];
+    if !map.is_object() {
+        *map = json!({});
     }
-    place.as_object_mut().expect("it was just made an object")
+    map.as_object_mut().expect("it was just made an object")
 }
 
 fn joined<'a>(keys: impl Iterator<Item = &'a String>) -> String {

@@ -10,7 +10,7 @@ use evenkeel_propagation::{
     aggregate::aggregate,
     dependencies::dependencies,
     prune::prune,
-    replicas::{replicas, requirements, revise},
+    replicas::{replicas, requirements, set_replicas},
 };
 use evenkeel_shared::binding::{AggregatedStatusItem, ReplicaRequirements};
 use serde_json::{Map, Value, json};
@@ -45,12 +45,12 @@ fn cases(op: &str) -> Vec<Value> {
 }
 
 /// Removes null, empty and zero fields, so that they compare equal to absent fields.
-fn bare(value: &Value) -> Value {
+fn without_empty(value: &Value) -> Value {
     match value {
         Value::Object(fields) => {
             let fields = fields
                 .iter()
-                .map(|(name, value)| (name.clone(), bare(value)))
+                .map(|(name, value)| (name.clone(), without_empty(value)))
                 .filter(|(_, value)| {
                     *value != Value::Null
                         && *value != json!({})
@@ -60,7 +60,7 @@ fn bare(value: &Value) -> Value {
                 .collect::<Map<_, _>>();
             Value::Object(fields)
         }
-        Value::Array(items) => items.iter().map(bare).collect(),
+        Value::Array(items) => items.iter().map(without_empty).collect(),
         other => other.clone(),
     }
 }
@@ -75,7 +75,7 @@ fn without_tokens(object: &Value) -> Value {
 }
 
 /// Returns whether a case hits a known deviation: Karmada ignores the template's generation when it observes a StatefulSet.
-fn is_observed_otherwise(object: &Value, items: &[AggregatedStatusItem]) -> bool {
+fn is_known_stateful_set_deviation(object: &Value, items: &[AggregatedStatusItem]) -> bool {
     let is_of_another = |item: &AggregatedStatusItem| {
         let status = item.status.as_ref();
         status.is_some_and(|status| {
@@ -85,25 +85,25 @@ fn is_observed_otherwise(object: &Value, items: &[AggregatedStatusItem]) -> bool
     object["kind"] == "StatefulSet" && items.iter().any(is_of_another)
 }
 
-fn report(wrong: &[String]) {
+fn report(mismatches: &[String]) {
     assert!(
-        wrong.is_empty(),
+        mismatches.is_empty(),
         "{} differ:\n{}",
-        wrong.len(),
-        wrong.join("\n")
+        mismatches.len(),
+        mismatches.join("\n")
     );
 }
 
 #[test]
-fn templates_are_pruned_as_in_the_reference() {
-    let wrong = cases("prune")
+fn pruning_matches_karmada() {
+    let mismatches = cases("prune")
         .iter()
         .filter(|case| case["expect"].get("object").is_some())
         .filter_map(|case| {
             let mut object = case["input"]["object"].clone();
             prune(&mut object);
             let expected = without_tokens(&case["expect"]["object"]);
-            (bare(&object) != bare(&expected)).then(|| {
+            (without_empty(&object) != without_empty(&expected)).then(|| {
                 format!(
                     "{}: expected {}, got {object}",
                     case["id"], case["expect"]["object"]
@@ -111,7 +111,7 @@ fn templates_are_pruned_as_in_the_reference() {
             })
         })
         .collect::<Vec<_>>();
-    report(&wrong);
+    report(&mismatches);
 }
 
 #[test]
@@ -123,8 +123,8 @@ fn all_generated_token_secrets_are_pruned() {
 }
 
 #[test]
-fn replicas_and_what_one_needs_are_read_as_in_the_reference() {
-    let wrong = cases("replicas")
+fn replicas_and_requirements_match_karmada() {
+    let mismatches = cases("replicas")
         .iter()
         .filter_map(|case| {
             let object = &case["input"]["object"];
@@ -138,18 +138,18 @@ fn replicas_and_what_one_needs_are_read_as_in_the_reference() {
                     serde_json::from_value(expect["replicaRequirements"].clone())
                         .expect("requirements decode");
                 got.map(i64::from) == expect["replicas"].as_i64()
-                    && bare(&json!(needs.unwrap_or_default()))
-                        == bare(&json!(expected.unwrap_or_default()))
+                    && without_empty(&json!(needs.unwrap_or_default()))
+                        == without_empty(&json!(expected.unwrap_or_default()))
             };
             (!same).then(|| format!("{case}: got {got:?} {:?}", requirements(object)))
         })
         .collect::<Vec<_>>();
-    report(&wrong);
+    report(&mismatches);
 }
 
 #[test]
-fn what_is_mentioned_is_found_as_in_the_reference() {
-    let wrong = cases("dependencies")
+fn dependencies_match_karmada() {
+    let mismatches = cases("dependencies")
         .iter()
         .filter_map(|case| {
             let object = &case["input"]["object"];
@@ -161,16 +161,18 @@ fn what_is_mentioned_is_found_as_in_the_reference() {
                     .is_some_and(|tls| tls.iter().any(|tls| tls["secretName"].is_null()));
             let same = match case["expect"].get("error") {
                 Some(_) => got.is_none() || default_certificate,
-                None => bare(&json!(got)) == bare(&case["expect"]["dependencies"]),
+                None => {
+                    without_empty(&json!(got)) == without_empty(&case["expect"]["dependencies"])
+                }
             };
             (!same).then(|| format!("{case}: got {got:?}"))
         })
         .collect::<Vec<_>>();
-    report(&wrong);
+    report(&mismatches);
 }
 
 #[test]
-fn the_same_kinds_have_rules_as_in_the_reference() {
+fn interpreted_kinds_match_karmada() {
     // Evenkeel's rules apply to every version of a kind. Kubernetes serves only these versions, so no template has another.
     let served = [
         "apps/v1",
@@ -179,7 +181,7 @@ fn the_same_kinds_have_rules_as_in_the_reference() {
         "networking.k8s.io/v1",
         "v1",
     ];
-    let wrong = cases("hooks")
+    let mismatches = cases("hooks")
         .iter()
         .filter(|case| {
             let version = case["input"]["apiVersion"].as_str().unwrap_or_default();
@@ -196,17 +198,17 @@ fn the_same_kinds_have_rules_as_in_the_reference() {
             (ours != theirs).then(|| format!("{case}: {ours:?}"))
         })
         .collect::<Vec<_>>();
-    report(&wrong);
+    report(&mismatches);
 }
 
 #[test]
-fn copies_are_revised_as_in_the_reference() {
-    let wrong = cases("reviseReplica")
+fn revised_replicas_match_karmada() {
+    let mismatches = cases("reviseReplica")
         .iter()
         .filter_map(|case| {
             let mut object = case["input"]["object"].clone();
             let replicas = case["input"]["replicas"].as_i64().unwrap_or_default();
-            revise(
+            set_replicas(
                 &mut object,
                 i32::try_from(replicas).expect("a number of replicas"),
             );
@@ -218,52 +220,52 @@ fn copies_are_revised_as_in_the_reference() {
             (object != *expected).then(|| format!("{case}: got {object}"))
         })
         .collect::<Vec<_>>();
-    report(&wrong);
+    report(&mismatches);
 }
 
 #[test]
-fn status_is_aggregated_as_in_the_reference() {
+fn aggregated_status_matches_karmada() {
     let now = "2026-01-02T03:04:05Z".parse().unwrap();
     let cases = cases("aggregateStatus");
-    let wrong = cases
+    let mismatches = cases
         .iter()
         .filter(|case| case["expect"].get("error").is_none())
         .filter_map(|case| {
             let object = &case["input"]["object"];
             let items: Vec<AggregatedStatusItem> =
                 serde_json::from_value(case["input"]["items"].clone()).expect("items decode");
-            if is_observed_otherwise(object, &items) {
+            if is_known_stateful_set_deviation(object, &items) {
                 return None;
             }
             let got = aggregate(object, &items, now);
-            let says = |status: &Value| bare(&json!({ "status": status }));
+            let normalized = |status: &Value| without_empty(&json!({ "status": status }));
             if got.is_none() != (case["expect"]["sameObject"] == true) {
                 let status = &case["expect"]["status"];
                 // A status that differs only in empty fields is not written.
-                if got.is_some() || says(status) != says(&object["status"]) {
+                if got.is_some() || normalized(status) != normalized(&object["status"]) {
                     return Some(format!("{}: written or not: {got:?}", case["id"]));
                 }
             }
-            let standing = got.clone().unwrap_or_else(|| object["status"].clone());
+            let actual = got.clone().unwrap_or_else(|| object["status"].clone());
             let expected = serde_json::from_str::<Value>(
                 &case["expect"]["status"]
                     .to_string()
                     .replace("<now>", "2026-01-02T03:04:05Z"),
             )
             .unwrap();
-            (says(&standing) != says(&expected)).then(|| {
+            (normalized(&actual) != normalized(&expected)).then(|| {
                 format!(
-                    "{} {}: expected {expected}, got {standing}; items {}",
+                    "{} {}: expected {expected}, got {actual}; items {}",
                     case["id"], object["kind"], case["input"]["items"]
                 )
             })
         })
         .collect::<Vec<_>>();
-    report(&wrong);
+    report(&mismatches);
 }
 
 #[test]
-fn a_stateful_set_is_observed_when_its_copies_are_of_the_templates_generation() {
+fn a_stateful_set_is_observed_once_members_have_the_templates_generation() {
     let now = "2026-01-02T03:04:05Z".parse().unwrap();
     let object = json!({"kind": "StatefulSet", "metadata": {"generation": 9}});
     let items = |generation: i64| -> Vec<AggregatedStatusItem> {

@@ -92,8 +92,8 @@ fn same(a: &Value, b: &Value) -> bool {
 }
 
 #[test]
-fn copies_are_overridden_as_in_the_reference() {
-    let (mut wrong, mut deviations) = (Vec::new(), Vec::new());
+fn overrides_match_karmada() {
+    let (mut mismatches, mut deviations) = (Vec::new(), Vec::new());
     for case in cases() {
         let input = &case["input"];
         let cluster: Cluster = serde_json::from_value(input["cluster"].clone()).expect("a cluster");
@@ -105,7 +105,7 @@ fn copies_are_overridden_as_in_the_reference() {
                 Policy {
                     namespace: policy.namespace().to_owned(),
                     name: policy.name().to_owned(),
-                    unread: None,
+                    decode_error: None,
                     spec: policy.spec,
                 }
             })
@@ -153,14 +153,14 @@ fn copies_are_overridden_as_in_the_reference() {
             Some(defect) => {
                 deviations.push((case["id"].as_str().unwrap_or_default().to_owned(), defect));
             }
-            None => wrong.push(format!("{}: got {applied:?} {object}\n{case}", case["id"])),
+            None => mismatches.push(format!("{}: got {applied:?} {object}\n{case}", case["id"])),
         }
     }
     assert!(
-        wrong.is_empty(),
+        mismatches.is_empty(),
         "{} differ:\n{}",
-        wrong.len(),
-        wrong.join("\n")
+        mismatches.len(),
+        mismatches.join("\n")
     );
     if std::env::var_os("EVENKEEL_KARMADA_VECTORS").is_none() {
         let listed = [

@@ -7,10 +7,10 @@ use evenkeel_propagation::{
     binding,
     binding::Claim,
     explain,
-    failover::{Situation, handover::ANNOTATION, observed::Returned},
+    failover::{FailoverState, handover::ANNOTATION, observed::RecentlyReady},
     lazy, overrides,
-    plan::{Action, Priority, Snapshot, explained, plan},
-    template::Facts,
+    plan::{Action, Priority, Snapshot, dry_run, plan},
+    template::TemplateInfo,
 };
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding},
@@ -38,7 +38,7 @@ fn cluster(name: &str, ready: bool, terminating: bool) -> Arc<ClusterView> {
 }
 
 /// Returns a Ready cluster with capacity for ten pods.
-fn roomy(name: &str) -> Arc<ClusterView> {
+fn cluster_with_capacity(name: &str) -> Arc<ClusterView> {
     let summary = serde_json::from_value(json!({"allocatable": {"pods": "10"}})).unwrap();
     let resources = Resources::new(Arc::default(), &summary);
     Arc::new(ClusterView {
@@ -77,9 +77,9 @@ struct World {
     works: BTreeMap<String, Work>,
     overrides: Vec<Arc<overrides::Policy>>,
     fleet: Vec<Arc<ClusterView>>,
-    failover: Situation,
+    failover: FailoverState,
     priority: Priority,
-    news: Vec<String>,
+    events: Vec<String>,
 }
 
 impl World {
@@ -87,8 +87,8 @@ impl World {
         Snapshot {
             template: self.template.as_ref(),
             claim: self.claim.clone(),
-            unread: self.unread.clone(),
-            awaited: self.awaited.clone(),
+            undecodable_policy: self.unread.clone(),
+            missing_overrides: self.awaited.clone(),
             required_by: self.required_by.clone(),
             binding: self.binding.clone(),
             works: self.works.clone(),
@@ -102,11 +102,11 @@ impl World {
 
     fn step(&mut self) -> Vec<Action> {
         let plan = plan(&self.snapshot(), now());
-        let news = plan.news.iter();
+        let news = plan.scheduling_event.iter();
         let news: Vec<_> = news
             .map(|one| format!("{}: {}", one.reason(), one.message))
             .collect();
-        self.news.extend(news);
+        self.events.extend(news);
         let actions = plan
             .steps
             .into_iter()
@@ -116,12 +116,12 @@ impl World {
             })
             .collect::<Vec<_>>();
         for action in actions.clone() {
-            self.act(action);
+            self.apply(action);
         }
         actions
     }
 
-    fn act(&mut self, action: Action) {
+    fn apply(&mut self, action: Action) {
         match action {
             Action::CreateBinding(mut binding) => {
                 assert!(self.binding.is_none());
@@ -169,8 +169,8 @@ impl World {
     }
 
     /// Returns the scheduling Events since the last call.
-    fn told(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.news)
+    fn take_events(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.events)
     }
 
     /// Applies plans until one is empty.
@@ -184,14 +184,14 @@ impl World {
     }
 
     /// Simulates the agents: removes terminating Works, and reports all others as applied and healthy.
-    fn agents(&mut self) {
+    fn run_agents(&mut self) {
         self.works
             .retain(|_, work| work.metadata.deletion_timestamp.is_none());
         for work in self.works.values_mut() {
             let manifest = &work.spec.workload.manifests[0];
             let replicas = manifest["spec"]["replicas"].as_i64().unwrap_or(0);
-            let notes = &manifest["metadata"]["annotations"];
-            let generation = notes["resourcetemplate.karmada.io/generation"].as_str();
+            let annotations = &manifest["metadata"]["annotations"];
+            let generation = annotations["resourcetemplate.karmada.io/generation"].as_str();
             let generation: i64 = generation.unwrap_or("1").parse().unwrap();
             work.status = serde_json::from_value(json!({
                 "conditions": [{"type": "Applied", "status": "True", "reason": "AppliedSuccessful",
@@ -263,18 +263,21 @@ fn a_claimed_template_becomes_a_binding_and_works() {
     assert!(metadata.get("uid").is_none() && metadata.get("resourceVersion").is_none());
     assert_eq!(metadata["labels"]["karmada.io/managed"], "true");
     assert_eq!(metadata["labels"]["app"], "web");
-    let notes = &metadata["annotations"];
-    assert_eq!(notes["resourcetemplate.karmada.io/uid"], "t-1");
-    assert_eq!(notes["resourcetemplate.karmada.io/generation"], "1");
-    assert_eq!(notes["work.karmada.io/namespace"], "karmada-es-a");
-    assert_eq!(notes["resourcebinding.karmada.io/name"], "web-deployment");
-    assert_eq!(notes["work.karmada.io/conflict-resolution"], "abort");
+    let annotations = &metadata["annotations"];
+    assert_eq!(annotations["resourcetemplate.karmada.io/uid"], "t-1");
+    assert_eq!(annotations["resourcetemplate.karmada.io/generation"], "1");
+    assert_eq!(annotations["work.karmada.io/namespace"], "karmada-es-a");
     assert_eq!(
-        notes["resourcetemplate.karmada.io/managed-labels"],
+        annotations["resourcebinding.karmada.io/name"],
+        "web-deployment"
+    );
+    assert_eq!(annotations["work.karmada.io/conflict-resolution"], "abort");
+    assert_eq!(
+        annotations["resourcetemplate.karmada.io/managed-labels"],
         "app,karmada.io/managed,resourcebinding.karmada.io/permanent-id,work.karmada.io/permanent-id"
     );
     assert!(
-        notes["resourcetemplate.karmada.io/managed-annotations"]
+        annotations["resourcetemplate.karmada.io/managed-annotations"]
             .as_str()
             .unwrap()
             .contains("note,resourcebinding.karmada.io/name")
@@ -291,7 +294,7 @@ fn a_claimed_template_becomes_a_binding_and_works() {
 #[test]
 fn status_comes_back_to_binding_and_template() {
     let mut world = placed();
-    world.agents();
+    world.run_agents();
     world.settle();
     assert_eq!(world.condition("FullyApplied").0, "True");
     let status = &world.template.as_ref().unwrap()["status"];
@@ -311,9 +314,9 @@ fn status_comes_back_to_binding_and_template() {
 
 /// Karmada issue 397: sending a template's status to the members causes an endless loop of updates.
 #[test]
-fn the_status_of_a_template_does_not_travel() {
+fn template_status_is_not_propagated() {
     let mut world = placed();
-    world.agents();
+    world.run_agents();
     world.settle();
     let sent = world.works["a"].spec.clone();
     assert!(sent.workload.manifests[0].get("status").is_none());
@@ -328,7 +331,7 @@ fn the_status_of_a_template_does_not_travel() {
 
 /// Karmada issue 7373: a member that briefly reports no APIs must not lose its workloads.
 #[test]
-fn a_cluster_that_does_not_say_what_it_serves_keeps_what_it_has() {
+fn a_cluster_with_incomplete_discovery_keeps_its_works() {
     let mut world = placed();
     world.fleet[0] = Arc::new(ClusterView {
         apis: Arc::default(),
@@ -343,9 +346,9 @@ fn a_cluster_that_does_not_say_what_it_serves_keeps_what_it_has() {
 
 /// Karmada issue 2989: a template must not show "2/2 ready" while its cluster is down.
 #[test]
-fn copies_of_a_cluster_that_is_not_ready_are_shown_as_stale() {
+fn status_from_a_not_ready_cluster_is_stale() {
     let mut world = placed();
-    world.agents();
+    world.run_agents();
     world.settle();
     world.fleet[1] = cluster("b", false, false);
     world.settle();
@@ -367,16 +370,16 @@ fn copies_of_a_cluster_that_is_not_ready_are_shown_as_stale() {
 }
 
 #[test]
-fn a_work_stays_until_its_agent_has_removed_the_copy() {
+fn a_work_stays_until_its_agent_removes_the_object() {
     let mut world = placed();
-    world.agents();
+    world.run_agents();
     world.settle();
     world.template = None;
     world.settle();
     assert!(world.binding.is_some(), "waits for the agents");
-    let is_going = |work: &Work| work.metadata.deletion_timestamp.is_some();
-    assert!(world.works.values().all(is_going));
-    world.agents();
+    let is_terminating = |work: &Work| work.metadata.deletion_timestamp.is_some();
+    assert!(world.works.values().all(is_terminating));
+    world.run_agents();
     world.settle();
     assert!(world.binding.is_none());
     assert!(world.works.is_empty());
@@ -384,9 +387,9 @@ fn a_work_stays_until_its_agent_has_removed_the_copy() {
 
 /// Deleting a policy must not delete the binding, and with it the workload in every member.
 #[test]
-fn a_workload_outlives_its_policy_where_it_is() {
+fn deleting_the_policy_keeps_the_placement() {
     let mut world = placed();
-    world.agents();
+    world.run_agents();
     world.settle();
     let before = world.binding.clone().unwrap();
     let works = world.works.clone();
@@ -396,7 +399,7 @@ fn a_workload_outlives_its_policy_where_it_is() {
     let binding = world.binding.clone().unwrap();
     assert_eq!(binding.spec, before.spec);
     assert_eq!(
-        binding::holder(&binding),
+        binding::claiming_policy(&binding),
         None,
         "another policy may take it"
     );
@@ -414,7 +417,7 @@ fn a_workload_outlives_its_policy_where_it_is() {
     template["spec"]["paused"] = json!(true);
     world.fleet.push(cluster("c", true, false));
     world.settle();
-    let sent: Vec<_> = copies(&world)
+    let sent: Vec<_> = work_specs(&world)
         .into_iter()
         .map(|(name, spec)| (name, spec["replicas"].clone(), spec["paused"].clone()))
         .collect();
@@ -436,28 +439,28 @@ fn a_workload_outlives_its_policy_where_it_is() {
 
 /// A template that is deleted and recreated between two reconciles must not inherit the old placement if no policy claims it.
 #[test]
-fn a_template_that_is_made_anew_is_not_the_old_one() {
+fn a_recreated_template_gets_a_new_binding() {
     let mut world = placed();
-    world.agents();
+    world.run_agents();
     world.settle();
-    let anew = |world: &mut World, uid: &str| {
+    let recreate = |world: &mut World, uid: &str| {
         world.template.as_mut().unwrap()["metadata"]["uid"] = json!(uid);
         world.settle();
     };
     // The old objects are deleted, as after a slower recreation: a Job has to run again, and immutable fields may differ.
-    anew(&mut world, "t-2");
+    recreate(&mut world, "t-2");
     let binding = world.binding.as_ref().unwrap();
     assert_eq!(binding.spec.resource.uid, "t-2");
-    let is_going = |work: &Work| work.metadata.deletion_timestamp.is_some();
-    assert!(world.works.values().all(is_going));
-    world.agents();
+    let is_terminating = |work: &Work| work.metadata.deletion_timestamp.is_some();
+    assert!(world.works.values().all(is_terminating));
+    world.run_agents();
     world.settle();
-    assert!(world.works.len() == 2 && !world.works.values().any(is_going));
+    assert!(world.works.len() == 2 && !world.works.values().any(is_terminating));
 
     world.claim = None;
-    anew(&mut world, "t-3");
-    assert!(world.works.values().all(is_going));
-    world.agents();
+    recreate(&mut world, "t-3");
+    assert!(world.works.values().all(is_terminating));
+    world.run_agents();
     world.settle();
     assert!(world.works.is_empty() && world.binding.is_none());
 }
@@ -465,7 +468,7 @@ fn a_template_that_is_made_anew_is_not_the_old_one() {
 #[test]
 fn a_policy_that_comes_later_takes_a_workload_over_without_a_gap() {
     let mut world = placed();
-    world.agents();
+    world.run_agents();
     world.claim = None;
     world.settle();
     let works = world.works.clone();
@@ -487,13 +490,13 @@ fn a_policy_that_comes_later_takes_a_workload_over_without_a_gap() {
     }
     assert_eq!(world.works, works);
     let binding = world.binding.as_ref().unwrap();
-    assert_eq!(binding::holder(binding), Some(("shop", "next")));
+    assert_eq!(binding::claiming_policy(binding), Some(("shop", "next")));
 }
 
 /// If the policy is deleted during a move to a cluster that just became Ready, the template must be requeued for the moment when
 /// that cluster's reports count. Otherwise the old member object stays for the whole grace period.
 #[test]
-fn a_move_goes_on_to_its_end_without_its_policy() {
+fn an_eviction_finishes_after_its_policy_is_deleted() {
     let only = |name: &str| {
         let named = json!({"clusterAffinity": {"clusterNames": [name]}});
         Some(claim(&named))
@@ -505,31 +508,31 @@ fn a_move_goes_on_to_its_end_without_its_policy() {
         ..World::default()
     };
     world.settle();
-    world.agents();
+    world.run_agents();
     world.claim = only("b");
     world.settle();
     world.claim = None;
     world.settle();
-    assert_eq!(copies(&world).len(), 2);
-    world.agents();
-    let returned = Returned {
+    assert_eq!(work_specs(&world).len(), 2);
+    world.run_agents();
+    let returned = RecentlyReady {
         clusters: [("b".to_owned(), 7)].into(),
-        ..Returned::default()
+        ..RecentlyReady::default()
     };
     let waits = Snapshot {
-        returned,
+        recently_ready: returned,
         ..world.snapshot()
     };
-    assert_eq!(plan(&waits, now()).next, Some(7));
+    assert_eq!(plan(&waits, now()).requeue_after, Some(7));
     world.settle();
     assert!(world.works["a"].metadata.deletion_timestamp.is_some());
 }
 
 /// A policy that cannot be decoded after an upgrade must keep its claims.
 #[test]
-fn a_policy_that_cannot_be_read_keeps_what_it_has() {
+fn an_undecodable_policy_keeps_its_claims() {
     let mut world = placed();
-    world.agents();
+    world.run_agents();
     world.settle();
     let (before, works) = (world.binding.clone().unwrap(), world.works.clone());
     world.claim = None;
@@ -549,7 +552,7 @@ fn a_policy_that_cannot_be_read_keeps_what_it_has() {
 }
 
 #[test]
-fn a_cluster_that_goes_is_dropped() {
+fn a_terminating_cluster_is_dropped() {
     let mut world = placed();
     world.fleet[0] = cluster("a", true, true);
     world.settle();
@@ -572,9 +575,9 @@ fn a_workload_belongs_to_the_groups_of_its_labels() {
         ),
         (json!({"affinity": {"groupByLabelKey": "other"}}), None),
     ];
-    for (wanted, expected) in table {
+    for (desired, expected) in table {
         let mut world = placed();
-        world.claim = Some(claim(&json!({"workloadAffinity": wanted})));
+        world.claim = Some(claim(&json!({"workloadAffinity": desired})));
         world.settle();
         let groups = &world
             .binding
@@ -584,16 +587,16 @@ fn a_workload_belongs_to_the_groups_of_its_labels() {
             .workload_affinity_groups;
         let groups = groups.as_ref();
         let groups = groups.map(|one| (&*one.affinity_group, &*one.anti_affinity_group));
-        assert_eq!(groups, expected, "{wanted}");
+        assert_eq!(groups, expected, "{desired}");
     }
 }
 
 #[test]
-fn nothing_is_placed_until_the_priority_class_is_there() {
+fn scheduling_waits_for_the_priority_class() {
     let mut world = World {
         template: Some(deployment(1)),
         claim: Some(claim(&json!({}))),
-        priority: Priority::NoClass("gold".into()),
+        priority: Priority::MissingClass("gold".into()),
         fleet: vec![cluster("a", true, false)],
         ..World::default()
     };
@@ -603,7 +606,7 @@ fn nothing_is_placed_until_the_priority_class_is_there() {
     let found = (status.as_str(), reason.as_str());
     assert_eq!(found, ("False", "AwaitingPriorityClass"));
     assert!(message.contains("gold"), "{message}");
-    world.priority = Priority::Of(7);
+    world.priority = Priority::Value(7);
     world.settle();
     assert_eq!(world.works.len(), 1);
     let spec = &world.binding.as_ref().unwrap().spec;
@@ -612,7 +615,7 @@ fn nothing_is_placed_until_the_priority_class_is_there() {
 
 /// Each new placement and each new failure reason gets one Event, however else the fleet changes.
 #[test]
-fn people_are_told_of_a_decision_when_it_changes() {
+fn an_event_is_recorded_when_the_decision_changes() {
     let mut world = World {
         template: Some(deployment(1)),
         claim: Some(claim(
@@ -622,26 +625,29 @@ fn people_are_told_of_a_decision_when_it_changes() {
     };
     world.settle();
     let message = "0/0 clusters are available: no cluster has joined.";
-    assert_eq!(world.told(), [format!("ScheduleBindingFailed: {message}")]);
+    assert_eq!(
+        world.take_events(),
+        [format!("ScheduleBindingFailed: {message}")]
+    );
     world.fleet.push(cluster("c", true, false));
     world.settle();
     assert_eq!(
-        world.told(),
+        world.take_events(),
         [""; 0],
         "a different cluster count causes no Event"
     );
     world.fleet.insert(0, cluster("a", true, false));
     world.settle();
     let placed = "ScheduleBindingSucceed: 2 replicas placed in 1 cluster: a (2). Not chosen: 1 cluster(s) did not match the placement cluster affinity constraint.";
-    assert_eq!(world.told(), [placed]);
+    assert_eq!(world.take_events(), [placed]);
     world.fleet.push(cluster("d", true, false));
-    world.agents();
+    world.run_agents();
     world.settle();
-    assert_eq!(world.told(), [""; 0]);
+    assert_eq!(world.take_events(), [""; 0]);
 }
 
 #[test]
-fn an_explanation_names_every_cluster_once_and_is_the_decision_itself() {
+fn an_explanation_matches_the_decision_and_names_each_cluster_once() {
     let placement = json!({
         "clusterAffinity": {"clusterNames": ["a", "b"]},
         "topologySpreadConstraints": [
@@ -649,20 +655,20 @@ fn an_explanation_names_every_cluster_once_and_is_the_decision_itself() {
     let mut world = World {
         template: Some(deployment(1)),
         claim: Some(claim(&placement)),
-        fleet: ["a", "b", "c", "d"].map(roomy).into(),
+        fleet: ["a", "b", "c", "d"].map(cluster_with_capacity).into(),
         ..World::default()
     };
     world.settle();
-    world.agents();
+    world.run_agents();
     world.settle();
     let snapshot = Snapshot {
-        accounted: true,
+        explain: true,
         ..world.snapshot()
     };
-    let standing = world.binding.as_ref().unwrap();
-    let (wanted, decision) = explained(&snapshot, now()).unwrap();
-    assert_eq!(wanted.spec, standing.spec, "the binding is up to date");
-    let status = explain::status(standing, &wanted, &decision, world.fleet.len());
+    let current = world.binding.as_ref().unwrap();
+    let (desired, decision) = dry_run(&snapshot, now()).unwrap();
+    assert_eq!(desired.spec, current.spec, "the binding is up to date");
+    let status = explain::status(current, &desired, &decision, world.fleet.len());
     assert_eq!(status.scheduled, Some(true));
     let clusters: Vec<_> = status
         .clusters
@@ -693,17 +699,17 @@ fn an_explanation_names_every_cluster_once_and_is_the_decision_itself() {
         .map(|one| (&*one.value, one.planned, one.actual))
         .collect();
     assert_eq!(domains, [("a", 1, 1), ("b", 1, 1)]);
-    assert_eq!(explain::spec(standing).policy, "shop/everywhere");
+    assert_eq!(explain::spec(current).policy, "shop/everywhere");
 
     // A cluster that the placement drops is listed with the reason.
     world.fleet[1] = cluster("b", true, true);
     let snapshot = Snapshot {
-        accounted: true,
+        explain: true,
         ..world.snapshot()
     };
-    let standing = world.binding.as_ref().unwrap();
-    let (wanted, decision) = explained(&snapshot, now()).unwrap();
-    let status = explain::status(standing, &wanted, &decision, world.fleet.len());
+    let current = world.binding.as_ref().unwrap();
+    let (desired, decision) = dry_run(&snapshot, now()).unwrap();
+    let status = explain::status(current, &desired, &decision, world.fleet.len());
     assert_eq!(
         status.clusters[1].reason,
         "no longer chosen: it is being deleted"
@@ -711,7 +717,7 @@ fn an_explanation_names_every_cluster_once_and_is_the_decision_itself() {
 }
 
 #[test]
-fn nothing_is_placed_until_the_override_policies_are_there_that_it_depends_on() {
+fn scheduling_waits_for_dependent_overrides() {
     let mut world = World {
         template: Some(deployment(1)),
         claim: Some(claim(&json!({}))),
@@ -753,15 +759,15 @@ fn a_lazy_policy_takes_effect_with_the_next_change_of_the_template() {
     // Apply the policy as the controller does, which defers it if it is Lazy.
     let follow = |world: &mut World, policy: Claim| {
         let mut claim = policy;
-        let template = Facts::of(world.template.as_ref().unwrap());
-        if let Some(standing) = &world.binding {
-            lazy::defer(&mut claim, world.template.as_ref(), &template, standing);
+        let template = TemplateInfo::of(world.template.as_ref().unwrap());
+        if let Some(current) = &world.binding {
+            lazy::defer(&mut claim, world.template.as_ref(), &template, current);
         }
         world.claim = Some(claim);
         world.settle();
         // The old Work is deleted once the new one is healthy.
         for _ in 0..2 {
-            world.agents();
+            world.run_agents();
             world.settle();
         }
         world.works.keys().cloned().collect::<Vec<_>>()
@@ -801,7 +807,7 @@ fn a_lazy_policy_takes_effect_with_the_next_change_of_the_template() {
     );
 }
 
-fn copies(world: &World) -> Vec<(&str, &Value)> {
+fn work_specs(world: &World) -> Vec<(&str, &Value)> {
     world
         .works
         .iter()
@@ -813,7 +819,7 @@ fn copies(world: &World) -> Vec<(&str, &Value)> {
 }
 
 /// Returns a placement that divides the replicas over `a` and `b` by these weights.
-fn weighed(a: i64, b: i64) -> Value {
+fn weighted(a: i64, b: i64) -> Value {
     json!({"replicaScheduling": {
         "replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted",
         "weightPreference": {"staticWeightList": [
@@ -825,7 +831,7 @@ fn weighed(a: i64, b: i64) -> Value {
 fn shares(world: &World) -> Vec<(String, i64)> {
     let share =
         |(name, spec): (&str, &Value)| (name.to_owned(), spec["replicas"].as_i64().unwrap());
-    copies(world).into_iter().map(share).collect()
+    work_specs(world).into_iter().map(share).collect()
 }
 
 #[test]
@@ -834,7 +840,7 @@ fn every_cluster_gets_its_share() {
     template["spec"]["replicas"] = json!(6);
     let mut world = World {
         template: Some(template),
-        claim: Some(claim(&weighed(1, 2))),
+        claim: Some(claim(&weighted(1, 2))),
         fleet: vec![cluster("a", true, false), cluster("b", true, false)],
         ..World::default()
     };
@@ -874,7 +880,7 @@ fn a_divided_job_is_completed_in_parts() {
             ..World::default()
         };
         world.settle();
-        let got: Vec<_> = copies(&world)
+        let got: Vec<_> = work_specs(&world)
             .into_iter()
             .map(|(_, spec)| {
                 (
@@ -911,7 +917,7 @@ fn a_job_keeps_a_manifest_that_differs_only_in_pruned_fields() {
 
     world.template.as_mut().unwrap()["spec"]["suspend"] = json!(true);
     world.settle();
-    assert_eq!(copies(&world)[0].1["suspend"], true);
+    assert_eq!(work_specs(&world)[0].1["suspend"], true);
 }
 
 /// Members reject a change of `completions`, so replacing one cluster must not change the shares of the others.
@@ -980,7 +986,7 @@ fn a_job_that_moves_leaves_the_completions_of_the_others_alone() {
 }
 
 #[test]
-fn copies_differ_as_override_policies_say() {
+fn override_policies_apply_per_cluster() {
     let policy = |operation: &str, path: &str| {
         let spec = json!({"overrideRules": [{
             "targetCluster": {"clusterNames": ["b"]},
@@ -989,7 +995,7 @@ fn copies_differ_as_override_policies_say() {
         Arc::new(overrides::Policy {
             namespace: "shop".into(),
             name: "differ".into(),
-            unread: None,
+            decode_error: None,
             spec: serde_json::from_value(spec).unwrap(),
         })
     };
@@ -997,17 +1003,17 @@ fn copies_differ_as_override_policies_say() {
     world.overrides = vec![policy("replace", "/spec/replicas")];
     world.settle();
     let replicas = |world: &World| -> Vec<i64> {
-        let copies = copies(world).into_iter();
+        let copies = work_specs(world).into_iter();
         copies
             .map(|(_, spec)| spec["replicas"].as_i64().unwrap())
             .collect()
     };
     assert_eq!(replicas(&world), [2, 7]);
     let note = "policy.karmada.io/applied-overrides";
-    let notes =
+    let annotations =
         |world: &World, cluster: &str| world.works[cluster].metadata.annotations.clone().unwrap();
-    assert!(notes(&world, "b")[note].contains(r#""policyName":"differ""#));
-    assert!(!notes(&world, "a").contains_key(note));
+    assert!(annotations(&world, "b")[note].contains(r#""policyName":"differ""#));
+    assert!(!annotations(&world, "a").contains_key(note));
 
     // A failing policy changes no Work, and the condition names it.
     world.overrides = vec![policy("replace", "/spec/missing")];
@@ -1023,14 +1029,14 @@ fn copies_differ_as_override_policies_say() {
     world.overrides.clear();
     world.settle();
     assert_eq!(replicas(&world), [2, 2]);
-    assert!(!notes(&world, "b").contains_key(note));
+    assert!(!annotations(&world, "b").contains_key(note));
 }
 
 /// If an override policy lowers the replicas in one cluster, the others must not wait for replicas that it will never have
 /// before they scale down.
 #[test]
 fn a_share_that_an_override_policy_lowers_is_not_waited_for() {
-    for (own, asked) in [(1, [1, 1]), (9, [1, 9])] {
+    for (own, requested) in [(1, [1, 1]), (9, [1, 9])] {
         let spec = json!({"overrideRules": [{
             "targetCluster": {"clusterNames": ["b"]},
             "overriders": {"plaintext": [{"path": "/spec/replicas", "operator": "replace", "value": own}]},
@@ -1039,32 +1045,32 @@ fn a_share_that_an_override_policy_lowers_is_not_waited_for() {
         template["spec"]["replicas"] = json!(4);
         let mut world = World {
             template: Some(template),
-            claim: Some(claim(&weighed(1, 1))),
+            claim: Some(claim(&weighted(1, 1))),
             fleet: vec![cluster("a", true, false), cluster("b", true, false)],
             overrides: vec![Arc::new(overrides::Policy {
                 namespace: "shop".into(),
                 name: "differ".into(),
-                unread: None,
+                decode_error: None,
                 spec: serde_json::from_value(spec).unwrap(),
             })],
             ..World::default()
         };
         world.settle();
-        world.agents();
+        world.run_agents();
         world.settle();
         assert_eq!(shares(&world), [("a".to_owned(), 2), ("b".to_owned(), own)]);
-        world.claim = Some(claim(&weighed(1, 3)));
+        world.claim = Some(claim(&weighted(1, 3)));
         world.settle();
-        let [a, b] = asked;
+        let [a, b] = requested;
         assert_eq!(shares(&world), [("a".to_owned(), a), ("b".to_owned(), b)]);
-        let notes = world.works["a"].metadata.annotations.as_ref().unwrap();
-        assert!(!notes.contains_key(ANNOTATION), "{own}");
+        let annotations = world.works["a"].metadata.annotations.as_ref().unwrap();
+        assert!(!annotations.contains_key(ANNOTATION), "{own}");
     }
 }
 
 /// An override policy that cannot be decoded must not count as deleted, which would revert its overrides.
 #[test]
-fn copies_stay_as_they_are_while_an_override_policy_cannot_be_read() {
+fn an_undecodable_override_policy_freezes_the_works() {
     let mut world = placed();
     let works = world.works.clone();
     let broken = json!({"metadata": {"namespace": "shop", "name": "differ"},
@@ -1083,7 +1089,7 @@ fn copies_stay_as_they_are_while_an_override_policy_cannot_be_read() {
 }
 
 #[test]
-fn what_is_needed_goes_along_and_leaves_with_the_last_that_needs_it() {
+fn a_dependency_follows_its_dependents() {
     let needs = |clusters: &[&str]| -> Vec<BindingSnapshot> {
         let clusters: Vec<Value> = clusters.iter().map(|name| json!({"name": name})).collect();
         let snapshot = json!({"namespace": "shop", "name": "web-deployment", "clusters": clusters});
@@ -1139,15 +1145,18 @@ fn what_is_needed_goes_along_and_leaves_with_the_last_that_needs_it() {
 }
 
 #[test]
-fn a_decision_from_scratch_is_made_once() {
+fn a_requested_rescheduling_happens_once() {
     let mut world = placed();
-    let asked = "2026-01-02T03:00:00Z";
+    let requested = "2026-01-02T03:00:00Z";
     let spec = &mut world.binding.as_mut().unwrap().spec;
-    spec.reschedule_triggered_at = Some(Time(asked.parse().unwrap()));
+    spec.reschedule_triggered_at = Some(Time(requested.parse().unwrap()));
     world.settle();
     let binding = world.binding.as_ref().unwrap();
-    let notes = binding.metadata.annotations.as_ref().unwrap();
-    assert_eq!(notes["placement.evenkeel.io/rescheduled-at"], asked);
+    let annotations = binding.metadata.annotations.as_ref().unwrap();
+    assert_eq!(
+        annotations["placement.evenkeel.io/rescheduled-at"],
+        requested
+    );
 }
 
 #[test]
@@ -1167,7 +1176,7 @@ fn templates_in_reserved_namespaces_are_left_alone() {
 }
 
 #[test]
-fn held_delivery_is_marked_on_the_work() {
+fn suspended_dispatching_is_set_on_the_work() {
     let mut world = placed();
     let mut claim = claim(&json!({}));
     claim.spec.suspension =
@@ -1181,7 +1190,7 @@ fn held_delivery_is_marked_on_the_work() {
 /// `preserveResourcesOnDeletion` must not apply to moves. The workload would run twice, and the old object would block its
 /// return to that cluster.
 #[test]
-fn only_the_end_of_the_template_leaves_copies_behind() {
+fn objects_are_preserved_on_deletion_but_not_on_moves() {
     let preserving = |names: &[&str]| {
         let mut claim = claim(&json!({"clusterAffinity": {"clusterNames": names}}));
         claim.spec.preserve_resources_on_deletion = Some(true);
@@ -1197,12 +1206,12 @@ fn only_the_end_of_the_template_leaves_copies_behind() {
     let mut world = placed();
     world.claim = preserving(&["a", "b"]);
     world.settle();
-    world.agents();
+    world.run_agents();
     world.settle();
     world.claim = preserving(&["b"]);
     world.settle();
     assert_eq!(ends(&world), [("a".to_owned(), false)]);
-    world.agents();
+    world.run_agents();
     world.template = None;
     world.settle();
     assert_eq!(ends(&world), [("b".to_owned(), true)]);
@@ -1238,7 +1247,7 @@ proptest! {
     /// After any sequence of changes the planner converges, and the Works are exactly those of the target clusters and of the
     /// clusters with an eviction task.
     #[test]
-    fn it_comes_to_rest_with_the_works_of_the_decision(
+    fn the_planner_converges_on_the_works_of_the_decision(
         changes in proptest::collection::vec(change(), 1..30),
     ) {
         const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -1256,7 +1265,7 @@ proptest! {
                     }));
                 }
                 Change::Cluster { index, state } => states[index] = state,
-                Change::Agents => world.agents(),
+                Change::Agents => world.run_agents(),
                 Change::Steps(count) => {
                     for _ in 0..count {
                         world.step();
@@ -1275,7 +1284,7 @@ proptest! {
         // Let the agents report and remove Works until nothing changes.
         for _ in 0..4 {
             world.settle();
-            world.agents();
+            world.run_agents();
         }
         world.settle();
         prop_assert!(world.step().is_empty());

@@ -258,18 +258,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_key_marked_often_has_one_turn_at_a_time() {
+    async fn a_key_is_deduplicated_and_never_reconciled_concurrently() {
         let queue = WorkQueue::<u32>::default();
         let stop = CancellationToken::new();
         let state = Arc::new(Mutex::new((0_u32, 0_u32, 0_u32)));
         let seen = Arc::clone(&state);
         let again = queue.clone();
-        let ended = stop.clone();
+        let canceller = stop.clone();
         for _ in 0..5 {
             queue.add(1);
         }
         run(queue, 8, stop, move |key| {
-            let (seen, again, ended) = (Arc::clone(&seen), again.clone(), ended.clone());
+            let (seen, again, canceller) = (Arc::clone(&seen), again.clone(), canceller.clone());
             async move {
                 {
                     let mut seen = seen.lock();
@@ -280,7 +280,7 @@ mod tests {
                 if seen.lock().0 == 1 {
                     again.add(key);
                 } else {
-                    ended.cancel();
+                    canceller.cancel();
                 }
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 seen.lock().1 -= 1;
@@ -288,16 +288,16 @@ mod tests {
             }
         })
         .await;
-        let (turns, _, most) = *state.lock();
-        assert_eq!((turns, most), (2, 1));
+        let (reconciled, _, max_concurrent) = *state.lock();
+        assert_eq!((reconciled, max_concurrent), (2, 1));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_higher_rank_has_its_turn_first() {
+    async fn higher_priority_keys_are_reconciled_first() {
         let queue = WorkQueue::<i32>::default();
         let stop = CancellationToken::new();
-        let turns = Arc::new(Mutex::new(Vec::new()));
-        let (seen, ended) = (Arc::clone(&turns), stop.clone());
+        let reconciled = Arc::new(Mutex::new(Vec::new()));
+        let (seen, canceller) = (Arc::clone(&reconciled), stop.clone());
         queue.add_all([1, 12, 5, 17]);
         let depth = Gauge::default();
         let running = process(
@@ -307,50 +307,50 @@ mod tests {
             &stop,
             |key| key % 10,
             move |key| {
-                let mut turns = seen.lock();
-                turns.push(key);
-                if turns.len() == 4 {
-                    ended.cancel();
+                let mut reconciled = seen.lock();
+                reconciled.push(key);
+                if reconciled.len() == 4 {
+                    canceller.cancel();
                 }
                 std::future::ready(ReconcileResult::Done)
             },
         );
         running.await;
-        assert_eq!(*turns.lock(), [17, 5, 12, 1]);
+        assert_eq!(*reconciled.lock(), [17, 5, 12, 1]);
     }
 
     /// After a restart, a new workload must not wait behind all existing ones (Karmada issues 5978 and 5087).
     #[tokio::test(start_paused = true)]
-    async fn what_was_just_changed_does_not_wait_for_everything() {
+    async fn changed_keys_overtake_background_keys() {
         let queue = WorkQueue::<u32>::default();
         let stop = CancellationToken::new();
-        let turns = Arc::new(Mutex::new(Vec::new()));
+        let reconciled = Arc::new(Mutex::new(Vec::new()));
         queue.add_background(0..1000);
-        let (seen, ended, more) = (Arc::clone(&turns), stop.clone(), queue.clone());
+        let (seen, canceller, more) = (Arc::clone(&reconciled), stop.clone(), queue.clone());
         run(queue, 1, stop, move |key| {
-            let mut turns = seen.lock();
-            turns.push(key);
-            match turns.len() {
+            let mut reconciled = seen.lock();
+            reconciled.push(key);
+            match reconciled.len() {
                 // Add a new key, and a key that already waits in the background.
                 3 => more.add_all([5000, 999]),
-                6 => ended.cancel(),
+                6 => canceller.cancel(),
                 _ => {}
             }
             std::future::ready(ReconcileResult::Done)
         })
         .await;
-        let mut next = turns.lock()[3..5].to_vec();
+        let mut next = reconciled.lock()[3..5].to_vec();
         next.sort_unstable();
         assert_eq!(next, [999, 5000]);
     }
 
     /// Adding a key must replace its requeue timer. Otherwise each add would start one more endless series of requeues.
     #[tokio::test(start_paused = true)]
-    async fn a_key_that_is_marked_in_between_has_one_timer() {
+    async fn a_key_has_at_most_one_requeue_timer() {
         let queue = WorkQueue::<u32>::default();
         let stop = CancellationToken::new();
         let count = Arc::new(Mutex::new(0_u32));
-        let (counted, marks, ended) = (Arc::clone(&count), queue.clone(), stop.clone());
+        let (counted, adder, canceller) = (Arc::clone(&count), queue.clone(), stop.clone());
         queue.add(1);
         let running = run(queue, 2, stop, move |_| {
             *counted.lock() += 1;
@@ -359,62 +359,62 @@ mod tests {
         let script = async move {
             for _ in 0..5 {
                 tokio::time::sleep(Duration::from_secs(1)).await;
-                marks.add(1);
+                adder.add(1);
             }
             tokio::time::sleep(Duration::from_secs(100)).await;
-            ended.cancel();
+            canceller.cancel();
         };
         tokio::join!(running, script);
         // One reconcile at the start, one for each add, and then one every ten seconds.
-        let turns = *count.lock();
-        assert!((15..=16).contains(&turns), "{turns}");
+        let reconciled = *count.lock();
+        assert!((15..=16).contains(&reconciled), "{reconciled}");
     }
 
     /// A toleration of `i64::MAX` seconds must not overflow the timer and panic the controller.
     #[tokio::test(start_paused = true)]
-    async fn a_turn_in_a_million_years_comes_tomorrow() {
+    async fn a_requeue_delay_is_capped() {
         let queue = WorkQueue::<u32>::default();
         let stop = CancellationToken::new();
         queue.add(7);
-        let (count, ended) = (Mutex::new(0), stop.clone());
-        let began = Instant::now();
+        let (count, canceller) = (Mutex::new(0), stop.clone());
+        let started = Instant::now();
         run(queue, 1, stop, |_| {
             *count.lock() += 1;
             if *count.lock() == 2 {
-                ended.cancel();
+                canceller.cancel();
             }
             std::future::ready(ReconcileResult::RequeueAfter(Duration::MAX))
         })
         .await;
-        assert_eq!(began.elapsed(), MAX_REQUEUE);
+        assert_eq!(started.elapsed(), MAX_REQUEUE);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_failed_turn_comes_again() {
+    async fn a_failed_reconcile_is_retried_with_backoff() {
         let queue = WorkQueue::<u32>::default();
         let stop = CancellationToken::new();
         let count = Arc::new(Mutex::new(0));
-        let (counted, ended) = (Arc::clone(&count), stop.clone());
+        let (counted, canceller) = (Arc::clone(&count), stop.clone());
         queue.add(7);
-        let began = Instant::now();
+        let started = Instant::now();
         run(queue, 2, stop, move |_| {
-            let (counted, ended) = (Arc::clone(&counted), ended.clone());
+            let (counted, canceller) = (Arc::clone(&counted), canceller.clone());
             async move {
                 *counted.lock() += 1;
                 if *counted.lock() == 4 {
-                    ended.cancel();
+                    canceller.cancel();
                 }
                 ReconcileResult::Failed
             }
         })
         .await;
         assert_eq!(*count.lock(), 4);
-        assert_eq!(began.elapsed(), Duration::from_millis(700));
+        assert_eq!(started.elapsed(), Duration::from_millis(700));
     }
 
     #[tokio::test]
-    async fn turns_that_wait_for_nothing_let_other_tasks_run() {
-        let (queue, stop, turns) = (
+    async fn reconciles_that_never_yield_do_not_starve_other_tasks() {
+        let (queue, stop, reconciled) = (
             WorkQueue::default(),
             CancellationToken::new(),
             Mutex::new(0),
@@ -423,10 +423,10 @@ mod tests {
         let other = stop.clone();
         tokio::spawn(async move { other.cancel() });
         run(queue, 1, stop, async |_| {
-            *turns.lock() += 1;
+            *reconciled.lock() += 1;
             ReconcileResult::Done
         })
         .await;
-        assert!(*turns.lock() < 1000);
+        assert!(*reconciled.lock() < 1000);
     }
 }

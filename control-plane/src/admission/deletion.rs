@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use evenkeel_api::{
     auth::{Admission, Attributes, UserInfo},
     kind::{KindScope, Registry, Storage},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::{names, well_known::DELETION_PROTECTED_LABEL};
 use evenkeel_store::{Key, ListQuery, Object, Resource, Scope, Store};
@@ -29,12 +29,12 @@ impl Admission for DeletionProtection {
         attributes: &Attributes,
         old: Option<&Value>,
         new: Option<&mut Value>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         let (Some(object), None) = (old, new) else {
             return Ok(());
         };
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
-        let why = match (attributes.group.as_str(), attributes.resource.as_str()) {
+        let reason = match (attributes.group.as_str(), attributes.resource.as_str()) {
             _ if object["metadata"]["labels"][DELETION_PROTECTED_LABEL] == ALWAYS => Some(format!(
                 "it has the label {DELETION_PROTECTED_LABEL}={ALWAYS}; remove the label first"
             )),
@@ -46,12 +46,12 @@ impl Admission for DeletionProtection {
             }
             _ => None,
         };
-        why.map_or(Ok(()), |why| {
-            Err(Failure::forbidden(
+        reason.map_or(Ok(()), |reason| {
+            Err(StatusError::forbidden(
                 &attributes.group,
                 &attributes.resource,
                 name,
-                &why,
+                &reason,
             ))
         })
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use evenkeel_api::{
     auth::{Admission, Attributes, UserInfo},
     kind::{KindScope, Registry},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_propagation::{skipped, skipped::SkippedNamespaces};
 use evenkeel_shared::field::FieldError;
@@ -15,9 +15,9 @@ use serde_json::Value;
 use crate::cache::fleet;
 
 /// The paths that a namespaced OverridePolicy may not write. The planner checks the result too, which covers their parents.
-const IDENTITY: [&str; 3] = ["/kind", "/metadata/name", "/metadata/namespace"];
+const IDENTITY_PATHS: [&str; 3] = ["/kind", "/metadata/name", "/metadata/namespace"];
 /// The maximum number of warnings in one response.
-const MOST_WARNINGS: usize = 20;
+const MAX_WARNINGS: usize = 20;
 
 /// Warns of cluster names that do not exist, of selectors that can match nothing, and of skipped namespaces. These are not
 /// errors, because a cluster may join and a CRD may be installed later.
@@ -38,7 +38,7 @@ impl Admission for PolicyChecks {
         attributes: &Attributes,
         old: Option<&Value>,
         new: Option<&mut Value>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         let is_override =
             attributes.group == "policy.karmada.io" && attributes.resource == "overridepolicies";
         // A stored policy can still be labelled and deleted.
@@ -50,7 +50,7 @@ impl Admission for PolicyChecks {
         let mut errors = Vec::new();
         for (path, rule) in rules.chain([("spec".to_owned(), spec)]) {
             for (i, overrider) in items(&rule["overriders"]["plaintext"]) {
-                if IDENTITY.iter().any(|path| overrider["path"] == *path) {
+                if IDENTITY_PATHS.iter().any(|path| overrider["path"] == *path) {
                     errors.push(FieldError::forbidden(
                         format!("{path}.overriders.plaintext[{i}].path"),
                         "an OverridePolicy may not change the kind, namespace or name of an object",
@@ -61,7 +61,7 @@ impl Admission for PolicyChecks {
         if errors.is_empty() {
             return Ok(());
         }
-        Err(Failure::invalid(
+        Err(StatusError::invalid(
             &attributes.group,
             "OverridePolicy",
             &attributes.name,
@@ -92,8 +92,8 @@ impl Admission for PolicyChecks {
             warnings
                 .extend(problem.map(|problem| format!("spec.resourceSelectors[{i}]: {problem}")));
         }
-        self.unknown_clusters(&policy["spec"], "spec", &mut warnings);
-        warnings.truncate(MOST_WARNINGS);
+        self.warn_of_unknown_clusters(&policy["spec"], "spec", &mut warnings);
+        warnings.truncate(MAX_WARNINGS);
         warnings
     }
 }
@@ -145,16 +145,16 @@ impl PolicyChecks {
     }
 
     /// Adds a warning for each cluster name nested in `value` that matches no Cluster.
-    fn unknown_clusters(&self, value: &Value, path: &str, warnings: &mut Vec<String>) {
+    fn warn_of_unknown_clusters(&self, value: &Value, path: &str, warnings: &mut Vec<String>) {
         for (i, item) in items(value) {
-            self.unknown_clusters(item, &format!("{path}[{i}]"), warnings);
+            self.warn_of_unknown_clusters(item, &format!("{path}[{i}]"), warnings);
         }
-        for (field, below) in value.as_object().into_iter().flatten() {
+        for (field, child) in value.as_object().into_iter().flatten() {
             match field.as_str() {
-                _ if warnings.len() >= MOST_WARNINGS => return,
+                _ if warnings.len() >= MAX_WARNINGS => return,
                 "overriders" | "resourceSelectors" | "labelSelector" => {}
                 "clusterNames" | "exclude" => {
-                    let names = items(below).filter_map(|(i, name)| Some((i, name.as_str()?)));
+                    let names = items(child).filter_map(|(i, name)| Some((i, name.as_str()?)));
                     let is_unknown = |name: &str| {
                         self.store
                             .get(&Key::new(fleet::resource(), None, name))
@@ -162,12 +162,12 @@ impl PolicyChecks {
                     };
                     let unknown = names
                         .filter(|(_, name)| is_unknown(name))
-                        .take(MOST_WARNINGS);
+                        .take(MAX_WARNINGS);
                     warnings.extend(unknown.map(|(i, name)| {
                         format!("{path}.{field}[{i}]: no cluster is named {name:?}")
                     }));
                 }
-                _ => self.unknown_clusters(below, &format!("{path}.{field}"), warnings),
+                _ => self.warn_of_unknown_clusters(child, &format!("{path}.{field}"), warnings),
             }
         }
     }

@@ -4,28 +4,31 @@ use std::sync::Arc;
 
 use evenkeel_api::{
     auth::{Admission, Attributes, UserInfo},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::identity::{AGENTS_GROUP, BOOTSTRAP_GROUP, agent_cluster};
 use serde_json::{Map, Value};
 
-use super::agent::{election_lease, secrets_of};
-use crate::controllers::registration::{CertificateRequest, Fleet, Verdict, judge};
+use super::agent::{election_lease, secret_names};
+use crate::controllers::registration::{
+    Approval, CertificateRequest, ClusterLookup, review_request,
+};
 
 /// The fields of a Cluster's spec that the operator owns. An agent may set them only when it creates the Cluster.
-const OPERATORS_FIELDS: [&str; 2] = ["taints", "resourceModels"];
+const OPERATOR_SPEC_FIELDS: [&str; 2] = ["taints", "resourceModels"];
 /// The metadata that the operator owns. Labels and finalizers decide what a member receives and when it is removed.
-const OPERATORS_METADATA: [&str; 4] = ["labels", "annotations", "finalizers", "ownerReferences"];
+const OPERATOR_METADATA_FIELDS: [&str; 4] =
+    ["labels", "annotations", "finalizers", "ownerReferences"];
 /// The prefix of the Cluster annotations that the agent owns.
-const AGENTS_ANNOTATIONS: &str = "agent.evenkeel.io/";
+const AGENT_ANNOTATION_PREFIX: &str = "agent.evenkeel.io/";
 
 /// Restricts the writes of agents, and checks new CertificateSigningRequests. All other writes are admitted.
 pub struct AgentAdmission {
-    fleet: Arc<dyn Fleet + Send + Sync>,
+    fleet: Arc<dyn ClusterLookup + Send + Sync>,
 }
 
 impl AgentAdmission {
-    pub fn new(fleet: Arc<dyn Fleet + Send + Sync>) -> Self {
+    pub fn new(fleet: Arc<dyn ClusterLookup + Send + Sync>) -> Self {
         Self { fleet }
     }
 }
@@ -37,7 +40,7 @@ impl Admission for AgentAdmission {
         attributes: &Attributes,
         old: Option<&Value>,
         new: Option<&mut Value>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         let Some(new) = new else {
             return Ok(());
         };
@@ -46,12 +49,12 @@ impl Admission for AgentAdmission {
             old,
             new,
         };
-        write.check(user, &*self.fleet).map_err(|why| {
-            Failure::forbidden(
+        write.check(user, &*self.fleet).map_err(|reason| {
+            StatusError::forbidden(
                 &attributes.group,
                 &attributes.resource,
-                text(new, "/metadata/name"),
-                &why,
+                string_at(new, "/metadata/name"),
+                &reason,
             )
         })
     }
@@ -64,7 +67,7 @@ struct Write<'a> {
     new: &'a Value,
 }
 
-fn text<'a>(object: &'a Value, path: &str) -> &'a str {
+fn string_at<'a>(object: &'a Value, path: &str) -> &'a str {
     object
         .pointer(path)
         .and_then(Value::as_str)
@@ -72,7 +75,7 @@ fn text<'a>(object: &'a Value, path: &str) -> &'a str {
 }
 
 impl Write<'_> {
-    fn check(&self, user: &UserInfo, fleet: &dyn Fleet) -> Result<(), String> {
+    fn check(&self, user: &UserInfo, fleet: &dyn ClusterLookup) -> Result<(), String> {
         let Attributes {
             group,
             resource,
@@ -81,7 +84,7 @@ impl Write<'_> {
         } = self.attributes;
         let kind = (group.as_str(), resource.as_str(), subresource.as_str());
         if kind == ("certificates.k8s.io", "certificatesigningrequests", "") && self.old.is_none() {
-            return self.certificate_request(user, fleet);
+            return self.check_csr(user, fleet);
         }
         if !user.is_in(AGENTS_GROUP) {
             return Ok(());
@@ -93,26 +96,28 @@ impl Write<'_> {
         };
         match kind {
             ("cluster.karmada.io", "clusters", "") => {
-                self.named(&[cluster.to_owned()])?;
-                self.cluster(cluster, fleet)
+                self.check_name(&[cluster.to_owned()])?;
+                self.check_cluster(cluster, fleet)
             }
-            ("topology.evenkeel.io", "clustertopologies", "") => self.named(&[cluster.to_owned()]),
+            ("topology.evenkeel.io", "clustertopologies", "") => {
+                self.check_name(&[cluster.to_owned()])
+            }
             ("coordination.k8s.io", "leases", "") => {
                 if self.attributes.namespace == evenkeel_shared::names::SYSTEM_NAMESPACE {
-                    self.named(&[election_lease(cluster)])
+                    self.check_name(&[election_lease(cluster)])
                 } else {
-                    self.named(&[cluster.to_owned()])
+                    self.check_name(&[cluster.to_owned()])
                 }
             }
-            ("", "secrets", "") => self.named(&secrets_of(cluster)),
-            ("work.karmada.io", "works", "") => self.work(),
-            ("" | "events.k8s.io", "events", "") => self.event(cluster),
+            ("", "secrets", "") => self.check_name(&secret_names(cluster)),
+            ("work.karmada.io", "works", "") => self.check_work(),
+            ("" | "events.k8s.io", "events", "") => self.check_event(cluster),
             _ => Ok(()),
         }
     }
 
-    fn named(&self, names: &[String]) -> Result<(), String> {
-        let name = text(self.new, "/metadata/name");
+    fn check_name(&self, names: &[String]) -> Result<(), String> {
+        let name = string_at(self.new, "/metadata/name");
         if names.iter().any(|own| own == name) {
             Ok(())
         } else {
@@ -123,28 +128,28 @@ impl Write<'_> {
         }
     }
 
-    fn cluster(&self, cluster: &str, fleet: &dyn Fleet) -> Result<(), String> {
-        let id = text(self.new, "/spec/id");
-        if text(self.new, "/spec/syncMode") != "Pull" {
+    fn check_cluster(&self, cluster: &str, fleet: &dyn ClusterLookup) -> Result<(), String> {
+        let id = string_at(self.new, "/spec/id");
+        if string_at(self.new, "/spec/syncMode") != "Pull" {
             return Err("a cluster with an agent must have spec.syncMode Pull".into());
         }
         if let Some(old) = self.old {
-            let standing = text(old, "/spec/id");
-            if !standing.is_empty() && standing != id {
+            let current_id = string_at(old, "/spec/id");
+            if !current_id.is_empty() && current_id != id {
                 return Err(format!(
-                    "the name \"{cluster}\" is taken by the cluster with id \"{standing}\", and this agent runs in the one with \
+                    "the name \"{cluster}\" is taken by the cluster with id \"{current_id}\", and this agent runs in the one with \
                      id \"{id}\": choose another name for it, or delete the Cluster first"
                 ));
             }
-            for field in OPERATORS_FIELDS {
-                if !same(old.pointer("/spec"), self.new.pointer("/spec"), field) {
+            for field in OPERATOR_SPEC_FIELDS {
+                if !is_field_equal(old.pointer("/spec"), self.new.pointer("/spec"), field) {
                     return Err(format!("an agent may not change spec.{field}"));
                 }
             }
-            for field in OPERATORS_METADATA {
+            for field in OPERATOR_METADATA_FIELDS {
                 let (old, new) = (
-                    operators_metadata(old, field),
-                    operators_metadata(self.new, field),
+                    operator_metadata(old, field),
+                    operator_metadata(self.new, field),
                 );
                 if old != new {
                     return Err(format!("an agent may not change metadata.{field}"));
@@ -163,11 +168,11 @@ impl Write<'_> {
     }
 
     /// Allows an agent only to remove finalizers from a Work. The status is written through its subresource.
-    fn work(&self) -> Result<(), String> {
+    fn check_work(&self) -> Result<(), String> {
         let Some(old) = self.old else {
             return Err("an agent may not create Works".into());
         };
-        let rest = |object: &Value| {
+        let immutable_part = |object: &Value| {
             let mut object = object.clone();
             if let Some(fields) = object.as_object_mut() {
                 fields.remove("status");
@@ -192,7 +197,8 @@ impl Write<'_> {
                 .unwrap_or_default()
         };
         let (before, after) = (finalizers(old), finalizers(self.new));
-        if rest(old) != rest(self.new) || after.iter().any(|finalizer| !before.contains(finalizer))
+        if immutable_part(old) != immutable_part(self.new)
+            || after.iter().any(|finalizer| !before.contains(finalizer))
         {
             return Err(
                 "an agent may only remove finalizers from a Work and update its status".into(),
@@ -202,7 +208,7 @@ impl Write<'_> {
     }
 
     /// Allows an agent to record events outside its execution namespace only about its own Cluster.
-    fn event(&self, cluster: &str) -> Result<(), String> {
+    fn check_event(&self, cluster: &str) -> Result<(), String> {
         if self.attributes.namespace == evenkeel_shared::names::execution_namespace(cluster) {
             return Ok(());
         }
@@ -229,28 +235,28 @@ impl Write<'_> {
         }
     }
 
-    fn certificate_request(&self, user: &UserInfo, fleet: &dyn Fleet) -> Result<(), String> {
+    fn check_csr(&self, user: &UserInfo, fleet: &dyn ClusterLookup) -> Result<(), String> {
         let mut request = CertificateRequest::read(self.new)?;
         request.spec.username.clone_from(&user.name);
         request.spec.groups.clone_from(&user.groups);
         request.spec.extra.clone_from(&user.extra);
-        let fixed = user.is_in(AGENTS_GROUP) || user.is_in(BOOTSTRAP_GROUP);
-        match judge(&request, fleet) {
-            Verdict::Forbid(why) => Err(why),
+        let is_restricted = user.is_in(AGENTS_GROUP) || user.is_in(BOOTSTRAP_GROUP);
+        match review_request(&request, fleet) {
+            Approval::Forbid(reason) => Err(reason),
             // Another user's invalid request is admitted and fails at signing, as in kube-apiserver.
-            Verdict::Refuse(why) if fixed => Err(why),
-            Verdict::Approve { .. } | Verdict::Ask | Verdict::Refuse(_) => Ok(()),
+            Approval::Reject(reason) if is_restricted => Err(reason),
+            Approval::Approve { .. } | Approval::Manual | Approval::Reject(_) => Ok(()),
         }
     }
 }
 
 /// Returns a metadata field without the agent's own annotations, or `None` if it is absent or empty.
-fn operators_metadata(object: &Value, field: &str) -> Option<Value> {
+fn operator_metadata(object: &Value, field: &str) -> Option<Value> {
     let mut value = object.pointer("/metadata")?.get(field)?.clone();
     if field == "annotations"
         && let Some(annotations) = value.as_object_mut()
     {
-        annotations.retain(|name, _| !name.starts_with(AGENTS_ANNOTATIONS));
+        annotations.retain(|name, _| !name.starts_with(AGENT_ANNOTATION_PREFIX));
     }
     (!is_empty(&value)).then_some(value)
 }
@@ -265,7 +271,7 @@ fn is_empty(value: &Value) -> bool {
 }
 
 /// Returns whether `field` is equal in both objects. An absent field equals an empty one.
-fn same(old: Option<&Value>, new: Option<&Value>, field: &str) -> bool {
+fn is_field_equal(old: Option<&Value>, new: Option<&Value>, field: &str) -> bool {
     let get = |object: Option<&Value>| {
         object
             .and_then(Value::as_object)

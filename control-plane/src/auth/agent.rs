@@ -15,14 +15,14 @@ use evenkeel_shared::{
     names::{CLUSTER_NAMESPACE, SYSTEM_NAMESPACE, execution_namespace},
 };
 
-use super::RequesterOf;
+use super::CsrRequesterLookup;
 
 /// The read verbs. A list or watch counts as naming an object if a field selector limits it to that name.
 const READ: &[&str] = &["get", "list", "watch"];
 const WRITE: &[&str] = &["update", "patch"];
 
 /// Returns the names of a member's Secrets in `karmada-cluster`: its own token and its impersonation token.
-pub fn secrets_of(cluster: &str) -> Vec<String> {
+pub fn secret_names(cluster: &str) -> Vec<String> {
     // Otherwise a cluster named `a-impersonator` would own the impersonation Secret of cluster `a`.
     let own = (!cluster.ends_with("-impersonator")).then(|| cluster.to_owned());
     own.into_iter()
@@ -37,7 +37,7 @@ pub fn election_lease(cluster: &str) -> String {
 
 /// Authorizes a request of the agent of `cluster`, or returns the reason for the denial. `requester` returns the creator of a
 /// CertificateSigningRequest. The name of a created object is in the body, so [`super::admission`] checks it.
-pub fn decide(
+pub fn authorize_agent(
     cluster: &str,
     user: &str,
     request: &Attributes,
@@ -48,7 +48,7 @@ pub fn decide(
         return if verb == "get" && is_discovery(&request.path) {
             Ok(())
         } else {
-            Err(belongs(cluster))
+            Err(denial_reason(cluster))
         };
     }
     let named = |name: &str| request.name == name;
@@ -104,12 +104,12 @@ pub fn decide(
         }
         ("", "secrets", "") => {
             request.namespace == CLUSTER_NAMESPACE
-                && secrets_of(cluster).iter().any(|name| {
+                && secret_names(cluster).iter().any(|name| {
                     (verb == "get" || writes) && named(name) || verb == "create" && created(name)
                 })
         }
         ("certificates.k8s.io", "certificatesigningrequests", "") => {
-            asks_for_certificate(user, request, requester)
+            is_csr_request_allowed(user, request, requester)
         }
         (group, resource, "") => is_self_review(group, resource) && verb == "create",
         _ => false,
@@ -117,16 +117,16 @@ pub fn decide(
     if allowed {
         Ok(())
     } else {
-        Err(belongs(cluster))
+        Err(denial_reason(cluster))
     }
 }
 
-fn belongs(cluster: &str) -> String {
+fn denial_reason(cluster: &str) -> String {
     format!("an agent may access only what belongs to its own cluster, \"{cluster}\"")
 }
 
 /// Returns whether a request for a CertificateSigningRequest is allowed. The user may create one, and read only its own.
-pub(super) fn asks_for_certificate(
+pub(super) fn is_csr_request_allowed(
     user: &str,
     request: &Attributes,
     requester: &dyn Fn(&str) -> Option<String>,
@@ -166,11 +166,11 @@ pub(super) fn is_discovery(path: &str) -> bool {
 
 /// Allows or denies every request of an agent, so RBAC cannot grant it more. It has no opinion on other users.
 pub struct AgentAuthorizer {
-    requester: RequesterOf,
+    requester: CsrRequesterLookup,
 }
 
 impl AgentAuthorizer {
-    pub fn new(requester: RequesterOf) -> Self {
+    pub fn new(requester: CsrRequesterLookup) -> Self {
         Self { requester }
     }
 }
@@ -190,7 +190,7 @@ impl Authorizer for AgentAuthorizer {
                 "a user in {AGENTS_GROUP} must be named after its cluster"
             ));
         };
-        match decide(cluster, &user.name, attributes, &*self.requester) {
+        match authorize_agent(cluster, &user.name, attributes, &*self.requester) {
             Ok(()) => Decision::Allow,
             Err(reason) => Decision::Deny(reason),
         }
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn the_agent_of_a_cluster_reaches_what_is_its_own_and_nothing_else() {
+    fn an_agent_accesses_only_its_own_clusters_objects() {
         let expected = |verb: &str, kind: &str, namespace: &str, name: &str| {
             ALLOWED.lines().any(|line| {
                 let words: Vec<_> = line.split_whitespace().collect();
@@ -386,7 +386,7 @@ mod tests {
         };
         let agent = user("system:karmada:agent:north", &[AGENTS_GROUP]);
         let authorizer = authorizer();
-        let (mut asked, mut allowed) = (0, BTreeSet::new());
+        let (mut checked, mut allowed) = (0, BTreeSet::new());
         for &(group, resource, namespaced) in RESOURCES {
             let (plural, subresource) = resource.split_once('/').unwrap_or((resource, ""));
             // A list across all namespaces has an empty namespace.
@@ -420,7 +420,7 @@ mod tests {
                             expected || matches!(decision, Decision::Deny(_)),
                             "a denial must be final, so that RBAC cannot override it"
                         );
-                        asked += 1;
+                        checked += 1;
                         if expected {
                             allowed.insert((verb, kind, namespace, *name));
                         }
@@ -429,8 +429,8 @@ mod tests {
             }
         }
         assert!(
-            asked > 20_000 && allowed.len() > 100,
-            "{asked} {}",
+            checked > 20_000 && allowed.len() > 100,
+            "{checked} {}",
             allowed.len()
         );
         for (_, kind, namespace, name) in allowed {
@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_named_as_anothers_impersonator_does_not_own_its_secret() {
+    fn a_cluster_named_like_an_impersonator_secret_cannot_read_it() {
         let request = |name: &str| Attributes {
             verb: "get".into(),
             resource: "secrets".into(),

@@ -8,7 +8,7 @@ const BINDINGS: (&str, &str) = ("work.karmada.io", "resourcebindings");
 const CLUSTER_BINDINGS: (&str, &str) = ("work.karmada.io", "clusterresourcebindings");
 
 /// Returns the group and plural of the bindings that a virtual resource is computed from.
-fn source(group: &str, resource: &str) -> Option<(&'static str, &'static str)> {
+fn source_resource(group: &str, resource: &str) -> Option<(&'static str, &'static str)> {
     Some(match (group, resource) {
         ("placement.evenkeel.io", "placementexplanations") => BINDINGS,
         ("placement.evenkeel.io", "clusterplacementexplanations") => CLUSTER_BINDINGS,
@@ -20,17 +20,17 @@ fn source(group: &str, resource: &str) -> Option<(&'static str, &'static str)> {
 }
 
 /// Authorizes a read of a virtual resource by asking another authorizer about the underlying binding.
-pub struct ReaderAuthorizer {
+pub struct BindingViewAuthorizer {
     rules: Arc<dyn Authorizer>,
 }
 
-impl ReaderAuthorizer {
+impl BindingViewAuthorizer {
     pub fn new(rules: Arc<dyn Authorizer>) -> Self {
         Self { rules }
     }
 
-    fn of_source(attributes: &Attributes) -> Option<Attributes> {
-        let (group, resource) = source(&attributes.group, &attributes.resource)?;
+    fn source_attributes(attributes: &Attributes) -> Option<Attributes> {
+        let (group, resource) = source_resource(&attributes.group, &attributes.resource)?;
         let reads = matches!(attributes.verb.as_str(), "get" | "list" | "watch");
         reads.then(|| Attributes {
             group: group.to_owned(),
@@ -40,16 +40,16 @@ impl ReaderAuthorizer {
     }
 }
 
-impl Authorizer for ReaderAuthorizer {
+impl Authorizer for BindingViewAuthorizer {
     fn authorize(&self, user: &UserInfo, attributes: &Attributes) -> Decision {
-        match Self::of_source(attributes) {
+        match Self::source_attributes(attributes) {
             Some(attributes) => self.rules.authorize(user, &attributes),
             None => Decision::NoOpinion,
         }
     }
 
     fn why_allowed(&self, user: &UserInfo, attributes: &Attributes) -> String {
-        Self::of_source(attributes).map_or_else(String::new, |attributes| {
+        Self::source_attributes(attributes).map_or_else(String::new, |attributes| {
             self.rules.why_allowed(user, &attributes)
         })
     }
@@ -73,8 +73,8 @@ mod tests {
     }
 
     #[test]
-    fn an_explanation_is_read_by_whoever_reads_the_binding() {
-        let authorizer = ReaderAuthorizer::new(Arc::new(Only("resourcebindings", "shop")));
+    fn read_access_to_a_binding_extends_to_its_explanation() {
+        let authorizer = BindingViewAuthorizer::new(Arc::new(Only("resourcebindings", "shop")));
         let group = "placement.evenkeel.io";
         for (verb, group, resource, namespace, allowed) in [
             ("get", group, "placementexplanations", "shop", true),

@@ -5,22 +5,22 @@ use evenkeel_api::auth::{Attributes, Authorizer, Decision, Rules, UserInfo};
 use evenkeel_shared::identity::{BOOTSTRAP_AGENTS_GROUP, BOOTSTRAP_GROUP};
 
 use super::{
-    RequesterOf,
-    agent::{asks_for_certificate, is_discovery, is_self_review},
+    CsrRequesterLookup,
+    agent::{is_csr_request_allowed, is_discovery, is_self_review},
 };
 
 /// Allows or denies every request of a bootstrap token user. It has no opinion on other users.
-pub struct NewcomerAuthorizer {
-    requester: RequesterOf,
+pub struct BootstrapAuthorizer {
+    requester: CsrRequesterLookup,
 }
 
-impl NewcomerAuthorizer {
-    pub fn new(requester: RequesterOf) -> Self {
+impl BootstrapAuthorizer {
+    pub fn new(requester: CsrRequesterLookup) -> Self {
         Self { requester }
     }
 }
 
-impl Authorizer for NewcomerAuthorizer {
+impl Authorizer for BootstrapAuthorizer {
     fn authorize(&self, user: &UserInfo, request: &Attributes) -> Decision {
         if !user.is_in(BOOTSTRAP_GROUP) {
             return Decision::NoOpinion;
@@ -35,7 +35,7 @@ impl Authorizer for NewcomerAuthorizer {
             ) {
                 ("certificates.k8s.io", "certificatesigningrequests", "") => {
                     user.is_in(BOOTSTRAP_AGENTS_GROUP)
-                        && asks_for_certificate(&user.name, request, &*self.requester)
+                        && is_csr_request_allowed(&user.name, request, &*self.requester)
                 }
                 ("", "configmaps", "") => {
                     request.verb == "get"
@@ -74,8 +74,8 @@ mod tests {
     const CSR: &str = "certificates.k8s.io/certificatesigningrequests";
 
     #[test]
-    fn a_bearer_may_ask_for_a_certificate_and_nothing_else() {
-        let authorizer = NewcomerAuthorizer::new(Arc::new(|name| match name {
+    fn a_bootstrap_user_may_only_request_a_certificate() {
+        let authorizer = BootstrapAuthorizer::new(Arc::new(|name| match name {
             "mine" => Some("system:bootstrap:abcdef".into()),
             "theirs" => Some("system:bootstrap:zzzzzz".into()),
             _ => None,
@@ -158,8 +158,11 @@ mod tests {
                 let other = user(&[BOOTSTRAP_GROUP, "system:bootstrappers:others"]);
                 assert_ne!(authorizer.authorize(&other, &request), Decision::Allow);
             }
-            let nobody = user(&["system:authenticated"]);
-            assert_eq!(authorizer.authorize(&nobody, &request), Decision::NoOpinion);
+            let ordinary_user = user(&["system:authenticated"]);
+            assert_eq!(
+                authorizer.authorize(&ordinary_user, &request),
+                Decision::NoOpinion
+            );
         }
     }
 }

@@ -8,16 +8,16 @@ use evenkeel_api::auth::{
 };
 use evenkeel_shared::identity::{REMOVED_AGENTS_GROUP, agent_cluster};
 
-use crate::{controllers::registration::FleetView, pki};
+use crate::{controllers::registration::ClusterIndex, pki};
 
 /// Authenticates client certificates. An agent certificate issued before its cluster was removed loses all permissions.
-pub struct Certificates {
+pub struct ClientCertAuthenticator {
     inner: CertificateAuthenticator,
-    fleet: Arc<FleetView>,
+    fleet: Arc<ClusterIndex>,
 }
 
-impl Certificates {
-    pub fn new(clock: Clock, fleet: Arc<FleetView>) -> Self {
+impl ClientCertAuthenticator {
+    pub fn new(clock: Clock, fleet: Arc<ClusterIndex>) -> Self {
         Self {
             inner: CertificateAuthenticator::new(clock),
             fleet,
@@ -25,7 +25,7 @@ impl Certificates {
     }
 }
 
-impl Authenticator for Certificates {
+impl Authenticator for ClientCertAuthenticator {
     fn authenticate(
         &self,
         credentials: &Credentials<'_>,
@@ -40,7 +40,7 @@ impl Authenticator for Certificates {
         } = self.inner.valid(der)?;
         if let Some(cluster) = agent_cluster(&user.name, &user.groups)
             && let Some(removal) = self.fleet.removals().of(cluster)
-            && pki::issued(not_before) < removal.done
+            && pki::issued_at(not_before) < removal.done
         {
             user.groups = vec![REMOVED_AGENTS_GROUP.to_owned()];
         }
@@ -48,6 +48,6 @@ impl Authenticator for Certificates {
     }
 
     fn edition(&self) -> u64 {
-        self.fleet.removals().edition()
+        self.fleet.removals().generation()
     }
 }

@@ -124,15 +124,15 @@ fn aggregated(name: &str, labels: &[(&str, &str)], rules: &[Value]) -> Value {
     role
 }
 
-fn to(name: &str) -> String {
+fn aggregation_label(name: &str) -> String {
     format!("rbac.authorization.k8s.io/aggregate-to-{name}")
 }
 
 /// A default object as (kind, namespace, object). The object itself has neither kind nor namespace.
-pub type Default = (&'static str, Option<&'static str>, Value);
+pub type DefaultObject = (&'static str, Option<&'static str>, Value);
 
 /// Returns all default roles and bindings.
-pub fn objects() -> Vec<Default> {
+pub fn objects() -> Vec<DefaultObject> {
     let view: Vec<_> = rules(FLEET, READ)
         .into_iter()
         .chain(rules(WORKLOADS, READ))
@@ -152,13 +152,13 @@ pub fn objects() -> Vec<Default> {
         &[(GROUP, &["rolebindings", "roles"])],
         &[READ, WRITE].concat(),
     );
-    let [to_view, to_edit, to_admin] = ["view", "edit", "admin"].map(to);
+    let [to_view, to_edit, to_admin] = ["view", "edit", "admin"].map(aggregation_label);
     let aggregates = [
         ("system:aggregate-to-view", &to_view, view.clone()),
         ("system:aggregate-to-edit", &to_edit, edit.clone()),
         ("system:aggregate-to-admin", &to_admin, admin.clone()),
     ];
-    let mut all: Vec<Default> = aggregates
+    let mut all: Vec<DefaultObject> = aggregates
         .into_iter()
         .map(|(name, label, rules)| {
             (
@@ -170,7 +170,7 @@ pub fn objects() -> Vec<Default> {
         .collect();
     let edit = [edit, view.clone()].concat();
     let admin = [admin, edit.clone()].concat();
-    let open = ["/healthz", "/livez", "/readyz", "/version", "/version/"];
+    let public_paths = ["/healthz", "/livez", "/readyz", "/version", "/version/"];
     let discovery = [
         "/api",
         "/api/*",
@@ -183,7 +183,7 @@ pub fn objects() -> Vec<Default> {
         json!({"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]}),
         json!({"verbs": ["*"], "nonResourceURLs": ["*"]}),
     ];
-    let about_oneself = [
+    let self_reviews = [
         rules(
             &[(
                 "authorization.k8s.io",
@@ -204,10 +204,10 @@ pub fn objects() -> Vec<Default> {
         cluster_role(
             "system:discovery",
             &[],
-            &paths(&[&discovery[..], &open].concat()),
+            &paths(&[&discovery[..], &public_paths].concat()),
         ),
-        cluster_role("system:basic-user", &[], &about_oneself.concat()),
-        cluster_role("system:public-info-viewer", &[], &paths(&open)),
+        cluster_role("system:basic-user", &[], &self_reviews.concat()),
+        cluster_role("system:public-info-viewer", &[], &paths(&public_paths)),
     ] {
         all.push(("ClusterRole", None, role));
     }
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn each_default_gives_what_it_is_for() {
+    fn default_roles_grant_the_expected_access() {
         let index = Index::compile(&policy());
         for (group, verb, kind, namespace, name, expected) in [
             (
@@ -437,15 +437,15 @@ mod tests {
     }
 
     #[test]
-    fn the_rules_that_readers_see_are_those_that_count() {
+    fn stored_rules_equal_the_effective_rules() {
         let policy = policy();
         let index = Index::compile(&policy);
         for role in &policy.cluster_roles {
             let mut written = role.rules.clone();
-            let mut counted = index.cluster_role(&role.metadata.name).unwrap().to_vec();
+            let mut effective = index.cluster_role(&role.metadata.name).unwrap().to_vec();
             written.sort();
-            counted.sort();
-            assert_eq!(written, counted, "{}", role.metadata.name);
+            effective.sort();
+            assert_eq!(written, effective, "{}", role.metadata.name);
         }
     }
 }

@@ -6,7 +6,7 @@ use evenkeel_api::{
     auth::{Clock, serviceaccount::keys},
     kind::Kind,
     loopback::Client,
-    status::Failure,
+    status::StatusError,
 };
 use serde_json::Value;
 use tokio::time::MissedTickBehavior;
@@ -18,9 +18,9 @@ const PERIOD: Duration = Duration::from_hours(1);
 ///
 /// # Errors
 /// Fails if the Secret that holds the keys cannot be read or written.
-pub async fn settle(client: &Client, clock: &Clock) -> Result<(), Failure> {
-    let secrets = secrets(client)?;
-    let standing = match client
+pub async fn reconcile(client: &Client, clock: &Clock) -> Result<(), StatusError> {
+    let secrets = secret_kind(client)?;
+    let current = match client
         .get(&secrets, Some(keys::NAMESPACE), keys::NAME)
         .await
     {
@@ -28,12 +28,12 @@ pub async fn settle(client: &Client, clock: &Clock) -> Result<(), Failure> {
         Err(failure) if failure.reason == "NotFound" => Value::Null,
         Err(failure) => return Err(failure),
     };
-    let next =
-        keys::settle(&standing, clock()).map_err(|error| Failure::internal(error.to_string()))?;
+    let next = keys::rotate(&current, clock())
+        .map_err(|error| StatusError::internal(error.to_string()))?;
     let Some(next) = next else {
         return Ok(());
     };
-    let written = if standing.is_null() {
+    let written = if current.is_null() {
         client.create(&secrets, Some(keys::NAMESPACE), next).await
     } else {
         client.update(&secrets, Some(keys::NAMESPACE), next).await
@@ -49,10 +49,10 @@ pub async fn settle(client: &Client, clock: &Clock) -> Result<(), Failure> {
     }
 }
 
-fn secrets(client: &Client) -> Result<Arc<Kind>, Failure> {
+fn secret_kind(client: &Client) -> Result<Arc<Kind>, StatusError> {
     let table = client.server().registry().table();
-    let secrets = table.find_kind("", "Secret").cloned();
-    secrets.ok_or_else(|| Failure::internal("the kind Secret is not served"))
+    let secret_kind = table.find_kind("", "Secret").cloned();
+    secret_kind.ok_or_else(|| StatusError::internal("the kind Secret is not served"))
 }
 
 /// Reconciles the signing keys every hour until `stop` is cancelled.
@@ -64,7 +64,7 @@ pub async fn run(client: Client, clock: Clock, stop: CancellationToken) {
             () = stop.cancelled() => return,
             _ = ticks.tick() => {}
         }
-        if let Err(failure) = settle(&client, &clock).await {
+        if let Err(failure) = reconcile(&client, &clock).await {
             tracing::warn!(error = %failure.message, "failed to rotate the service account signing keys");
         }
     }

@@ -25,28 +25,28 @@ pub mod signers;
 use std::sync::Arc;
 
 use evenkeel_api::{
-    Lane,
+    PriorityLevel,
     auth::{Attributes, UserInfo},
 };
 use evenkeel_shared::identity;
-pub use setup::{Access, prepare};
+pub use setup::{AuthChains, ensure_default_objects};
 
 /// Returns the user who created the named CertificateSigningRequest, or `None` if it does not exist.
-pub type RequesterOf = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
+pub type CsrRequesterLookup = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
 /// Returns the priority level of a request. Lease renewals and health probes must never queue behind other traffic. Neither
 /// must an agent's read of its Cluster, because a restarted agent does not renew its Lease until that read succeeds.
-pub fn lane(user: &UserInfo, attributes: &Attributes) -> Lane {
+pub fn priority_level(user: &UserInfo, attributes: &Attributes) -> PriorityLevel {
     if matches!(attributes.path.as_str(), "/healthz" | "/livez" | "/readyz") {
-        return Lane::Heartbeats;
+        return PriorityLevel::Heartbeats;
     }
     if !identity::is_agent(&user.name, &user.groups) {
-        return Lane::Others;
+        return PriorityLevel::Others;
     }
     match (attributes.group.as_str(), attributes.resource.as_str()) {
-        ("coordination.k8s.io", "leases") => Lane::Heartbeats,
-        ("cluster.karmada.io", "clusters") if attributes.verb == "get" => Lane::Heartbeats,
-        _ => Lane::Agents,
+        ("coordination.k8s.io", "leases") => PriorityLevel::Heartbeats,
+        ("cluster.karmada.io", "clusters") if attributes.verb == "get" => PriorityLevel::Heartbeats,
+        _ => PriorityLevel::Agents,
     }
 }
 
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heartbeats_and_probes_have_places_of_their_own() {
+    fn heartbeats_and_probes_have_their_own_priority_level() {
         let user = |name: &str, group: &str| UserInfo {
             name: name.into(),
             groups: vec![group.into()],
@@ -79,15 +79,19 @@ mod tests {
             ..Attributes::default()
         };
         for (user, attributes, expected) in [
-            (&agent, &leases, Lane::Heartbeats),
-            (&agent, &read, Lane::Heartbeats),
-            (&agent, &write, Lane::Agents),
-            (&agent, &works, Lane::Agents),
-            (&admin, &leases, Lane::Others),
-            (&admin, &works, Lane::Others),
-            (&UserInfo::default(), &probe, Lane::Heartbeats),
+            (&agent, &leases, PriorityLevel::Heartbeats),
+            (&agent, &read, PriorityLevel::Heartbeats),
+            (&agent, &write, PriorityLevel::Agents),
+            (&agent, &works, PriorityLevel::Agents),
+            (&admin, &leases, PriorityLevel::Others),
+            (&admin, &works, PriorityLevel::Others),
+            (&UserInfo::default(), &probe, PriorityLevel::Heartbeats),
         ] {
-            assert_eq!(lane(user, attributes), expected, "{user:?} {attributes:?}");
+            assert_eq!(
+                priority_level(user, attributes),
+                expected,
+                "{user:?} {attributes:?}"
+            );
         }
     }
 }

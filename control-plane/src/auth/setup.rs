@@ -9,11 +9,11 @@ use evenkeel_api::{
         masters::Masters,
         rbac::{Rbac, RbacAdmission},
         reviews, serviceaccount,
-        serviceaccount::{ServiceAccounts, keys::Keys},
+        serviceaccount::{ServiceAccountAuthenticator, keys::Keys},
     },
     kind::{Kind, Subresource},
     loopback::Client,
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::names::{CLUSTER_NAMESPACE, SYSTEM_NAMESPACE};
 use evenkeel_store::{Key, Resource, Store};
@@ -22,17 +22,17 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    RequesterOf, admission::AgentAdmission, agent::AgentAuthorizer,
-    binding_views::ReaderAuthorizer, bootstrap::NewcomerAuthorizer, certificates::Certificates,
-    defaults, signers::SignerAdmission,
+    CsrRequesterLookup, admission::AgentAdmission, agent::AgentAuthorizer,
+    binding_views::BindingViewAuthorizer, bootstrap::BootstrapAuthorizer,
+    certificates::ClientCertAuthenticator, defaults, signers::SignerAdmission,
 };
 use crate::{
-    controllers::registration::FleetView,
+    controllers::registration::ClusterIndex,
     pki::{Pki, kubeconfig},
 };
 
 /// The control plane's authenticators, authorizers and admission plugins, each in evaluation order.
-pub struct Access {
+pub struct AuthChains {
     pub authenticators: Arc<[Arc<dyn Authenticator>]>,
     pub authorizers: Arc<[Arc<dyn Authorizer>]>,
     pub admissions: Vec<Arc<dyn Admission>>,
@@ -41,18 +41,18 @@ pub struct Access {
     /// The `token` subresource of ServiceAccounts.
     pub tokens: Subresource,
     /// The index of Clusters that registration checks requests against.
-    pub fleet: Arc<FleetView>,
+    pub fleet: Arc<ClusterIndex>,
     /// Keeps the RBAC and Cluster indexes in sync with the store until `stop` is cancelled. The caller must spawn it.
-    pub follow: BoxFuture<'static, ()>,
+    pub informers: BoxFuture<'static, ()>,
 }
 
-impl Access {
-    pub fn of_store(store: &Store, clock: &Clock, stop: &CancellationToken) -> Self {
-        let (rbac, follow_rbac) = Rbac::of_store(store, stop.clone());
-        let (fleet, follow_fleet) = FleetView::of_store(store, stop.clone());
-        let requester: RequesterOf = {
+impl AuthChains {
+    pub fn new(store: &Store, clock: &Clock, stop: &CancellationToken) -> Self {
+        let (rbac, rbac_informer) = Rbac::of_store(store, stop.clone());
+        let (fleet, fleet_informer) = ClusterIndex::of_store(store, stop.clone());
+        let requester: CsrRequesterLookup = {
             let store = store.clone();
-            Arc::new(move |name| FleetView::requester(&store, name))
+            Arc::new(move |name| ClusterIndex::requester(&store, name))
         };
         let secrets = {
             let store = store.clone();
@@ -63,8 +63,11 @@ impl Access {
         };
         let keys = Keys::new(store.clone());
         let authenticators: Arc<[Arc<dyn Authenticator>]> = Arc::new([
-            Arc::new(Certificates::new(Arc::clone(clock), Arc::clone(&fleet))) as _,
-            Arc::new(ServiceAccounts::new(
+            Arc::new(ClientCertAuthenticator::new(
+                Arc::clone(clock),
+                Arc::clone(&fleet),
+            )) as _,
+            Arc::new(ServiceAccountAuthenticator::new(
                 store.clone(),
                 keys.clone(),
                 Arc::clone(clock),
@@ -74,9 +77,9 @@ impl Access {
         let authorizers: Arc<[Arc<dyn Authorizer>]> = Arc::new([
             Arc::new(Masters) as _,
             Arc::new(AgentAuthorizer::new(Arc::clone(&requester))) as _,
-            Arc::new(NewcomerAuthorizer::new(requester)) as _,
+            Arc::new(BootstrapAuthorizer::new(requester)) as _,
             Arc::clone(&rbac) as _,
-            Arc::new(ReaderAuthorizer::new(Arc::clone(&rbac) as _)),
+            Arc::new(BindingViewAuthorizer::new(Arc::clone(&rbac) as _)),
         ]);
         Self {
             reviews: reviews::kinds(Arc::clone(&authenticators), &authorizers),
@@ -89,7 +92,7 @@ impl Access {
             authenticators,
             authorizers,
             fleet,
-            follow: futures::future::join(follow_rbac, follow_fleet)
+            informers: futures::future::join(rbac_informer, fleet_informer)
                 .map(|_| ())
                 .boxed(),
         }
@@ -106,9 +109,13 @@ const NAMESPACES: [&str; 4] = [
 
 /// Creates the system namespaces, the default roles and bindings, and cluster-info. Existing objects are left unchanged, except
 /// that cluster-info is updated to the server's current address and CA.
-pub async fn prepare(client: &Client, pki: &Pki, server: &str) -> Result<(), Failure> {
+pub async fn ensure_default_objects(
+    client: &Client,
+    pki: &Pki,
+    server: &str,
+) -> Result<(), StatusError> {
     for name in NAMESPACES {
-        ensure(
+        create_if_missing(
             client,
             "",
             "Namespace",
@@ -118,16 +125,16 @@ pub async fn prepare(client: &Client, pki: &Pki, server: &str) -> Result<(), Fai
         .await?;
     }
     for (kind, namespace, object) in defaults::objects() {
-        ensure(client, "rbac.authorization.k8s.io", kind, namespace, object).await?;
+        create_if_missing(client, "rbac.authorization.k8s.io", kind, namespace, object).await?;
     }
-    let data = json!({"kubeconfig": kubeconfig::anonymous(server, pki.authority())});
+    let data = json!({"kubeconfig": kubeconfig::anonymous(server, pki.ca())});
     let info = json!({"metadata": {"name": "cluster-info"}, "data": data});
-    ensure(client, "", "ConfigMap", Some("kube-public"), info).await?;
+    create_if_missing(client, "", "ConfigMap", Some("kube-public"), info).await?;
     let kind = kind(client, "", "ConfigMap")?;
-    let standing = client
+    let current = client
         .get(&kind, Some("kube-public"), "cluster-info")
         .await?;
-    if standing["data"]["kubeconfig"] != data["kubeconfig"] {
+    if current["data"]["kubeconfig"] != data["kubeconfig"] {
         client
             .patch_merge(
                 &kind,
@@ -142,26 +149,26 @@ pub async fn prepare(client: &Client, pki: &Pki, server: &str) -> Result<(), Fai
     Ok(())
 }
 
-fn kind(client: &Client, group: &str, kind: &str) -> Result<Arc<Kind>, Failure> {
+fn kind(client: &Client, group: &str, kind: &str) -> Result<Arc<Kind>, StatusError> {
     client
         .server()
         .registry()
         .table()
         .find_kind(group, kind)
         .cloned()
-        .ok_or_else(|| Failure::internal(format!("the kind {kind} is not served")))
+        .ok_or_else(|| StatusError::internal(format!("the kind {kind} is not served")))
 }
 
-async fn ensure(
+async fn create_if_missing(
     client: &Client,
     group: &str,
     name: &str,
     namespace: Option<&str>,
     object: Value,
-) -> Result<(), Failure> {
+) -> Result<(), StatusError> {
     let kind = kind(client, group, name)?;
     match client.create(&kind, namespace, object).await {
-        Err(failure) if failure.reason != "AlreadyExists" => Err(failure),
+        Err(error) if error.reason != "AlreadyExists" => Err(error),
         _ => Ok(()),
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use evenkeel_api::{
     auth::{Admission, Attributes, Authorizer, MASTERS, UserInfo, chain},
-    status::Failure,
+    status::StatusError,
 };
 use serde_json::Value;
 
@@ -18,7 +18,7 @@ use crate::controllers::registration::CertificateRequest;
 const GROUP: &str = "certificates.k8s.io";
 const RESOURCE: &str = "certificatesigningrequests";
 /// The signer of client certificates that the API server accepts.
-const CLIENTS: &str = "kubernetes.io/kube-apiserver-client";
+const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client";
 
 /// Checks a user's permissions on the signer of a CertificateSigningRequest.
 pub struct SignerAdmission(Arc<[Arc<dyn Authorizer>]>);
@@ -29,7 +29,7 @@ impl SignerAdmission {
         Self(authorizers)
     }
 
-    fn may(&self, user: &UserInfo, verb: &str, signer: &str) -> bool {
+    fn is_allowed(&self, user: &UserInfo, verb: &str, signer: &str) -> bool {
         let domain = signer.split_once('/').map_or(signer, |(domain, _)| domain);
         [signer.to_owned(), format!("{domain}/*")]
             .into_iter()
@@ -54,28 +54,28 @@ impl Admission for SignerAdmission {
         attributes: &Attributes,
         old: Option<&Value>,
         new: Option<&mut Value>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         if (attributes.group.as_str(), attributes.resource.as_str()) != (GROUP, RESOURCE) {
             return Ok(());
         }
         let Some(new) = new else {
             return Ok(());
         };
-        let refused = |why: &str| {
+        let forbidden = |why: &str| {
             let name = new["metadata"]["name"].as_str().unwrap_or_default();
-            Err(Failure::forbidden(GROUP, RESOURCE, name, why))
+            Err(StatusError::forbidden(GROUP, RESOURCE, name, why))
         };
         let Some(old) = old else {
-            let asks_for_all = new["spec"]["signerName"] == CLIENTS
+            let requests_masters = new["spec"]["signerName"] == CLIENT_SIGNER
                 && CertificateRequest::read(new)
                     .ok()
                     .and_then(|request| request.subject().ok())
                     .is_some_and(|subject| {
                         subject.organizations.iter().any(|group| group == MASTERS)
                     });
-            return if asks_for_all {
-                refused(&format!(
-                    "use of {CLIENTS} signer with {MASTERS} group is not allowed"
+            return if requests_masters {
+                forbidden(&format!(
+                    "use of {CLIENT_SIGNER} signer with {MASTERS} group is not allowed"
                 ))
             } else {
                 Ok(())
@@ -85,20 +85,20 @@ impl Admission for SignerAdmission {
         let signer = old["spec"]["signerName"].as_str().unwrap_or_default();
         let verb = match attributes.subresource.as_str() {
             "approval" => "approve",
-            "status" if issues(old, new) => "sign",
+            "status" if is_signing(old, new) => "sign",
             _ => return Ok(()),
         };
-        if self.may(user, verb, signer) {
+        if self.is_allowed(user, verb, signer) {
             return Ok(());
         }
-        refused(&format!(
+        forbidden(&format!(
             "user not permitted to {verb} requests with signerName \"{signer}\""
         ))
     }
 }
 
 /// Returns whether a status update changes the certificate or a condition, which only a signer may do.
-fn issues(old: &Value, new: &Value) -> bool {
+fn is_signing(old: &Value, new: &Value) -> bool {
     ["certificate", "conditions"]
         .iter()
         .any(|field| old["status"][field] != new["status"][field])
@@ -113,8 +113,8 @@ mod tests {
     use crate::controllers::registration::fixture::request;
 
     /// Allows one permission, written as `verb resource name`.
-    struct May(&'static str);
-    impl Authorizer for May {
+    struct AllowOnly(&'static str);
+    impl Authorizer for AllowOnly {
         fn authorize(&self, _: &UserInfo, attributes: &Attributes) -> Decision {
             let Attributes {
                 verb,
@@ -131,7 +131,7 @@ mod tests {
     }
 
     fn admit(
-        right: &'static str,
+        permission: &'static str,
         subresource: &str,
         old: Option<&Value>,
         new: &Value,
@@ -143,7 +143,7 @@ mod tests {
             subresource: subresource.into(),
             ..Attributes::default()
         };
-        let chain: Arc<[Arc<dyn Authorizer>]> = Arc::new([Arc::new(May(right)) as _]);
+        let chain: Arc<[Arc<dyn Authorizer>]> = Arc::new([Arc::new(AllowOnly(permission)) as _]);
         SignerAdmission::new(chain)
             .admit(
                 &UserInfo::default(),
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn approving_and_signing_need_the_right_to_the_signer() {
+    fn approving_and_signing_need_permission_on_the_signer() {
         let old = json!({"metadata": {"name": "r"}, "spec": {"signerName": "example.com/a"}, "status": {}});
         let with = |status: Value| {
             let mut new = old.clone();
@@ -168,7 +168,7 @@ mod tests {
         let approved = with(json!({"conditions": [{"type": "Approved"}]}));
         let issued = with(json!({"certificate": "c"}));
         let failed = with(json!({"conditions": [{"type": "Failed"}]}));
-        for (right, subresource, new, allowed) in [
+        for (permission, subresource, new, allowed) in [
             ("approve signers example.com/a", "approval", &approved, true),
             ("approve signers example.com/*", "approval", &approved, true),
             (
@@ -191,8 +191,12 @@ mod tests {
             ("nothing", "status", &old, true),
             ("nothing", "", &old, true),
         ] {
-            let answer = admit(right, subresource, Some(&old), new);
-            assert_eq!(answer.is_ok(), allowed, "{right} on {subresource} {new}");
+            let result = admit(permission, subresource, Some(&old), new);
+            assert_eq!(
+                result.is_ok(),
+                allowed,
+                "{permission} on {subresource} {new}"
+            );
         }
         assert_eq!(
             admit("nothing", "approval", Some(&old), &approved).unwrap_err(),
@@ -201,15 +205,15 @@ mod tests {
     }
 
     #[test]
-    fn nobody_becomes_a_master_by_a_certificate() {
-        let wanted = |signer: &str, group: &str| {
+    fn a_client_certificate_for_system_masters_is_rejected() {
+        let admit_request = |signer: &str, group: &str| {
             let mut request = request("alice", &[group], |_| {});
             request["spec"]["signerName"] = signer.into();
             admit("nothing", "", None, &request)
         };
-        assert!(wanted(CLIENTS, "devs").is_ok());
-        assert!(wanted("example.com/a", MASTERS).is_ok());
-        let why = wanted(CLIENTS, MASTERS).unwrap_err();
+        assert!(admit_request(CLIENT_SIGNER, "devs").is_ok());
+        assert!(admit_request("example.com/a", MASTERS).is_ok());
+        let why = admit_request(CLIENT_SIGNER, MASTERS).unwrap_err();
         assert!(
             why.contains("with system:masters group is not allowed"),
             "{why}"

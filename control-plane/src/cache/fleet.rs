@@ -32,7 +32,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::{sync::watch, time::Instant};
 
-use crate::cache::readiness::{Mode, Ready, Standing};
+use crate::cache::readiness::{HealthState, Mode, Ready};
 
 /// Returns the store resource of Clusters.
 pub fn resource() -> Resource {
@@ -41,7 +41,7 @@ pub fn resource() -> Resource {
 
 /// The fields of a Cluster that controllers read.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Summary {
+pub struct ClusterSummary {
     pub uid: Arc<str>,
     pub mode: Mode,
     /// The status of every condition, by condition type.
@@ -51,14 +51,14 @@ pub struct Summary {
     /// Whether the Cluster has a deletion timestamp.
     pub terminating: bool,
     /// Whether the Cluster has the control plane's finalizer.
-    pub held: bool,
+    pub has_finalizer: bool,
     /// The taints in `spec.taints`.
     pub taints: Vec<k8s_openapi::api::core::v1::Taint>,
     /// The scheduler's view of the cluster.
     pub view: Arc<ClusterView>,
 }
 
-impl Summary {
+impl ClusterSummary {
     pub fn readiness(&self) -> Ready {
         self.ready
             .as_ref()
@@ -66,14 +66,14 @@ impl Summary {
     }
 
     /// Returns whether the two summaries are equal apart from capacity and topology.
-    fn is_alike(&self, other: &Self) -> bool {
+    fn eq_ignoring_capacity(&self, other: &Self) -> bool {
         let Self {
             uid,
             mode,
             conditions,
             ready,
             terminating,
-            held,
+            has_finalizer,
             taints,
             view,
         } = self;
@@ -82,13 +82,13 @@ impl Summary {
             && *conditions == other.conditions
             && *ready == other.ready
             && *terminating == other.terminating
-            && *held == other.held
+            && *has_finalizer == other.has_finalizer
             && *taints == other.taints
             && view.is_alike(&other.view)
     }
 
-    pub fn standing(&self) -> Standing {
-        Standing {
+    pub fn health_state(&self) -> HealthState {
+        HealthState {
             uid: Arc::clone(&self.uid),
             mode: self.mode,
             ready: self.readiness(),
@@ -97,10 +97,10 @@ impl Summary {
 }
 
 /// The minimum number of clusters per thread during the initial load.
-const LEAST_SHARE: usize = 1000;
+const MIN_CLUSTERS_PER_THREAD: usize = 1000;
 
 /// The maximum number of distinct resource model lists that are interned.
-const SHARED_MODELS: usize = 32;
+const MAX_INTERNED_MODELS: usize = 32;
 
 /// The scheduler's view of every cluster, sorted by name.
 pub type Views = Arc<[Arc<ClusterView>]>;
@@ -108,20 +108,20 @@ pub type Views = Arc<[Arc<ClusterView>]>;
 /// The cache of all Clusters, by name.
 #[derive(Default)]
 pub struct Fleet {
-    clusters: RwLock<BTreeMap<Arc<str>, Arc<Summary>>>,
+    clusters: RwLock<BTreeMap<Arc<str>, Arc<ClusterSummary>>>,
     /// The cached result of [`views`](Self::views), cleared when any cluster changes. Lock it after `clusters`.
     views: Mutex<Option<Views>>,
     /// The cached result of [`ready_counts`](Self::ready_counts). Capacity changes keep it. Lock it after `clusters`.
-    census: Mutex<Option<(usize, usize)>>,
+    ready_counts: Mutex<Option<(usize, usize)>>,
     /// Counts the changes that may have added capacity. It is updated under the write lock of `clusters`.
     changes: AtomicU64,
     subscribers: Mutex<Vec<WorkQueue<Arc<str>>>>,
     /// When each cluster last became Ready, if this process observed the transition.
-    turned: Mutex<HashMap<Arc<str>, Instant>>,
+    ready_since: Mutex<HashMap<Arc<str>, Instant>>,
     /// Counts the changes that affect only a cluster's capacity or topology.
-    room: watch::Sender<u64>,
+    capacity_changes: watch::Sender<u64>,
     /// When each cluster's resource summary last changed.
-    reported: Mutex<HashMap<Arc<str>, Instant>>,
+    capacity_reported: Mutex<HashMap<Arc<str>, Instant>>,
     /// The node topology of each cluster, by name. A topology may arrive before its Cluster.
     topologies: RwLock<HashMap<Arc<str>, Arc<Topology>>>,
     /// Interned API lists, by the hash of their JSON. Most clusters serve the same APIs.
@@ -131,7 +131,7 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    pub fn get(&self, name: &str) -> Option<Arc<Summary>> {
+    pub fn get(&self, name: &str) -> Option<Arc<ClusterSummary>> {
         self.clusters.read().get(name).cloned()
     }
 
@@ -160,13 +160,13 @@ impl Fleet {
     }
 
     /// Returns the number of Ready clusters and the total. Both omit clusters that are terminating or have no Ready condition.
-    pub fn census(&self) -> (usize, usize) {
+    pub fn ready_counts(&self) -> (usize, usize) {
         let clusters = self.clusters.read();
-        let judged = clusters
+        let counted = clusters
             .values()
             .filter(|summary| !summary.terminating && summary.readiness() != Ready::Never);
-        *self.census.lock().get_or_insert_with(|| {
-            judged.fold((0, 0), |(ready, all), summary| {
+        *self.ready_counts.lock().get_or_insert_with(|| {
+            counted.fold((0, 0), |(ready, all), summary| {
                 let is_ready = summary.readiness() == Ready::True;
                 (ready + usize::from(is_ready), all + 1)
             })
@@ -174,18 +174,21 @@ impl Fleet {
     }
 
     /// Returns when a cluster last became Ready, if this process observed the transition.
-    pub fn turned(&self, name: &str) -> Option<Instant> {
-        self.turned.lock().get(name).copied()
+    pub fn ready_since(&self, name: &str) -> Option<Instant> {
+        self.ready_since.lock().get(name).copied()
     }
 
     /// Subscribes to capacity changes. They never move scheduled replicas, but unschedulable workloads are retried on them.
-    pub fn room(&self) -> watch::Receiver<u64> {
-        self.room.subscribe()
+    pub fn capacity_changes(&self) -> watch::Receiver<u64> {
+        self.capacity_changes.subscribe()
     }
 
     /// Returns how long a cluster's resource summary has been unchanged, or `None` if it has never reported one.
-    pub fn reported(&self, name: &str) -> Option<Duration> {
-        self.reported.lock().get(name).map(Instant::elapsed)
+    pub fn capacity_reported(&self, name: &str) -> Option<Duration> {
+        self.capacity_reported
+            .lock()
+            .get(name)
+            .map(Instant::elapsed)
     }
 
     /// Returns a work queue that holds the names of all current clusters and receives each name that changes later.
@@ -213,19 +216,24 @@ impl Fleet {
     fn load(&self, objects: &[Event]) {
         // No controller can start until every cluster is parsed, so a large fleet is parsed on all CPUs.
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        let mut shares = objects.chunks(objects.len().div_ceil(processors).max(LEAST_SHARE));
-        let read = |share: &[Event]| share.iter().for_each(|event| self.put(&event.object));
+        let mut chunks = objects.chunks(
+            objects
+                .len()
+                .div_ceil(processors)
+                .max(MIN_CLUSTERS_PER_THREAD),
+        );
+        let read = |chunk: &[Event]| chunk.iter().for_each(|event| self.put(&event.object));
         std::thread::scope(|threads| {
-            let own = shares.next().unwrap_or_default();
-            for share in shares {
-                threads.spawn(move || read(share));
+            let own = chunks.next().unwrap_or_default();
+            for chunk in chunks {
+                threads.spawn(move || read(chunk));
             }
             read(own);
         });
     }
 
     /// Sets the node topology of a cluster. `None` means that no agent reports one.
-    pub fn lay(&self, name: &str, topology: Option<Topology>) {
+    pub fn set_topology(&self, name: &str, topology: Option<Topology>) {
         let mut topologies = self.topologies.write();
         let known = topologies.get(name).map(Arc::as_ref);
         if known == topology.as_ref() {
@@ -236,7 +244,7 @@ impl Fleet {
             None => topologies.remove(name),
         };
         drop(topologies);
-        self.take(&name.into(), None);
+        self.update(&name.into(), None);
     }
 
     fn put(&self, object: &Object) {
@@ -250,15 +258,15 @@ impl Fleet {
                 return;
             }
         };
-        self.take(&name, Some(summary));
+        self.update(&name, Some(summary));
     }
 
     /// Replaces a cluster's summary and attaches its current topology. With `None`, only the topology is updated.
-    fn take(&self, name: &Arc<str>, summary: Option<Summary>) {
-        let (before, summary, is_alike, room_differs) = {
+    fn update(&self, name: &Arc<str>, summary: Option<ClusterSummary>) {
+        let (before, summary, is_alike, capacity_changed) = {
             let mut clusters = self.clusters.write();
-            let standing = || Some(Summary::clone(clusters.get(name)?));
-            let Some(mut summary) = summary.or_else(standing) else {
+            let current = || Some(ClusterSummary::clone(clusters.get(name)?));
+            let Some(mut summary) = summary.or_else(current) else {
                 return;
             };
             // Reading the topology under the write lock ensures that the last writer sees both the latest summary and topology.
@@ -269,88 +277,92 @@ impl Fleet {
             let summary = Arc::new(summary);
             let before = clusters.insert(Arc::clone(name), Arc::clone(&summary));
             *self.views.lock() = None;
-            let is_alike = before.as_ref().is_some_and(|one| one.is_alike(&summary));
-            let room_differs = before.as_ref().is_none_or(|one| {
+            let is_alike = before
+                .as_ref()
+                .is_some_and(|one| one.eq_ignoring_capacity(&summary));
+            let capacity_changed = before.as_ref().is_none_or(|one| {
                 one.view.resources != summary.view.resources
                     || one.view.topology != summary.view.topology
             });
             if !is_alike {
-                *self.census.lock() = None;
+                *self.ready_counts.lock() = None;
             }
-            if !is_alike || room_differs {
+            if !is_alike || capacity_changed {
                 self.changes.fetch_add(1, Ordering::AcqRel);
             }
-            (before, summary, is_alike, room_differs)
+            (before, summary, is_alike, capacity_changed)
         };
-        let room = before.as_ref().and_then(|one| one.view.resources.as_ref());
-        if room != summary.view.resources.as_ref() {
-            let mut reported = self.reported.lock();
+        let resources = before.as_ref().and_then(|one| one.view.resources.as_ref());
+        if resources != summary.view.resources.as_ref() {
+            let mut reported = self.capacity_reported.lock();
             reported.insert(Arc::clone(name), Instant::now());
         }
         let was_ready = before
             .as_ref()
             .is_none_or(|before| before.readiness() == Ready::True);
         if !was_ready && summary.readiness() == Ready::True {
-            self.turned.lock().insert(Arc::clone(name), Instant::now());
+            self.ready_since
+                .lock()
+                .insert(Arc::clone(name), Instant::now());
         }
         if !is_alike {
-            self.tell(name);
-        } else if room_differs {
-            self.room.send_modify(|changes| *changes += 1);
+            self.notify(name);
+        } else if capacity_changed {
+            self.capacity_changes.send_modify(|changes| *changes += 1);
         }
     }
 
     fn remove(&self, name: &str) {
-        self.reported.lock().remove(name);
-        self.turned.lock().remove(name);
+        self.capacity_reported.lock().remove(name);
+        self.ready_since.lock().remove(name);
         let removed = {
             let mut clusters = self.clusters.write();
             *self.views.lock() = None;
-            *self.census.lock() = None;
+            *self.ready_counts.lock() = None;
             clusters.remove_entry(name)
         };
         if let Some((name, _)) = removed {
-            self.tell(&name);
+            self.notify(&name);
         }
     }
 
-    fn tell(&self, name: &Arc<str>) {
+    fn notify(&self, name: &Arc<str>) {
         for subscriber in self.subscribers.lock().iter() {
             subscriber.add(Arc::clone(name));
         }
     }
 
     /// Parses a Cluster's JSON into its summary.
-    pub fn summarize(&self, json: &[u8]) -> Result<Summary, serde_json::Error> {
+    pub fn summarize(&self, json: &[u8]) -> Result<ClusterSummary, serde_json::Error> {
         // Validating UTF-8 once for the whole document is faster than validating each string.
         let json = std::str::from_utf8(json).map_err(serde::de::Error::custom)?;
-        let slim: Slim<'_> = serde_json::from_str(json)?;
-        let finalizers = slim.metadata.finalizers.unwrap_or_default();
-        let uid = slim.metadata.uid.unwrap_or_default();
-        let apis = match slim.status.api_enablements {
+        let partial: PartialCluster<'_> = serde_json::from_str(json)?;
+        let finalizers = partial.metadata.finalizers.unwrap_or_default();
+        let uid = partial.metadata.uid.unwrap_or_default();
+        let apis = match partial.status.api_enablements {
             Some(text) => self.apis(text.get())?,
             None => Arc::default(),
         };
         let cluster = Cluster {
             metadata: ObjectMeta {
-                name: slim.metadata.name,
-                labels: slim.metadata.labels,
-                deletion_timestamp: slim.metadata.deletion_timestamp,
+                name: partial.metadata.name,
+                labels: partial.metadata.labels,
+                deletion_timestamp: partial.metadata.deletion_timestamp,
                 ..ObjectMeta::default()
             },
-            spec: slim.spec,
+            spec: partial.spec,
             status: Some(ClusterStatus {
-                conditions: slim.status.conditions.unwrap_or_default(),
-                resource_summary: slim.status.resource_summary,
+                conditions: partial.status.conditions.unwrap_or_default(),
+                resource_summary: partial.status.resource_summary,
                 ..ClusterStatus::default()
             }),
         };
         let mut view = ClusterView::of(&cluster);
         view.apis = apis;
         if let Some(resources) = view.resources.as_mut().and_then(Arc::get_mut) {
-            self.share(&mut resources.models);
+            self.intern_models(&mut resources.models);
         }
-        Ok(Summary {
+        Ok(ClusterSummary {
             uid: uid.into(),
             mode: match &cluster.spec.sync_mode {
                 Some(SyncMode::Push) => Mode::Push,
@@ -364,7 +376,7 @@ impl Fleet {
                 .collect(),
             ready: cluster.condition(well_known::READY).cloned(),
             terminating: view.terminating,
-            held: finalizers
+            has_finalizer: finalizers
                 .iter()
                 .any(|name| name == well_known::CLUSTER_FINALIZER),
             taints: cluster.spec.taints,
@@ -373,17 +385,17 @@ impl Fleet {
     }
 
     /// Replaces `models` with an equal list that another cluster already uses, if there is one.
-    fn share(&self, models: &mut Arc<[ResourceModel]>) {
+    fn intern_models(&self, models: &mut Arc<[ResourceModel]>) {
         let mut known = self.models.lock();
         if let Some(same) = known.iter().find(|known| *known == models) {
             models.clone_from(same);
             return;
         }
-        if known.len() >= SHARED_MODELS {
+        if known.len() >= MAX_INTERNED_MODELS {
             // Drop the lists that no cluster uses.
             known.retain(|models| Arc::strong_count(models) > 1);
         }
-        if known.len() < SHARED_MODELS {
+        if known.len() < MAX_INTERNED_MODELS {
             known.push(Arc::clone(models));
         }
     }
@@ -417,17 +429,17 @@ impl Fleet {
 
 /// The parts of a Cluster's JSON that the cache parses. The rest, such as `managedFields`, is skipped.
 #[derive(Deserialize)]
-struct Slim<'a> {
-    metadata: SlimMetadata,
+struct PartialCluster<'a> {
+    metadata: PartialMetadata,
     #[serde(default)]
     spec: ClusterSpec,
     #[serde(default, borrow)]
-    status: SlimStatus<'a>,
+    status: PartialStatus<'a>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct SlimMetadata {
+struct PartialMetadata {
     name: Option<String>,
     uid: Option<String>,
     labels: Option<BTreeMap<String, String>>,
@@ -437,7 +449,7 @@ struct SlimMetadata {
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct SlimStatus<'a> {
+struct PartialStatus<'a> {
     conditions: Option<Vec<Condition>>,
     resource_summary: Option<ResourceSummary>,
     #[serde(borrow)]
@@ -452,34 +464,34 @@ mod tests {
 
     /// The list is cached between calls, and every change invalidates it.
     #[test]
-    fn the_list_of_clusters_is_that_of_now() {
+    fn cached_views_follow_every_change() {
         let fleet = Fleet::default();
         let put = |name: &str, region: &str| {
             let cluster = json!({"metadata": {"name": name}, "spec": {"region": region}});
             let summary = fleet.summarize(cluster.to_string().as_bytes());
-            fleet.take(&name.into(), Some(summary.expect("a cluster")));
+            fleet.update(&name.into(), Some(summary.expect("a cluster")));
         };
-        let places = || -> Vec<String> {
+        let regions = || -> Vec<String> {
             let (views, _) = fleet.views();
             let views = views.iter();
             views
                 .map(|view| format!("{} in {}", view.name, view.region))
                 .collect()
         };
-        assert_eq!(places(), [""; 0]);
+        assert_eq!(regions(), [""; 0]);
         put("beta", "west");
         put("alpha", "east");
-        assert_eq!(places(), ["alpha in east", "beta in west"]);
+        assert_eq!(regions(), ["alpha in east", "beta in west"]);
         put("alpha", "north");
-        assert_eq!(places(), ["alpha in north", "beta in west"]);
+        assert_eq!(regions(), ["alpha in north", "beta in west"]);
         fleet.remove("beta");
-        assert_eq!(places(), ["alpha in north"]);
+        assert_eq!(regions(), ["alpha in north"]);
         let (first, _) = fleet.views();
         assert!(Arc::ptr_eq(&first, &fleet.views().0));
     }
 
     #[test]
-    fn subscribers_of_earlier_leaderships_are_let_go() {
+    fn abandoned_subscribers_are_dropped() {
         let fleet = Fleet::default();
         let _lasting = fleet.subscribe();
         for _ in 0..10 {
@@ -489,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn the_census_is_that_of_now() {
+    fn ready_counts_follow_every_change() {
         let fleet = Fleet::default();
         for (name, status, census) in [
             ("a", "True", (1, 1)),
@@ -500,10 +512,10 @@ mod tests {
                 "lastTransitionTime": "2026-01-01T00:00:00Z"});
             let cluster = json!({"metadata": {"name": name}, "status": {"conditions": [ready]}});
             let summary = fleet.summarize(cluster.to_string().as_bytes());
-            fleet.take(&name.into(), Some(summary.expect("a cluster")));
-            assert_eq!(fleet.census(), census);
+            fleet.update(&name.into(), Some(summary.expect("a cluster")));
+            assert_eq!(fleet.ready_counts(), census);
         }
         fleet.remove("b");
-        assert_eq!(fleet.census(), (0, 1));
+        assert_eq!(fleet.ready_counts(), (0, 1));
     }
 }

@@ -43,7 +43,7 @@ pub enum Mode {
 
 /// The state of a cluster that the heartbeat tracker needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct HealthState {
     pub uid: Arc<str>,
     pub mode: Mode,
     pub ready: Ready,

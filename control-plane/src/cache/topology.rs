@@ -14,9 +14,9 @@ use serde_json::Value;
 use super::fleet::Fleet;
 
 /// The number of pods that a future node is assumed to hold: the kubelet's default `maxPods`.
-const PODS_OF_A_NODE: u64 = 110;
+const DEFAULT_MAX_PODS: u64 = 110;
 
-fn reported() -> Resource {
+fn topology_resource() -> Resource {
     Resource::new("topology.evenkeel.io", "clustertopologies")
 }
 
@@ -27,14 +27,14 @@ fn hosted() -> Resource {
 /// Keeps the cached topologies in sync with the store until the runtime stops. Returns once the existing objects are loaded,
 /// so that no workload is scheduled without its clusters' topologies.
 pub async fn start(runtime: &Runtime, fleet: &Arc<Fleet>) {
-    for resource in [reported(), hosted()] {
+    for resource in [topology_resource(), hosted()] {
         let topologies = Topologies {
             store: runtime.store.clone(),
             fleet: Arc::clone(fleet),
         };
         runtime
             .watch(resource, move |event| {
-                topologies.look(event.object.key.name());
+                topologies.refresh(event.object.key.name());
             })
             .await;
     }
@@ -47,23 +47,23 @@ struct Topologies {
 
 impl Topologies {
     /// Rebuilds a cluster's topology from the store.
-    fn look(&self, name: &str) {
+    fn refresh(&self, name: &str) {
         let read = |resource| self.store.get(&Key::new(resource, None, name));
-        let spec = read(reported()).and_then(|object| spec_of(&object));
+        let spec = read(topology_resource()).and_then(|object| spec_of(&object));
         let pools = read(hosted()).map(|object| pools_of(&object));
-        let topology = spec.map(|spec| join(&spec, &pools.unwrap_or_default()));
-        self.fleet.lay(name, topology);
+        let topology = spec.map(|spec| merge_empty_pools(&spec, &pools.unwrap_or_default()));
+        self.fleet.set_topology(name, topology);
     }
 }
 
 /// Returns the spec of a ClusterTopology, or `None` if it cannot be decoded, which validation prevents.
 fn spec_of(object: &Object) -> Option<ClusterTopologySpec> {
     #[derive(Deserialize)]
-    struct Slim {
+    struct PartialTopology {
         spec: ClusterTopologySpec,
     }
-    let slim: Slim = serde_json::from_slice(&object.json).ok()?;
-    Some(slim.spec)
+    let partial: PartialTopology = serde_json::from_slice(&object.json).ok()?;
+    Some(partial.spec)
 }
 
 /// Returns the node pools of a HostedCluster, as last read from its cloud.
@@ -81,18 +81,18 @@ fn pools_of(object: &Object) -> Vec<cells::Cell> {
 }
 
 /// Returns the reported topology plus one cell per zone of every empty node pool that can scale up.
-fn join(spec: &ClusterTopologySpec, pools: &[cells::Cell]) -> Topology {
+fn merge_empty_pools(spec: &ClusterTopologySpec, pools: &[cells::Cell]) -> Topology {
     let mut topology = Topology::of(spec);
     // Nodes belong to a pool if they match the pool's labels on every key that the agent reports.
     let has_nodes = |pool: &cells::Cell| {
-        let looks = |cell: &evenkeel_shared::topology::Cell| {
+        let matches_pool = |cell: &evenkeel_shared::topology::Cell| {
             let mut labels = pool.labels.iter();
             cell.nodes > 0
                 && labels.all(|(key, value)| {
                     !spec.node_labels.contains(key) || cell.labels.get(key) == Some(value)
                 })
         };
-        spec.cells.iter().any(looks)
+        spec.cells.iter().any(matches_pool)
     };
     let is_empty = |pool: &str| {
         let mut cells = pools.iter().filter(|cell| cell.pool == pool);
@@ -102,11 +102,11 @@ fn join(spec: &ClusterTopologySpec, pools: &[cells::Cell]) -> Topology {
         })
     };
     for pool in pools {
-        let most = pool.most.unwrap_or(0);
-        if most == 0 || !is_empty(&pool.pool) {
+        let max_nodes = pool.most.unwrap_or(0);
+        if max_nodes == 0 || !is_empty(&pool.pool) {
             continue;
         }
-        let potential = most.saturating_mul(PODS_OF_A_NODE);
+        let potential = max_nodes.saturating_mul(DEFAULT_MAX_PODS);
         topology.cells.push(Cell {
             name: format!("{}/{}", pool.pool, pool.zone),
             labels: pool.labels.clone(),
@@ -125,17 +125,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pool_without_nodes_is_a_place_if_nodes_would_come() {
+    fn empty_pool_adds_cells_if_it_can_scale_up() {
         let zone = "topology.kubernetes.io/zone";
         let spec: ClusterTopologySpec = serde_json::from_value(json!({
             "nodeLabels": [zone],
             "cells": [{"name": "a-1", "labels": {zone: "a"}, "nodes": 2, "ready": 2}],
         }))
         .unwrap();
-        let group = |name: &str, desired: u64, most: u64| json!({"nodegroupName": name, "desiredSize": desired, "maxSize": most});
-        let pool = |name: &str, place: &str, most: u64| {
-            let scaling = json!({"enabled": most > 0, "maxNodeCount": most});
-            json!({"name": name, "locations": [place], "autoscaling": scaling})
+        let group = |name: &str, desired: u64, max_nodes: u64| json!({"nodegroupName": name, "desiredSize": desired, "maxSize": max_nodes});
+        let pool = |name: &str, location: &str, max_nodes: u64| {
+            let scaling = json!({"enabled": max_nodes > 0, "maxNodeCount": max_nodes});
+            json!({"name": name, "locations": [location], "autoscaling": scaling})
         };
         let zones = BTreeMap::from([
             ("here".to_owned(), vec!["a".to_owned()]),
@@ -160,7 +160,7 @@ mod tests {
             (Provider::Gke, json!({}), vec![]),
         ];
         for (provider, upstream, expected) in table {
-            let topology = join(&spec, &cells(provider, &upstream, &zones));
+            let topology = merge_empty_pools(&spec, &cells(provider, &upstream, &zones));
             let names: Vec<&str> = topology
                 .cells
                 .iter()

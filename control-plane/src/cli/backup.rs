@@ -9,12 +9,12 @@ use serde_json::json;
 
 use super::{
     DataDir,
-    remote::{Remote, RemoteError},
+    remote::{AdminClient, AdminClientError},
 };
 use crate::server::lock::{DirLock, LockError};
 
 /// The timeout for a running control plane to write the backup.
-const WITHIN: Duration = Duration::from_hours(1);
+const BACKUP_TIMEOUT: Duration = Duration::from_hours(1);
 
 #[derive(Debug, Args)]
 pub struct BackupFlags {
@@ -45,7 +45,7 @@ pub enum BackupError {
         error: std::io::Error,
     },
     #[error(transparent)]
-    Remote(#[from] RemoteError),
+    Remote(#[from] AdminClientError),
     #[error(transparent)]
     Lock(#[from] LockError),
     #[error(transparent)]
@@ -64,7 +64,7 @@ pub async fn backup(flags: &BackupFlags) -> Result<String, BackupError> {
         error,
     })?;
     let dir = &flags.data.data_dir;
-    match DirLock::take_existing(dir) {
+    match DirLock::acquire_existing(dir) {
         Ok(lock) => {
             let store = Store::open(dir, StoreOptions::without_attributes()).await?;
             let revision = store
@@ -78,21 +78,21 @@ pub async fn backup(flags: &BackupFlags) -> Result<String, BackupError> {
             drop(lock);
             Ok(format!("{} holds revision {revision}", to.display()))
         }
-        Err(LockError::Taken { .. }) => {
-            let remote = Remote::open(dir)?;
+        Err(LockError::InUse { .. }) => {
+            let remote = AdminClient::open(dir)?;
             let request = json!({"to": to});
-            let answer = remote
+            let response = remote
                 .call(
                     Method::POST,
                     crate::server::backup::PATH,
                     Some(&request),
-                    WITHIN,
+                    BACKUP_TIMEOUT,
                 )
                 .await?;
             Ok(format!(
                 "{} holds revision {}, written by the running control plane",
                 to.display(),
-                answer["revision"]
+                response["revision"]
             ))
         }
         Err(error) => Err(error.into()),

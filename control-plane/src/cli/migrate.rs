@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use evenkeel_store::{Content, MigrateError, OpenError, Store, StoreOptions};
+use evenkeel_store::{ContentSummary, MigrateError, OpenError, Store, StoreOptions};
 
 use super::{DataDir, SettingsError};
 use crate::{
     clock,
     config::{flags::ServeFlags, storage::Storage},
-    pki::{shared_ca, shared_ca::CommonError},
+    pki::{shared_ca, shared_ca::SharedCaError},
     server::lock::{DirLock, LockError},
 };
 
@@ -49,7 +49,7 @@ pub struct MigrateFlags {
 
 /// An error of `migrate`.
 #[derive(Debug, thiserror::Error)]
-pub enum MoveError {
+pub enum MigrateCommandError {
     #[error(transparent)]
     Settings(#[from] SettingsError),
     #[error("--store: {0:?} is not an etcd:// or etcds:// URL")]
@@ -61,7 +61,7 @@ pub enum MoveError {
     #[error(transparent)]
     Open(#[from] OpenError),
     #[error("certificates: {0}")]
-    Authority(#[from] CommonError),
+    Ca(#[from] SharedCaError),
     #[error(transparent)]
     Migrate(#[from] MigrateError),
     #[error("failed to close the store: {0}")]
@@ -69,41 +69,41 @@ pub enum MoveError {
 }
 
 /// Copies the store, and returns a summary for standard output.
-pub async fn run(command: &MigrateCommand) -> Result<String, MoveError> {
+pub async fn run(command: &MigrateCommand) -> Result<String, MigrateCommandError> {
     let (MigrateCommand::ToEtcd(flags) | MigrateCommand::FromEtcd(flags)) = command;
     let dir = &flags.data.data_dir;
     let options = StoreOptions::without_attributes();
     let etcd = match Storage::resolve(&flags.storage())? {
         Storage::Etcd(etcd) => Store::open_etcd(&etcd, options.clone()).await?,
-        Storage::Embedded => return Err(MoveError::NotEtcd(flags.store.clone())),
+        Storage::Embedded => return Err(MigrateCommandError::NotEtcd(flags.store.clone())),
     };
     let pki = dir.join("pki");
-    let (content, place) = match command {
+    let (content, destination) = match command {
         MigrateCommand::ToEtcd(_) => {
-            let _lock = DirLock::take_existing(dir)?;
+            let _lock = DirLock::acquire_existing(dir)?;
             if !Store::exists(dir) {
                 return Err(MigrateError::Empty.into());
             }
             let embedded = Store::open(dir, options).await?;
             let content = evenkeel_store::migrate(&embedded, &etcd).await?;
-            shared_ca::settle(&etcd, &pki, clock::now()).await?;
+            shared_ca::ensure(&etcd, &pki, clock::now()).await?;
             embedded.close().await?;
             (content, flags.store.clone())
         }
         MigrateCommand::FromEtcd(_) => {
-            let _lock = DirLock::take(dir)?;
+            let _lock = DirLock::acquire(dir)?;
             if Store::exists(dir) {
-                return Err(MoveError::Exists(dir.clone()));
+                return Err(MigrateCommandError::Exists(dir.clone()));
             }
             let content = evenkeel_store::migrate_into(&etcd, dir).await?;
-            shared_ca::settle(&etcd, &pki, clock::now()).await?;
+            shared_ca::ensure(&etcd, &pki, clock::now()).await?;
             (content, dir.display().to_string())
         }
     };
     etcd.close().await?;
-    let Content { objects, checksum } = content;
+    let ContentSummary { objects, checksum } = content;
     Ok(format!(
-        "{place} holds {objects} objects, sha256 {checksum}, identical to the source, which is unchanged"
+        "{destination} holds {objects} objects, sha256 {checksum}, identical to the source, which is unchanged"
     ))
 }
 

@@ -21,13 +21,13 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 /// The timeout for the TCP connection and the TLS handshake.
-const CONNECT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a response body, in bytes.
-const MAX_ANSWER: usize = 64 << 20;
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// An error of a request to the running control plane.
 #[derive(Debug, thiserror::Error)]
-pub enum RemoteError {
+pub enum AdminClientError {
     #[error("failed to read {path}: {error}; is this the data directory of a control plane that was started?", path = path.display())]
     Kubeconfig {
         path: PathBuf,
@@ -41,9 +41,9 @@ pub enum RemoteError {
         error: std::io::Error,
     },
     #[error("request to the control plane at {server} failed: {error}")]
-    Broken { server: String, error: String },
+    Transport { server: String, error: String },
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
 }
 
 #[derive(Deserialize)]
@@ -77,22 +77,23 @@ struct UserEntry {
 }
 
 /// An administrator's client for the control plane on this machine.
-pub struct Remote {
+pub struct AdminClient {
     server: String,
     host: String,
     port: u16,
     tls: Arc<ClientConfig>,
 }
 
-impl Remote {
+impl AdminClient {
     /// Reads `admin.kubeconfig` of a data directory.
-    pub fn open(data_dir: &Path) -> Result<Self, RemoteError> {
+    pub fn open(data_dir: &Path) -> Result<Self, AdminClientError> {
         let path = data_dir.join("admin.kubeconfig");
-        let text = std::fs::read_to_string(&path).map_err(|error| RemoteError::Kubeconfig {
-            path: path.clone(),
-            error,
-        })?;
-        Self::parse(&text).map_err(|reason| RemoteError::Malformed { path, reason })
+        let text =
+            std::fs::read_to_string(&path).map_err(|error| AdminClientError::Kubeconfig {
+                path: path.clone(),
+                error,
+            })?;
+        Self::parse(&text).map_err(|reason| AdminClientError::Malformed { path, reason })
     }
 
     fn parse(text: &str) -> Result<Self, String> {
@@ -106,11 +107,11 @@ impl Remote {
             .ok_or("no host")?
             .trim_matches(['[', ']'])
             .to_owned();
-        let authority = pem(&cluster.cluster.certificate_authority_data)?;
-        let chain = pem(&user.user.client_certificate_data)?;
-        let key = pem(&user.user.client_key_data)?;
+        let ca = decode_base64(&cluster.cluster.certificate_authority_data)?;
+        let chain = decode_base64(&user.user.client_certificate_data)?;
+        let key = decode_base64(&user.user.client_key_data)?;
         let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(&authority) {
+        for certificate in CertificateDer::pem_slice_iter(&ca) {
             let certificate = certificate.map_err(|error| error.to_string())?;
             roots.add(certificate).map_err(|error| error.to_string())?;
         }
@@ -143,21 +144,21 @@ impl Remote {
         method: Method,
         path: &str,
         body: Option<&Value>,
-        within: Duration,
-    ) -> Result<Value, RemoteError> {
-        let broken = |error: String| RemoteError::Broken {
+        timeout: Duration,
+    ) -> Result<Value, AdminClientError> {
+        let transport_error = |error: String| AdminClientError::Transport {
             server: self.server.clone(),
             error,
         };
-        let answer = tokio::time::timeout(within, self.exchange(method, path, body))
+        let response = tokio::time::timeout(timeout, self.send(method, path, body))
             .await
             .map_err(|_| {
-                broken(format!(
+                transport_error(format!(
                     "no response within {}",
-                    humantime::format_duration(within)
+                    humantime::format_duration(timeout)
                 ))
             })?;
-        let (status, bytes) = answer?;
+        let (status, bytes) = response?;
         let value = serde_json::from_slice::<Value>(&bytes).unwrap_or(Value::Null);
         if status.is_success() {
             return Ok(value);
@@ -166,20 +167,20 @@ impl Remote {
             || String::from_utf8_lossy(&bytes).trim().to_owned(),
             str::to_owned,
         );
-        Err(RemoteError::Refused(format!("{message} ({status})")))
+        Err(AdminClientError::Rejected(format!("{message} ({status})")))
     }
 
-    async fn exchange(
+    async fn send(
         &self,
         method: Method,
         path: &str,
         body: Option<&Value>,
-    ) -> Result<(StatusCode, Bytes), RemoteError> {
-        let broken = |error: String| RemoteError::Broken {
+    ) -> Result<(StatusCode, Bytes), AdminClientError> {
+        let transport_error = |error: String| AdminClientError::Transport {
             server: self.server.clone(),
             error,
         };
-        let unreachable = |error| RemoteError::Unreachable {
+        let unreachable = |error| AdminClientError::Unreachable {
             server: self.server.clone(),
             error,
         };
@@ -191,13 +192,13 @@ impl Remote {
                 .connect(name, socket)
                 .await
         };
-        let stream = tokio::time::timeout(CONNECT, connect)
+        let stream = tokio::time::timeout(CONNECT_TIMEOUT, connect)
             .await
             .map_err(|_| unreachable(std::io::ErrorKind::TimedOut.into()))?
             .map_err(unreachable)?;
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
-            .map_err(|error| broken(error.to_string()))?;
+            .map_err(|error| transport_error(error.to_string()))?;
         let content = body.map(Value::to_string).unwrap_or_default();
         let request = Request::builder()
             .method(method)
@@ -210,32 +211,32 @@ impl Remote {
                 concat!("evenkeel-control-plane/", env!("CARGO_PKG_VERSION")),
             )
             .body(Full::new(Bytes::from(content)))
-            .map_err(|error| broken(error.to_string()))?;
-        let answer = async {
-            let answer = sender
+            .map_err(|error| transport_error(error.to_string()))?;
+        let response = async {
+            let response = sender
                 .send_request(request)
                 .await
                 .map_err(|error| error.to_string())?;
-            let status = answer.status();
-            let bytes = Limited::new(answer.into_body(), MAX_ANSWER)
+            let status = response.status();
+            let bytes = Limited::new(response.into_body(), MAX_RESPONSE_BYTES)
                 .collect()
                 .await
                 .map_err(|error| error.to_string())?
                 .to_bytes();
             Ok::<_, String>((status, bytes))
         };
-        tokio::pin!(answer);
+        tokio::pin!(response);
         tokio::select! {
-            answer = &mut answer => answer.map_err(broken),
+            result = &mut response => result.map_err(transport_error),
             ended = connection => match ended {
-                Ok(()) => answer.await.map_err(broken),
-                Err(error) => Err(broken(error.to_string())),
+                Ok(()) => response.await.map_err(transport_error),
+                Err(error) => Err(transport_error(error.to_string())),
             },
         }
     }
 }
 
-fn pem(text: &str) -> Result<Vec<u8>, String> {
+fn decode_base64(text: &str) -> Result<Vec<u8>, String> {
     STANDARD
         .decode(text.trim())
         .map_err(|error| error.to_string())

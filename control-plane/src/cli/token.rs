@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::{
     DataDir,
-    remote::{Remote, RemoteError},
+    remote::{AdminClient, AdminClientError},
 };
 use crate::{
     clock,
@@ -16,12 +16,12 @@ use crate::{
     controllers::registration::{
         cluster_info::{AGENT_IMAGE, AGENT_MANIFEST, ClusterInfo},
         token,
-        token::{Joining, NewToken, TokenError},
+        token::{JoinConfig, NewToken, TokenError},
     },
 };
 
 /// The timeout of one request to the control plane.
-const WITHIN: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const CLUSTER_INFO: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
 
 /// Manage the bootstrap tokens that clusters join with. The control plane must be running
@@ -81,9 +81,9 @@ pub struct DeleteFlags {
 
 /// An error of `token`.
 #[derive(Debug, thiserror::Error)]
-pub enum CommandError {
+pub enum TokenCommandError {
     #[error(transparent)]
-    Remote(#[from] RemoteError),
+    Remote(#[from] AdminClientError),
     #[error(transparent)]
     Token(#[from] TokenError),
     #[error("failed to read the ConfigMap kube-public/cluster-info: {0}")]
@@ -93,7 +93,7 @@ pub enum CommandError {
 }
 
 /// Runs a `token` subcommand, and returns the text for standard output.
-pub async fn run(command: &TokenCommand) -> Result<String, CommandError> {
+pub async fn run(command: &TokenCommand) -> Result<String, TokenCommandError> {
     match &command.command {
         TokenAction::Create(flags) => create(flags).await,
         TokenAction::List(data) => list(data).await,
@@ -101,22 +101,29 @@ pub async fn run(command: &TokenCommand) -> Result<String, CommandError> {
     }
 }
 
-async fn create(flags: &CreateFlags) -> Result<String, CommandError> {
+async fn create(flags: &CreateFlags) -> Result<String, TokenCommandError> {
     let token = NewToken {
         description: flags.description.clone(),
         ttl: Some(flags.ttl.map_or(token::DEFAULT_TTL, |ttl| ttl.0)),
         cluster: flags.cluster_name.clone(),
     };
     let issued = token.issue(clock::now())?;
-    let remote = Remote::open(&flags.data.data_dir)?;
-    let info = remote.call(Method::GET, CLUSTER_INFO, None, WITHIN).await?;
-    let info = ClusterInfo::read(&info).map_err(CommandError::ClusterInfo)?;
-    let secret: Value = serde_json::from_str(issued.secret())
-        .map_err(|error| CommandError::ClusterInfo(error.to_string()))?;
-    remote
-        .call(Method::POST, token::SECRETS_PATH, Some(&secret), WITHIN)
+    let client = AdminClient::open(&flags.data.data_dir)?;
+    let info = client
+        .call(Method::GET, CLUSTER_INFO, None, REQUEST_TIMEOUT)
         .await?;
-    let joining = Joining {
+    let info = ClusterInfo::read(&info).map_err(TokenCommandError::ClusterInfo)?;
+    let secret: Value = serde_json::from_str(issued.secret())
+        .map_err(|error| TokenCommandError::ClusterInfo(error.to_string()))?;
+    client
+        .call(
+            Method::POST,
+            token::SECRETS_PATH,
+            Some(&secret),
+            REQUEST_TIMEOUT,
+        )
+        .await?;
+    let joining = JoinConfig {
         server: flags.server.as_deref().unwrap_or(&info.server),
         token: &issued,
         ca_pin: &info.pin,
@@ -130,16 +137,16 @@ async fn create(flags: &CreateFlags) -> Result<String, CommandError> {
     })
 }
 
-async fn list(data: &DataDir) -> Result<String, CommandError> {
-    let remote = Remote::open(&data.data_dir)?;
-    let secrets = remote
-        .call(Method::GET, token::SECRETS_PATH, None, WITHIN)
+async fn list(data: &DataDir) -> Result<String, TokenCommandError> {
+    let client = AdminClient::open(&data.data_dir)?;
+    let secrets = client
+        .call(Method::GET, token::SECRETS_PATH, None, REQUEST_TIMEOUT)
         .await?;
     let mut text = format!(
         "{:<8} {:<24} {:<22} DESCRIPTION",
         "ID", "CLUSTER", "EXPIRES"
     );
-    for record in token::listed(&secrets) {
+    for record in token::tokens_in_list(&secrets) {
         let expires = record.expiration.map_or_else(
             || "never".to_owned(),
             |time| time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
@@ -155,17 +162,19 @@ async fn list(data: &DataDir) -> Result<String, CommandError> {
     Ok(text)
 }
 
-async fn delete(flags: &DeleteFlags) -> Result<String, CommandError> {
+async fn delete(flags: &DeleteFlags) -> Result<String, TokenCommandError> {
     let is_id = flags.id.len() == 6
         && flags
             .id
             .bytes()
             .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
     if !is_id {
-        return Err(CommandError::Id(flags.id.clone()));
+        return Err(TokenCommandError::Id(flags.id.clone()));
     }
-    let remote = Remote::open(&flags.data.data_dir)?;
+    let client = AdminClient::open(&flags.data.data_dir)?;
     let path = token::secret_path(&flags.id);
-    remote.call(Method::DELETE, &path, None, WITHIN).await?;
+    client
+        .call(Method::DELETE, &path, None, REQUEST_TIMEOUT)
+        .await?;
     Ok(format!("token {} deleted", flags.id))
 }

@@ -7,7 +7,7 @@ use evenkeel_propagation::skipped::SkippedNamespaces;
 
 use super::{
     flags::ServeFlags,
-    settings::{MAX_FAILOVER, MAX_FILE, MIN_FAILOVER, SettingsError, refused},
+    settings::{MAX_FAILOVER, MAX_FILE_BYTES, MIN_FAILOVER, SettingsError, invalid_flag},
 };
 
 /// The default of `--rebalance-after`.
@@ -19,24 +19,24 @@ pub fn defaults(flags: &ServeFlags) -> Result<Defaults, SettingsError> {
     let Some(path) = &flags.topology_spread_defaults else {
         return Ok(Defaults::fleet());
     };
-    let wrong = |why: String| refused(DEFAULTS_FLAG, format!("{}: {why}", path.display()));
+    let invalid = |why: String| invalid_flag(DEFAULTS_FLAG, format!("{}: {why}", path.display()));
     let text = match read(path) {
         Ok(text) => text,
-        Err(error) => return wrong(error.to_string()),
+        Err(error) => return invalid(error.to_string()),
     };
     if text.trim().is_empty() {
         return Ok(Defaults::fleet());
     }
     let given: DefaultConstraints = match serde_saphyr::from_str(&text) {
         Ok(given) => given,
-        Err(error) => return wrong(error.to_string()),
+        Err(error) => return invalid(error.to_string()),
     };
     given.read(Defaults::fleet(), "").or_else(|errors| {
         let errors = errors.iter();
         let errors: Vec<_> = errors
             .map(|error| format!("{}: {}", error.path, error.message))
             .collect();
-        wrong(errors.join("; "))
+        invalid(errors.join("; "))
     })
 }
 
@@ -45,13 +45,13 @@ pub fn skipped_namespaces(flags: &ServeFlags) -> Result<SkippedNamespaces, Setti
     match &flags.skipped_propagating_namespaces {
         None => Ok(SkippedNamespaces::default()),
         Some(patterns) => SkippedNamespaces::parse(patterns)
-            .or_else(|why| refused("skipped-propagating-namespaces", why)),
+            .or_else(|why| invalid_flag("skipped-propagating-namespaces", why)),
     }
 }
 
 fn read(path: &Path) -> std::io::Result<String> {
     let size = std::fs::metadata(path)?.len();
-    if size > MAX_FILE {
+    if size > MAX_FILE_BYTES {
         return Err(std::io::Error::other(format!(
             "file too large: {size} bytes"
         )));
@@ -65,18 +65,18 @@ pub fn rebalance(flags: &ServeFlags) -> Result<Option<i64>, SettingsError> {
     let enabled = flags.rebalance.unwrap_or(true);
     let after = flags.rebalance_after;
     if !enabled && after.is_some() {
-        return refused(FLAG, "cannot be used with --rebalance=false");
+        return invalid_flag(FLAG, "cannot be used with --rebalance=false");
     }
     let after = after.map_or(REBALANCE_AFTER, |span| span.0);
     if !(MIN_FAILOVER..=MAX_FAILOVER).contains(&after) {
-        let shown = humantime::format_duration;
-        return refused(
+        let humanize = humantime::format_duration;
+        return invalid_flag(
             FLAG,
             format!(
                 "{} is not between {} and {}",
-                shown(after),
-                shown(MIN_FAILOVER),
-                shown(MAX_FAILOVER)
+                humanize(after),
+                humanize(MIN_FAILOVER),
+                humanize(MAX_FAILOVER)
             ),
         );
     }
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_move_for_their_spread_unless_told_otherwise() {
+    fn rebalancing_is_on_by_default() {
         let table = [
             (&[][..], Ok(Some(300))),
             (&["--rebalance=false"], Ok(None)),
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn default_constraints_come_from_a_file_that_is_checked() {
+    fn default_constraints_are_read_from_a_file_and_validated() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("spread.yaml");
         let flag = format!("--topology-spread-defaults={}", path.display());

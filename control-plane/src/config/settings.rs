@@ -7,7 +7,7 @@ use std::{
 };
 
 use evenkeel_api::{audit::Level, server::Limits};
-use evenkeel_cloud::env::Surroundings;
+use evenkeel_cloud::env::EnvVars;
 use evenkeel_placement::topology_spread::defaults::Defaults;
 use evenkeel_propagation::failover;
 
@@ -19,28 +19,28 @@ use super::{
 use crate::{
     config::audit,
     controllers::{
-        cluster_health::evaluate::Knobs, push::prober as push,
+        cluster_health::evaluate::MonitorConfig, push::prober as push,
         registration::cluster_info::AGENT_IMAGE,
     },
-    pki::{AuthorityFiles, ServingFiles},
+    pki::{CaFiles, ServingFiles},
 };
 
 /// The default of `--audit-max-size`, in bytes.
-const AUDIT_SIZE: usize = 100 << 20;
+const DEFAULT_AUDIT_MAX_SIZE: usize = 100 << 20;
 /// The default of `--audit-max-backups`.
-const AUDIT_BACKUPS: usize = 10;
+const DEFAULT_AUDIT_MAX_BACKUPS: usize = 10;
 
 /// The default of `--hosted-refresh-interval`, followed by its bounds.
-const HOSTED_INTERVAL: Duration = Duration::from_mins(5);
-const SHORTEST_HOSTED: Duration = Duration::from_secs(1);
-const LONGEST_HOSTED: Duration = Duration::from_hours(24);
+const DEFAULT_HOSTED_INTERVAL: Duration = Duration::from_mins(5);
+const MIN_HOSTED_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_HOSTED_INTERVAL: Duration = Duration::from_hours(24);
 
 /// The bounds of `--failover-toleration`, `--graceful-eviction-timeout` and `--rebalance-after`.
 pub(super) const MIN_FAILOVER: Duration = Duration::from_secs(1);
 pub(super) const MAX_FAILOVER: Duration = Duration::from_hours(24 * 30);
 
 /// The maximum size of a configuration file, in bytes.
-pub(super) const MAX_FILE: u64 = 1 << 20;
+pub(super) const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// An invalid flag or configuration file.
 #[derive(Debug, thiserror::Error)]
@@ -53,14 +53,14 @@ pub enum SettingsError {
     #[error("--config: {path}: {error}", path = path.display())]
     Malformed { path: PathBuf, error: String },
     #[error("--{flag}: {reason}")]
-    Refused { flag: &'static str, reason: String },
+    InvalidFlag { flag: &'static str, reason: String },
 }
 
-pub(super) fn refused<T>(
+pub(super) fn invalid_flag<T>(
     flag: &'static str,
     reason: impl Into<String>,
 ) -> Result<T, SettingsError> {
-    Err(SettingsError::Refused {
+    Err(SettingsError::InvalidFlag {
         flag,
         reason: reason.into(),
     })
@@ -72,11 +72,11 @@ pub struct Settings {
     pub data_dir: PathBuf,
     pub bind: SocketAddr,
     pub advertise: Vec<String>,
-    pub authority: Option<AuthorityFiles>,
+    pub ca_files: Option<CaFiles>,
     pub storage: Storage,
-    pub liveness: Knobs,
-    pub push: push::Knobs,
-    pub failover: failover::Knobs,
+    pub cluster_health: MonitorConfig,
+    pub push: push::ProbeConfig,
+    pub failover: failover::FailoverConfig,
     /// The topology spread constraints of workloads that have none.
     pub spread_defaults: Defaults,
     /// The namespaces whose objects are not propagated.
@@ -88,7 +88,7 @@ pub struct Settings {
     /// The agent image that is installed into hosted clusters.
     pub agent_image: String,
     /// The environment of the cloud clients: endpoints, ambient credentials and the proxy.
-    pub surroundings: Surroundings,
+    pub cloud_env: EnvVars,
     pub limits: Limits,
     pub log_format: LogFormat,
     pub log_level: String,
@@ -102,12 +102,12 @@ impl Settings {
         let flags = match &flags.config {
             None => flags,
             Some(path) => {
-                let file = read(path)?;
+                let file = read_config_file(path)?;
                 flags.or(file)
             }
         };
         let Some(data_dir) = flags.data_dir.clone() else {
-            return refused(
+            return invalid_flag(
                 "data-dir",
                 "is required: the directory for the store, the CA and admin.kubeconfig",
             );
@@ -116,24 +116,24 @@ impl Settings {
             .bind
             .unwrap_or_else(|| SocketAddr::from((Ipv4Addr::UNSPECIFIED, 6443)));
         if let Some(name) = flags.advertise.iter().find(|name| name.trim().is_empty()) {
-            return refused("advertise", format!("{name:?} is not a valid name"));
+            return invalid_flag("advertise", format!("{name:?} is not a valid name"));
         }
-        let liveness = liveness(&flags)?;
+        let liveness = cluster_health(&flags)?;
         Ok(Self {
-            authority: authority(&flags)?,
+            ca_files: ca_files(&flags)?,
             storage: Storage::resolve(&flags)?,
             failover: failover(&flags, liveness)?,
             spread_defaults: placement::defaults(&flags)?,
             skipped_namespaces: placement::skipped_namespaces(&flags)?,
-            liveness,
+            cluster_health: liveness,
             push: push_mode(&flags)?,
-            hosted_interval: hosted(&flags)?,
+            hosted_interval: hosted_interval(&flags)?,
             hosted_ca: flags.hosted_ca.clone(),
             agent_image: flags
                 .agent_image
                 .as_ref()
                 .map_or_else(|| AGENT_IMAGE.to_owned(), |image| image.0.clone()),
-            surroundings: surroundings(),
+            cloud_env: cloud_env(),
             limits: limits(&flags)?,
             audit: audit_log(&flags)?,
             log_format: flags.log_format.unwrap_or_default(),
@@ -145,7 +145,7 @@ impl Settings {
     }
 }
 
-fn read(path: &PathBuf) -> Result<ServeFlags, SettingsError> {
+fn read_config_file(path: &PathBuf) -> Result<ServeFlags, SettingsError> {
     let unreadable = |error| SettingsError::Unreadable {
         path: path.clone(),
         error,
@@ -155,7 +155,7 @@ fn read(path: &PathBuf) -> Result<ServeFlags, SettingsError> {
         error,
     };
     let size = std::fs::metadata(path).map_err(unreadable)?.len();
-    if size > MAX_FILE {
+    if size > MAX_FILE_BYTES {
         return Err(malformed(format!("file too large: {size} bytes")));
     }
     let text = std::fs::read_to_string(path).map_err(unreadable)?;
@@ -165,28 +165,28 @@ fn read(path: &PathBuf) -> Result<ServeFlags, SettingsError> {
     serde_saphyr::from_str(&text).map_err(|error| malformed(error.to_string()))
 }
 
-fn authority(flags: &ServeFlags) -> Result<Option<AuthorityFiles>, SettingsError> {
+fn ca_files(flags: &ServeFlags) -> Result<Option<CaFiles>, SettingsError> {
     let serving = match (&flags.tls_cert, &flags.tls_key) {
         (None, None) => None,
         (Some(certificate), Some(key)) => Some(ServingFiles {
             certificate: certificate.clone(),
             key: key.clone(),
         }),
-        (Some(_), None) => return refused("tls-key", "is required with --tls-cert"),
-        (None, Some(_)) => return refused("tls-cert", "is required with --tls-key"),
+        (Some(_), None) => return invalid_flag("tls-key", "is required with --tls-cert"),
+        (None, Some(_)) => return invalid_flag("tls-cert", "is required with --tls-key"),
     };
     match (&flags.ca_cert, &flags.ca_key) {
-        (Some(certificate), Some(key)) => Ok(Some(AuthorityFiles {
+        (Some(certificate), Some(key)) => Ok(Some(CaFiles {
             certificate: certificate.clone(),
             key: key.clone(),
             serving,
         })),
-        (Some(_), None) => refused(
+        (Some(_), None) => invalid_flag(
             "ca-key",
             "is required with --ca-cert: the control plane signs agent certificates with it",
         ),
-        (None, Some(_)) => refused("ca-cert", "is required with --ca-key"),
-        (None, None) if serving.is_some() => refused(
+        (None, Some(_)) => invalid_flag("ca-cert", "is required with --ca-key"),
+        (None, None) if serving.is_some() => invalid_flag(
             "tls-cert",
             "needs --ca-cert and --ca-key: agents must trust the CA that signed the serving certificate",
         ),
@@ -194,55 +194,55 @@ fn authority(flags: &ServeFlags) -> Result<Option<AuthorityFiles>, SettingsError
     }
 }
 
-fn liveness(flags: &ServeFlags) -> Result<Knobs, SettingsError> {
-    let defaults = Knobs::default();
+fn cluster_health(flags: &ServeFlags) -> Result<MonitorConfig, SettingsError> {
+    let defaults = MonitorConfig::default();
     let or =
         |span: Option<super::value::Span>, default: Duration| span.map_or(default, |span| span.0);
-    let knobs = Knobs {
+    let config = MonitorConfig {
         period: or(flags.cluster_monitor_period, defaults.period),
         grace: or(flags.cluster_monitor_grace_period, defaults.grace),
         startup_grace: or(flags.cluster_startup_grace_period, defaults.startup_grace),
     };
-    let shown = |duration| humantime::format_duration(duration);
-    if knobs.period < Duration::from_millis(100) {
-        return refused(
+    let humanize = |duration| humantime::format_duration(duration);
+    if config.period < Duration::from_millis(100) {
+        return invalid_flag(
             "cluster-monitor-period",
-            format!("{} is too short: at least 100ms", shown(knobs.period)),
+            format!("{} is too short: at least 100ms", humanize(config.period)),
         );
     }
-    if knobs.grace <= knobs.period {
-        return refused(
+    if config.grace <= config.period {
+        return invalid_flag(
             "cluster-monitor-grace-period",
             format!(
                 "{} is not longer than --cluster-monitor-period ({})",
-                shown(knobs.grace),
-                shown(knobs.period)
+                humanize(config.grace),
+                humanize(config.period)
             ),
         );
     }
-    if knobs.startup_grace <= knobs.period {
-        return refused(
+    if config.startup_grace <= config.period {
+        return invalid_flag(
             "cluster-startup-grace-period",
             format!(
                 "{} is not longer than --cluster-monitor-period ({})",
-                shown(knobs.startup_grace),
-                shown(knobs.period)
+                humanize(config.startup_grace),
+                humanize(config.period)
             ),
         );
     }
-    Ok(knobs)
+    Ok(config)
 }
 
-fn push_mode(flags: &ServeFlags) -> Result<push::Knobs, SettingsError> {
-    let defaults = push::Knobs::default();
+fn push_mode(flags: &ServeFlags) -> Result<push::ProbeConfig, SettingsError> {
+    let defaults = push::ProbeConfig::default();
     let positive = |flag, span: Option<super::value::Span>, default: Duration| {
         let duration = span.map_or(default, |span| span.0);
         if duration.is_zero() {
-            return refused(flag, "must be greater than zero");
+            return invalid_flag(flag, "must be greater than zero");
         }
         Ok(duration)
     };
-    let knobs = push::Knobs {
+    let config = push::ProbeConfig {
         period: positive(
             "cluster-status-update-frequency",
             flags.cluster_status_update_frequency,
@@ -260,30 +260,33 @@ fn push_mode(flags: &ServeFlags) -> Result<push::Knobs, SettingsError> {
             defaults.failure_threshold,
         )?,
     };
-    if knobs.timeout >= knobs.period {
-        return refused(
+    if config.timeout >= config.period {
+        return invalid_flag(
             "probe-timeout",
             format!(
                 "{} is not less than --cluster-status-update-frequency ({})",
-                humantime::format_duration(knobs.timeout),
-                humantime::format_duration(knobs.period)
+                humantime::format_duration(config.timeout),
+                humantime::format_duration(config.period)
             ),
         );
     }
-    Ok(knobs)
+    Ok(config)
 }
 
 /// Validates the failover flags. They are rejected without `--failover`, because they would silently have no effect.
-fn failover(flags: &ServeFlags, liveness: Knobs) -> Result<failover::Knobs, SettingsError> {
+fn failover(
+    flags: &ServeFlags,
+    cluster_health: MonitorConfig,
+) -> Result<failover::FailoverConfig, SettingsError> {
     let enabled = flags.failover.unwrap_or(false);
-    let defaults = failover::Rules::default();
+    let defaults = failover::FailoverRules::default();
     let seconds = |flag, given: Option<super::value::Span>, default: i64| match given {
         None => Ok(default),
-        Some(_) if !enabled => refused(flag, "needs --failover"),
+        Some(_) if !enabled => invalid_flag(flag, "needs --failover"),
         Some(span) if (MIN_FAILOVER..=MAX_FAILOVER).contains(&span.0) => {
             Ok(i64::try_from(span.0.as_secs()).unwrap_or(default))
         }
-        Some(span) => refused(
+        Some(span) => invalid_flag(
             flag,
             format!(
                 "{span} is not between {} and {}",
@@ -295,14 +298,14 @@ fn failover(flags: &ServeFlags, liveness: Knobs) -> Result<failover::Knobs, Sett
     let spacing = flags.failover_interval;
     if let Some(spacing) = spacing {
         if !enabled {
-            return refused("failover-interval", "needs --failover");
+            return invalid_flag("failover-interval", "needs --failover");
         }
         if spacing.0 > Duration::from_mins(10) {
-            return refused("failover-interval", format!("{spacing} is more than 10m"));
+            return invalid_flag("failover-interval", format!("{spacing} is more than 10m"));
         }
     }
-    Ok(failover::Knobs {
-        rules: failover::Rules {
+    Ok(failover::FailoverConfig {
+        rules: failover::FailoverRules {
             enabled,
             toleration: seconds(
                 "failover-toleration",
@@ -316,34 +319,34 @@ fn failover(flags: &ServeFlags, liveness: Knobs) -> Result<failover::Knobs, Sett
             )?,
             rebalance: placement::rebalance(flags)?,
         },
-        spacing: spacing.map_or(Duration::from_secs(2), |spacing| spacing.0),
-        settling: liveness.grace + liveness.period,
+        interval: spacing.map_or(Duration::from_secs(2), |spacing| spacing.0),
+        warm_up: cluster_health.grace + cluster_health.period,
     })
 }
 
 /// Returns the environment variables of this process, without those that are not valid UTF-8.
-fn surroundings() -> Surroundings {
+fn cloud_env() -> EnvVars {
     let variables = std::env::vars_os();
-    Surroundings::new(
+    EnvVars::new(
         variables.filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         }),
     )
 }
 
-fn hosted(flags: &ServeFlags) -> Result<Duration, SettingsError> {
+fn hosted_interval(flags: &ServeFlags) -> Result<Duration, SettingsError> {
     let interval = flags
         .hosted_refresh_interval
-        .map_or(HOSTED_INTERVAL, |span| span.0);
-    if !(SHORTEST_HOSTED..=LONGEST_HOSTED).contains(&interval) {
-        let shown = humantime::format_duration;
-        return refused(
+        .map_or(DEFAULT_HOSTED_INTERVAL, |span| span.0);
+    if !(MIN_HOSTED_INTERVAL..=MAX_HOSTED_INTERVAL).contains(&interval) {
+        let humanize = humantime::format_duration;
+        return invalid_flag(
             "hosted-refresh-interval",
             format!(
                 "{} is not between {} and {}",
-                shown(interval),
-                shown(SHORTEST_HOSTED),
-                shown(LONGEST_HOSTED)
+                humanize(interval),
+                humanize(MIN_HOSTED_INTERVAL),
+                humanize(MAX_HOSTED_INTERVAL)
             ),
         );
     }
@@ -366,10 +369,10 @@ fn limits(flags: &ServeFlags) -> Result<Limits, SettingsError> {
         ("max-watches", flags.max_watches, &mut limits.max_watches),
     ] {
         match given {
-            Some(0) => return refused(flag, "must be at least 1"),
+            Some(0) => return invalid_flag(flag, "must be at least 1"),
             // A semaphore cannot hold more permits.
             Some(count) if count > 1 << 28 => {
-                return refused(flag, format!("{count} is too large"));
+                return invalid_flag(flag, format!("{count} is too large"));
             }
             Some(count) => *limit = count,
             None => {}
@@ -389,7 +392,7 @@ fn limits(flags: &ServeFlags) -> Result<Limits, SettingsError> {
     ] {
         match given {
             Some(count) if count > 1 << 28 => {
-                return refused(flag, format!("{count} is too large"));
+                return invalid_flag(flag, format!("{count} is too large"));
             }
             Some(count) => *limit = count,
             None => {}
@@ -415,20 +418,20 @@ fn audit_log(flags: &ServeFlags) -> Result<Option<audit::Options>, SettingsError
             ("audit-max-backups", flags.audit_max_backups.is_some()),
         ] {
             if is_given {
-                return refused(flag, "needs --audit-log");
+                return invalid_flag(flag, "needs --audit-log");
             }
         }
         return Ok(None);
     };
-    let max_backups = flags.audit_max_backups.unwrap_or(AUDIT_BACKUPS);
+    let max_backups = flags.audit_max_backups.unwrap_or(DEFAULT_AUDIT_MAX_BACKUPS);
     if max_backups > 1000 {
-        return refused(
+        return invalid_flag(
             "audit-max-backups",
             format!("{max_backups} is more than 1000"),
         );
     }
     let target = match target.to_str() {
-        Some("") => return refused("audit-log", "is empty"),
+        Some("") => return invalid_flag("audit-log", "is empty"),
         Some("-") => audit::Target::Stdout,
         _ => audit::Target::File(target.clone()),
     };
@@ -438,7 +441,7 @@ fn audit_log(flags: &ServeFlags) -> Result<Option<audit::Options>, SettingsError
             ("audit-max-backups", flags.audit_max_backups.is_some()),
         ] {
             if is_given {
-                return refused(flag, "cannot be used with standard output");
+                return invalid_flag(flag, "cannot be used with standard output");
             }
         }
     }
@@ -450,7 +453,9 @@ fn audit_log(flags: &ServeFlags) -> Result<Option<audit::Options>, SettingsError
             AuditLevel::Request => Level::Request,
             AuditLevel::RequestResponse => Level::RequestResponse,
         },
-        max_size: flags.audit_max_size.map_or(AUDIT_SIZE, |size| size.0) as u64,
+        max_size: flags
+            .audit_max_size
+            .map_or(DEFAULT_AUDIT_MAX_SIZE, |size| size.0) as u64,
         max_backups,
     }))
 }

@@ -2,15 +2,15 @@
 
 use std::path::Path;
 
-use evenkeel_store::engine::etcd::{EtcdOptions, Login};
+use evenkeel_store::engine::etcd::{EtcdCredentials, EtcdOptions};
 
 use super::{
     flags::ServeFlags,
-    settings::{SettingsError, refused},
+    settings::{SettingsError, invalid_flag},
 };
 
 /// The default key prefix in etcd.
-const PREFIX: &str = "evenkeel";
+const DEFAULT_PREFIX: &str = "evenkeel";
 
 /// The store to open.
 #[derive(Clone, Debug, Default)]
@@ -24,25 +24,25 @@ pub enum Storage {
 
 impl Storage {
     pub fn resolve(flags: &ServeFlags) -> Result<Self, SettingsError> {
-        let place = match flags.store.as_deref().unwrap_or("embedded").parse() {
-            Ok(place) => place,
-            Err(reason) => return refused("store", reason),
+        let url = match flags.store.as_deref().unwrap_or("embedded").parse() {
+            Ok(url) => url,
+            Err(reason) => return invalid_flag("store", reason),
         };
-        let Place::Etcd {
+        let StoreUrl::Etcd {
             endpoints,
             prefix,
             secure,
-        } = place
+        } = url
         else {
-            return match of_etcd(flags).into_iter().find(|(_, given)| *given) {
-                Some((flag, _)) => refused(flag, "needs --store etcd://… or etcds://…"),
+            return match etcd_flags(flags).into_iter().find(|(_, given)| *given) {
+                Some((flag, _)) => invalid_flag(flag, "needs --store etcd://… or etcds://…"),
                 None => Ok(Self::Embedded),
             };
         };
         let mut options = EtcdOptions::new(endpoints, &prefix);
-        let mut of_tls = of_etcd(flags).into_iter().take(3);
-        if let Some((flag, _)) = of_tls.find(|(_, given)| *given && !secure) {
-            return refused(flag, "needs --store etcds://…: etcd:// does not use TLS");
+        let mut tls_flags = etcd_flags(flags).into_iter().take(3);
+        if let Some((flag, _)) = tls_flags.find(|(_, given)| *given && !secure) {
+            return invalid_flag(flag, "needs --store etcds://…: etcd:// does not use TLS");
         }
         if let Some(path) = &flags.etcd_ca {
             options.ca = Some(read("etcd-ca", path)?);
@@ -52,20 +52,20 @@ impl Storage {
             (Some(certificate), Some(key)) => {
                 Some((read("etcd-cert", certificate)?, read("etcd-key", key)?))
             }
-            (Some(_), None) => return refused("etcd-key", "is required with --etcd-cert"),
-            (None, Some(_)) => return refused("etcd-cert", "is required with --etcd-key"),
+            (Some(_), None) => return invalid_flag("etcd-key", "is required with --etcd-cert"),
+            (None, Some(_)) => return invalid_flag("etcd-cert", "is required with --etcd-key"),
         };
         options.login = match (&flags.etcd_user, &flags.etcd_password_file) {
             (None, None) => None,
-            (Some(user), Some(path)) => Some(Login {
+            (Some(user), Some(path)) => Some(EtcdCredentials {
                 user: user.clone(),
                 password: password(path)?,
             }),
             (Some(_), None) => {
-                return refused("etcd-password-file", "is required with --etcd-user");
+                return invalid_flag("etcd-password-file", "is required with --etcd-user");
             }
             (None, Some(_)) => {
-                return refused("etcd-user", "is required with --etcd-password-file");
+                return invalid_flag("etcd-user", "is required with --etcd-password-file");
             }
         };
         Ok(Self::Etcd(Box::new(options)))
@@ -73,7 +73,7 @@ impl Storage {
 }
 
 /// Returns each `--etcd-*` flag and whether it is set. The three TLS flags come first.
-fn of_etcd(flags: &ServeFlags) -> [(&'static str, bool); 5] {
+fn etcd_flags(flags: &ServeFlags) -> [(&'static str, bool); 5] {
     [
         ("etcd-ca", flags.etcd_ca.is_some()),
         ("etcd-cert", flags.etcd_cert.is_some()),
@@ -84,19 +84,19 @@ fn of_etcd(flags: &ServeFlags) -> [(&'static str, bool); 5] {
 }
 
 fn read(flag: &'static str, path: &Path) -> Result<Vec<u8>, SettingsError> {
-    std::fs::read(path).or_else(|error| refused(flag, format!("{}: {error}", path.display())))
+    std::fs::read(path).or_else(|error| invalid_flag(flag, format!("{}: {error}", path.display())))
 }
 
 fn password(path: &Path) -> Result<String, SettingsError> {
     let flag = "etcd-password-file";
     match String::from_utf8(read(flag, path)?) {
         Ok(text) => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
-        Err(_) => refused(flag, format!("{}: not valid UTF-8", path.display())),
+        Err(_) => invalid_flag(flag, format!("{}: not valid UTF-8", path.display())),
     }
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Place {
+enum StoreUrl {
     Embedded,
     Etcd {
         endpoints: Vec<String>,
@@ -105,7 +105,7 @@ enum Place {
     },
 }
 
-impl std::str::FromStr for Place {
+impl std::str::FromStr for StoreUrl {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -121,7 +121,7 @@ impl std::str::FromStr for Place {
                 ));
             }
         };
-        let (members, prefix) = rest.split_once('/').unwrap_or((rest, PREFIX));
+        let (members, prefix) = rest.split_once('/').unwrap_or((rest, DEFAULT_PREFIX));
         let prefix = prefix.trim_matches('/');
         let scheme = if secure { "https" } else { "http" };
         let endpoints = members
@@ -136,7 +136,12 @@ impl std::str::FromStr for Place {
             .collect::<Result<_, _>>()?;
         Ok(Self::Etcd {
             endpoints,
-            prefix: if prefix.is_empty() { PREFIX } else { prefix }.to_owned(),
+            prefix: if prefix.is_empty() {
+                DEFAULT_PREFIX
+            } else {
+                prefix
+            }
+            .to_owned(),
             secure,
         })
     }
@@ -153,16 +158,16 @@ mod tests {
     }
 
     #[test]
-    fn places_are_read() {
+    fn store_urls_are_parsed() {
         let etcd = |endpoints: &[&str], prefix: &str, secure| {
-            Ok(Place::Etcd {
+            Ok(StoreUrl::Etcd {
                 endpoints: endpoints.iter().map(ToString::to_string).collect(),
                 prefix: prefix.into(),
                 secure,
             })
         };
         let table = [
-            ("embedded", Ok(Place::Embedded)),
+            ("embedded", Ok(StoreUrl::Embedded)),
             ("etcd://a:2379", etcd(&["http://a:2379"], "evenkeel", false)),
             (
                 "etcd://a:2379/",
@@ -185,13 +190,13 @@ mod tests {
         ];
         for (text, expected) in table {
             let expected = expected.map_err(str::to_owned);
-            assert_eq!(text.parse::<Place>(), expected, "{text}");
+            assert_eq!(text.parse::<StoreUrl>(), expected, "{text}");
         }
-        assert!("postgres://a".parse::<Place>().is_err());
+        assert!("postgres://a".parse::<StoreUrl>().is_err());
     }
 
     #[test]
-    fn what_is_missing_or_useless_is_named() {
+    fn errors_name_the_missing_or_unusable_flag() {
         let file = || Some("/nonexistent".into());
         let table = [
             (flags(|f| f.store = Some("x".into())), "--store: "),

@@ -5,7 +5,7 @@ use std::{fmt, str::FromStr, time::Duration};
 use serde::{Deserialize, Deserializer, de};
 
 /// The longest accepted duration. A much longer one could overflow when it is added to an instant.
-const LONGEST: Duration = Duration::from_hours(10 * 366 * 24);
+const MAX_DURATION: Duration = Duration::from_hours(10 * 366 * 24);
 
 /// A positive duration, written `10s` or `1m30s`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,7 +23,7 @@ impl FromStr for Span {
         if duration.is_zero() {
             return Err("the duration must be greater than zero".into());
         }
-        if duration > LONGEST {
+        if duration > MAX_DURATION {
             return Err("the duration must be at most ten years".into());
         }
         Ok(Self(duration))
@@ -69,8 +69,8 @@ impl FromStr for Image {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/:@".contains(&byte);
-        if text.is_empty() || !text.bytes().all(fits) {
+        let is_valid_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/:@".contains(&byte);
+        if text.is_empty() || !text.bytes().all(is_valid_byte) {
             return Err(
                 "not an image reference; write it like registry.example.com/evenkeel-agent:0.1.0"
                     .into(),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_api::{kind::Kind, loopback::Client, status::Failure};
+use evenkeel_api::{kind::Kind, loopback::Client, status::StatusError};
 use evenkeel_shared::{condition, names};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -13,7 +13,7 @@ pub const NAMESPACE: &str = "default";
 
 /// An Event to record about an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Note<'a> {
+pub struct EventRecord<'a> {
     pub api_version: &'a str,
     pub kind: &'a str,
     pub name: &'a str,
@@ -29,7 +29,7 @@ pub struct Note<'a> {
     pub key: &'a str,
 }
 
-impl Note<'_> {
+impl EventRecord<'_> {
     /// Returns the Event's name, which is the same for every repetition.
     pub fn event_name(&self) -> String {
         let key = format!("{}/{}", self.uid, self.key);
@@ -42,12 +42,12 @@ impl Note<'_> {
     }
 
     /// Returns a new Event, or `existing` with its count incremented.
-    pub fn event(&self, standing: Option<&Value>, now: Timestamp) -> Value {
+    pub fn event(&self, existing: Option<&Value>, now: Timestamp) -> Value {
         let now = Time(condition::whole_second(now));
         let type_ = if self.warning { "Warning" } else { "Normal" };
-        if let Some(standing) = standing {
-            let mut event = standing.clone();
-            let count = standing["count"].as_i64().unwrap_or(1).saturating_add(1);
+        if let Some(existing) = existing {
+            let mut event = existing.clone();
+            let count = existing["count"].as_i64().unwrap_or(1).saturating_add(1);
             event["count"] = count.into();
             event["message"] = self.message.into();
             event["type"] = type_.into();
@@ -80,7 +80,7 @@ impl Note<'_> {
         client: &Client,
         events: &Arc<Kind>,
         now: Timestamp,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         self.write_in(client, events, None, now).await
     }
 
@@ -91,12 +91,15 @@ impl Note<'_> {
         events: &Arc<Kind>,
         namespace: Option<&str>,
         now: Timestamp,
-    ) -> Result<(), Failure> {
-        let place = namespace.unwrap_or(NAMESPACE);
-        match client.get(events, Some(place), &self.event_name()).await {
-            Ok(standing) => {
-                let event = self.event(Some(&standing), now);
-                client.update(events, Some(place), event).await?;
+    ) -> Result<(), StatusError> {
+        let event_namespace = namespace.unwrap_or(NAMESPACE);
+        match client
+            .get(events, Some(event_namespace), &self.event_name())
+            .await
+        {
+            Ok(existing) => {
+                let event = self.event(Some(&existing), now);
+                client.update(events, Some(event_namespace), event).await?;
             }
             Err(failure) if failure.code.as_u16() == 404 => {
                 let mut event = self.event(None, now);
@@ -104,7 +107,7 @@ impl Note<'_> {
                     event["metadata"]["namespace"] = namespace.into();
                     event["involvedObject"]["namespace"] = namespace.into();
                 }
-                client.create(events, Some(place), event).await?;
+                client.create(events, Some(event_namespace), event).await?;
             }
             Err(failure) => return Err(failure),
         }

@@ -14,7 +14,7 @@ use serde::Deserialize;
 
 use crate::clock;
 
-const LIFE: SignedDuration = SignedDuration::from_hours(1);
+const TTL: SignedDuration = SignedDuration::from_hours(1);
 const PERIOD: Duration = Duration::from_mins(5);
 /// The maximum number of concurrent deletions.
 const CONCURRENCY: usize = 32;
@@ -41,22 +41,25 @@ impl evenkeel_runtime::Controller for Controller {
         let Self { client, events } = self;
         let store = client.server().store();
         let now = clock::now();
-        let old = |object: &Object| {
-            last_seen(&object.json).is_some_and(|seen| now.duration_since(seen) > LIFE)
+        let is_expired = |object: &Object| {
+            last_seen(&object.json).is_some_and(|seen| now.duration_since(seen) > TTL)
         };
-        let Ok(listing) = store.list(&Scope::all(events.resource()), &ListQuery::default(), &old)
-        else {
+        let Ok(listing) = store.list(
+            &Scope::all(events.resource()),
+            &ListQuery::default(),
+            &is_expired,
+        ) else {
             return ReconcileResult::Failed;
         };
         let deletions = listing.objects.into_iter().map(|object| {
             async move {
                 let (namespace, name) = (object.key.namespace(), object.key.name());
                 // The precondition spares an Event that has recurred in the meantime.
-                let same = Preconditions {
+                let preconditions = Preconditions {
                     resource_version: Some(object.revision.to_string()),
                     ..Preconditions::default()
                 };
-                if let Err(failure) = client.delete(events, namespace, name, &same).await {
+                if let Err(failure) = client.delete(events, namespace, name, &preconditions).await {
                     tracing::debug!(event = ?object.key, error = %failure.message, "failed to delete expired event");
                 }
             }
@@ -71,7 +74,7 @@ impl evenkeel_runtime::Controller for Controller {
 fn last_seen(json: &[u8]) -> Option<Timestamp> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
-    struct Told {
+    struct EventTimes {
         last_timestamp: Option<Timestamp>,
         event_time: Option<Timestamp>,
         series: Option<Series>,
@@ -87,7 +90,7 @@ fn last_seen(json: &[u8]) -> Option<Timestamp> {
     struct Metadata {
         creation_timestamp: Option<Timestamp>,
     }
-    let event: Told = serde_json::from_slice(json).ok()?;
+    let event: EventTimes = serde_json::from_slice(json).ok()?;
     [
         event.series.and_then(|series| series.last_observed_time),
         event.last_timestamp,

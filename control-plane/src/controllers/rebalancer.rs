@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use evenkeel_api::{
     kind::{Kind, Table},
     loopback::{Client, Preconditions},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
@@ -36,7 +36,7 @@ pub struct Controller {
 }
 
 /// Returns the workloads in the spec that have no result in the status yet.
-fn left(request: &WorkloadRebalancer) -> Vec<&RebalancedWorkload> {
+fn remaining(request: &WorkloadRebalancer) -> Vec<&RebalancedWorkload> {
     let status = request.status.as_ref();
     let seen = status.map_or(&[][..], |status| status.observed_workloads.as_slice());
     let is_new = |workload: &&RebalancedWorkload| {
@@ -47,20 +47,20 @@ fn left(request: &WorkloadRebalancer) -> Vec<&RebalancedWorkload> {
 }
 
 /// Returns the status after all workloads are processed. A successful result is kept even if its workload leaves the spec.
-fn settled(
+fn finished_status(
     request: &WorkloadRebalancer,
-    found: Vec<ObservedWorkload>,
+    results: Vec<ObservedWorkload>,
     now: Timestamp,
 ) -> RebalancerStatus {
     let before = request.status.clone().unwrap_or_default();
-    let wanted = |one: &ObservedWorkload| {
+    let is_retained = |one: &ObservedWorkload| {
         one.result == Some(RebalanceResult::Successful)
             || request.spec.workloads.contains(&one.workload)
     };
-    let changed = !found.is_empty() || before.finish_time.is_none();
+    let changed = !results.is_empty() || before.finish_time.is_none();
     let mut all = before.observed_workloads;
-    all.retain(|one| one.result.is_some() && wanted(one));
-    all.extend(found);
+    all.retain(|one| one.result.is_some() && is_retained(one));
+    all.extend(results);
     let order = |one: &ObservedWorkload| {
         let workload = &one.workload;
         [
@@ -83,11 +83,11 @@ fn settled(
 }
 
 /// Returns the time until a finished WorkloadRebalancer is deleted, or `None` if it is unfinished or has no TTL.
-fn stays(request: &WorkloadRebalancer, now: Timestamp) -> Option<Duration> {
+fn remaining_ttl(request: &WorkloadRebalancer, now: Timestamp) -> Option<Duration> {
     let finished = request.status.as_ref()?.finish_time.as_ref()?.0;
-    let life = request.spec.ttl_seconds_after_finished?;
-    let left = i64::from(life) - now.duration_since(finished).as_secs();
-    Some(Duration::from_secs(u64::try_from(left).unwrap_or(0)))
+    let ttl = request.spec.ttl_seconds_after_finished?;
+    let remaining = i64::from(ttl) - now.duration_since(finished).as_secs();
+    Some(Duration::from_secs(u64::try_from(remaining).unwrap_or(0)))
 }
 
 impl evenkeel_runtime::Controller for Controller {
@@ -107,7 +107,7 @@ impl evenkeel_runtime::Controller for Controller {
     }
 
     async fn reconcile(&self, key: Key) -> ReconcileResult {
-        match self.see_to(&key).await {
+        match self.reconcile_rebalancer(&key).await {
             Ok(None) => ReconcileResult::Done,
             Ok(Some(after)) => ReconcileResult::RequeueAfter(after),
             // Another writer changed the object first, so retry with its new version.
@@ -137,7 +137,7 @@ impl Controller {
         })
     }
 
-    async fn see_to(&self, key: &Key) -> Result<Option<Duration>, Failure> {
+    async fn reconcile_rebalancer(&self, key: &Key) -> Result<Option<Duration>, StatusError> {
         let Some(object) = self.store.get(key) else {
             return Ok(None);
         };
@@ -145,22 +145,24 @@ impl Controller {
         if request.metadata.deletion_timestamp.is_some() {
             return Ok(None);
         }
-        let mut found = Vec::new();
+        let mut results = Vec::new();
         let mut seen = BTreeSet::new();
-        for workload in left(&request) {
+        for workload in remaining(&request) {
             let binding = names::binding_name(&workload.kind, &workload.name);
             if !seen.insert((workload.namespace.clone(), binding.clone())) {
                 continue;
             }
-            let is_there = self.ask(&request, workload, &binding).await?;
-            found.push(ObservedWorkload {
+            let exists = self
+                .trigger_reschedule(&request, workload, &binding)
+                .await?;
+            results.push(ObservedWorkload {
                 workload: workload.clone(),
-                result: Some(if is_there {
+                result: Some(if exists {
                     RebalanceResult::Successful
                 } else {
                     RebalanceResult::Failed
                 }),
-                reason: if is_there {
+                reason: if exists {
                     String::new()
                 } else {
                     NO_BINDING.to_owned()
@@ -168,7 +170,7 @@ impl Controller {
             });
         }
         let now = clock::now();
-        let status = settled(&request, found, now);
+        let status = finished_status(&request, results, now);
         if request.status.as_ref() != Some(&status) {
             let mut request = request;
             request.status = Some(status);
@@ -179,14 +181,14 @@ impl Controller {
             // The watch event of this write enqueues the object again.
             return Ok(None);
         }
-        match stays(&request, now) {
+        match remaining_ttl(&request, now) {
             Some(left) if left.is_zero() => {
-                let same = Preconditions {
+                let preconditions = Preconditions {
                     uid: request.metadata.uid.clone(),
                     ..Preconditions::default()
                 };
                 self.client
-                    .delete(&self.requests, None, key.name(), &same)
+                    .delete(&self.requests, None, key.name(), &preconditions)
                     .await?;
                 Ok(None)
             }
@@ -196,12 +198,12 @@ impl Controller {
 
     /// Sets a binding's `rescheduleTriggeredAt` to the request's creation time, unless it is already that late. Returns whether
     /// the binding exists.
-    async fn ask(
+    async fn trigger_reschedule(
         &self,
         request: &WorkloadRebalancer,
         workload: &RebalancedWorkload,
         name: &str,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, StatusError> {
         let namespace = Some(workload.namespace.as_str()).filter(|name| !name.is_empty());
         let kind = match namespace {
             Some(_) => &self.bindings,
@@ -211,9 +213,9 @@ impl Controller {
             return Ok(false);
         };
         let mut binding: ResourceBinding = decode(&object.json)?;
-        let asked = request.metadata.creation_timestamp.clone();
-        if binding.spec.reschedule_triggered_at < asked {
-            binding.spec.reschedule_triggered_at = asked;
+        let requested_at = request.metadata.creation_timestamp.clone();
+        if binding.spec.reschedule_triggered_at < requested_at {
+            binding.spec.reschedule_triggered_at = requested_at;
             self.client
                 .update(kind, namespace, encode(&binding)?)
                 .await?;
@@ -222,12 +224,12 @@ impl Controller {
     }
 }
 
-fn decode<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<T, Failure> {
-    serde_json::from_slice(json).map_err(|error| Failure::internal(error.to_string()))
+fn decode<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<T, StatusError> {
+    serde_json::from_slice(json).map_err(|error| StatusError::internal(error.to_string()))
 }
 
-fn encode<T: serde::Serialize>(object: &T) -> Result<serde_json::Value, Failure> {
-    serde_json::to_value(object).map_err(|error| Failure::internal(error.to_string()))
+fn encode<T: serde::Serialize>(object: &T) -> Result<serde_json::Value, StatusError> {
+    serde_json::to_value(object).map_err(|error| StatusError::internal(error.to_string()))
 }
 
 #[cfg(test)]
@@ -259,23 +261,23 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_down_is_not_done_again_and_what_is_new_is() {
+    fn only_workloads_without_a_result_are_processed() {
         let request = request(
             &["a", "b"],
             &[("a", "Successful"), ("c", "Successful"), ("d", "Failed")],
         );
-        let left = left(&request);
+        let left = remaining(&request);
         assert_eq!(
             left.iter().map(|one| one.name.as_str()).collect::<Vec<_>>(),
             ["b"]
         );
-        let found = ObservedWorkload {
+        let results = ObservedWorkload {
             workload: left[0].clone(),
             result: Some(RebalanceResult::Failed),
             reason: NO_BINDING.into(),
         };
         let later = at("2026-01-02T04:00:00Z");
-        let status = settled(&request, vec![found], later);
+        let status = finished_status(&request, vec![results], later);
         let names: Vec<_> = status
             .observed_workloads
             .iter()
@@ -289,17 +291,17 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_is_done_goes_when_its_time_is_over() {
+    fn a_finished_request_expires_after_its_ttl() {
         let done = request(&["a"], &[("a", "Successful")]);
         let now = at("2026-01-02T03:04:35Z");
-        let status = settled(&done, Vec::new(), now);
+        let status = finished_status(&done, Vec::new(), now);
         assert_eq!(
             status.finish_time,
             done.status.as_ref().unwrap().finish_time
         );
-        assert_eq!(stays(&done, now), Some(Duration::from_secs(30)));
+        assert_eq!(remaining_ttl(&done, now), Some(Duration::from_secs(30)));
         assert_eq!(
-            stays(&done, at("2026-01-03T00:00:00Z")),
+            remaining_ttl(&done, at("2026-01-03T00:00:00Z")),
             Some(Duration::ZERO)
         );
     }

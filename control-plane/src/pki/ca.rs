@@ -23,7 +23,7 @@ const BACKDATE: Duration = Duration::from_mins(5);
 const LIFETIME: Duration = Duration::from_hours(10 * 365 * 24);
 
 /// A CA certificate and its private key. The `Debug` output shows neither.
-pub struct Authority {
+pub struct CertificateAuthority {
     issuer: Issuer<'static, KeyPair>,
     certificate: CertificateDer<'static>,
     not_before: Timestamp,
@@ -31,7 +31,7 @@ pub struct Authority {
     pin: String,
 }
 
-impl fmt::Debug for Authority {
+impl fmt::Debug for CertificateAuthority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CertificateAuthority")
             .field("pin", &self.pin)
@@ -51,19 +51,19 @@ pub fn subject(common_name: &str, organization: Option<&str>) -> DistinguishedNa
 }
 
 /// Returns the time of issue of a certificate, given its backdated `notBefore`.
-pub fn issued(not_before: Timestamp) -> Timestamp {
-    later(not_before, BACKDATE)
+pub fn issued_at(not_before: Timestamp) -> Timestamp {
+    saturating_add(not_before, BACKDATE)
 }
 
-fn date(time: Timestamp) -> Result<ASN1Time, PkiError> {
+fn asn1_time(time: Timestamp) -> Result<ASN1Time, PkiError> {
     ASN1Time::from_timestamp(time.as_second()).map_err(|error| PkiError::Issue(error.to_string()))
 }
 
-fn later(time: Timestamp, by: Duration) -> Timestamp {
+fn saturating_add(time: Timestamp, by: Duration) -> Timestamp {
     time.checked_add(by).unwrap_or(Timestamp::MAX)
 }
 
-fn hex_digits(mut text: String, byte: u8) -> String {
+fn push_hex(mut text: String, byte: u8) -> String {
     use fmt::Write as _;
     let _ = write!(text, "{byte:02x}");
     text
@@ -78,12 +78,12 @@ fn random_serial() -> Result<SerialNumber, PkiError> {
     Ok(SerialNumber::from_slice(&bytes))
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// Loads the CA from `directory`, or generates one if the directory has none.
     pub fn open_or_create(directory: &Path, now: Timestamp) -> Result<Self, PkiError> {
-        files::private_directory(directory)?;
+        files::create_private_directory(directory)?;
         let (certificate, key) = (directory.join("ca.crt"), directory.join("ca.key"));
-        if files::read_if_there(&certificate)?.is_some() {
+        if files::read_if_exists(&certificate)?.is_some() {
             return Self::load(&certificate, &key, now);
         }
         // The key is written first. A crash can then leave only a key without a certificate, which no client trusts yet.
@@ -104,7 +104,7 @@ impl Authority {
         let name = serial.as_ref()[..4]
             .iter()
             .copied()
-            .fold("evenkeel-ca-".to_owned(), hex_digits);
+            .fold("evenkeel-ca-".to_owned(), push_hex);
         params.distinguished_name = subject(&name, None);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![
@@ -114,8 +114,8 @@ impl Authority {
         ];
         params.serial_number = Some(serial);
         params.not_before =
-            date(now.checked_sub(BACKDATE).unwrap_or(Timestamp::MIN))?.to_datetime();
-        params.not_after = date(later(now, LIFETIME))?.to_datetime();
+            asn1_time(now.checked_sub(BACKDATE).unwrap_or(Timestamp::MIN))?.to_datetime();
+        params.not_after = asn1_time(saturating_add(now, LIFETIME))?.to_datetime();
         let certificate = params.self_signed(&key).map_err(issue)?;
         Ok((certificate.pem(), key.serialize_pem()))
     }
@@ -126,7 +126,7 @@ impl Authority {
         key_path: &Path,
         now: Timestamp,
     ) -> Result<Self, PkiError> {
-        let bad = |reason: String| PkiError::file(certificate_path, reason);
+        let invalid = |reason: String| PkiError::file(certificate_path, reason);
         let text = files::read(certificate_path)?;
         let der = files::certificates(certificate_path, &text)?.remove(0);
         let key_der = files::private_key(key_path, &files::read(key_path)?)?;
@@ -134,9 +134,9 @@ impl Authority {
             .map_err(|_| PkiError::file(key_path, "not a private key of a supported type"))?;
         let (not_before, not_after, spki) = {
             let (_, certificate) = X509Certificate::from_der(&der)
-                .map_err(|error| bad(format!("not a certificate: {error}")))?;
+                .map_err(|error| invalid(format!("not a certificate: {error}")))?;
             if !certificate.is_ca() {
-                return Err(bad("not a CA certificate".into()));
+                return Err(invalid("not a CA certificate".into()));
             }
             if certificate
                 .key_usage()
@@ -144,11 +144,11 @@ impl Authority {
                 .flatten()
                 .is_some_and(|usage| !usage.value.key_cert_sign())
             {
-                return Err(bad("the key usage lacks keyCertSign".into()));
+                return Err(invalid("the key usage lacks keyCertSign".into()));
             }
             let time = |time: ASN1Time| {
                 Timestamp::from_second(time.timestamp())
-                    .map_err(|_| bad("validity out of range".into()))
+                    .map_err(|_| invalid("validity out of range".into()))
             };
             (
                 time(certificate.validity().not_before)?,
@@ -166,17 +166,17 @@ impl Authority {
             ));
         }
         if now > not_after {
-            return Err(bad(format!("expired at {not_after}")));
+            return Err(invalid(format!("expired at {not_after}")));
         }
         if now < not_before {
-            return Err(bad(format!("not valid before {not_before}")));
+            return Err(invalid(format!("not valid before {not_before}")));
         }
         let certificate = CertificateDer::from(der);
         let issuer = Issuer::from_ca_cert_der(&certificate, key)
-            .map_err(|error| bad(format!("cannot be used to issue certificates: {error}")))?;
+            .map_err(|error| invalid(format!("cannot be used to issue certificates: {error}")))?;
         let pin = Sha256::digest(&spki)
             .into_iter()
-            .fold("sha256:".to_owned(), hex_digits);
+            .fold("sha256:".to_owned(), push_hex);
         Ok(Self {
             issuer,
             certificate,
@@ -196,8 +196,9 @@ impl Authority {
         now: Timestamp,
     ) -> Result<rcgen::Certificate, PkiError> {
         let not_before = now.checked_sub(BACKDATE).unwrap_or(Timestamp::MIN);
-        params.not_before = date(not_before.max(self.not_before))?.to_datetime();
-        params.not_after = date(later(now, lifetime).min(self.not_after))?.to_datetime();
+        params.not_before = asn1_time(not_before.max(self.not_before))?.to_datetime();
+        params.not_after =
+            asn1_time(saturating_add(now, lifetime).min(self.not_after))?.to_datetime();
         params.serial_number = Some(random_serial()?);
         params.use_authority_key_identifier_extension = true;
         params

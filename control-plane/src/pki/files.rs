@@ -22,7 +22,7 @@ fn io(path: &Path) -> impl FnOnce(std::io::Error) -> PkiError + '_ {
 }
 
 /// Creates a directory that only its owner may enter, with its parents.
-pub fn private_directory(path: &Path) -> Result<(), PkiError> {
+pub fn create_private_directory(path: &Path) -> Result<(), PkiError> {
     fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
@@ -62,7 +62,7 @@ pub fn write_private(path: &Path, content: &[u8]) -> Result<(), PkiError> {
 }
 
 /// Reads a file, or returns `None` if it does not exist.
-pub fn read_if_there(path: &Path) -> Result<Option<String>, PkiError> {
+pub fn read_if_exists(path: &Path) -> Result<Option<String>, PkiError> {
     let size = match fs::metadata(path) {
         Ok(metadata) => metadata.len(),
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -78,7 +78,7 @@ pub fn read_if_there(path: &Path) -> Result<Option<String>, PkiError> {
 }
 
 pub fn read(path: &Path) -> Result<String, PkiError> {
-    read_if_there(path)?.ok_or_else(|| io(path)(ErrorKind::NotFound.into()))
+    read_if_exists(path)?.ok_or_else(|| io(path)(ErrorKind::NotFound.into()))
 }
 
 fn blocks(path: &Path, text: &str) -> Result<Vec<Pem>, PkiError> {
@@ -120,10 +120,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_private_and_replaced_whole() {
+    fn files_are_private_and_replaced_atomically() {
         let directory = tempfile::tempdir().unwrap();
         let inner = directory.path().join("pki");
-        private_directory(&inner).unwrap();
+        create_private_directory(&inner).unwrap();
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode(&inner), 0o700);
         let path = inner.join("x.key");
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_names_the_file_and_shows_nothing_of_it() {
+    fn errors_name_the_file_but_hide_its_content() {
         let path = Path::new("some.pem");
         let key = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nc2VjcmV0\n-----END ENCRYPTED PRIVATE KEY-----\n";
         for (outcome, expected) in [

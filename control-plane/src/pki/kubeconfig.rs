@@ -8,14 +8,14 @@ use jiff::Timestamp;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose};
 use serde::Deserialize;
 
-use super::{Authority, PkiError, ca::subject, files};
+use super::{CertificateAuthority, PkiError, ca::subject, files};
 
 /// The user of the administrator's certificate.
 pub const ADMIN: &str = "evenkeel-admin";
 const LIFETIME: Duration = Duration::from_hours(365 * 24);
 
 /// Returns a kubeconfig with only a CA and a server, as cluster-info publishes it.
-pub fn anonymous(server: &str, authority: &Authority) -> String {
+pub fn anonymous(server: &str, authority: &CertificateAuthority) -> String {
     let ca = BASE64_STANDARD.encode(authority.certificate_pem());
     format!(
         "apiVersion: v1\nclusters:\n- cluster:\n    certificate-authority-data: {ca}\n    server: {server}\n  name: \"\"\n\
@@ -58,19 +58,19 @@ struct User {
 pub(super) fn ensure_admin(
     path: &Path,
     server: &str,
-    authority: &Authority,
+    ca: &CertificateAuthority,
     now: Timestamp,
 ) -> Result<bool, PkiError> {
-    if let Some(text) = files::read_if_there(path)?
-        && is_good(&text, server, authority, now)
+    if let Some(text) = files::read_if_exists(path)?
+        && is_up_to_date(&text, server, ca, now)
     {
         return Ok(false);
     }
-    files::write_private(path, admin(server, authority, now)?.as_bytes())?;
+    files::write_private(path, admin(server, ca, now)?.as_bytes())?;
     Ok(true)
 }
 
-fn is_good(text: &str, server: &str, authority: &Authority, now: Timestamp) -> bool {
+fn is_up_to_date(text: &str, server: &str, ca: &CertificateAuthority, now: Timestamp) -> bool {
     let Ok(existing) = serde_saphyr::from_str::<Existing>(text) else {
         return false;
     };
@@ -84,16 +84,20 @@ fn is_good(text: &str, server: &str, authority: &Authority, now: Timestamp) -> b
         .and_then(|pem| CertificateAuthenticator::identity(pem.contents()).ok());
     cluster.cluster.server == server
         && cluster.cluster.certificate_authority_data
-            == BASE64_STANDARD.encode(authority.certificate_pem())
+            == BASE64_STANDARD.encode(ca.certificate_pem())
         && certificate.is_some_and(|identity| {
             // A certificate that expires with the CA cannot be extended by renewing it.
-            let renewable = super::is_due(identity.not_after, LIFETIME, now)
-                && authority.not_after() > identity.not_after;
+            let renewable = super::needs_renewal(identity.not_after, LIFETIME, now)
+                && ca.not_after() > identity.not_after;
             identity.user.name == ADMIN && !renewable
         })
 }
 
-fn admin(server: &str, authority: &Authority, now: Timestamp) -> Result<String, PkiError> {
+fn admin(
+    server: &str,
+    authority: &CertificateAuthority,
+    now: Timestamp,
+) -> Result<String, PkiError> {
     let key = KeyPair::generate().map_err(|error| PkiError::Issue(error.to_string()))?;
     let mut params = CertificateParams::default();
     params.distinguished_name = subject(ADMIN, Some(MASTERS));

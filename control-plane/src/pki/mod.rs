@@ -23,28 +23,28 @@ use std::{
 };
 
 pub(crate) use ca::certificate_pem;
-pub use ca::{Authority, issued, subject};
+pub use ca::{CertificateAuthority, issued_at, subject};
 pub use error::PkiError;
 use evenkeel_api::auth::Clock;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use rcgen::SanType;
 use rustls::{ServerConfig, pki_types::CertificateDer, server::ProducesTickets};
-use serving::Serving;
+use serving::ServingCertificate;
 pub use serving::{ServingFiles, host_name};
-pub use tls::{explain, provider};
+pub use tls::{describe_error, provider};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 /// How often certificates are checked for renewal.
-const LOOK_PERIOD: Duration = Duration::from_hours(1);
+const RENEWAL_CHECK_PERIOD: Duration = Duration::from_hours(1);
 /// How often the files of `--tls-cert` and `--tls-key` are reloaded.
-const FILES_PERIOD: Duration = Duration::from_mins(1);
+const RELOAD_PERIOD: Duration = Duration::from_mins(1);
 
 /// The files of a CA that the operator supplies.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AuthorityFiles {
+pub struct CaFiles {
     /// The CA certificate in PEM.
     pub certificate: PathBuf,
     /// The CA key in PEM, which signs the agent and admin certificates.
@@ -62,40 +62,40 @@ pub struct PkiOptions {
     /// Further DNS names and IP addresses that clients reach the server by.
     pub advertise: Vec<String>,
     /// The operator's CA, used instead of a generated one.
-    pub operator: Option<AuthorityFiles>,
+    pub operator_ca: Option<CaFiles>,
 }
 
 /// The key material of a running control plane.
 pub struct Pki {
-    authority: Arc<Authority>,
+    ca: Arc<CertificateAuthority>,
     names: Vec<SanType>,
     operator_serving: Option<ServingFiles>,
     admin_kubeconfig: PathBuf,
     server: String,
     ticketer: Arc<dyn ProducesTickets>,
-    shown: Mutex<Shown>,
+    active: Mutex<ActiveCertificate>,
     config: watch::Sender<Arc<ServerConfig>>,
 }
 
 /// The serving certificate in use.
-struct Shown {
+struct ActiveCertificate {
     leaf: CertificateDer<'static>,
     not_after: Timestamp,
     /// The last renewal error, kept so that a repeated error is logged only once.
-    complaint: Option<String>,
+    last_error: Option<String>,
 }
 
 impl fmt::Debug for Pki {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Pki")
-            .field("authority", &self.authority)
+            .field("authority", &self.ca)
             .field("server", &self.server)
             .finish_non_exhaustive()
     }
 }
 
 /// Returns whether less than a third of a certificate's lifetime is left.
-fn is_due(not_after: Timestamp, lifetime: Duration, now: Timestamp) -> bool {
+fn needs_renewal(not_after: Timestamp, lifetime: Duration, now: Timestamp) -> bool {
     let left = not_after.duration_since(now);
     left < jiff::SignedDuration::try_from(lifetime / 3).unwrap_or(jiff::SignedDuration::MAX)
 }
@@ -108,12 +108,12 @@ fn not_after(der: &[u8]) -> Option<Timestamp> {
 impl Pki {
     /// Loads or generates the CA and the serving certificate, and writes `admin.kubeconfig` in the data directory.
     pub fn open(options: &PkiOptions, now: Timestamp) -> Result<Self, PkiError> {
-        let authority = Arc::new(match &options.operator {
-            None => Authority::open_or_create(&options.data_dir.join("pki"), now)?,
-            Some(files) => Authority::load(&files.certificate, &files.key, now)?,
+        let ca = Arc::new(match &options.operator_ca {
+            None => CertificateAuthority::open_or_create(&options.data_dir.join("pki"), now)?,
+            Some(files) => CertificateAuthority::load(&files.certificate, &files.key, now)?,
         });
-        if is_due(authority.not_after(), Duration::from_hours(365 * 24), now) {
-            tracing::warn!(not_after = %authority.not_after(), "the certificate authority expires within four months");
+        if needs_renewal(ca.not_after(), Duration::from_hours(365 * 24), now) {
+            tracing::warn!(not_after = %ca.not_after(), "the certificate authority expires within four months");
         }
         let names = serving::names(
             options.bind.ip(),
@@ -121,28 +121,28 @@ impl Pki {
             &options.advertise,
         )?;
         let operator_serving = options
-            .operator
+            .operator_ca
             .as_ref()
             .and_then(|files| files.serving.clone());
         let serving = match &operator_serving {
-            None => Serving::issue(&authority, &names, now)?,
-            Some(files) => Serving::load(files, &authority, now)?,
+            None => ServingCertificate::issue(&ca, &names, now)?,
+            Some(files) => ServingCertificate::load(files, &ca, now)?,
         };
         let ticketer = tls::ticketer()?;
-        let config = tls::server_config(&serving, &authority, Arc::clone(&ticketer))?;
+        let config = tls::server_config(&serving, &ca, Arc::clone(&ticketer))?;
         let pki = Self {
             names,
             operator_serving,
             admin_kubeconfig: options.data_dir.join("admin.kubeconfig"),
             server: local_url(options.bind),
             ticketer,
-            shown: Mutex::new(Shown {
+            active: Mutex::new(ActiveCertificate {
                 leaf: serving.chain[0].clone(),
                 not_after: serving.not_after(),
-                complaint: None,
+                last_error: None,
             }),
             config: watch::Sender::new(config),
-            authority,
+            ca,
         };
         pki.ensure_admin_kubeconfig(now)?;
         Ok(pki)
@@ -153,17 +153,17 @@ impl Pki {
         self.config.subscribe()
     }
 
-    pub fn authority(&self) -> &Arc<Authority> {
-        &self.authority
+    pub fn ca(&self) -> &Arc<CertificateAuthority> {
+        &self.ca
     }
 
     /// Returns the `sha256:<hex>` pin of the CA's public key, which a joining agent verifies.
     pub fn ca_pin(&self) -> &str {
-        self.authority.pin()
+        self.ca.pin()
     }
 
     pub fn ca_pem(&self) -> String {
-        self.authority.certificate_pem()
+        self.ca.certificate_pem()
     }
 
     pub fn admin_kubeconfig(&self) -> &Path {
@@ -177,11 +177,11 @@ impl Pki {
 
     /// Returns the expiry time of the serving certificate.
     pub fn serving_not_after(&self) -> Timestamp {
-        self.shown.lock().not_after
+        self.active.lock().not_after
     }
 
     fn ensure_admin_kubeconfig(&self, now: Timestamp) -> Result<(), PkiError> {
-        if kubeconfig::ensure_admin(&self.admin_kubeconfig, &self.server, &self.authority, now)? {
+        if kubeconfig::ensure_admin(&self.admin_kubeconfig, &self.server, &self.ca, now)? {
             tracing::info!(path = %self.admin_kubeconfig.display(), "admin kubeconfig written");
         }
         Ok(())
@@ -189,28 +189,28 @@ impl Pki {
 
     /// Renews certificates and reloads the operator's files periodically, until `stop` is cancelled.
     pub async fn run(&self, clock: Clock, stop: CancellationToken) {
-        let mut look = tokio::time::interval(if self.operator_serving.is_some() {
-            FILES_PERIOD
+        let mut ticks = tokio::time::interval(if self.operator_serving.is_some() {
+            RELOAD_PERIOD
         } else {
-            LOOK_PERIOD
+            RENEWAL_CHECK_PERIOD
         });
-        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
-                _ = look.tick() => self.look(clock()),
+                _ = ticks.tick() => self.refresh(clock()),
             }
         }
     }
 
     /// Renews or reloads the certificates once. An error is logged, and the current certificate stays in use.
-    pub fn look(&self, now: Timestamp) {
+    pub fn refresh(&self, now: Timestamp) {
         if let Err(error) = self.renew_serving(now) {
-            let complaint = error.to_string();
-            let mut shown = self.shown.lock();
-            if shown.complaint.as_deref() != Some(&complaint) {
-                tracing::warn!(%error, not_after = %shown.not_after, "failed to renew the serving certificate; keeping the current one");
-                shown.complaint = Some(complaint);
+            let last_error = error.to_string();
+            let mut active = self.active.lock();
+            if active.last_error.as_deref() != Some(&last_error) {
+                tracing::warn!(%error, not_after = %active.not_after, "failed to renew the serving certificate; keeping the current one");
+                active.last_error = Some(last_error);
             }
         }
         if let Err(error) = self.ensure_admin_kubeconfig(now) {
@@ -221,24 +221,24 @@ impl Pki {
     fn renew_serving(&self, now: Timestamp) -> Result<(), PkiError> {
         let serving = match &self.operator_serving {
             // A certificate that expires with the CA cannot be extended by renewing it.
-            None if is_due(self.serving_not_after(), serving::LIFETIME, now)
-                && self.authority.not_after() > self.serving_not_after() =>
+            None if needs_renewal(self.serving_not_after(), serving::LIFETIME, now)
+                && self.ca.not_after() > self.serving_not_after() =>
             {
-                Serving::issue(&self.authority, &self.names, now)?
+                ServingCertificate::issue(&self.ca, &self.names, now)?
             }
             None => return Ok(()),
-            Some(files) => Serving::load(files, &self.authority, now)?,
+            Some(files) => ServingCertificate::load(files, &self.ca, now)?,
         };
-        let mut shown = self.shown.lock();
-        shown.complaint = None;
-        if shown.leaf == serving.chain[0] {
+        let mut active = self.active.lock();
+        active.last_error = None;
+        if active.leaf == serving.chain[0] {
             return Ok(());
         }
-        let config = tls::server_config(&serving, &self.authority, Arc::clone(&self.ticketer))?;
-        shown.leaf = serving.chain[0].clone();
-        shown.not_after = serving.not_after();
+        let config = tls::server_config(&serving, &self.ca, Arc::clone(&self.ticketer))?;
+        active.leaf = serving.chain[0].clone();
+        active.not_after = serving.not_after();
         self.config.send_replace(config);
-        tracing::info!(not_after = %shown.not_after, "serving certificate renewed");
+        tracing::info!(not_after = %active.not_after, "serving certificate renewed");
         Ok(())
     }
 }

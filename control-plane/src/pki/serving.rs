@@ -15,7 +15,7 @@ use rustls::{
     server::ParsedCertificate,
 };
 
-use super::{Authority, PkiError, ca::subject, files, tls};
+use super::{CertificateAuthority, PkiError, ca::subject, files, tls};
 
 /// The lifetime of an issued serving certificate. It is kept only in memory, so every start issues a new one.
 pub(super) const LIFETIME: Duration = Duration::from_hours(90 * 24);
@@ -37,7 +37,7 @@ pub struct ServingFiles {
 }
 
 /// A certificate chain with its key.
-pub(super) struct Serving {
+pub(super) struct ServingCertificate {
     pub chain: Vec<CertificateDer<'static>>,
     pub key: PrivateKeyDer<'static>,
 }
@@ -86,9 +86,9 @@ pub(super) fn names(
     Ok(names)
 }
 
-impl Serving {
+impl ServingCertificate {
     pub fn issue(
-        authority: &Authority,
+        ca: &CertificateAuthority,
         names: &[SanType],
         now: Timestamp,
     ) -> Result<Self, PkiError> {
@@ -98,31 +98,32 @@ impl Serving {
         params.subject_alt_names = names.to_vec();
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        let certificate = authority.issue(params, &key, LIFETIME, now)?;
+        let certificate = ca.issue(params, &key, LIFETIME, now)?;
         Ok(Self {
-            chain: vec![certificate.into(), authority.certificate().clone()],
+            chain: vec![certificate.into(), ca.certificate().clone()],
             key: PrivateKeyDer::Pkcs8(key.serialize_der().into()),
         })
     }
 
     /// Loads the operator's certificate and key, and checks that clients which trust the CA will accept them.
     pub fn load(
-        files_: &ServingFiles,
-        authority: &Authority,
+        paths: &ServingFiles,
+        ca: &CertificateAuthority,
         now: Timestamp,
     ) -> Result<Self, PkiError> {
-        let path = &files_.certificate;
+        let path = &paths.certificate;
         let chain: Vec<_> = files::certificates(path, &files::read(path)?)?
             .into_iter()
             .map(CertificateDer::from)
             .collect();
-        let key = files::private_key(&files_.key, &files::read(&files_.key)?)?;
+        let key = files::private_key(&paths.key, &files::read(&paths.key)?)?;
         let key = PrivateKeyDer::try_from(key)
-            .map_err(|_| PkiError::file(&files_.key, "not a private key of a supported type"))?;
-        let bad = |error: rustls::Error| PkiError::file(path, super::tls::explain(&error));
-        let leaf = ParsedCertificate::try_from(&chain[0]).map_err(bad)?;
+            .map_err(|_| PkiError::file(&paths.key, "not a private key of a supported type"))?;
+        let invalid =
+            |error: rustls::Error| PkiError::file(path, super::tls::describe_error(&error));
+        let leaf = ParsedCertificate::try_from(&chain[0]).map_err(invalid)?;
         let mut roots = RootCertStore::empty();
-        roots.add(authority.certificate().clone()).map_err(bad)?;
+        roots.add(ca.certificate().clone()).map_err(invalid)?;
         let seconds = u64::try_from(now.as_second()).unwrap_or(0);
         verify_server_cert_signed_by_trust_anchor(
             &leaf,
@@ -131,9 +132,9 @@ impl Serving {
             UnixTime::since_unix_epoch(Duration::from_secs(seconds)),
             tls::provider().signature_verification_algorithms.all,
         )
-        .map_err(bad)?;
+        .map_err(invalid)?;
         rustls::sign::CertifiedKey::from_der(chain.clone(), key.clone_key(), &tls::provider())
-            .map_err(|error| PkiError::file(&files_.key, super::tls::explain(&error)))?;
+            .map_err(|error| PkiError::file(&paths.key, super::tls::describe_error(&error)))?;
         Ok(Self { chain, key })
     }
 
@@ -178,10 +179,10 @@ mod tests {
         .unwrap();
         assert_eq!(all.len(), 7 + 5);
         assert_eq!(names("::", Some("under_score!"), &[]).unwrap().len(), 7);
-        for bad in ["", "a b", "host:6443", "https://x", "-x", "*"] {
-            let error = names("::", None, &[bad]).unwrap_err().to_string();
+        for invalid in ["", "a b", "host:6443", "https://x", "-x", "*"] {
+            let error = names("::", None, &[invalid]).unwrap_err().to_string();
             assert!(
-                error.starts_with(&format!("advertised address \"{bad}\"")),
+                error.starts_with(&format!("advertised address \"{invalid}\"")),
                 "{error}"
             );
         }

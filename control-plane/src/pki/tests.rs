@@ -30,7 +30,7 @@ fn options(directory: &Path) -> PkiOptions {
         data_dir: directory.into(),
         bind: "127.0.0.1:6443".parse().unwrap(),
         advertise: vec!["fleet.example.com".into()],
-        operator: None,
+        operator_ca: None,
     }
 }
 
@@ -61,7 +61,7 @@ fn fixed(now: Timestamp) -> Clock {
 
 /// Returns a client that trusts one CA, with or without a client certificate.
 fn client(
-    trusted: &Authority,
+    trusted: &CertificateAuthority,
     identity: Option<(CertificateDer<'static>, KeyPair)>,
     clock: Clock,
 ) -> Arc<ClientConfig> {
@@ -86,7 +86,7 @@ fn client(
 }
 
 fn client_certificate(
-    authority: &Authority,
+    ca: &CertificateAuthority,
     lifetime: Duration,
     now: Timestamp,
 ) -> (CertificateDer<'static>, KeyPair) {
@@ -95,7 +95,7 @@ fn client_certificate(
     params.distinguished_name =
         subject("system:karmada:agent:north", Some("system:karmada:agents"));
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    let certificate = authority.issue(params, &key, lifetime, now).unwrap();
+    let certificate = ca.issue(params, &key, lifetime, now).unwrap();
     (certificate.der().clone(), key)
 }
 
@@ -131,7 +131,7 @@ async fn connect(
 }
 
 #[test]
-fn a_restart_finds_the_same_authority_and_leaves_a_good_kubeconfig() {
+fn a_restart_keeps_the_ca_and_the_kubeconfig() {
     let directory = tempfile::tempdir().unwrap();
     let first = open(directory.path());
     let path = directory.path().join("admin.kubeconfig");
@@ -150,7 +150,7 @@ fn a_restart_finds_the_same_authority_and_leaves_a_good_kubeconfig() {
 }
 
 #[test]
-fn the_kubeconfig_is_written_again_when_its_time_address_or_authority_changed_or_it_is_broken() {
+fn the_kubeconfig_is_rewritten_when_expiring_outdated_or_invalid() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("admin.kubeconfig");
     open(directory.path());
@@ -187,7 +187,7 @@ fn the_kubeconfig_is_written_again_when_its_time_address_or_authority_changed_or
 }
 
 #[test]
-fn broken_authorities_are_refused_with_path_and_reason() {
+fn an_invalid_ca_is_rejected_with_path_and_reason() {
     type Break = fn(&Path, &Path);
     let cases: [(&str, Break, &str, &str); 6] = [
         (
@@ -274,23 +274,23 @@ fn a_key_left_by_a_crash_in_the_first_start_does_not_stop_the_second() {
 }
 
 #[tokio::test]
-async fn clients_without_a_certificate_connect_and_those_with_a_good_one_are_known() {
+async fn client_certificates_are_optional_and_identify_the_user() {
     let directory = tempfile::tempdir().unwrap();
     let pki = open(directory.path());
     let server = pki.server_config().borrow().clone();
-    let anonymous = client(pki.authority(), None, fixed(start()));
+    let anonymous = client(pki.ca(), None, fixed(start()));
     let (near, far) = connect(&server, start(), &anonymous).await.unwrap();
     assert!(near.get_ref().1.peer_certificates().is_none());
     assert_eq!(far.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
 
     let known = client(
-        pki.authority(),
-        Some(client_certificate(pki.authority(), DAY, start())),
+        pki.ca(),
+        Some(client_certificate(pki.ca(), DAY, start())),
         fixed(start()),
     );
     let (near, _far) = connect(&server, start(), &known).await.unwrap();
-    let shown = near.get_ref().1.peer_certificates().unwrap()[0].clone();
-    let identity = CertificateAuthenticator::identity(&shown).unwrap();
+    let leaf = near.get_ref().1.peer_certificates().unwrap()[0].clone();
+    let identity = CertificateAuthenticator::identity(&leaf).unwrap();
     assert_eq!(identity.user.name, "system:karmada:agent:north");
     assert_eq!(identity.user.groups, ["system:karmada:agents"]);
     assert_eq!(identity.not_after, days(1));
@@ -301,32 +301,27 @@ async fn foreign_expired_and_future_certificates_fail_the_handshake_and_say_why(
     let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (ours, theirs) = (open(ours.path()), open(theirs.path()));
     let server = ours.server_config().borrow().clone();
-    let with = |authority: &Authority, now| {
+    let with = |ca: &CertificateAuthority, now| {
         client(
-            ours.authority(),
-            Some(client_certificate(authority, DAY, now)),
+            ours.ca(),
+            Some(client_certificate(ca, DAY, now)),
             fixed(start()),
         )
     };
     for (what, client, server_time, expected) in [
         (
             "foreign",
-            with(theirs.authority(), start()),
+            with(theirs.ca(), start()),
             start(),
             "UnknownIssuer",
         ),
         (
             "expired",
-            with(ours.authority(), start()),
+            with(ours.ca(), start()),
             days(2),
             "certificate expired",
         ),
-        (
-            "future",
-            with(ours.authority(), days(5)),
-            start(),
-            "not valid yet",
-        ),
+        ("future", with(ours.ca(), days(5)), start(), "not valid yet"),
     ] {
         let error = connect(&server, server_time, &client)
             .await
@@ -335,7 +330,7 @@ async fn foreign_expired_and_future_certificates_fail_the_handshake_and_say_why(
         assert!(error.contains(expected), "{what}: {error}");
     }
     // A client that trusts another CA rejects the server.
-    let stranger = client(theirs.authority(), None, fixed(start()));
+    let stranger = client(theirs.ca(), None, fixed(start()));
     let error = connect(&server, start(), &stranger)
         .await
         .map(drop)
@@ -347,21 +342,21 @@ async fn foreign_expired_and_future_certificates_fail_the_handshake_and_say_why(
 }
 
 #[test]
-fn a_connection_that_outlives_its_certificate_is_refused_with_the_next_request() {
+fn an_expired_certificate_is_rejected_on_an_open_connection() {
     use evenkeel_api::auth::{Authenticator as _, Credentials};
     let directory = tempfile::tempdir().unwrap();
     let pki = open(directory.path());
-    let (certificate, _) = client_certificate(pki.authority(), DAY, start());
-    let ask = |now| {
+    let (certificate, _) = client_certificate(pki.ca(), DAY, start());
+    let authenticate_at = |now| {
         CertificateAuthenticator::new(fixed(now)).authenticate(&Credentials {
             certificate: Some(&certificate),
             bearer: None,
             audiences: &[],
         })
     };
-    assert!(ask(start()).unwrap().is_some());
-    assert!(ask(days(1)).unwrap().is_some());
-    let error = ask(days(2)).unwrap_err().to_string();
+    assert!(authenticate_at(start()).unwrap().is_some());
+    assert!(authenticate_at(days(1)).unwrap().is_some());
+    let error = authenticate_at(days(2)).unwrap_err().to_string();
     assert_eq!(
         error,
         "client certificate of \"system:karmada:agent:north\" expired at 2030-01-02T00:00:00Z"
@@ -369,7 +364,7 @@ fn a_connection_that_outlives_its_certificate_is_refused_with_the_next_request()
 }
 
 /// Returns a wall clock that advances with tokio's time.
-fn moving() -> Clock {
+fn tokio_clock() -> Clock {
     let zero = tokio::time::Instant::now();
     Arc::new(move || start() + zero.elapsed())
 }
@@ -378,7 +373,7 @@ fn moving() -> Clock {
 async fn the_serving_certificate_is_renewed_before_it_expires_and_swapped_under_open_connections() {
     let directory = tempfile::tempdir().unwrap();
     let pki = Arc::new(open(directory.path()));
-    let clock = moving();
+    let clock = tokio_clock();
     let stop = CancellationToken::new();
     let task = tokio::spawn({
         let (pki, clock, stop) = (Arc::clone(&pki), Arc::clone(&clock), stop.clone());
@@ -386,7 +381,7 @@ async fn the_serving_certificate_is_renewed_before_it_expires_and_swapped_under_
     });
     let mut config = pki.server_config();
     let before = config.borrow_and_update().clone();
-    let client = client(pki.authority(), None, Arc::clone(&clock));
+    let client = client(pki.ca(), None, Arc::clone(&clock));
     let (mut old_near, mut old_far) = connect(&before, clock(), &client).await.unwrap();
 
     tokio::time::sleep(DAY * 59).await;
@@ -401,13 +396,13 @@ async fn the_serving_certificate_is_renewed_before_it_expires_and_swapped_under_
     // The open connection keeps working. A new client gets the new certificate, and can then resume its session.
     old_far.write_all(b"still here").await.unwrap();
     old_far.flush().await.unwrap();
-    let mut heard = [0; 10];
-    old_near.read_exact(&mut heard).await.unwrap();
-    assert_eq!(&heard, b"still here");
-    let shown = |far: &TlsStream<_>| far.get_ref().1.peer_certificates().unwrap()[0].clone();
-    let fresh = self::client(pki.authority(), None, Arc::clone(&clock));
+    let mut received = [0; 10];
+    old_near.read_exact(&mut received).await.unwrap();
+    assert_eq!(&received, b"still here");
+    let leaf = |far: &TlsStream<_>| far.get_ref().1.peer_certificates().unwrap()[0].clone();
+    let fresh = self::client(pki.ca(), None, Arc::clone(&clock));
     let (_near, far) = connect(&after, clock(), &fresh).await.unwrap();
-    assert_ne!(shown(&far), shown(&old_far));
+    assert_ne!(leaf(&far), leaf(&old_far));
     let (_near, far) = connect(&after, clock(), &fresh).await.unwrap();
     assert_eq!(
         far.get_ref().1.handshake_kind(),
@@ -419,7 +414,7 @@ async fn the_serving_certificate_is_renewed_before_it_expires_and_swapped_under_
     let (_near, _far) = connect(
         &config.borrow_and_update().clone(),
         clock(),
-        &self::client(pki.authority(), None, Arc::clone(&clock)),
+        &self::client(pki.ca(), None, Arc::clone(&clock)),
     )
     .await
     .unwrap();
@@ -428,13 +423,13 @@ async fn the_serving_certificate_is_renewed_before_it_expires_and_swapped_under_
 }
 
 #[tokio::test]
-async fn tickets_stay_good_across_a_swap_of_certificates() {
+async fn session_tickets_survive_a_renewal() {
     let directory = tempfile::tempdir().unwrap();
     let pki = open(directory.path());
-    let client = client(pki.authority(), None, fixed(start()));
+    let client = client(pki.ca(), None, fixed(start()));
     let before = pki.server_config().borrow().clone();
     connect(&before, start(), &client).await.unwrap();
-    pki.look(days(80));
+    pki.refresh(days(80));
     let after = pki.server_config().borrow().clone();
     assert!(!Arc::ptr_eq(&before, &after));
     let (_near, far) = connect(&after, start(), &client).await.unwrap();
@@ -447,18 +442,15 @@ async fn tickets_stay_good_across_a_swap_of_certificates() {
 /// A CA and a serving certificate that the operator supplies.
 struct Operator {
     directory: tempfile::TempDir,
-    authority: Authority,
+    ca: CertificateAuthority,
 }
 
 impl Operator {
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let authority = Authority::open_or_create(directory.path(), start()).unwrap();
-        let operator = Self {
-            directory,
-            authority,
-        };
-        operator.write_serving(&operator.authority, DAY * 10);
+        let ca = CertificateAuthority::open_or_create(directory.path(), start()).unwrap();
+        let operator = Self { directory, ca };
+        operator.write_serving(&operator.ca, DAY * 10);
         operator
     }
 
@@ -466,10 +458,10 @@ impl Operator {
         self.directory.path().join(name)
     }
 
-    fn write_serving(&self, authority: &Authority, lifetime: Duration) {
+    fn write_serving(&self, ca: &CertificateAuthority, lifetime: Duration) {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(["localhost".to_owned()]).unwrap();
-        let certificate = authority.issue(params, &key, lifetime, start()).unwrap();
+        let certificate = ca.issue(params, &key, lifetime, start()).unwrap();
         fs::write(self.path("tls.crt"), certificate.pem()).unwrap();
         // openssl writes an `EC PARAMETERS` block before an EC key.
         let mut file = fs::File::create(self.path("tls.key")).unwrap();
@@ -483,7 +475,7 @@ impl Operator {
 
     fn options(&self, data_dir: &Path) -> PkiOptions {
         PkiOptions {
-            operator: Some(AuthorityFiles {
+            operator_ca: Some(CaFiles {
                 certificate: self.path("ca.crt"),
                 key: self.path("ca.key"),
                 serving: Some(ServingFiles {
@@ -497,29 +489,29 @@ impl Operator {
 }
 
 #[tokio::test]
-async fn the_operators_files_are_used_read_again_when_they_change_and_kept_out_when_broken() {
+async fn operator_files_are_reloaded_unless_invalid() {
     let operator = Operator::new();
     let data = tempfile::tempdir().unwrap();
     let pki = Pki::open(&operator.options(data.path()), start()).unwrap();
-    assert_eq!(pki.ca_pin(), operator.authority.pin());
+    assert_eq!(pki.ca_pin(), operator.ca.pin());
     assert!(!data.path().join("pki").exists(), "no CA is generated");
     let config = |pki: &Pki| pki.server_config().borrow().clone();
-    let trusting = client(&operator.authority, None, fixed(start()));
+    let trusting = client(&operator.ca, None, fixed(start()));
     connect(&config(&pki), start(), &trusting).await.unwrap();
 
     let first = config(&pki);
-    pki.look(start());
+    pki.refresh(start());
     assert!(Arc::ptr_eq(&first, &config(&pki)), "nothing changed");
 
     fs::write(operator.path("tls.crt"), "half a fi").unwrap();
-    pki.look(start());
+    pki.refresh(start());
     assert!(
         Arc::ptr_eq(&first, &config(&pki)),
         "a broken file changes nothing"
     );
 
-    operator.write_serving(&operator.authority, DAY * 20);
-    pki.look(start());
+    operator.write_serving(&operator.ca, DAY * 20);
+    pki.refresh(start());
     assert!(
         !Arc::ptr_eq(&first, &config(&pki)),
         "a valid file is loaded"
@@ -529,12 +521,12 @@ async fn the_operators_files_are_used_read_again_when_they_change_and_kept_out_w
 }
 
 #[test]
-fn the_operators_serving_certificate_must_fit() {
+fn an_invalid_operator_serving_certificate_is_rejected() {
     type Break = fn(&Operator);
     let cases: [(&str, Break, Timestamp, &str, &str); 4] = [
         (
             "from another CA",
-            |operator| operator.write_serving(&Operator::new().authority, DAY),
+            |operator| operator.write_serving(&Operator::new().ca, DAY),
             start(),
             "tls.crt",
             "not signed by the configured CA",

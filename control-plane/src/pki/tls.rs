@@ -8,7 +8,7 @@ use rustls::{
     server::{NoServerSessionStorage, ProducesTickets, WebPkiClientVerifier},
 };
 
-use super::{Authority, PkiError, serving::Serving};
+use super::{CertificateAuthority, PkiError, serving::ServingCertificate};
 
 /// Returns the crypto provider that the whole workspace uses.
 pub fn provider() -> Arc<CryptoProvider> {
@@ -22,12 +22,12 @@ pub(super) fn ticketer() -> Result<Arc<dyn ProducesTickets>, PkiError> {
 
 /// Builds the TLS configuration. Client certificates are optional, and are verified against the CA when presented.
 pub(super) fn server_config(
-    serving: &Serving,
-    authority: &Authority,
+    serving: &ServingCertificate,
+    ca: &CertificateAuthority,
     ticketer: Arc<dyn ProducesTickets>,
 ) -> Result<Arc<ServerConfig>, PkiError> {
     let mut roots = RootCertStore::empty();
-    roots.add(authority.certificate().clone())?;
+    roots.add(ca.certificate().clone())?;
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider())
         .allow_unauthenticated()
         .build()
@@ -38,7 +38,7 @@ pub(super) fn server_config(
         .with_single_cert(serving.chain.clone(), serving.key.clone_key())?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     // One TLS record holds one chunk of a response, with its HTTP/2 frame header and the record header.
-    config.max_fragment_size = Some(evenkeel_api::PIECE + 32);
+    config.max_fragment_size = Some(evenkeel_api::CHUNK_SIZE + 32);
     // Session state lives in the clients' tickets, so the server keeps nothing for a closed connection.
     config.ticketer = ticketer;
     config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -47,7 +47,7 @@ pub(super) fn server_config(
 }
 
 /// Returns a readable message for a rustls certificate error.
-pub fn explain(error: &rustls::Error) -> String {
+pub fn describe_error(error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidCertificate(reason) => match reason {
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => {

@@ -43,7 +43,7 @@ const CONFIDENTIAL: &[(&str, &str)] = &[
     ("work.karmada.io", "works"),
 ];
 /// The paths that are not logged, because they are polled constantly.
-const SILENT: &[&str] = &["/healthz", "/livez", "/readyz", "/version", "/openapi"];
+const UNLOGGED_PATHS: &[&str] = &["/healthz", "/livez", "/readyz", "/version", "/openapi"];
 
 /// The counters of the audit log.
 #[derive(Clone, Default)]
@@ -54,7 +54,7 @@ struct Metrics {
 }
 
 /// An open audit log.
-pub struct Log {
+pub struct AuditLog {
     queue: Arc<Queue>,
     thread: Option<JoinHandle<()>>,
     metrics: Metrics,
@@ -72,8 +72,8 @@ struct Queue {
 impl Sink for Queue {
     fn write(&self, line: Vec<u8>) {
         let length = line.len();
-        let waiting = self.bytes.fetch_add(length, Ordering::Relaxed);
-        let taken = waiting + length <= self.limit
+        let queued_bytes = self.bytes.fetch_add(length, Ordering::Relaxed);
+        let is_queued = queued_bytes + length <= self.limit
             && match &*self.sender.lock() {
                 None => false,
                 Some(sender) => match sender.try_send(line) {
@@ -81,29 +81,31 @@ impl Sink for Queue {
                     Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => false,
                 },
             };
-        if !taken {
+        if !is_queued {
             self.bytes.fetch_sub(length, Ordering::Relaxed);
             self.dropped.inc();
         }
     }
 }
 
-impl Log {
+impl AuditLog {
     /// Opens the log.
     ///
     /// # Errors
     /// Fails if the file cannot be opened.
     pub fn open(options: &Options) -> io::Result<Self> {
-        let out: Box<dyn Out> = match &options.target {
+        let out: Box<dyn Output> = match &options.target {
             Target::Stdout => Box::new(Stdout),
-            Target::File(path) => {
-                Box::new(Files::open(path, options.max_size, options.max_backups)?)
-            }
+            Target::File(path) => Box::new(RotatingFile::open(
+                path,
+                options.max_size,
+                options.max_backups,
+            )?),
         };
-        Self::over(out, options.level, QUEUE_BYTES)
+        Self::with_output(out, options.level, QUEUE_BYTES)
     }
 
-    fn over(out: Box<dyn Out>, level: Level, limit: usize) -> io::Result<Self> {
+    fn with_output(out: Box<dyn Output>, level: Level, limit: usize) -> io::Result<Self> {
         let (sender, receiver) = sync_channel(QUEUE_LINES);
         let metrics = Metrics::default();
         let bytes = Arc::<AtomicUsize>::default();
@@ -135,7 +137,7 @@ impl Log {
         Audit {
             level: self.level,
             confidential: CONFIDENTIAL,
-            silent: SILENT,
+            silent: UNLOGGED_PATHS,
             is_heartbeat: Arc::new(is_heartbeat),
             sink: Arc::clone(&self.queue) as Arc<dyn Sink>,
         }
@@ -177,24 +179,24 @@ impl Log {
 
 /// Returns whether a request is an agent's Lease renewal or status write. 10,000 agents send about 2,000 of them a second.
 fn is_heartbeat(user: &UserInfo, attributes: &Attributes) -> bool {
-    let of_life = match (&*attributes.group, &*attributes.resource) {
+    let is_lease_or_status = match (&*attributes.group, &*attributes.resource) {
         ("coordination.k8s.io", "leases") => true,
         ("cluster.karmada.io", "clusters") => attributes.subresource == "status",
         _ => false,
     };
-    of_life && identity::is_agent(&user.name, &user.groups)
+    is_lease_or_status && identity::is_agent(&user.name, &user.groups)
 }
 
 /// The destination of audit lines.
-trait Out: Send {
-    fn put(&mut self, line: &[u8]) -> io::Result<()>;
+trait Output: Send {
+    fn write_line(&mut self, line: &[u8]) -> io::Result<()>;
     fn flush(&mut self) -> io::Result<()>;
 }
 
 struct Stdout;
 
-impl Out for Stdout {
-    fn put(&mut self, line: &[u8]) -> io::Result<()> {
+impl Output for Stdout {
+    fn write_line(&mut self, line: &[u8]) -> io::Result<()> {
         let mut out = io::stdout().lock();
         out.write_all(line)?;
         out.write_all(b"\n")
@@ -206,7 +208,7 @@ impl Out for Stdout {
 }
 
 /// A log file with rotation by size.
-struct Files {
+struct RotatingFile {
     path: PathBuf,
     file: BufWriter<File>,
     size: u64,
@@ -214,7 +216,7 @@ struct Files {
     max_backups: usize,
 }
 
-impl Files {
+impl RotatingFile {
     fn open(path: &Path, max_size: u64, max_backups: usize) -> io::Result<Self> {
         let (file, size) = append(path)?;
         Ok(Self {
@@ -226,7 +228,7 @@ impl Files {
         })
     }
 
-    fn backup(&self, number: usize) -> PathBuf {
+    fn backup_path(&self, number: usize) -> PathBuf {
         let mut name = self.path.clone().into_os_string();
         name.push(format!(".{number}"));
         name.into()
@@ -235,7 +237,7 @@ impl Files {
     fn rotate(&mut self) -> io::Result<()> {
         self.file.flush()?;
         for number in (1..self.max_backups).rev() {
-            match fs::rename(self.backup(number), self.backup(number + 1)) {
+            match fs::rename(self.backup_path(number), self.backup_path(number + 1)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
             }
@@ -243,7 +245,7 @@ impl Files {
         if self.max_backups == 0 {
             fs::remove_file(&self.path)?;
         } else {
-            fs::rename(&self.path, self.backup(1))?;
+            fs::rename(&self.path, self.backup_path(1))?;
         }
         (self.file, self.size) = append(&self.path)?;
         Ok(())
@@ -261,8 +263,8 @@ fn append(path: &Path) -> io::Result<(BufWriter<File>, u64)> {
     Ok((BufWriter::with_capacity(64 << 10, file), size))
 }
 
-impl Out for Files {
-    fn put(&mut self, line: &[u8]) -> io::Result<()> {
+impl Output for RotatingFile {
+    fn write_line(&mut self, line: &[u8]) -> io::Result<()> {
         let length = line.len() as u64 + 1;
         if self.size > 0 && self.size + length > self.max_size {
             self.rotate()?;
@@ -281,7 +283,7 @@ impl Out for Files {
 struct Writer {
     receiver: Receiver<Vec<u8>>,
     bytes: Arc<AtomicUsize>,
-    out: Box<dyn Out>,
+    out: Box<dyn Output>,
     metrics: Metrics,
     /// Whether the last write failed and the error has been logged.
     failing: bool,
@@ -292,13 +294,13 @@ impl Writer {
         while let Ok(first) = self.receiver.recv() {
             let mut next = Some(first);
             while let Some(line) = next {
-                let outcome = self.out.put(&line);
+                let outcome = self.out.write_line(&line);
                 self.bytes.fetch_sub(line.len(), Ordering::Relaxed);
                 self.count(outcome);
                 next = self.receiver.try_recv().ok();
             }
             if let Err(error) = self.out.flush() {
-                self.say(&error);
+                self.log_error_once(&error);
             }
         }
     }
@@ -313,12 +315,12 @@ impl Writer {
             }
             Err(error) => {
                 self.metrics.failed.inc();
-                self.say(&error);
+                self.log_error_once(&error);
             }
         }
     }
 
-    fn say(&mut self, error: &io::Error) {
+    fn log_error_once(&mut self, error: &io::Error) {
         if !std::mem::replace(&mut self.failing, true) {
             tracing::error!(%error, "failed to write the audit log; dropping lines until it recovers");
         }
@@ -342,14 +344,14 @@ mod tests {
         files
     }
 
-    fn write(log: &Log, lines: &[&str]) {
+    fn write(log: &AuditLog, lines: &[&str]) {
         for line in lines {
             log.queue.write(line.as_bytes().to_vec());
         }
     }
 
     #[test]
-    fn files_are_rotated_by_size_and_the_oldest_goes() {
+    fn files_are_rotated_by_size_and_the_oldest_is_deleted() {
         let directory = tempfile::tempdir().unwrap();
         let options = |max_backups| Options {
             target: Target::File(directory.path().join("log")),
@@ -357,7 +359,7 @@ mod tests {
             max_size: 10,
             max_backups,
         };
-        let mut log = Log::open(&options(2)).unwrap();
+        let mut log = AuditLog::open(&options(2)).unwrap();
         write(&log, &["one", "two", "three", "larger than a file", "five"]);
         log.close();
         let named = |name: &str, text: &str| (name.to_owned(), text.to_owned());
@@ -370,7 +372,7 @@ mod tests {
             ]
         );
         // A restart appends to the existing file.
-        let mut log = Log::open(&options(1)).unwrap();
+        let mut log = AuditLog::open(&options(1)).unwrap();
         write(&log, &["six", "seven"]);
         log.close();
         let now = files(directory.path());
@@ -380,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn only_its_owner_may_read_it_and_what_stands_in_its_way_is_told() {
+    fn the_file_is_private_and_open_errors_are_returned() {
         use std::os::unix::fs::PermissionsExt as _;
         let directory = tempfile::tempdir().unwrap();
         let options = |path: PathBuf| Options {
@@ -390,17 +392,17 @@ mod tests {
             max_backups: 0,
         };
         let path = directory.path().join("log");
-        Log::open(&options(path.clone())).unwrap().close();
+        AuditLog::open(&options(path.clone())).unwrap().close();
         let mode = fs::metadata(path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
-        let error = Log::open(&options(directory.path().join("none/log")));
+        let error = AuditLog::open(&options(directory.path().join("none/log")));
         assert_eq!(error.err().unwrap().kind(), io::ErrorKind::NotFound);
     }
 
     /// An output that accepts one line per message on its channel.
     struct Slow(Receiver<()>);
-    impl Out for Slow {
-        fn put(&mut self, _: &[u8]) -> io::Result<()> {
+    impl Output for Slow {
+        fn write_line(&mut self, _: &[u8]) -> io::Result<()> {
             self.0.recv().map_err(io::Error::other)
         }
 
@@ -410,9 +412,9 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_is_stuck_loses_lines_and_holds_nobody_up() {
+    fn a_stuck_output_drops_lines_without_blocking() {
         let (go, gate) = sync_channel(0);
-        let mut log = Log::over(Box::new(Slow(gate)), Level::Metadata, 10).unwrap();
+        let mut log = AuditLog::with_output(Box::new(Slow(gate)), Level::Metadata, 10).unwrap();
         write(&log, &["1234", "5678", "too much"]);
         assert_eq!(log.metrics.dropped.get(), 1);
         go.send(()).unwrap();
@@ -426,17 +428,17 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_written_is_counted() {
+    fn failed_writes_are_counted() {
         let (go, gate) = sync_channel(0);
         drop(go);
-        let mut log = Log::over(Box::new(Slow(gate)), Level::Metadata, 100).unwrap();
+        let mut log = AuditLog::with_output(Box::new(Slow(gate)), Level::Metadata, 100).unwrap();
         write(&log, &["a", "b"]);
         log.close();
         assert_eq!((log.metrics.lines.get(), log.metrics.failed.get()), (0, 2));
     }
 
     #[test]
-    fn signs_of_life_are_those_of_agents() {
+    fn only_agents_send_heartbeats() {
         let user = |name: &str, group: &str| UserInfo {
             name: name.into(),
             groups: vec![group.into()],

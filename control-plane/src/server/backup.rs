@@ -5,8 +5,8 @@ use std::{path::PathBuf, sync::Arc};
 use bytes::Bytes;
 use evenkeel_api::{
     auth::{MASTERS, UserInfo},
-    server::Route,
-    status::Failure,
+    server::NonResourceHandler,
+    status::StatusError,
 };
 use evenkeel_store::Store;
 use futures::future::BoxFuture;
@@ -33,46 +33,47 @@ impl BackupRoute {
         user: &UserInfo,
         request: &Parts,
         body: &Bytes,
-    ) -> Result<Value, Failure> {
+    ) -> Result<Value, StatusError> {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]
         struct Order {
             to: PathBuf,
         }
         if !user.groups.iter().any(|group| group == MASTERS) {
-            return Err(Failure::new(
+            return Err(StatusError::new(
                 StatusCode::FORBIDDEN,
                 "Forbidden",
                 "only system:masters may create a backup, because it holds every Secret",
             ));
         }
         if request.method != Method::POST {
-            return Err(Failure::new(
+            return Err(StatusError::new(
                 StatusCode::METHOD_NOT_ALLOWED,
                 "MethodNotAllowed",
                 "POST {\"to\": \"/absolute/file\"}",
             ));
         }
-        let order: Order = serde_json::from_slice(body)
-            .map_err(|error| Failure::bad_request(format!("invalid backup request: {error}")))?;
+        let order: Order = serde_json::from_slice(body).map_err(|error| {
+            StatusError::bad_request(format!("invalid backup request: {error}"))
+        })?;
         if !order.to.is_absolute() {
-            return Err(Failure::bad_request("\"to\" is not an absolute path"));
+            return Err(StatusError::bad_request("\"to\" is not an absolute path"));
         }
         if order.to.exists() {
-            return Err(Failure::bad_request(format!(
+            return Err(StatusError::bad_request(format!(
                 "{} already exists",
                 order.to.display()
             )));
         }
         let revision = self.store.backup(&order.to).await.map_err(|error| {
-            Failure::internal(format!("failed to write {}: {error}", order.to.display()))
+            StatusError::internal(format!("failed to write {}: {error}", order.to.display()))
         })?;
         tracing::info!(to = %order.to.display(), %revision, user = user.name, "backup written");
         Ok(json!({"to": order.to, "revision": revision.0}))
     }
 }
 
-impl Route for BackupRoute {
+impl NonResourceHandler for BackupRoute {
     fn answer(
         &self,
         user: Arc<UserInfo>,
@@ -82,7 +83,7 @@ impl Route for BackupRoute {
         Box::pin(async move {
             let (code, value) = match self.backup(&user, &request, &body).await {
                 Ok(value) => (StatusCode::OK, value),
-                Err(failure) => (failure.code, failure.body()),
+                Err(error) => (error.code, error.body()),
             };
             let mut response = Response::new(Bytes::from(value.to_string()));
             *response.status_mut() = code;

@@ -8,15 +8,15 @@ use evenkeel_api::{
     lifecycle,
     loopback::Client,
 };
-use evenkeel_cloud::{clouds::Providers, transport::Trust};
+use evenkeel_cloud::{clouds::Providers, transport::TrustStore};
 use evenkeel_store::{Fence, Store};
 use prometheus_client::{metrics::gauge::Gauge, registry::Registry as MetricsRegistry};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{FINISH, Ready, ServeError, metrics};
+use super::{Readiness, STOP_TIMEOUT, ServeError, metrics};
 use crate::{
     auth,
-    auth::prepare,
+    auth::ensure_default_objects,
     cache::{fleet::Fleet, topology},
     clock,
     clock::Stopwatch,
@@ -27,30 +27,30 @@ use crate::{
             system_namespaces,
         },
         cluster_health::{
-            heartbeats::Hearing, isolation::Isolation, metrics::Metrics as LivenessMetrics,
-            monitor::Monitor, relay, relay::Pace,
+            heartbeats::Heartbeats, isolation::Isolation, metrics::Metrics as LivenessMetrics,
+            monitor::Monitor, relay, relay::RelayTiming,
         },
         event_ttl,
-        hosted::setup::{Hosting, Shown as HostedFigures},
+        hosted::setup::{HostedMetrics as HostedFigures, HostedSetup},
         inventory,
         propagation::{
-            Controller as Propagation, Standby, eviction_gate::Guard,
+            Controller as Propagation, Standby, eviction_gate::EvictionGate,
             eviction_metrics::Metrics as FailoverMetrics, metrics::Metrics as PlacementMetrics,
         },
         push::prober::{Metrics as PushMetrics, Prober},
         rebalancer::Controller as Rebalancer,
         registration,
-        registration::{FleetView, controller::Enrolment, signer::Lifetimes},
+        registration::{ClusterIndex, controller::Registration, signer::Lifetimes},
     },
     pki,
     pki::Pki,
 };
 
 /// How long a leader that failed to start its controllers waits before it resigns and campaigns again.
-const AGAIN: Duration = Duration::from_secs(1);
+const CAMPAIGN_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Returns the URL that joining agents connect to.
-fn advertised(settings: &Settings, pki: &Pki) -> String {
+fn advertised_url(settings: &Settings, pki: &Pki) -> String {
     let Some(name) = settings.advertise.first() else {
         return pki.local_server().to_owned();
     };
@@ -66,7 +66,7 @@ fn advertised(settings: &Settings, pki: &Pki) -> String {
 
 /// The dependencies that the controllers are built from.
 #[derive(Clone)]
-pub(super) struct Parts {
+pub(super) struct ControllerContext {
     /// The name of this replica, from [`relay::replica_name`].
     pub replica: Arc<str>,
     pub settings: Settings,
@@ -75,52 +75,52 @@ pub(super) struct Parts {
     pub store: Store,
     pub registry: Arc<Registry>,
     pub fleet: Arc<Fleet>,
-    pub hearing: Arc<Hearing>,
+    pub heartbeats: Arc<Heartbeats>,
     pub isolation: Isolation,
     pub pki: Arc<Pki>,
-    pub joining: Arc<FleetView>,
+    pub cluster_index: Arc<ClusterIndex>,
     pub stopwatch: Stopwatch,
-    pub figures: Figures,
+    pub controller_metrics: ControllerMetrics,
 }
 
 /// The controllers' metrics. They are registered once and outlive each leadership term.
 #[derive(Clone)]
-pub(super) struct Figures {
-    liveness: LivenessMetrics,
+pub(super) struct ControllerMetrics {
+    cluster_health: LivenessMetrics,
     push: PushMetrics,
     failover: FailoverMetrics,
     placement: PlacementMetrics,
     hosted: HostedFigures,
-    leads: Gauge,
+    is_leader: Gauge,
 }
 
-impl Figures {
+impl ControllerMetrics {
     pub fn register(registry: &mut MetricsRegistry, store: Store, stopwatch: Stopwatch) -> Self {
-        let figures = Self {
-            liveness: LivenessMetrics::default(),
+        let controller_metrics = Self {
+            cluster_health: LivenessMetrics::default(),
             push: PushMetrics::default(),
             failover: FailoverMetrics::default(),
             placement: PlacementMetrics::default(),
             hosted: HostedFigures::register(registry),
-            leads: Gauge::default(),
+            is_leader: Gauge::default(),
         };
         metrics::register(registry, store, stopwatch);
-        figures.liveness.register(registry);
-        figures.push.register(registry);
-        figures.failover.register(registry);
-        figures.placement.register(registry);
+        controller_metrics.cluster_health.register(registry);
+        controller_metrics.push.register(registry);
+        controller_metrics.failover.register(registry);
+        controller_metrics.placement.register(registry);
         registry.register(
             "evenkeel_leader",
             "1 if this replica is the leader and runs the controllers, otherwise 0",
-            figures.leads.clone(),
+            controller_metrics.is_leader.clone(),
         );
-        figures
+        controller_metrics
     }
 }
 
-impl Parts {
+impl ControllerContext {
     /// Starts the caches, the inventory API and certificate renewal, which every replica runs.
-    pub async fn follow(
+    pub async fn start_replica_tasks(
         &self,
         controllers: &TaskTracker,
         stop: &CancellationToken,
@@ -139,50 +139,53 @@ impl Parts {
     }
 
     /// Runs leader election until `stop` is cancelled, and runs the controllers while this replica is the leader.
-    pub async fn take_turns(
+    pub async fn run_leader_election(
         self,
-        ready: Arc<Ready>,
+        ready: Arc<Readiness>,
         address: SocketAddr,
         tasks: TaskTracker,
         stop: CancellationToken,
     ) {
         let host = pki::host_name().unwrap_or_else(|| address.ip().to_string());
         let name = format!("{host}:{}", address.port());
-        let pace = Pace::of(&self.settings.liveness);
+        let relay_timing = RelayTiming::of(&self.settings.cluster_health);
         while !stop.is_cancelled() {
-            let looks_on = stop.child_token();
+            let standby = stop.child_token();
             match self.propagation(FailoverMetrics::default(), PlacementMetrics::default()) {
                 Err(error) => tracing::error!(%error, "failed to start placement explanations"),
                 Ok(propagation) => self
                     .server
-                    .runtime(tasks.clone(), looks_on.clone())
+                    .runtime(tasks.clone(), standby.clone())
                     .spawn(Standby(propagation)),
             }
             let leadership = tokio::select! {
                 () = stop.cancelled() => return,
                 leadership = self.store.campaign(&name) => leadership,
-                () = relay::tell(&self.store, &self.replica, &self.hearing, &self.isolation, self.stopwatch, pace) => return,
+                () = relay::relay_heartbeats(&self.store, &self.replica, &self.heartbeats, &self.isolation, self.stopwatch, relay_timing) => return,
             };
             // The leader relays no heartbeats, so an earlier failure of the relay must not make it reject them.
-            self.isolation.set_mute(false);
+            self.isolation.set_relay_failed(false);
             tracing::info!(%name, "became the leader");
             let (term, controllers) = (stop.child_token(), TaskTracker::new());
             let fence = leadership.fence().cloned();
-            let led = self.clone().lead(fence, &ready, &controllers, &term).await;
-            looks_on.cancel();
-            if let Err(error) = &led {
+            let started = self
+                .clone()
+                .start_controllers(fence, &ready, &controllers, &term)
+                .await;
+            standby.cancel();
+            if let Err(error) = &started {
                 tracing::error!(%error, "failed to start the controllers as leader");
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(CAMPAIGN_BACKOFF).await;
             } else {
                 tokio::select! {
                     () = stop.cancelled() => {}
                     () = leadership.lost() => tracing::warn!("the leadership is lost; stopping the controllers"),
                 }
             }
-            self.figures.leads.set(0);
+            self.controller_metrics.is_leader.set(0);
             term.cancel();
             controllers.close();
-            if tokio::time::timeout(FINISH, controllers.wait())
+            if tokio::time::timeout(STOP_TIMEOUT, controllers.wait())
                 .await
                 .is_err()
             {
@@ -196,10 +199,10 @@ impl Parts {
     }
 
     /// Starts the controllers that only the leader runs.
-    pub async fn lead(
+    pub async fn start_controllers(
         mut self,
         leader: Option<Fence>,
-        ready: &Ready,
+        ready: &Readiness,
         controllers: &TaskTracker,
         stop: &CancellationToken,
     ) -> Result<(), ServeError> {
@@ -207,52 +210,52 @@ impl Parts {
         let runtime = self.server.runtime(controllers.clone(), stop.clone());
         let kinds = Kinds::of(&self.registry.table()).map_err(ServeError::MissingKind)?;
         let events = self.kind("", "Event")?;
-        let Figures {
-            liveness,
+        let ControllerMetrics {
+            cluster_health: liveness,
             push,
             failover,
             placement,
             hosted,
-            leads,
-        } = self.figures.clone();
+            is_leader: leads,
+        } = self.controller_metrics.clone();
         let ca = self.settings.hosted_ca.as_deref().map(std::fs::read);
         let ca = ca.transpose().map_err(ServeError::HostedCa)?;
         let clouds = Providers::new(
-            Trust::new(ca.as_deref())?,
-            self.settings.surroundings.clone(),
+            TrustStore::new(ca.as_deref())?,
+            self.settings.cloud_env.clone(),
             clock::wall(),
         )?;
-        let hosting = Hosting {
+        let hosting = HostedSetup {
             store: self.store.clone(),
             client: self.client.clone(),
             fleet: Arc::clone(&self.fleet),
-            joining: Arc::clone(&self.joining),
+            cluster_index: Arc::clone(&self.cluster_index),
             clouds: Arc::new(clouds),
             interval: self.settings.hosted_interval,
             agent_image: self.settings.agent_image.clone(),
-            shown: hosted,
+            hosted_metrics: hosted,
         };
         hosting.start(&runtime).map_err(ServeError::MissingKind)?;
         system_namespaces::ensure(&self.client, &kinds.namespaces)
             .await
-            .map_err(|failure| ServeError::Prerequisites(Box::new(failure)))?;
-        let server = advertised(&self.settings, &self.pki);
-        prepare(&self.client, &self.pki, &server)
+            .map_err(|error| ServeError::Prerequisites(Box::new(error)))?;
+        let server = advertised_url(&self.settings, &self.pki);
+        ensure_default_objects(&self.client, &self.pki, &server)
             .await
-            .map_err(|failure| ServeError::Prerequisites(Box::new(failure)))?;
-        auth::keys::settle(&self.client, &clock::wall())
+            .map_err(|error| ServeError::Prerequisites(Box::new(error)))?;
+        auth::keys::reconcile(&self.client, &clock::wall())
             .await
-            .map_err(|failure| ServeError::Prerequisites(Box::new(failure)))?;
+            .map_err(|error| ServeError::Prerequisites(Box::new(error)))?;
         controllers.spawn(auth::keys::run(
             self.client.clone(),
             clock::wall(),
             stop.clone(),
         ));
         controllers.spawn(registration::controller::run(
-            Enrolment {
+            Registration {
                 client: self.client.clone(),
-                authority: Arc::clone(self.pki.authority()),
-                fleet: Arc::clone(&self.joining),
+                ca: Arc::clone(self.pki.ca()),
+                fleet: Arc::clone(&self.cluster_index),
                 lifetimes: Lifetimes::default(),
                 clock: clock::wall(),
             },
@@ -280,9 +283,9 @@ impl Parts {
             clusters: Arc::clone(&kinds.clusters),
             events,
             fleet: Arc::clone(&self.fleet),
-            hearing: Arc::clone(&self.hearing),
+            heartbeats: Arc::clone(&self.heartbeats),
             stopwatch: self.stopwatch,
-            knobs: self.settings.liveness,
+            config: self.settings.cluster_health,
             metrics: liveness,
         };
         controllers.spawn({
@@ -308,9 +311,9 @@ impl Parts {
             kinds: kinds.clone(),
             failover: self.settings.failover.rules.enabled,
             stopwatch: self.stopwatch,
-            joining: Arc::clone(&self.joining),
-            ending: parking_lot::Mutex::default(),
-            memory: parking_lot::Mutex::default(),
+            cluster_index: Arc::clone(&self.cluster_index),
+            deletion_times: parking_lot::Mutex::default(),
+            condition_history: parking_lot::Mutex::default(),
             policies: parking_lot::RwLock::default(),
         };
         runtime.spawn(clusters);
@@ -349,7 +352,7 @@ impl Parts {
             Arc::clone(&self.fleet),
             Kinds::of(&self.registry.table()).map_err(ServeError::MissingKind)?,
             self.kind("", "Event")?,
-            Guard::new(self.settings.failover, Arc::clone(&self.fleet), failover),
+            EvictionGate::new(self.settings.failover, Arc::clone(&self.fleet), failover),
         );
         let propagation = propagation
             .with_defaults(self.settings.spread_defaults.clone())

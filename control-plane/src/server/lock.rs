@@ -10,7 +10,7 @@ use std::{
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
     #[error("--data-dir: another evenkeel-control-plane is using {path}", path = path.display())]
-    Taken { path: PathBuf },
+    InUse { path: PathBuf },
     #[error("--data-dir: {path}: {error}", path = path.display())]
     Unusable { path: PathBuf, error: io::Error },
 }
@@ -23,13 +23,13 @@ pub struct DirLock {
 
 impl DirLock {
     /// Creates the directory if necessary, and locks it.
-    pub fn take(dir: &Path) -> Result<Self, LockError> {
+    pub fn acquire(dir: &Path) -> Result<Self, LockError> {
         std::fs::create_dir_all(dir).map_err(|error| unusable(dir, error))?;
-        Self::take_existing(dir)
+        Self::acquire_existing(dir)
     }
 
     /// Locks an existing directory.
-    pub fn take_existing(dir: &Path) -> Result<Self, LockError> {
+    pub fn acquire_existing(dir: &Path) -> Result<Self, LockError> {
         let file = File::options()
             .create(true)
             .truncate(false)
@@ -38,7 +38,7 @@ impl DirLock {
             .map_err(|error| unusable(dir, error))?;
         match file.try_lock() {
             Ok(()) => Ok(Self { _file: file }),
-            Err(TryLockError::WouldBlock) => Err(LockError::Taken {
+            Err(TryLockError::WouldBlock) => Err(LockError::InUse {
                 path: dir.to_owned(),
             }),
             Err(TryLockError::Error(error)) => Err(unusable(dir, error)),
@@ -58,16 +58,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_is_taken_once() {
+    fn a_directory_can_be_locked_only_once() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("data");
         assert!(matches!(
-            DirLock::take_existing(&path),
+            DirLock::acquire_existing(&path),
             Err(LockError::Unusable { .. })
         ));
-        let first = DirLock::take(&path).unwrap();
-        assert!(matches!(DirLock::take(&path), Err(LockError::Taken { .. })));
+        let first = DirLock::acquire(&path).unwrap();
+        assert!(matches!(
+            DirLock::acquire(&path),
+            Err(LockError::InUse { .. })
+        ));
         drop(first);
-        assert!(DirLock::take(&path).is_ok());
+        assert!(DirLock::acquire(&path).is_ok());
     }
 }

@@ -20,89 +20,89 @@ pub fn register(registry: &mut Registry, store: Store, stopwatch: Stopwatch) {
         "The version of the running control plane",
         Info::new([("version", env!("CARGO_PKG_VERSION"))]),
     );
-    registry.register_collector(Box::new(StoreFigures { store }));
-    registry.register_collector(Box::new(ProcessFigures { stopwatch }));
+    registry.register_collector(Box::new(StoreCollector { store }));
+    registry.register_collector(Box::new(ProcessCollector { stopwatch }));
 }
 
 #[derive(Debug)]
-struct StoreFigures {
+struct StoreCollector {
     store: Store,
 }
 
-impl Collector for StoreFigures {
+impl Collector for StoreCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
-        let figures = self.store.statistics();
+        let stats = self.store.statistics();
         counter(
             &mut encoder,
             "evenkeel_store_writes",
             "Durable transactions committed to the store",
-            figures.writes,
+            stats.writes,
         )?;
         counter(
             &mut encoder,
             "evenkeel_store_commits",
             "Group commits of the store, each a batch of one or more transactions",
-            figures.commits,
+            stats.commits,
         )?;
         counter(
             &mut encoder,
             "evenkeel_store_fsyncs",
             "Calls to fsync on the store file",
-            figures.fsyncs,
+            stats.fsyncs,
         )?;
         counter(
             &mut encoder,
             "evenkeel_store_written_bytes",
             "Bytes written to the store file",
-            figures.written_bytes,
+            stats.written_bytes,
         )?;
         counter(
             &mut encoder,
             "evenkeel_store_volatile_writes",
             "Lease renewals written to memory only, until the next checkpoint",
-            figures.volatile_writes,
+            stats.volatile_writes,
         )?;
         counter(
             &mut encoder,
             "evenkeel_store_checkpointed",
             "Renewed objects flushed to disk by checkpoints",
-            figures.checkpointed,
+            stats.checkpointed,
         )?;
         counter(
             &mut encoder,
             "evenkeel_store_events",
             "Durable changes published to watchers",
-            figures.events,
+            stats.events,
         )?;
         gauge(
             &mut encoder,
             "evenkeel_store_pending_writes",
             "Transactions queued for the store's writer",
-            figures.pending_writes,
+            stats.pending_writes,
         )?;
         counter(
             &mut encoder,
             "evenkeel_store_late_writes",
             "Controller writes rejected because this replica had lost leadership",
-            figures.late_writes,
+            stats.late_writes,
         )?;
         gauge(
             &mut encoder,
             "evenkeel_store_objects",
             "Objects in the store",
-            figures.objects as u64,
+            stats.objects as u64,
         )?;
         gauge(
             &mut encoder,
             "evenkeel_store_bytes",
             "Total JSON size of the objects in the store, in bytes",
-            figures.bytes as u64,
+            stats.bytes as u64,
         )?;
         gauge(
             &mut encoder,
             "evenkeel_store_watchers",
             "Open watches on the store",
-            figures.watchers as u64,
+            stats.watchers as u64,
         )?;
         gauge(
             &mut encoder,
@@ -114,11 +114,11 @@ impl Collector for StoreFigures {
 }
 
 #[derive(Debug)]
-struct ProcessFigures {
+struct ProcessCollector {
     stopwatch: Stopwatch,
 }
 
-impl Collector for ProcessFigures {
+impl Collector for ProcessCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
         if let Some(bytes) = resident_bytes() {
             gauge(
@@ -137,7 +137,7 @@ impl Collector for ProcessFigures {
             (
                 "process_max_fds",
                 "Maximum number of open file descriptors",
-                open_files::limit_now(),
+                open_files::soft_limit(),
             ),
         ] {
             if let Some(files) = files {

@@ -22,10 +22,10 @@ use std::{
 use evenkeel_api::{
     Server, VersionInfo,
     auth::{MASTERS, Observer, UserInfo},
-    crd::Definitions,
+    crd::CrdRegistrar,
     kind::Registry,
     loopback::Client,
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_cloud::transport::{ProxyError, TrustError};
 use evenkeel_shared::well_known;
@@ -35,28 +35,28 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{
     backup::BackupRoute,
-    controllers::{Figures, Parts},
+    controllers::{ControllerContext, ControllerMetrics},
     lock::{DirLock, LockError},
 };
 use crate::{
     auth,
-    auth::Access,
+    auth::AuthChains,
     cache::fleet::Fleet,
     clock,
     clock::Stopwatch,
-    config::{Settings, storage::Storage},
+    config::{Settings, audit::Target, storage::Storage},
     controllers::{
-        cluster_health::{heartbeats::Hearing, isolation::Isolation, relay},
+        cluster_health::{heartbeats::Heartbeats, isolation::Isolation, relay},
         propagation::Controller as Propagation,
     },
     pki,
-    pki::{Pki, PkiError, PkiOptions, shared_ca::CommonError},
+    pki::{Pki, PkiError, PkiOptions, shared_ca::SharedCaError},
 };
 
 /// The delay between failing readiness and closing the listener at shutdown.
-const LEAVE: Duration = Duration::from_millis(200);
+const SHUTDOWN_DELAY: Duration = Duration::from_millis(200);
 /// How long the controllers, and then the audit log, may take to stop.
-const FINISH: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An error that prevents the control plane from starting, or stops it.
 #[derive(Debug, thiserror::Error)]
@@ -68,9 +68,9 @@ pub enum ServeError {
         address: SocketAddr,
         error: io::Error,
     },
-    #[error("--audit-log: failed to open {target:?}: {error}")]
+    #[error("--audit-log: failed to open {}: {error}", path.display())]
     Audit {
-        target: crate::config::audit::Target,
+        path: std::path::PathBuf,
         error: io::Error,
     },
     #[error("--data-dir: {0}")]
@@ -80,9 +80,9 @@ pub enum ServeError {
     #[error("certificates: {0}")]
     Pki(#[from] PkiError),
     #[error("certificates: {0}")]
-    Common(#[from] CommonError),
+    SharedCa(#[from] SharedCaError),
     #[error("failed to create system namespaces, RBAC defaults or signing keys: {}", .0.message)]
-    Prerequisites(Box<Failure>),
+    Prerequisites(Box<StatusError>),
     #[error("--hosted-ca: {0}")]
     HostedCa(io::Error),
     #[error("--hosted-ca: {0}")]
@@ -94,7 +94,7 @@ pub enum ServeError {
     #[error("failed to accept connections: {0}")]
     Accept(io::Error),
     #[error("the store has failed permanently and accepts no writes: {0}")]
-    Ended(EngineError),
+    StoreFailed(EngineError),
     #[error("failed to close the store: {0}")]
     Close(#[from] EngineError),
 }
@@ -106,10 +106,10 @@ pub struct ControlPlane {
     pki: Arc<Pki>,
     address: SocketAddr,
     stop: CancellationToken,
-    leaving: Arc<AtomicBool>,
+    shutting_down: Arc<AtomicBool>,
     controllers: TaskTracker,
     serving: tokio::task::JoinHandle<io::Result<()>>,
-    audit: Option<audit::Log>,
+    audit: Option<audit::AuditLog>,
     _lock: DirLock,
 }
 
@@ -117,7 +117,7 @@ impl ControlPlane {
     /// Opens the store and the key material, starts the controllers, and begins to serve.
     pub async fn start(settings: Settings) -> Result<Self, ServeError> {
         let stopwatch = Stopwatch::start();
-        let lock = DirLock::take(&settings.data_dir)?;
+        let lock = DirLock::acquire(&settings.data_dir)?;
         let bind = |error| ServeError::Bind {
             address: settings.bind,
             error,
@@ -128,8 +128,11 @@ impl ControlPlane {
             None => None,
             Some(options) => {
                 Some(
-                    audit::Log::open(options).map_err(|error| ServeError::Audit {
-                        target: options.target.clone(),
+                    audit::AuditLog::open(options).map_err(|error| ServeError::Audit {
+                        path: match &options.target {
+                            Target::File(path) => path.clone(),
+                            Target::Stdout => "-".into(),
+                        },
                         error,
                     })?,
                 )
@@ -142,15 +145,15 @@ impl ControlPlane {
                 .await
                 .map_err(ServeError::Etcd)?,
         };
-        if store.is_shared() && settings.authority.is_none() {
-            pki::shared_ca::settle(&store, &settings.data_dir.join("pki"), clock::now()).await?;
+        if store.is_shared() && settings.ca_files.is_none() {
+            pki::shared_ca::ensure(&store, &settings.data_dir.join("pki"), clock::now()).await?;
         }
         let pki = Arc::new(Pki::open(
             &PkiOptions {
                 data_dir: settings.data_dir.clone(),
                 bind: address,
                 advertise: settings.advertise.clone(),
-                operator: settings.authority.clone(),
+                operator_ca: settings.ca_files.clone(),
             },
             clock::now(),
         )?);
@@ -158,34 +161,34 @@ impl ControlPlane {
         let registry = Arc::new(Registry::new(evenkeel_kinds::kubernetes()));
         registry.register(evenkeel_kinds::fleet());
         let fleet = Arc::new(Fleet::default());
-        let hearing = Arc::new(Hearing::new(stopwatch));
-        let leaving = Arc::new(AtomicBool::new(false));
-        let ready = Arc::new(Ready::default());
+        let heartbeats = Arc::new(Heartbeats::new(stopwatch));
+        let shutting_down = Arc::new(AtomicBool::new(false));
+        let ready = Arc::new(Readiness::default());
         let stop = CancellationToken::new();
         let controllers = TaskTracker::new();
-        let access = Access::of_store(&store, &clock::wall(), &stop);
-        registry.register(access.reviews.iter().cloned());
-        registry.register([evenkeel_kinds::service_accounts(access.tokens.clone())]);
-        let isolation = Isolation::new(store.clone(), &settings.liveness);
+        let chains = AuthChains::new(&store, &clock::wall(), &stop);
+        registry.register(chains.reviews.iter().cloned());
+        registry.register([evenkeel_kinds::service_accounts(chains.tokens.clone())]);
+        let isolation = Isolation::new(store.clone(), &settings.cluster_health);
         let server = server(
             &settings,
             &store,
             &registry,
             &pki,
-            &hearing,
-            &leaving,
+            &heartbeats,
+            &shutting_down,
             &ready,
-            &access,
+            &chains,
             &isolation,
             audit.as_ref(),
         );
-        controllers.spawn(access.follow);
+        controllers.spawn(chains.informers);
         // CRDs are loaded first, so that their kinds are registered before any controller reads objects.
-        if let Some(definitions) = Definitions::load(&server) {
+        if let Some(definitions) = CrdRegistrar::load(&server) {
             controllers.spawn(definitions.run(stop.clone()));
         }
 
-        let parts = Parts {
+        let context = ControllerContext {
             replica: relay::replica_name(),
             client: Client::new(Arc::clone(&server), controller_user())
                 .as_manager(well_known::CONTROL_PLANE_MANAGER),
@@ -193,11 +196,11 @@ impl ControlPlane {
             store: store.clone(),
             registry,
             fleet,
-            hearing,
+            heartbeats,
             isolation: isolation.clone(),
             pki: Arc::clone(&pki),
-            joining: access.fleet,
-            figures: Figures::register(
+            cluster_index: chains.fleet,
+            controller_metrics: ControllerMetrics::register(
                 &mut server.metrics_registry().lock(),
                 store.clone(),
                 stopwatch,
@@ -205,15 +208,22 @@ impl ControlPlane {
             stopwatch,
             settings,
         };
-        parts.follow(&controllers, &stop).await?;
+        context.start_replica_tasks(&controllers, &stop).await?;
         if store.is_shared() {
             isolation.register(&mut server.metrics_registry().lock());
             controllers.spawn(isolation.run(Arc::clone(&server), stop.clone()));
-            ready.follows.store(true, Ordering::Release);
+            ready.can_stand_by.store(true, Ordering::Release);
             let tasks = controllers.clone();
-            controllers.spawn(parts.take_turns(Arc::clone(&ready), address, tasks, stop.clone()));
+            controllers.spawn(context.run_leader_election(
+                Arc::clone(&ready),
+                address,
+                tasks,
+                stop.clone(),
+            ));
         } else {
-            parts.lead(None, &ready, &controllers, &stop).await?;
+            context
+                .start_controllers(None, &ready, &controllers, &stop)
+                .await?;
         }
 
         let serving = tokio::spawn(Arc::clone(&server).serve(
@@ -227,7 +237,7 @@ impl ControlPlane {
             pki,
             address,
             stop,
-            leaving,
+            shutting_down,
             controllers,
             serving,
             audit,
@@ -257,20 +267,20 @@ impl ControlPlane {
 
     /// Serves until `shutdown` completes or a fatal error occurs. Then shuts down in order: readiness fails, watches end and
     /// requests finish, the controllers stop, and the store is closed.
-    pub async fn run_until(mut self, order: impl Future<Output = ()>) -> Result<(), ServeError> {
-        let mut lost = None;
+    pub async fn run_until(mut self, shutdown: impl Future<Output = ()>) -> Result<(), ServeError> {
+        let mut store_error = None;
         let ended = tokio::select! {
-            () = order => None,
+            () = shutdown => None,
             ended = &mut self.serving => Some(ended),
             why = self.store.ended() => {
                 tracing::error!(%why, "the store has failed permanently; shutting down");
-                lost = Some(why);
+                store_error = Some(why);
                 None
             }
         };
-        self.leaving.store(true, Ordering::Release);
+        self.shutting_down.store(true, Ordering::Release);
         if ended.is_none() {
-            tokio::time::sleep(LEAVE).await;
+            tokio::time::sleep(SHUTDOWN_DELAY).await;
         }
         self.stop.cancel();
         let ended = match ended {
@@ -278,21 +288,21 @@ impl ControlPlane {
             None => (&mut self.serving).await,
         };
         self.controllers.close();
-        if tokio::time::timeout(FINISH, self.controllers.wait())
+        if tokio::time::timeout(STOP_TIMEOUT, self.controllers.wait())
             .await
             .is_err()
         {
             tracing::warn!("controllers did not stop in time");
         }
         if let Some(mut log) = self.audit.take() {
-            let written = tokio::task::spawn_blocking(move || log.close());
-            if tokio::time::timeout(FINISH, written).await.is_err() {
+            let flushed = tokio::task::spawn_blocking(move || log.close());
+            if tokio::time::timeout(STOP_TIMEOUT, flushed).await.is_err() {
                 tracing::warn!("failed to flush the audit log before the shutdown timeout");
             }
         }
         let closed = self.store.close().await;
-        if let Some(why) = lost {
-            return Err(ServeError::Ended(why));
+        if let Some(why) = store_error {
+            return Err(ServeError::StoreFailed(why));
         }
         closed?;
         match ended {
@@ -317,13 +327,13 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 
 /// The state behind the `controllers` readiness check.
 #[derive(Default)]
-struct Ready {
+struct Readiness {
     /// Whether this replica takes part in leader election, and is therefore also ready as a standby without controllers.
-    follows: AtomicBool,
+    can_stand_by: AtomicBool,
     propagation: parking_lot::Mutex<Option<Arc<Propagation>>>,
 }
 
-impl Ready {
+impl Readiness {
     fn role(&self) -> &'static str {
         if self.propagation.lock().is_some() {
             "leader"
@@ -332,10 +342,10 @@ impl Ready {
         }
     }
 
-    fn controllers(&self) -> Result<(), String> {
+    fn check_controllers(&self) -> Result<(), String> {
         let propagation = self.propagation.lock();
         match propagation.as_ref() {
-            None if self.follows.load(Ordering::Acquire) => Ok(()),
+            None if self.can_stand_by.load(Ordering::Acquire) => Ok(()),
             None => Err("controllers have not started".into()),
             Some(propagation) if !propagation.is_synced() => {
                 Err("controllers are still reading the store".into())
@@ -363,24 +373,24 @@ fn server(
     store: &Store,
     registry: &Arc<Registry>,
     pki: &Arc<Pki>,
-    hearing: &Arc<Hearing>,
-    leaving: &Arc<AtomicBool>,
-    ready: &Arc<Ready>,
-    access: &Access,
+    heartbeats: &Arc<Heartbeats>,
+    shutting_down: &Arc<AtomicBool>,
+    ready: &Arc<Readiness>,
+    chains: &AuthChains,
     isolation: &Isolation,
-    audit: Option<&audit::Log>,
+    audit: Option<&audit::AuditLog>,
 ) -> Arc<Server> {
     let namespaces = Resource::new("", "namespaces");
     let (writable, certificate) = (store.clone(), Arc::clone(pki));
-    let (leaving, ready) = (Arc::clone(leaving), Arc::clone(ready));
+    let (shutting_down, ready) = (Arc::clone(shutting_down), Arc::clone(ready));
     let mut builder = Server::builder(store.clone(), Arc::clone(registry));
-    for authenticator in access.authenticators.iter() {
+    for authenticator in chains.authenticators.iter() {
         builder = builder.authenticator(Arc::clone(authenticator));
     }
-    for authorizer in access.authorizers.iter() {
+    for authorizer in chains.authorizers.iter() {
         builder = builder.authorizer(Arc::clone(authorizer));
     }
-    for admission in &access.admissions {
+    for admission in &chains.admissions {
         builder = builder.admission(Arc::clone(admission));
     }
     builder = builder
@@ -408,14 +418,14 @@ fn server(
         .version(VersionInfo::of(env!("CARGO_PKG_VERSION")))
         .namespaces(namespaces)
         .openapi(evenkeel_kinds::definitions())
-        .lane_of(Arc::new(auth::lane))
-        .observer(Arc::clone(hearing) as Arc<dyn Observer>)
+        .lane_of(Arc::new(auth::priority_level))
+        .observer(Arc::clone(heartbeats) as Arc<dyn Observer>)
         .route(backup::PATH, BackupRoute::new(store.clone()))
         .readiness(
             "store",
             Arc::new(move || writable.failure().map_or(Ok(()), Err)),
         )
-        .readiness("controllers", Arc::new(move || ready.controllers()))
+        .readiness("controllers", Arc::new(move || ready.check_controllers()))
         .readiness(
             "certificate",
             Arc::new(move || {
@@ -429,7 +439,7 @@ fn server(
         .readiness(
             "staying",
             Arc::new(move || {
-                if leaving.load(Ordering::Acquire) {
+                if shutting_down.load(Ordering::Acquire) {
                     Err("the server is shutting down".into())
                 } else {
                     Ok(())

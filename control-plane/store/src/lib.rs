@@ -13,6 +13,7 @@
 //! - [`restore`](mod@restore): restore from a backup; [`migrate`](mod@migrate): copy one store into another
 
 mod cache;
+mod compat;
 pub mod engine;
 pub mod key;
 pub mod list;
@@ -29,12 +30,14 @@ pub mod write;
 pub use engine::leadership::{Fence, Leadership};
 pub use key::{Key, Resource, Scope};
 pub use list::{Expired, ListQuery, Listing};
-pub use migrate::{Content, MigrateError, migrate, migrate_into};
+pub use migrate::{ContentSummary, MigrateError, migrate, migrate_into};
 pub use object::{Attributes, Body, Object, Revision};
 pub use open::OpenError;
-pub use options::{AttributesOf, StoreOptions};
-pub use restore::{Restored, restore};
+pub use options::{AttributeExtractor, StoreOptions};
+pub use restore::{RestoreSummary, restore};
 pub use statistics::Statistics;
 pub use store::Store;
 pub use watch::{Event, EventKind, Lagged, Watch};
 pub use write::{Change, CommitError, Precondition, Write};
+
+pub use crate::compat::root::*;

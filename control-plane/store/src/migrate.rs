@@ -4,6 +4,7 @@ use std::{fmt::Write as _, path::Path};
 
 use sha2::{Digest as _, Sha256};
 
+pub use crate::compat::migrate::*;
 use crate::{
     Body, Change, CommitError, Key, OpenError, Precondition, Store, StoreOptions, Write,
     engine::{EngineError, RangeQuery, embedded::FILE_NAME},
@@ -11,15 +12,15 @@ use crate::{
 };
 
 /// The maximum number of writes per transaction. etcd allows 128 by default.
-const WRITES: usize = 100;
+const MAX_TXN_WRITES: usize = 100;
 /// The maximum bytes per transaction, unless a single object is larger. etcd allows 1.5 MiB by default.
-const BYTES: usize = 512 << 10;
+const MAX_TXN_BYTES: usize = 512 << 10;
 /// The number of objects read per page.
-const PAGE: usize = 1_000;
+const PAGE_SIZE: usize = 1_000;
 
 /// The object count and checksum of a store, used to compare two stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Content {
+pub struct ContentSummary {
     pub objects: u64,
     /// The XOR of the SHA-256 digests of each key and its object (without revision), in hex. XOR makes the checksum independent
     /// of the key order, which differs between engines.
@@ -42,27 +43,30 @@ pub enum MigrateError {
     #[error(
         "failed to verify the migration: the source has {sent:?}, the destination has {arrived:?}"
     )]
-    Different { sent: Content, arrived: Content },
+    Different {
+        sent: ContentSummary,
+        arrived: ContentSummary,
+    },
 }
 
 /// Copies all objects and state blobs into an empty store, then reads the objects back to verify the checksum.
 ///
 /// Objects get new revisions from the destination. Clients that resume from an old revision get an Expired error and relist.
 /// A failure can leave a partial copy in the destination; the content of the source is never changed.
-pub async fn migrate(from: &Store, to: &Store) -> Result<Content, MigrateError> {
-    let there = content(to).await?;
-    if there.objects > 0 {
-        return Err(MigrateError::NotEmpty(there.objects));
+pub async fn migrate(from: &Store, to: &Store) -> Result<ContentSummary, MigrateError> {
+    let existing = content(to).await?;
+    if existing.objects > 0 {
+        return Err(MigrateError::NotEmpty(existing.objects));
     }
     from.checkpoint().await?;
     let mut writes = Vec::new();
     let mut bytes = 0;
-    let mut hash = Hash::default();
-    let mut pages = Pages::of(from);
+    let mut hash = ContentHasher::default();
+    let mut pages = ObjectPager::new(from);
     while let Some((key, body)) = pages.next().await? {
         hash.add(&key, &body);
         let size = body.json.len();
-        if writes.len() == WRITES || (bytes > 0 && bytes + size > BYTES) {
+        if writes.len() == MAX_TXN_WRITES || (bytes > 0 && bytes + size > MAX_TXN_BYTES) {
             to.commit(std::mem::take(&mut writes)).await?;
             bytes = 0;
         }
@@ -77,7 +81,7 @@ pub async fn migrate(from: &Store, to: &Store) -> Result<Content, MigrateError> 
     for (name, value) in from.states() {
         to.set_state(&name, value).await?;
     }
-    let (sent, arrived) = (hash.end(), content(to).await?);
+    let (sent, arrived) = (hash.finish(), content(to).await?);
     if sent == arrived {
         Ok(sent)
     } else {
@@ -86,41 +90,42 @@ pub async fn migrate(from: &Store, to: &Store) -> Result<Content, MigrateError> 
 }
 
 /// Migrates into a data directory that has no store yet. Revisions start far ahead, as they do after a restore.
-pub async fn migrate_into(from: &Store, dir: &Path) -> Result<Content, MigrateError> {
-    let passing = dir.join("migrating");
-    let failed = |source| MigrateError::Open(crate::engine::embedded::io_error(&passing, source));
+pub async fn migrate_into(from: &Store, dir: &Path) -> Result<ContentSummary, MigrateError> {
+    let staging_dir = dir.join("migrating");
+    let failed =
+        |source| MigrateError::Open(crate::engine::embedded::io_error(&staging_dir, source));
     // Remove the leftovers of an interrupted migration.
-    match std::fs::remove_dir_all(&passing) {
+    match std::fs::remove_dir_all(&staging_dir) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(failed(error)),
         _ => {}
     }
-    std::fs::create_dir_all(&passing).map_err(failed)?;
-    let store = Store::open(&passing, StoreOptions::without_attributes()).await?;
+    std::fs::create_dir_all(&staging_dir).map_err(failed)?;
+    let store = Store::open(&staging_dir, StoreOptions::without_attributes()).await?;
     let content = migrate(from, &store).await?;
     store.close().await?;
-    let into = passing.join("restored");
-    restore(&passing.join(FILE_NAME), &into)?;
+    let into = staging_dir.join("restored");
+    restore(&staging_dir.join(FILE_NAME), &into)?;
     std::fs::rename(into.join(FILE_NAME), dir.join(FILE_NAME)).map_err(failed)?;
-    std::fs::remove_dir_all(&passing).map_err(failed)?;
+    std::fs::remove_dir_all(&staging_dir).map_err(failed)?;
     Ok(content)
 }
 
-async fn content(store: &Store) -> Result<Content, EngineError> {
-    let mut hash = Hash::default();
-    let mut pages = Pages::of(store);
+async fn content(store: &Store) -> Result<ContentSummary, EngineError> {
+    let mut hash = ContentHasher::default();
+    let mut pages = ObjectPager::new(store);
     while let Some((key, body)) = pages.next().await? {
         hash.add(&key, &body);
     }
-    Ok(hash.end())
+    Ok(hash.finish())
 }
 
 #[derive(Default)]
-struct Hash {
+struct ContentHasher {
     objects: u64,
     digests: [u8; 32],
 }
 
-impl Hash {
+impl ContentHasher {
     fn add(&mut self, key: &Key, body: &Body) {
         let (group, plural) = (key.resource.group(), key.resource.plural());
         self.objects += 1;
@@ -132,13 +137,13 @@ impl Hash {
         }
     }
 
-    fn end(self) -> Content {
+    fn finish(self) -> ContentSummary {
         let mut checksum = String::new();
         for byte in self.digests {
             // Writing to a `String` cannot fail.
             let _ = write!(checksum, "{byte:02x}");
         }
-        Content {
+        ContentSummary {
             objects: self.objects,
             checksum,
         }
@@ -146,27 +151,27 @@ impl Hash {
 }
 
 /// An async iterator over all objects of an engine, which reads them page by page.
-struct Pages<'a> {
+struct ObjectPager<'a> {
     store: &'a Store,
     query: Option<RangeQuery>,
-    read: std::vec::IntoIter<(Key, Body)>,
+    buffered: std::vec::IntoIter<(Key, Body)>,
 }
 
-impl<'a> Pages<'a> {
-    fn of(store: &'a Store) -> Self {
+impl<'a> ObjectPager<'a> {
+    fn new(store: &'a Store) -> Self {
         Self {
             store,
             query: Some(RangeQuery {
-                limit: PAGE,
+                limit: PAGE_SIZE,
                 ..RangeQuery::default()
             }),
-            read: Vec::new().into_iter(),
+            buffered: Vec::new().into_iter(),
         }
     }
 
     async fn next(&mut self) -> Result<Option<(Key, Body)>, EngineError> {
         loop {
-            if let Some(next) = self.read.next() {
+            if let Some(next) = self.buffered.next() {
                 return Ok(Some(next));
             }
             let Some(mut query) = self.query.take() else {
@@ -183,7 +188,7 @@ impl<'a> Pages<'a> {
                 query.at = Some(page.revision);
                 self.query = Some(query);
             }
-            self.read = objects.into_iter();
+            self.buffered = objects.into_iter();
         }
     }
 }

@@ -44,7 +44,7 @@ pub struct Body {
 
 impl Body {
     /// Returns whether `version_at` is a valid insertion point. Unchecked, a bad offset would surface only at the next open.
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         let before = self.version_at.checked_sub(1);
         before.and_then(|at| self.json.get(at)) == Some(&b'{')
             && self.json.get(self.version_at).is_some()

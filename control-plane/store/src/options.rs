@@ -2,15 +2,16 @@
 
 use std::{sync::Arc, time::Duration};
 
+pub use crate::compat::options::*;
 use crate::{Attributes, Resource};
 
 /// A function that extracts labels and selectable fields from an object's JSON. It is called for objects read from an engine.
-pub type AttributesOf = Arc<dyn Fn(&Resource, &[u8]) -> Attributes + Send + Sync>;
+pub type AttributeExtractor = Arc<dyn Fn(&Resource, &[u8]) -> Attributes + Send + Sync>;
 
 /// The limits on history, queues and batches of a store.
 #[derive(Clone)]
 pub struct StoreOptions {
-    pub attributes: AttributesOf,
+    pub attributes: AttributeExtractor,
     /// The maximum bytes of objects in the ring buffer of recent events, which bounds how old the revision of a list can be.
     /// Default 16 MiB.
     pub ring_bytes: usize,
@@ -42,7 +43,7 @@ pub struct StoreOptions {
 
 impl StoreOptions {
     /// Returns the default options.
-    pub fn new(attributes: AttributesOf) -> Self {
+    pub fn new(attributes: AttributeExtractor) -> Self {
         Self {
             attributes,
             ring_bytes: 16 << 20,

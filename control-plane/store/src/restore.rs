@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
+pub use crate::compat::restore::*;
 use crate::{
     OpenError, Revision, StoreOptions,
     engine::embedded::{
-        FILE_NAME, RESTORING_NAME, damaged, io_error, sync_dir, verify_and_advance,
+        FILE_NAME, RESTORING_NAME, damaged_error, io_error, sync_dir, verify_and_advance,
     },
 };
 
@@ -15,7 +16,7 @@ pub const REVISION_GAP: u64 = 1_000_000_000;
 
 /// The result of a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Restored {
+pub struct RestoreSummary {
     /// The revision of the restored store, which is [`REVISION_GAP`] ahead of the backup.
     pub revision: Revision,
     pub objects: u64,
@@ -25,7 +26,7 @@ pub struct Restored {
 /// invalid backup leaves no file behind.
 ///
 /// Clients that resume from an earlier revision get an Expired error and relist.
-pub fn restore(from: &Path, to_dir: &Path) -> Result<Restored, OpenError> {
+pub fn restore(from: &Path, to_dir: &Path) -> Result<RestoreSummary, OpenError> {
     std::fs::create_dir_all(to_dir).map_err(|source| io_error(to_dir, source))?;
     for entry in std::fs::read_dir(to_dir).map_err(|source| io_error(to_dir, source))? {
         let entry = entry.map_err(|source| io_error(to_dir, source))?;
@@ -47,7 +48,7 @@ pub fn restore(from: &Path, to_dir: &Path) -> Result<Restored, OpenError> {
     restored
 }
 
-fn restore_to(from: &Path, partial: &Path, to_dir: &Path) -> Result<Restored, OpenError> {
+fn restore_to(from: &Path, partial: &Path, to_dir: &Path) -> Result<RestoreSummary, OpenError> {
     std::fs::copy(from, partial).map_err(|source| io_error(from, source))?;
     #[cfg(unix)]
     {
@@ -61,17 +62,17 @@ fn restore_to(from: &Path, partial: &Path, to_dir: &Path) -> Result<Restored, Op
         verify_and_advance(partial, &StoreOptions::without_attributes(), REVISION_GAP)
     });
     let (revision, objects) = verified
-        .unwrap_or_else(|_| Err(damaged(from, "it cannot be read")))
-        .map_err(|error| error.about(from))?;
+        .unwrap_or_else(|_| Err(damaged_error(from, "it cannot be read")))
+        .map_err(|error| error.with_path(from))?;
     let path = to_dir.join(FILE_NAME);
     std::fs::rename(partial, &path).map_err(|source| io_error(&path, source))?;
     sync_dir(to_dir)?;
-    Ok(Restored { revision, objects })
+    Ok(RestoreSummary { revision, objects })
 }
 
 impl OpenError {
     /// Replaces the path in the error, so that it names the user's backup instead of the temporary copy.
-    fn about(mut self, file: &Path) -> Self {
+    fn with_path(mut self, file: &Path) -> Self {
         match &mut self {
             Self::Locked { path }
             | Self::NotWritable { path, .. }

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The number of objects loaded from the engine per page at startup.
-const LOAD_PAGE: usize = 1_000;
+const LOAD_PAGE_SIZE: usize = 1_000;
 
 /// A handle to a store. Cloning it is cheap.
 #[derive(Clone)]
@@ -38,14 +38,14 @@ pub struct Store {
 struct Inner {
     cache: Arc<Cache>,
     engine: Box<dyn Engine>,
-    upkeep: Mutex<Option<AbortOnDropHandle<()>>>,
+    maintenance: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
 impl Store {
     /// Opens or creates `dir/store.redb`. Must be called in a tokio runtime.
     pub async fn open(dir: &Path, options: StoreOptions) -> Result<Self, OpenError> {
         let engine = EmbeddedEngine::open(dir, &options).await?;
-        let opened = Self::over(Box::new(engine), &options).await;
+        let opened = Self::from_engine(Box::new(engine), &options).await;
         opened.map_err(|error| OpenError::Damaged {
             path: dir.to_owned(),
             reason: error.to_string(),
@@ -65,7 +65,9 @@ impl Store {
             reason: error.to_string(),
         };
         let engine = EtcdEngine::open(etcd, &options).await.map_err(failed)?;
-        Self::over(Box::new(engine), &options).await.map_err(failed)
+        Self::from_engine(Box::new(engine), &options)
+            .await
+            .map_err(failed)
     }
 
     /// Creates an in-memory store, which lives until its last handle is dropped.
@@ -77,24 +79,24 @@ impl Store {
             floor: FIRST_REVISION,
             ..History::default()
         };
-        cache.loaded(FIRST_REVISION, history);
+        cache.finish_load(FIRST_REVISION, history);
         Self {
             inner: Arc::new(Inner {
                 cache,
                 engine: Box::new(engine),
-                upkeep: Mutex::default(),
+                maintenance: Mutex::default(),
             }),
         }
     }
 
     /// Fills the watch cache from `engine`, subscribes it to later changes and starts the maintenance task.
-    pub(crate) async fn over(
+    pub(crate) async fn from_engine(
         engine: Box<dyn Engine>,
         options: &StoreOptions,
     ) -> Result<Self, EngineError> {
         let cache = Arc::new(Cache::new(options));
         let mut query = RangeQuery {
-            limit: LOAD_PAGE,
+            limit: LOAD_PAGE_SIZE,
             ..RangeQuery::default()
         };
         let revision = loop {
@@ -108,17 +110,20 @@ impl Store {
         };
         let mut history = engine.history().await?;
         history.floor = history.floor.min(revision);
-        cache.loaded(revision, history);
+        cache.finish_load(revision, history);
         engine
             .follow(Arc::clone(&cache) as Arc<dyn Sink>, revision)
             .await?;
         let inner = Arc::new(Inner {
             cache,
             engine,
-            upkeep: Mutex::default(),
+            maintenance: Mutex::default(),
         });
-        let upkeep = tokio::spawn(upkeep(Arc::downgrade(&inner), options.checkpoint_interval));
-        *inner.upkeep.lock() = Some(AbortOnDropHandle::new(upkeep));
+        let upkeep = tokio::spawn(maintenance(
+            Arc::downgrade(&inner),
+            options.checkpoint_interval,
+        ));
+        *inner.maintenance.lock() = Some(AbortOnDropHandle::new(upkeep));
         Ok(Self { inner })
     }
 
@@ -162,11 +167,11 @@ impl Store {
         if writes.is_empty() {
             return Ok(Vec::new());
         }
-        if let Some(write) = writes.iter().find(|write| !write.is_sound()) {
-            return Err(unsound(&write.key));
+        if let Some(write) = writes.iter().find(|write| !write.is_valid()) {
+            return Err(invalid_body_error(&write.key));
         }
-        if let Some(twice) = written_twice(&writes) {
-            return Err(self.conflict(twice.clone()));
+        if let Some(duplicate) = find_duplicate_key(&writes) {
+            return Err(self.conflict(duplicate.clone()));
         }
         self.inner
             .engine
@@ -202,8 +207,8 @@ impl Store {
         from: Option<&Arc<Object>>,
         body: Body,
     ) -> Result<Arc<Object>, CommitError> {
-        if !body.is_sound() {
-            return Err(unsound(key));
+        if !body.is_valid() {
+            return Err(invalid_body_error(key));
         }
         self.inner.cache.renew(key, from, body)
     }
@@ -211,13 +216,13 @@ impl Store {
     /// Watches all changes in `scope` after a revision. A watch from a future revision yields nothing until that is reached.
     pub fn watch(&self, scope: &Scope, after: Revision) -> Result<Watch, Expired> {
         let cache = &self.inner.cache;
-        let (queue, past) = cache.subscribe(scope, after)?;
+        let (queue, backlog) = cache.subscribe(scope, after)?;
         Ok(Watch::new(
             Arc::clone(cache),
             queue,
             scope.clone(),
             after,
-            past,
+            backlog,
         ))
     }
 
@@ -267,15 +272,15 @@ impl Store {
     /// Stores a state blob if absent, and returns the stored value. When several replicas start on an empty store, the first
     /// writer wins.
     pub async fn settle_state(&self, name: &str, value: Bytes) -> Result<Bytes, CommitError> {
-        if let Some(standing) = self.state(name) {
-            return Ok(standing);
+        if let Some(existing) = self.state(name) {
+            return Ok(existing);
         }
-        let settled = self.inner.engine.settle(name.into(), value).await?;
+        let stored = self.inner.engine.settle(name.into(), value).await?;
         if !self.is_shared() {
             let name = Blob::State(name.into());
-            self.inner.cache.set_blob(name, Some(settled.clone()));
+            self.inner.cache.set_blob(name, Some(stored.clone()));
         }
-        Ok(settled)
+        Ok(stored)
     }
 
     /// Broadcasts a named value to all replicas that share the store. The value is deleted when this replica's lease expires.
@@ -328,7 +333,7 @@ impl Store {
     /// Ends all watches, completes pending writes, flushes volatile objects and releases the files.
     pub async fn close(&self) -> Result<(), EngineError> {
         self.inner.cache.close();
-        drop(self.inner.upkeep.lock().take());
+        drop(self.inner.maintenance.lock().take());
         let flushed = self.inner.checkpoint().await;
         let closed = self.inner.engine.close().await;
         match flushed {
@@ -361,7 +366,7 @@ impl Store {
 
     pub fn statistics(&self) -> Statistics {
         let engine = self.inner.engine.counters();
-        let cache = self.inner.cache.sizes();
+        let cache = self.inner.cache.stats();
         Statistics {
             writes: engine.transactions,
             commits: engine.commits,
@@ -392,14 +397,14 @@ impl Inner {
         let result = self.engine.checkpoint(renewed).await;
         if result.is_err() {
             // Mark the objects dirty again, so that the next checkpoint retries them.
-            self.cache.give_back_renewed(keys);
+            self.cache.requeue_renewed(keys);
         }
         result
     }
 }
 
 /// Compacts and checkpoints at every interval until the store is dropped.
-async fn upkeep(store: Weak<Inner>, interval: Duration) {
+async fn maintenance(store: Weak<Inner>, interval: Duration) {
     let mut ticks = tokio::time::interval_at(Instant::now() + interval, interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -415,13 +420,13 @@ async fn upkeep(store: Weak<Inner>, interval: Duration) {
 }
 
 /// Returns the error for a body with a bad `version_at`. This is a bug in the caller; no client input can cause it.
-fn unsound(key: &Key) -> CommitError {
+fn invalid_body_error(key: &Key) -> CommitError {
     CommitError::Unavailable(format!(
         "internal error: the body of {key:?} has an invalid resourceVersion offset"
     ))
 }
 
-fn written_twice(writes: &[Write]) -> Option<&Key> {
+fn find_duplicate_key(writes: &[Write]) -> Option<&Key> {
     if writes.len() == 1 {
         return None;
     }

@@ -45,9 +45,9 @@ pub struct Watch {
     scope: Scope,
     after: Revision,
     /// The revision of the last event delivered from the queue.
-    taken: Revision,
+    last_delivered: Revision,
     /// The events between the start revision and the moment of subscription.
-    past: std::vec::IntoIter<Arc<Event>>,
+    backlog: std::vec::IntoIter<Arc<Event>>,
 }
 
 impl Watch {
@@ -56,15 +56,15 @@ impl Watch {
         queue: Arc<Queue>,
         scope: Scope,
         after: Revision,
-        past: Vec<Arc<Event>>,
+        backlog: Vec<Arc<Event>>,
     ) -> Self {
         Self {
             cache,
             queue,
             scope,
             after,
-            taken: Revision(0),
-            past: past.into_iter(),
+            last_delivered: Revision(0),
+            backlog: backlog.into_iter(),
         }
     }
 
@@ -76,15 +76,15 @@ impl Watch {
 
     /// Polls for the [`next`](Self::next) event.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Event, Lagged>>> {
-        if let Some(event) = self.past.next() {
-            if self.past.len() == 0 {
-                self.past = Vec::new().into_iter();
+        if let Some(event) = self.backlog.next() {
+            if self.backlog.len() == 0 {
+                self.backlog = Vec::new().into_iter();
             }
             return Poll::Ready(Some(Ok(Arc::unwrap_or_clone(event))));
         }
         let polled = self.queue.poll(cx);
         if let Poll::Ready(Some(Ok(event))) = &polled {
-            self.taken = event.revision;
+            self.last_delivered = event.revision;
         }
         polled.map(|event| event.map(|event| event.map(Arc::unwrap_or_clone)))
     }
@@ -93,8 +93,8 @@ impl Watch {
     /// while the start revision is still in the future.
     pub fn progress(&self) -> Option<Revision> {
         // Read the revision before checking the queue, because events are queued before their revision is published.
-        let published = self.cache.revision().max(self.taken);
-        let drained = self.past.len() == 0 && self.queue.is_drained();
+        let published = self.cache.revision().max(self.last_delivered);
+        let drained = self.backlog.len() == 0 && self.queue.is_drained();
         (drained && published >= self.after).then_some(published)
     }
 }

@@ -31,26 +31,26 @@ pub struct Write {
 impl Write {
     /// Returns whether the precondition holds for the object's current revision (`None` if it does not exist). Deleting a missing
     /// object never succeeds.
-    pub(crate) fn may_follow(&self, head: Option<Revision>) -> bool {
+    pub(crate) fn precondition_holds(&self, current: Option<Revision>) -> bool {
         match (self.precondition, &self.change) {
             (Precondition::Absent, Change::Delete) => false,
-            (Precondition::Absent, Change::Put(_)) => head.is_none(),
-            (Precondition::At(revision), _) => head == Some(revision),
+            (Precondition::Absent, Change::Put(_)) => current.is_none(),
+            (Precondition::At(revision), _) => current == Some(revision),
         }
     }
 
     /// Returns whether any state can satisfy the precondition.
     #[cfg(feature = "etcd")]
-    pub(crate) fn may_be_made(&self) -> bool {
+    pub(crate) fn is_satisfiable(&self) -> bool {
         !matches!(
             (self.precondition, &self.change),
             (Precondition::Absent, Change::Delete)
         )
     }
 
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         match &self.change {
-            Change::Put(body) => body.is_sound(),
+            Change::Put(body) => body.is_valid(),
             Change::Delete => true,
         }
     }

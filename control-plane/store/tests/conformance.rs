@@ -6,7 +6,7 @@ use evenkeel_store::{
 };
 
 use crate::common::{
-    homes::{Home, Opened, engines},
+    homes::{Backend, TestStore, engines},
     *,
 };
 
@@ -20,8 +20,15 @@ fn paths(store: &Store, scope: &Scope, query: &ListQuery) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_write_has_its_revision_in_its_bytes_and_is_seen_at_once() {
-    for (engine, Opened { store, home: _home }) in engines(options()).await {
+async fn a_write_sets_resource_version_and_is_readable_immediately() {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options()).await
+    {
         assert!(store.revision() > Revision(1), "{engine}");
         let a = key("default", "a");
         let written = store.commit(vec![create(&a, "1")]).await.expect("created");
@@ -45,11 +52,18 @@ async fn a_write_has_its_revision_in_its_bytes_and_is_seen_at_once() {
 
 #[tokio::test]
 async fn preconditions_hold_or_nothing_is_written() {
-    for (engine, Opened { store, home: _home }) in engines(options()).await {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options()).await
+    {
         let (a, b, missing) = (key("n", "a"), key("n", "b"), key("n", "missing"));
-        let at = created(&store, &a, "1").await;
+        let at = commit_create(&store, &a, "1").await;
         let before = store.revision();
-        let refused = [
+        let conflicts = [
             ("create of an existing object", vec![create(&a, "2")], &a),
             (
                 "update with a stale revision",
@@ -73,13 +87,13 @@ async fn preconditions_hold_or_nothing_is_written() {
             ),
             ("one key twice", vec![create(&b, "1"), create(&b, "2")], &b),
         ];
-        for (name, writes, culprit) in refused {
+        for (name, writes, conflicting_key) in conflicts {
             match store.commit(writes).await {
                 Err(CommitError::Conflict { key, current }) => {
-                    assert_eq!(&key, culprit, "{engine}: {name}");
+                    assert_eq!(&key, conflicting_key, "{engine}: {name}");
                     assert_eq!(
                         current.map(|object| object.revision),
-                        store.get(culprit).map(|object| object.revision),
+                        store.get(conflicting_key).map(|object| object.revision),
                         "{engine}: {name}"
                     );
                 }
@@ -93,9 +107,16 @@ async fn preconditions_hold_or_nothing_is_written() {
 
 #[tokio::test]
 async fn a_deletion_has_a_revision_of_its_own_and_the_last_state() {
-    for (engine, Opened { store, home: _home }) in engines(options()).await {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options()).await
+    {
         let a = key("n", "a");
-        let at = created(&store, &a, "last").await;
+        let at = commit_create(&store, &a, "last").await;
         let deleted = store.commit(vec![delete(&a, at)]).await.expect("deleted");
         assert!(deleted[0].revision > at, "{engine}");
         assert_eq!(value(&deleted[0].json), "last", "{engine}");
@@ -106,11 +127,18 @@ async fn a_deletion_has_a_revision_of_its_own_and_the_last_state() {
 
 #[tokio::test]
 async fn lists_are_ordered_by_path_bytes_scoped_and_paged() {
-    for (engine, Opened { store, home: _home }) in engines(options()).await {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options()).await
+    {
         for (namespace, name) in [("b", "x"), ("a", "y"), ("a-b", "z"), ("a", "x"), ("c", "x")] {
-            created(&store, &key(namespace, name), "1").await;
+            commit_create(&store, &key(namespace, name), "1").await;
         }
-        created(
+        commit_create(
             &store,
             &Key::new(Resource::new("", "podsx"), None, "x"),
             "1",
@@ -126,16 +154,17 @@ async fn lists_are_ordered_by_path_bytes_scoped_and_paged() {
             after: Some(after.into()),
             ..ListQuery::default()
         };
-        let unspaced = |name| Scope::object(&Key::new(Resource::new("", "podsx"), None, name));
+        let cluster_scoped =
+            |name| Scope::object(&Key::new(Resource::new("", "podsx"), None, name));
         let table: [(&str, &Scope, ListQuery, &[&str]); 14] = [
             (
                 "cluster-scoped",
-                &unspaced("x"),
+                &cluster_scoped("x"),
                 ListQuery::default(),
                 &["x"],
             ),
-            ("after it", &unspaced("x"), after("x"), &[]),
-            ("missing", &unspaced("w"), ListQuery::default(), &[]),
+            ("after it", &cluster_scoped("x"), after("x"), &[]),
+            ("missing", &cluster_scoped("w"), ListQuery::default(), &[]),
             (
                 "all",
                 &scope,
@@ -208,16 +237,23 @@ async fn lists_are_ordered_by_path_bytes_scoped_and_paged() {
 }
 
 #[tokio::test]
-async fn a_list_at_an_older_revision_is_what_was_there() {
-    for (engine, Opened { store, home: _home }) in engines(options()).await {
+async fn a_list_at_an_older_revision_returns_that_snapshot() {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options()).await
+    {
         let (a, b, c) = (key("n", "a"), key("n", "b"), key("n", "c"));
-        let a1 = created(&store, &a, "1").await;
-        let b1 = created(&store, &b, "1").await;
+        let a1 = commit_create(&store, &a, "1").await;
+        let b1 = commit_create(&store, &b, "1").await;
         let at = store.revision();
         commit_one(&store, update(&a, a1, "2")).await;
         commit_one(&store, delete(&b, b1)).await;
-        created(&store, &c, "1").await;
-        created(&store, &b, "again").await;
+        commit_create(&store, &c, "1").await;
+        commit_create(&store, &b, "again").await;
         let query = ListQuery {
             at: Some(at),
             ..ListQuery::default()
@@ -240,8 +276,15 @@ async fn a_list_at_an_older_revision_is_what_was_there() {
 }
 
 #[tokio::test]
-async fn watches_hear_what_concerns_them_in_order() {
-    for (engine, Opened { store, home: _home }) in engines(options()).await {
+async fn watches_receive_events_of_their_scope_in_order() {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options()).await
+    {
         let start = store.revision();
         let (a, b) = (key("n", "a"), key("m", "b"));
         let mut everything = store.watch(&all(), start).expect("a watch");
@@ -259,8 +302,8 @@ async fn watches_hear_what_concerns_them_in_order() {
                 start,
             )
             .expect("a watch");
-        let a1 = created(&store, &a, "1").await;
-        let b1 = created(&store, &b, "1").await;
+        let a1 = commit_create(&store, &a, "1").await;
+        let b1 = commit_create(&store, &b, "1").await;
         commit_one(&store, update(&a, a1, "2")).await;
         commit_one(&store, delete(&b, b1)).await;
         let of_a = ["Added n/a 1", "Modified n/a 2"];
@@ -273,7 +316,7 @@ async fn watches_hear_what_concerns_them_in_order() {
             (&mut named, &of_b),
         ] {
             for text in expected {
-                assert_eq!(told(&next(watch).await), *text, "{engine}");
+                assert_eq!(describe_event(&next(watch).await), *text, "{engine}");
             }
             assert_eq!(watch.progress(), Some(store.revision()), "{engine}");
         }
@@ -285,7 +328,7 @@ async fn watches_hear_what_concerns_them_in_order() {
         let mut late = store.watch(&all(), a1).expect("a watch");
         assert_eq!(late.progress(), None, "{engine}");
         for text in &of_all[1..] {
-            assert_eq!(told(&next(&mut late).await), *text, "{engine}");
+            assert_eq!(describe_event(&next(&mut late).await), *text, "{engine}");
         }
         store.close().await.expect("closed");
         assert!(late.next().await.is_none(), "{engine}");
@@ -298,24 +341,38 @@ async fn watches_hear_what_concerns_them_in_order() {
 }
 
 #[tokio::test]
-async fn a_watch_from_the_future_is_silent_until_then() {
-    for (engine, Opened { store, home: _home }) in engines(options()).await {
+async fn a_watch_from_a_future_revision_skips_earlier_events() {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options()).await
+    {
         let (a, b) = (key("n", "a"), key("n", "b"));
         let mut watch = store
             .watch(&all(), Revision(store.revision().0 + 1))
             .expect("a watch");
         assert_eq!(watch.progress(), None, "{engine}");
-        created(&store, &a, "1").await;
-        created(&store, &b, "1").await;
-        assert_eq!(told(&next(&mut watch).await), "Added n/b 1");
+        commit_create(&store, &a, "1").await;
+        commit_create(&store, &b, "1").await;
+        assert_eq!(describe_event(&next(&mut watch).await), "Added n/b 1");
     }
 }
 
 #[tokio::test]
 async fn a_renewal_is_seen_by_all_and_changes_no_revision() {
-    for (engine, Opened { store, home: _home }) in engines(options()).await {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options()).await
+    {
         let lease = lease("m1");
-        let at = created(&store, &lease, "0").await;
+        let at = commit_create(&store, &lease, "0").await;
         let (_, mut watch) = store.list_and_watch(&Scope::object(&lease));
         let (_, other) = store.list_and_watch(&all());
         let commits = store.statistics().commits;
@@ -323,7 +380,10 @@ async fn a_renewal_is_seen_by_all_and_changes_no_revision() {
             let text = n.to_string();
             store.renew(&lease, body("m1", &text)).expect("renewed");
             let event = next(&mut watch).await;
-            assert_eq!(told(&event), format!("Modified karmada-cluster/m1 {n}"));
+            assert_eq!(
+                describe_event(&event),
+                format!("Modified karmada-cluster/m1 {n}")
+            );
             assert_eq!(event.revision, at, "{engine}");
             let previous = event.previous.expect("a previous state");
             assert_eq!(value(&previous.json), (n - 1).to_string(), "{engine}");
@@ -346,10 +406,17 @@ async fn a_renewal_is_seen_by_all_and_changes_no_revision() {
 }
 
 #[tokio::test]
-async fn a_renewal_made_from_an_older_state_is_refused() {
-    for (engine, Opened { store, home: _home }) in engines(options()).await {
+async fn a_renewal_from_a_stale_object_is_rejected() {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options()).await
+    {
         let lease = lease("m1");
-        let at = created(&store, &lease, "0").await;
+        let at = commit_create(&store, &lease, "0").await;
         let first = store.get(&lease).expect("the object exists");
         let second = store
             .renew_from(&first, body("m1", "1"))
@@ -366,19 +433,26 @@ async fn a_renewal_made_from_an_older_state_is_refused() {
             store.renew_from(&second, body("m1", "4")).is_err(),
             "{engine}: a durable write came in between"
         );
-        let stands = store.get(&lease).expect("the object exists");
-        assert_eq!(value(&stands.json), "3", "{engine}");
+        let current = store.get(&lease).expect("the object exists");
+        assert_eq!(value(&current.json), "3", "{engine}");
     }
 }
 
 #[tokio::test]
-async fn a_slow_watcher_is_told_and_ended() {
+async fn a_slow_watcher_gets_lagged_and_is_closed() {
     let mut options = options();
     options.watcher_events = 3;
-    for (engine, Opened { store, home: _home }) in engines(options).await {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options).await
+    {
         let (_, mut watch) = store.list_and_watch(&all());
         for n in 0..4 {
-            created(&store, &key("n", &n.to_string()), "1").await;
+            commit_create(&store, &key("n", &n.to_string()), "1").await;
         }
         assert_eq!(watch.progress(), None, "{engine}");
         assert_eq!(
@@ -391,21 +465,28 @@ async fn a_slow_watcher_is_told_and_ended() {
 }
 
 #[tokio::test]
-async fn what_the_ring_forgot_is_expired_for_lists_and_one_event_each_for_watches() {
+async fn revisions_before_the_ring_expire_lists_and_collapse_watch_events() {
     let mut options = options();
     options.ring_events = 4;
     options.deletions = 2;
-    for (engine, Opened { store, home: _home }) in engines(options).await {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options).await
+    {
         let start = store.revision();
         let (kept, gone) = (key("n", "kept"), key("n", "gone"));
-        let mut at = created(&store, &kept, "0").await;
-        let born = created(&store, &gone, "0").await;
+        let mut at = commit_create(&store, &kept, "0").await;
+        let created_at = commit_create(&store, &gone, "0").await;
         for n in 1..=5 {
             at = commit_one(&store, update(&kept, at, &n.to_string())).await;
         }
-        commit_one(&store, delete(&gone, born)).await;
+        commit_one(&store, delete(&gone, created_at)).await;
         let query = ListQuery {
-            at: Some(born),
+            at: Some(created_at),
             ..ListQuery::default()
         };
         assert_eq!(
@@ -413,43 +494,50 @@ async fn what_the_ring_forgot_is_expired_for_lists_and_one_event_each_for_watche
                 .list(&all(), &query, &|_| true)
                 .expect_err("the revision has expired")
                 .requested,
-            born
+            created_at
         );
         // Neither object existed at `start`, and only one exists now.
         let mut watch = store.watch(&all(), start).expect("a watch");
         let event = next(&mut watch).await;
-        assert_eq!(told(&event), "Added n/kept 5");
+        assert_eq!(describe_event(&event), "Added n/kept 5");
         assert!(event.previous.is_none(), "{engine}");
         assert_eq!(watch.progress(), Some(store.revision()));
         // Both objects existed when the second one was created.
-        let mut watch = store.watch(&all(), born).expect("a watch");
-        assert_eq!(told(&next(&mut watch).await), "Modified n/kept 5");
+        let mut watch = store.watch(&all(), created_at).expect("a watch");
+        assert_eq!(describe_event(&next(&mut watch).await), "Modified n/kept 5");
         assert_eq!(next(&mut watch).await.kind, EventKind::Deleted);
 
         for name in ["x", "y"] {
-            let at = created(&store, &key("n", name), "0").await;
+            let at = commit_create(&store, &key("n", name), "0").await;
             commit_one(&store, delete(&key("n", name), at)).await;
         }
         let expired = store
-            .watch(&all(), born)
+            .watch(&all(), created_at)
             .expect_err("the deletions are discarded");
-        assert_eq!(expired.requested, born);
-        assert!(expired.oldest > born);
+        assert_eq!(expired.requested, created_at);
+        assert!(expired.oldest > created_at);
         assert!(store.watch(&all(), expired.oldest).is_ok());
     }
 }
 
 #[tokio::test]
 async fn reached_waits_for_a_revision() {
-    for (engine, Opened { store, home: _home }) in engines(options()).await {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options()).await
+    {
         let target = Revision(store.revision().0 + 2);
         let waiting = tokio::spawn({
             let store = store.clone();
             async move { store.reached(target).await }
         });
-        created(&store, &key("n", "a"), "1").await;
+        commit_create(&store, &key("n", "a"), "1").await;
         assert!(!waiting.is_finished(), "{engine}");
-        created(&store, &key("n", "b"), "1").await;
+        commit_create(&store, &key("n", "b"), "1").await;
         tokio::time::timeout(std::time::Duration::from_secs(10), waiting)
             .await
             .expect("in time")
@@ -458,8 +546,15 @@ async fn reached_waits_for_a_revision() {
 }
 
 #[tokio::test]
-async fn an_empty_transaction_is_no_write() {
-    for (engine, Opened { store, home: _home }) in engines(options()).await {
+async fn an_empty_transaction_writes_nothing() {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options()).await
+    {
         assert!(
             store
                 .commit(Vec::new())
@@ -473,7 +568,14 @@ async fn an_empty_transaction_is_no_write() {
 
 #[tokio::test]
 async fn writes_of_one_transaction_are_seen_together_and_in_order() {
-    for (engine, Opened { store, home: _home }) in engines(options()).await {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options()).await
+    {
         let start = store.revision();
         let objects = store
             .commit(vec![
@@ -486,12 +588,16 @@ async fn writes_of_one_transaction_are_seen_together_and_in_order() {
         assert!(start < first && first <= second, "{engine}");
         let mut watch = store.watch(&all(), start).expect("a watch");
         for text in ["Added n/a 1", "Added n/b 1"] {
-            assert_eq!(told(&next(&mut watch).await), text, "{engine}");
+            assert_eq!(describe_event(&next(&mut watch).await), text, "{engine}");
         }
         // If each write has its own revision, a watch that resumes between them receives the second.
         let mut watch = store.watch(&all(), first).expect("a watch");
         if first < second {
-            assert_eq!(told(&next(&mut watch).await), "Added n/b 1", "{engine}");
+            assert_eq!(
+                describe_event(&next(&mut watch).await),
+                "Added n/b 1",
+                "{engine}"
+            );
         }
         assert_eq!(watch.progress(), Some(second), "{engine}");
         let stale = Precondition::At(start);
@@ -506,26 +612,26 @@ async fn writes_of_one_transaction_are_seen_together_and_in_order() {
 }
 
 #[tokio::test]
-async fn what_was_written_is_there_when_the_store_is_opened_again() {
-    for home in Home::all().into_iter().filter(Home::keeps) {
-        let engine = home.name();
-        let store = home.open(options()).await;
+async fn writes_survive_reopening_the_store() {
+    for backend in Backend::all().into_iter().filter(Backend::is_persistent) {
+        let engine = backend.name();
+        let store = backend.open(options()).await;
         let (a, b, c) = (key("n", "a"), key("n", "b"), key("n", "c"));
-        let a1 = created(&store, &a, "1").await;
+        let a1 = commit_create(&store, &a, "1").await;
         let a2 = commit_one(&store, update(&a, a1, "2")).await;
-        let b1 = created(&store, &b, "1").await;
+        let b1 = commit_create(&store, &b, "1").await;
         store
             .set_state("heard", bytes::Bytes::from_static(b"then"))
             .await
             .expect("stored");
         let cluster_scoped = Key::new(Resource::new("core.example.com", "things"), None, "c");
-        created(&store, &cluster_scoped, "3").await;
+        commit_create(&store, &cluster_scoped, "3").await;
         commit_one(&store, delete(&b, b1)).await;
         let before = store.get(&a).expect("the object exists");
         let newest = store.revision();
         store.close().await.expect("closed");
 
-        let store = home.open(options()).await;
+        let store = backend.open(options()).await;
         assert!(store.revision() >= newest, "{engine}");
         let object = store.get(&a).expect("the object exists");
         assert_eq!((object.revision, object.created), (a2, a1), "{engine}");
@@ -539,7 +645,7 @@ async fn what_was_written_is_there_when_the_store_is_opened_again() {
             "{engine}"
         );
         let before = store.revision();
-        assert!(created(&store, &c, "1").await > before, "{engine}");
+        assert!(commit_create(&store, &c, "1").await > before, "{engine}");
         store.close().await.expect("closed");
     }
 }
@@ -548,9 +654,16 @@ async fn what_was_written_is_there_when_the_store_is_opened_again() {
 async fn many_writers_of_one_object_lose_no_write() {
     const WRITERS: usize = 8;
     const WRITES: u64 = 25;
-    for (engine, Opened { store, home: _home }) in engines(options()).await {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options()).await
+    {
         let counter = key("n", "counter");
-        created(&store, &counter, "0").await;
+        commit_create(&store, &counter, "0").await;
         let (_, mut watch) = store.list_and_watch(&all());
         let writers = (0..WRITERS).map(|_| {
             let (store, counter) = (store.clone(), counter.clone());
@@ -580,23 +693,30 @@ async fn many_writers_of_one_object_lose_no_write() {
 }
 
 #[tokio::test]
-async fn a_body_without_a_place_for_its_revision_is_refused() {
-    for (engine, Opened { store, home: _home }) in engines(options()).await {
+async fn a_body_with_an_invalid_revision_offset_is_rejected() {
+    for (
+        engine,
+        TestStore {
+            store,
+            backend: _home,
+        },
+    ) in engines(options()).await
+    {
         let a = key("n", "a");
-        let at = created(&store, &a, "1").await;
+        let at = commit_create(&store, &a, "1").await;
         for version_at in [0, 3, 10_000] {
-            let mut unsound = body("a", "2");
-            unsound.version_at = version_at;
+            let mut invalid = body("a", "2");
+            invalid.version_at = version_at;
             let write = evenkeel_store::Write {
                 key: a.clone(),
                 precondition: Precondition::At(at),
-                change: evenkeel_store::Change::Put(unsound.clone()),
+                change: evenkeel_store::Change::Put(invalid.clone()),
             };
             assert!(
                 store.commit(vec![write]).await.is_err(),
                 "{engine} {version_at}"
             );
-            assert!(store.renew(&a, unsound).is_err(), "{engine} {version_at}");
+            assert!(store.renew(&a, invalid).is_err(), "{engine} {version_at}");
         }
         assert_eq!(store.revision(), at, "{engine}");
     }

@@ -17,7 +17,7 @@ async fn open(dir: &Path) -> Store {
 }
 
 /// Simulates a crash by opening a copy of the live store file.
-async fn crashed(dir: &Path) -> (tempfile::TempDir, Store) {
+async fn open_crash_copy(dir: &Path) -> (tempfile::TempDir, Store) {
     let copy = tempfile::tempdir().expect("a directory");
     std::fs::copy(dir.join(FILE), copy.path().join(FILE)).expect("a copy");
     let store = open(copy.path()).await;
@@ -25,20 +25,20 @@ async fn crashed(dir: &Path) -> (tempfile::TempDir, Store) {
 }
 
 #[tokio::test]
-async fn what_was_acknowledged_is_there_after_a_crash() {
+async fn acknowledged_writes_survive_a_crash() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = open(dir.path()).await;
     let (a, b) = (key("n", "a"), key("n", "b"));
-    let a1 = created(&store, &a, "1").await;
+    let a1 = commit_create(&store, &a, "1").await;
     let a2 = commit_one(&store, update(&a, a1, "2")).await;
-    let b1 = created(&store, &b, "1").await;
+    let b1 = commit_create(&store, &b, "1").await;
     store
         .set_state("heard", Bytes::from_static(b"then"))
         .await
         .expect("stored");
     let newest = commit_one(&store, delete(&b, b1)).await;
 
-    let (_copy, after) = crashed(dir.path()).await;
+    let (_copy, after) = open_crash_copy(dir.path()).await;
     let object = after.get(&a).expect("it exists");
     assert_eq!((object.revision, object.created), (a2, a1));
     assert_eq!(object.json, store.get(&a).expect("it exists").json);
@@ -49,7 +49,7 @@ async fn what_was_acknowledged_is_there_after_a_crash() {
         newest,
         "the deletion was the newest write"
     );
-    assert!(created(&after, &b, "2").await > newest);
+    assert!(commit_create(&after, &b, "2").await > newest);
 }
 
 #[tokio::test]
@@ -62,17 +62,17 @@ async fn watches_resume_across_a_restart() {
         key("n", "brief"),
         key("n", "again"),
     );
-    let kept1 = created(&store, &kept, "1").await;
-    let gone1 = created(&store, &gone, "1").await;
-    let again1 = created(&store, &again, "1").await;
+    let kept1 = commit_create(&store, &kept, "1").await;
+    let gone1 = commit_create(&store, &gone, "1").await;
+    let again1 = commit_create(&store, &again, "1").await;
     let seen = store.revision();
     commit_one(&store, update(&kept, kept1, "2")).await;
-    let brief1 = created(&store, &brief, "1").await;
+    let brief1 = commit_create(&store, &brief, "1").await;
     commit_one(&store, delete(&brief, brief1)).await;
     commit_one(&store, delete(&gone, gone1)).await;
     commit_one(&store, delete(&again, again1)).await;
-    created(&store, &again, "2").await;
-    created(&store, &key("n", "new"), "1").await;
+    commit_create(&store, &again, "2").await;
+    commit_create(&store, &key("n", "new"), "1").await;
     store.close().await.expect("closed");
 
     let store = open(dir.path()).await;
@@ -85,11 +85,11 @@ async fn watches_resume_across_a_restart() {
         "Added n/new 1",
     ];
     for text in expected {
-        assert_eq!(told(&next(&mut watch).await), text);
+        assert_eq!(describe_event(&next(&mut watch).await), text);
     }
     assert_eq!(watch.progress(), Some(store.revision()));
-    created(&store, &key("n", "live"), "1").await;
-    assert_eq!(told(&next(&mut watch).await), "Added n/live 1");
+    commit_create(&store, &key("n", "live"), "1").await;
+    assert_eq!(describe_event(&next(&mut watch).await), "Added n/live 1");
 
     let query = ListQuery {
         at: Some(seen),
@@ -99,7 +99,7 @@ async fn watches_resume_across_a_restart() {
 }
 
 #[tokio::test]
-async fn deletions_are_forgotten_on_disk_too_and_then_old_watches_expire() {
+async fn deletions_are_compacted_on_disk_and_old_watches_expire() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut options = options();
     options.ring_events = 1;
@@ -111,7 +111,7 @@ async fn deletions_are_forgotten_on_disk_too_and_then_old_watches_expire() {
     let start = store.revision();
     for n in 0..5 {
         let key = key("n", &n.to_string());
-        let at = created(&store, &key, "1").await;
+        let at = commit_create(&store, &key, "1").await;
         commit_one(&store, delete(&key, at)).await;
     }
     let oldest = store
@@ -119,11 +119,11 @@ async fn deletions_are_forgotten_on_disk_too_and_then_old_watches_expire() {
         .expect_err("the revision has expired")
         .oldest;
     // The next maintenance tick passes the floor to the engine, and the write after that discards the deletions.
-    let mut at = created(&store, &key("n", "x"), "0").await;
+    let mut at = commit_create(&store, &key("n", "x"), "0").await;
     tokio::time::timeout(Duration::from_secs(10), async {
         loop {
             at = commit_one(&store, update(&key("n", "x"), at, "1")).await;
-            let (_copy, copy) = crashed(dir.path()).await;
+            let (_copy, copy) = open_crash_copy(dir.path()).await;
             if let Err(expired) = copy.watch(&all(), Revision(oldest.0 - 1)) {
                 assert_eq!(expired.oldest, oldest);
                 break;
@@ -135,22 +135,22 @@ async fn deletions_are_forgotten_on_disk_too_and_then_old_watches_expire() {
 }
 
 #[tokio::test]
-async fn a_second_process_is_told_that_the_file_is_in_use() {
+async fn a_second_open_fails_with_locked() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = open(dir.path()).await;
-    let refused = Store::open(dir.path(), options())
+    let rejected = Store::open(dir.path(), options())
         .await
         .expect_err("locked");
-    assert!(matches!(refused, OpenError::Locked { .. }), "{refused}");
+    assert!(matches!(rejected, OpenError::Locked { .. }), "{rejected}");
     store.close().await.expect("closed");
     open(dir.path()).await;
 }
 
-type Spoil = Box<dyn Fn(&Path)>;
+type Corruptor = Box<dyn Fn(&Path)>;
 
 #[tokio::test]
-async fn files_that_are_not_ours_are_refused_and_left_alone() {
-    let redb_of_another = |path: &Path| {
+async fn foreign_files_are_rejected_and_not_modified() {
+    let foreign_database = |path: &Path| {
         let database = redb::Database::create(path).expect("a database");
         let transaction = database.begin_write().expect("a transaction");
         let table: redb::TableDefinition<'_, &str, &str> = redb::TableDefinition::new("songs");
@@ -170,7 +170,7 @@ async fn files_that_are_not_ours_are_refused_and_left_alone() {
     };
     let replace =
         |content: &'static [u8]| move |path: &Path| std::fs::write(path, content).expect("written");
-    let table: [(&str, Spoil, &str); 4] = [
+    let table: [(&str, Corruptor, &str); 4] = [
         ("empty", Box::new(replace(b"")), "the file is empty"),
         (
             "text",
@@ -181,7 +181,7 @@ async fn files_that_are_not_ours_are_refused_and_left_alone() {
             "another program's",
             Box::new(move |path| {
                 std::fs::remove_file(path).expect("removed");
-                redb_of_another(path);
+                foreign_database(path);
             }),
             "the database belongs to another program",
         ),
@@ -191,14 +191,14 @@ async fn files_that_are_not_ours_are_refused_and_left_alone() {
             "has format 7, but this version supports format 1",
         ),
     ];
-    for (name, spoil, expected) in table {
+    for (name, corrupt, expected) in table {
         let dir = tempfile::tempdir().expect("a directory");
         open(dir.path()).await.close().await.expect("closed");
         let path = dir.path().join(FILE);
-        spoil(&path);
+        corrupt(&path);
         let before = std::fs::read(&path).expect("it exists");
-        let refused = Store::open(dir.path(), options()).await.expect_err(name);
-        let text = refused.to_string();
+        let rejected = Store::open(dir.path(), options()).await.expect_err(name);
+        let text = rejected.to_string();
         assert!(text.contains(expected), "{name}: {text}");
         assert!(text.contains(&path.display().to_string()), "{name}: {text}");
         assert!(
@@ -210,31 +210,31 @@ async fn files_that_are_not_ours_are_refused_and_left_alone() {
 
 /// A file that is truncated or corrupted at any offset must either be rejected or still contain every acknowledged write.
 #[tokio::test]
-async fn torn_and_altered_files_are_refused_or_whole() {
+async fn truncated_and_corrupted_files_are_rejected_or_intact() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = open(dir.path()).await;
     let text = "x".repeat(3000);
     for n in 0..40 {
-        created(&store, &key("n", &format!("{n:02}")), &text).await;
+        commit_create(&store, &key("n", &format!("{n:02}")), &text).await;
     }
     store.close().await.expect("closed");
-    let whole = std::fs::read(dir.path().join(FILE)).expect("read");
-    let cuts = (1..8).map(|eighth| whole.len() * eighth / 8);
-    let torn = cuts.map(|len| (format!("cut at {len}"), whole[..len].to_vec()));
+    let intact = std::fs::read(dir.path().join(FILE)).expect("read");
+    let cuts = (1..8).map(|eighth| intact.len() * eighth / 8);
+    let torn = cuts.map(|len| (format!("cut at {len}"), intact[..len].to_vec()));
     let altered = (0..60).map(|step| {
-        let at = whole.len() * step / 60 + step * 37 % 4096;
-        let at = at.min(whole.len() - 1);
-        let mut bytes = whole.clone();
+        let at = intact.len() * step / 60 + step * 37 % 4096;
+        let at = at.min(intact.len() - 1);
+        let mut bytes = intact.clone();
         bytes[at] ^= 0x41;
         (format!("altered at {at}"), bytes)
     });
-    let (mut refused, mut total) = (0, 0);
+    let (mut rejected, mut total) = (0, 0);
     for (name, bytes) in torn.chain(altered) {
         total += 1;
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(dir.path().join(FILE), bytes).expect("written");
         match Store::open(dir.path(), options()).await {
-            Err(OpenError::Damaged { .. } | OpenError::Foreign { .. }) => refused += 1,
+            Err(OpenError::Damaged { .. } | OpenError::Foreign { .. }) => rejected += 1,
             Err(other) => panic!("{name}: {other}"),
             Ok(store) => {
                 let listing = store
@@ -247,35 +247,35 @@ async fn torn_and_altered_files_are_refused_or_whole() {
         }
     }
     assert!(
-        refused * 2 > total,
-        "{refused} of {total} were found damaged"
+        rejected * 2 > total,
+        "{rejected} of {total} were found damaged"
     );
 }
 
 #[cfg(unix)]
 #[tokio::test]
-async fn a_directory_that_cannot_be_written_is_told() {
+async fn an_unwritable_directory_is_named_in_the_error() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("file");
     std::fs::write(&file, "").expect("written");
     // Put a file where the directory should be. Unlike missing permissions, this also fails for root.
-    let refused = Store::open(&file.join("data"), options())
+    let rejected = Store::open(&file.join("data"), options())
         .await
         .expect_err("refused");
     assert!(
-        refused.to_string().contains(&file.display().to_string()),
-        "{refused}"
+        rejected.to_string().contains(&file.display().to_string()),
+        "{rejected}"
     );
 }
 
 #[tokio::test]
-async fn a_backup_is_made_while_serving_and_restored_ahead() {
+async fn an_online_backup_restores_with_a_revision_bump() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = open(&dir.path().join("data")).await;
     let writes = (0..1100).map(|n| create(&key("n", &format!("{n:04}")), "1"));
     store.commit(writes.collect()).await.expect("created");
     let lease = lease("m1");
-    created(&store, &lease, "0").await;
+    commit_create(&store, &lease, "0").await;
     store.renew(&lease, body("m1", "renewed")).expect("renewed");
     store
         .set_state("s", Bytes::from_static(b"kept"))
@@ -285,7 +285,7 @@ async fn a_backup_is_made_while_serving_and_restored_ahead() {
         let store = store.clone();
         async move {
             for n in 0..200 {
-                created(&store, &key("later", &n.to_string()), "1").await;
+                commit_create(&store, &key("later", &n.to_string()), "1").await;
             }
         }
     });
@@ -303,12 +303,12 @@ async fn a_backup_is_made_while_serving_and_restored_ahead() {
     let target = dir.path().join("restored");
     std::fs::create_dir(&target).expect("made");
     std::fs::write(target.join("store.redb.restoring"), "half").expect("written");
-    let refused = Store::open(&target, options()).await.expect_err("no store");
-    assert!(refused.to_string().contains("interrupted"), "{refused}");
+    let rejected = Store::open(&target, options()).await.expect_err("no store");
+    assert!(rejected.to_string().contains("interrupted"), "{rejected}");
     let restored = restore(&backup, &target).expect("restored");
     assert_eq!(restored.revision, Revision(at.0 + REVISION_GAP));
-    let refused = restore(&backup, &target).expect_err("not empty");
-    assert!(matches!(refused, OpenError::NotEmpty { .. }), "{refused}");
+    let rejected = restore(&backup, &target).expect_err("not empty");
+    assert!(matches!(rejected, OpenError::NotEmpty { .. }), "{rejected}");
 
     let after = open(&target).await;
     assert_eq!(after.revision(), restored.revision);
@@ -333,7 +333,7 @@ async fn a_backup_is_made_while_serving_and_restored_ahead() {
             "revision {revision} predates the restore and must be expired"
         );
     }
-    let written = created(&after, &key("n", "new"), "1").await;
+    let written = commit_create(&after, &key("n", "new"), "1").await;
     assert!(written > restored.revision);
 }
 
@@ -342,7 +342,7 @@ async fn a_damaged_backup_leaves_the_directory_empty() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = open(&dir.path().join("data")).await;
     for n in 0..40 {
-        created(&store, &key("n", &n.to_string()), &"x".repeat(3000)).await;
+        commit_create(&store, &key("n", &n.to_string()), &"x".repeat(3000)).await;
     }
     let backup = dir.path().join("backup");
     store.backup(&backup).await.expect("a backup");
@@ -355,9 +355,9 @@ async fn a_damaged_backup_leaves_the_directory_empty() {
     bytes[at] = b'y';
     std::fs::write(&backup, bytes).expect("written");
     let target = dir.path().join("restored");
-    let refused = restore(&backup, &target).expect_err("damaged");
-    assert!(matches!(refused, OpenError::Damaged { .. }), "{refused}");
-    assert!(refused.to_string().contains("backup"), "{refused}");
+    let rejected = restore(&backup, &target).expect_err("damaged");
+    assert!(matches!(rejected, OpenError::Damaged { .. }), "{rejected}");
+    assert!(rejected.to_string().contains("backup"), "{rejected}");
     assert_eq!(std::fs::read_dir(&target).expect("a directory").count(), 0);
 }
 
@@ -369,7 +369,7 @@ fn paused_options() -> StoreOptions {
 }
 
 #[tokio::test(start_paused = true)]
-async fn renewals_are_checkpointed_in_chunks_and_only_at_their_time() {
+async fn renewals_are_checkpointed_in_chunks_after_the_interval() {
     let dir = tempfile::tempdir().expect("a directory");
     // The paused clock auto-advances while the writer thread works, so only the time since opening is reliable.
     let opened = tokio::time::Instant::now();
@@ -412,17 +412,17 @@ async fn renewals_are_checkpointed_in_chunks_and_only_at_their_time() {
         "{more} commits in {commits} steps"
     );
 
-    let (_copy, after) = crashed(dir.path()).await;
+    let (_copy, after) = open_crash_copy(dir.path()).await;
     assert_eq!(value(&after.get(&leases[7]).expect("it exists").json), "3");
     assert_eq!(after.revision(), store.revision());
 }
 
 #[tokio::test]
-async fn closing_puts_renewals_on_disk() {
+async fn close_flushes_renewals() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = open(dir.path()).await;
     let lease = lease("m1");
-    let at = created(&store, &lease, "0").await;
+    let at = commit_create(&store, &lease, "0").await;
     store.renew(&lease, body("m1", "1")).expect("renewed");
     store.close().await.expect("closed");
     assert!(store.renew(&lease, body("m1", "2")).is_err());
@@ -440,7 +440,7 @@ async fn waiting_writes_share_commits() {
         let store = store.clone();
         tokio::spawn(async move {
             for n in 0..10 {
-                created(&store, &key("n", &format!("{writer}-{n}")), "1").await;
+                commit_create(&store, &key("n", &format!("{writer}-{n}")), "1").await;
             }
         })
     });
@@ -454,7 +454,7 @@ async fn waiting_writes_share_commits() {
 }
 
 #[tokio::test]
-async fn more_than_may_wait_is_refused() {
+async fn writes_beyond_the_queue_limit_fail_with_busy() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut options = options();
     options.max_pending_writes = 4;
@@ -479,7 +479,7 @@ async fn more_than_may_wait_is_refused() {
 }
 
 #[tokio::test]
-async fn events_come_in_the_order_of_revisions_whoever_writes() {
+async fn events_of_concurrent_writers_arrive_in_revision_order() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = open(dir.path()).await;
     let (_, mut watch) = store.list_and_watch(&all());
@@ -488,7 +488,7 @@ async fn events_come_in_the_order_of_revisions_whoever_writes() {
             let store = store.clone();
             tokio::spawn(async move {
                 let key = key(&format!("n{writer}"), "x");
-                let mut at = created(&store, &key, "0").await;
+                let mut at = commit_create(&store, &key, "0").await;
                 for n in 1..20 {
                     at = commit_one(&store, update(&key, at, &n.to_string())).await;
                 }

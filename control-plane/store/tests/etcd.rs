@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use evenkeel_store::{
     CommitError, Key, ListQuery, OpenError, Resource, Store,
-    engine::etcd::{EtcdOptions, Login, Retention},
+    engine::etcd::{EtcdCredentials, EtcdOptions, Retention},
 };
 
 use crate::common::{
-    etcd::{Etcd, Proxy, free, open, options_for, recovered, shared},
+    etcd::{Etcd, Proxy, free_address, open, options_for, shared, wait_until_writable},
     *,
 };
 
@@ -22,15 +22,15 @@ async fn caught_up(store: &Store, with: &Store) {
 }
 
 #[tokio::test]
-async fn stores_on_one_prefix_see_each_others_writes_and_refuse_what_is_stale() {
+async fn replicas_see_each_others_writes_and_reject_stale_ones() {
     let address = shared();
     let etcd = options_for(address);
     let [one, two] = [open(&etcd, &options()).await, open(&etcd, &options()).await];
     let elsewhere = open(&options_for(address), &options()).await;
     let a = key("n", "a");
     let (_, mut watch) = two.list_and_watch(&all());
-    let a1 = created(&one, &a, "1").await;
-    assert_eq!(told(&next(&mut watch).await), "Added n/a 1");
+    let a1 = commit_create(&one, &a, "1").await;
+    assert_eq!(describe_event(&next(&mut watch).await), "Added n/a 1");
     let a2 = commit_one(&two, update(&a, a1, "2")).await;
     // A conflict reports the current object, even if this replica's watch had not delivered it yet.
     match one.commit(vec![update(&a, a1, "3")]).await {
@@ -42,8 +42,8 @@ async fn stores_on_one_prefix_see_each_others_writes_and_refuse_what_is_stale() 
     }
     assert!(one.commit(vec![create(&a, "4")]).await.is_err());
     commit_one(&one, delete(&a, a2)).await;
-    assert_eq!(told(&next(&mut watch).await), "Modified n/a 2");
-    assert_eq!(told(&next(&mut watch).await), "Deleted n/a 2");
+    assert_eq!(describe_event(&next(&mut watch).await), "Modified n/a 2");
+    assert_eq!(describe_event(&next(&mut watch).await), "Deleted n/a 2");
     assert!(two.get(&a).is_none());
     assert!(
         elsewhere
@@ -58,18 +58,18 @@ async fn stores_on_one_prefix_see_each_others_writes_and_refuse_what_is_stale() 
 async fn a_renewal_writes_nothing_to_etcd() {
     let address = shared();
     let etcd = options_for(address);
-    let mut often = options();
-    often.checkpoint_interval = Duration::from_millis(1);
-    let store = open(&etcd, &often).await;
+    let mut frequent_checkpoints = options();
+    frequent_checkpoints.checkpoint_interval = Duration::from_millis(1);
+    let store = open(&etcd, &frequent_checkpoints).await;
     let lease = lease("m1");
-    let at = created(&store, &lease, "0").await;
+    let at = commit_create(&store, &lease, "0").await;
     for n in 1..=20 {
         store
             .renew(&lease, body("m1", &n.to_string()))
             .expect("renewed");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
-    let next = created(&store, &key("n", "a"), "1").await;
+    let next = commit_create(&store, &key("n", "a"), "1").await;
     let (before, after) = (at.0, next.0);
     assert_eq!(after, before + 1, "twenty renewals made no revision");
     store.close().await.expect("closed");
@@ -81,10 +81,10 @@ async fn a_renewal_writes_nothing_to_etcd() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_that_were_compacted_away_unseen_are_told_all_the_same() {
+async fn a_relist_after_compaction_delivers_missed_changes() {
     let address = shared();
     let direct = options_for(address);
-    let proxy = Proxy::before(address);
+    let proxy = Proxy::start(address);
     let through = EtcdOptions {
         endpoints: vec![format!("http://{}", proxy.address)],
         ..direct.clone()
@@ -94,9 +94,9 @@ async fn changes_that_were_compacted_away_unseen_are_told_all_the_same() {
         open(&through, &options()).await,
     );
     let (kept, changed, gone) = (key("n", "kept"), key("n", "changed"), key("n", "gone"));
-    created(&near, &kept, "1").await;
-    let changed1 = created(&near, &changed, "1").await;
-    let gone1 = created(&near, &gone, "1").await;
+    commit_create(&near, &kept, "1").await;
+    let changed1 = commit_create(&near, &changed, "1").await;
+    let gone1 = commit_create(&near, &gone, "1").await;
     caught_up(&far, &near).await;
     let seen = far.revision();
     let mut watch = far.watch(&all(), seen).expect("a watch");
@@ -104,7 +104,7 @@ async fn changes_that_were_compacted_away_unseen_are_told_all_the_same() {
     proxy.set_down(true);
     commit_one(&near, update(&changed, changed1, "2")).await;
     commit_one(&near, delete(&gone, gone1)).await;
-    created(&near, &key("n", "new"), "1").await;
+    commit_create(&near, &key("n", "new"), "1").await;
     assert!(matches!(
         far.commit(vec![create(&key("n", "x"), "1")]).await,
         Err(CommitError::Unavailable(_))
@@ -120,9 +120,9 @@ async fn changes_that_were_compacted_away_unseen_are_told_all_the_same() {
     proxy.set_down(false);
 
     for text in ["Modified n/changed 2", "Added n/new 1", "Deleted n/gone 1"] {
-        assert_eq!(told(&next(&mut watch).await), text);
+        assert_eq!(describe_event(&next(&mut watch).await), text);
     }
-    recovered(&far).await;
+    wait_until_writable(&far).await;
     let paths = |store: &Store| -> Vec<_> {
         let listing = store.list(&all(), &ListQuery::default(), &|_| true);
         let objects = listing.expect("a list at the current revision").objects;
@@ -136,8 +136,8 @@ async fn changes_that_were_compacted_away_unseen_are_told_all_the_same() {
         far.watch(&all(), seen).is_err(),
         "history before the relist is expired"
     );
-    created(&far, &key("n", "after"), "1").await;
-    assert_eq!(told(&next(&mut watch).await), "Added n/after 1");
+    commit_create(&far, &key("n", "after"), "1").await;
+    assert_eq!(describe_event(&next(&mut watch).await), "Added n/after 1");
 }
 
 struct Etcdctl(std::net::SocketAddr);
@@ -164,7 +164,7 @@ impl Etcdctl {
 }
 
 /// Returns the options with a short deadline, for calls that are expected to fail on every retry.
-fn impatient(etcd: &EtcdOptions) -> EtcdOptions {
+fn with_short_deadline(etcd: &EtcdOptions) -> EtcdOptions {
     EtcdOptions {
         deadline: Duration::from_secs(1),
         ..etcd.clone()
@@ -177,8 +177,9 @@ async fn a_store_opens_at_the_first_try_while_some_members_are_down() {
     let address = shared();
     let mut etcd = options_for(address);
     open(&etcd, &options()).await;
-    etcd.endpoints
-        .extend([free(), free()].map(|nobody| format!("http://{nobody}")));
+    etcd.endpoints.extend(
+        [free_address(), free_address()].map(|dead_address| format!("http://{dead_address}")),
+    );
     // The client picks its first endpoint at random.
     for _ in 0..10 {
         Store::open_etcd(&etcd, options()).await.expect("opened");
@@ -186,12 +187,12 @@ async fn a_store_opens_at_the_first_try_while_some_members_are_down() {
 }
 
 #[tokio::test]
-async fn an_etcd_that_is_not_there_is_told_and_another_endpoint_is_used() {
+async fn an_unreachable_endpoint_is_reported_or_skipped() {
     let address = shared();
-    let nobody = free();
+    let dead_address = free_address();
     let mut etcd = options_for(address);
-    etcd.endpoints = vec![format!("http://{nobody}")];
-    match Store::open_etcd(&impatient(&etcd), options()).await {
+    etcd.endpoints = vec![format!("http://{dead_address}")];
+    match Store::open_etcd(&with_short_deadline(&etcd), options()).await {
         Err(OpenError::Etcd { endpoints, reason }) => {
             assert_eq!(endpoints, etcd.endpoints[0]);
             assert!(!reason.is_empty());
@@ -199,25 +200,25 @@ async fn an_etcd_that_is_not_there_is_told_and_another_endpoint_is_used() {
         other => panic!("{other:?}"),
     }
     etcd.endpoints = vec![
-        format!("http://{nobody}"),
+        format!("http://{dead_address}"),
         format!("http://{address}"),
-        format!("http://{}", free()),
+        format!("http://{}", free_address()),
     ];
     // The client may start with a dead endpoint. It switches to the next one after a single failure.
     let store = open(&etcd, &options()).await;
-    recovered(&store).await;
-    created(&store, &key("n", "a"), "1").await;
+    wait_until_writable(&store).await;
+    commit_create(&store, &key("n", "a"), "1").await;
 }
 
 #[tokio::test]
-async fn a_user_is_named_to_etcd_and_its_token_renewed() {
+async fn the_client_authenticates_and_refreshes_its_token() {
     let own = Etcd::start();
     let mut etcd = options_for(own.address);
     let store = open(&etcd, &options()).await;
     store.close().await.expect("closed");
     own.ctl(&["user", "add", "root:secret"]);
     own.ctl(&["auth", "enable"]);
-    let login = |password: &str| Login {
+    let login = |password: &str| EtcdCredentials {
         user: "root".into(),
         password: password.into(),
     };
@@ -227,33 +228,33 @@ async fn a_user_is_named_to_etcd_and_its_token_renewed() {
     }
     etcd.login = Some(login("secret"));
     let store = open(&etcd, &options()).await;
-    let at = created(&store, &key("n", "a"), "1").await;
+    let at = commit_create(&store, &key("n", "a"), "1").await;
     // Changing the users invalidates every auth token.
     own.ctl(&["--user=root:secret", "user", "add", "other:secret"]);
     commit_one(&store, update(&key("n", "a"), at, "2")).await;
 }
 
 #[tokio::test]
-async fn what_is_no_object_and_what_has_another_format_is_refused() {
+async fn invalid_values_and_unsupported_formats_are_rejected() {
     let own = Etcd::start();
     let etcd = options_for(own.address);
     let store = open(&etcd, &options()).await;
     let pod = Key::new(Resource::new("", "pods"), Some("n"), "a");
-    created(&store, &pod, "1").await;
-    let place = format!("/{}/objects/core/pods/n/b", etcd.prefix);
-    own.ctl(&["put", &place, "nonsense"]);
-    created(&store, &key("n", "c"), "1").await;
+    commit_create(&store, &pod, "1").await;
+    let etcd_key = format!("/{}/objects/core/pods/n/b", etcd.prefix);
+    own.ctl(&["put", &etcd_key, "nonsense"]);
+    commit_create(&store, &key("n", "c"), "1").await;
     assert!(
         store.get(&key("n", "b")).is_none(),
         "a running store ignores the invalid value"
     );
     store.close().await.expect("closed");
-    let place_of_format = format!("/{}/format", etcd.prefix);
-    for (place, value, expected) in [
-        (&place_of_format, "2", "has format 2"),
-        (&place_of_format, "1", place.as_str()),
+    let format_key = format!("/{}/format", etcd.prefix);
+    for (etcd_key, value, expected) in [
+        (&format_key, "2", "has format 2"),
+        (&format_key, "1", etcd_key.as_str()),
     ] {
-        own.ctl(&["put", place, value]);
+        own.ctl(&["put", etcd_key, value]);
         match Store::open_etcd(&etcd, options()).await {
             Err(OpenError::Etcd { reason, .. }) => assert!(reason.contains(expected), "{reason}"),
             other => panic!("{other:?}"),
@@ -262,7 +263,7 @@ async fn what_is_no_object_and_what_has_another_format_is_refused() {
 }
 
 #[tokio::test]
-async fn bad_options_are_refused() {
+async fn invalid_options_are_rejected() {
     for (endpoints, ca, expected) in [
         (vec![], None, "no endpoint"),
         (vec!["http://a b:1".to_owned()], None, "http://a b:1"),
@@ -282,15 +283,15 @@ async fn bad_options_are_refused() {
 }
 
 #[tokio::test]
-async fn a_full_etcd_refuses_writes_and_goes_on_reading() {
+async fn a_full_etcd_rejects_writes_and_still_serves_reads() {
     let own = Etcd::start_with("http", &["--quota-backend-bytes", "1048576"]);
     let reader = open(&options_for(own.address), &options()).await;
     let full = options_for(own.address);
     let store = open(&full, &options()).await;
     let a = key("n", "a");
-    let mut at = created(&store, &a, "1").await;
+    let mut at = commit_create(&store, &a, "1").await;
     let large = "x".repeat(200_000);
-    let refused = loop {
+    let rejection = loop {
         match store.commit(vec![update(&a, at, &large)]).await {
             Ok(objects) => at = objects[0].revision,
             Err(error) => break error,
@@ -300,7 +301,7 @@ async fn a_full_etcd_refuses_writes_and_goes_on_reading() {
             "the 1 MiB quota must be exceeded within 1,000 writes"
         );
     };
-    match refused {
+    match rejection {
         CommitError::Unavailable(why) => assert!(why.contains("space exceeded"), "{why}"),
         other => panic!("{other:?}"),
     }
@@ -317,7 +318,7 @@ async fn a_full_etcd_refuses_writes_and_goes_on_reading() {
 
 /// Compaction must also trigger on bytes written, or a busy fleet exhausts etcd's quota between two timed compactions.
 #[tokio::test]
-async fn many_times_the_quota_can_be_written_before_compaction_is_due_by_time() {
+async fn compaction_by_bytes_keeps_etcd_under_its_quota() {
     let own = Etcd::start_with("http", &["--quota-backend-bytes", "33554432"]);
     let mut etcd = options_for(own.address);
     etcd.compaction = Some(Retention {
@@ -326,18 +327,18 @@ async fn many_times_the_quota_can_be_written_before_compaction_is_due_by_time() 
     });
     let store = open(&etcd, &options()).await;
     let (a, large) = (key("n", "a"), "x".repeat(100_000));
-    let mut at = created(&store, &a, "1").await;
+    let mut at = commit_create(&store, &a, "1").await;
     for _ in 0..1_000 {
         at = commit_one(&store, update(&a, at, &large)).await;
     }
 }
 
 #[tokio::test]
-async fn a_body_larger_than_etcd_takes_is_refused_and_nothing_else_is() {
+async fn an_oversized_body_is_rejected_without_failing_the_store() {
     let address = shared();
     let store = open(&options_for(address), &options()).await;
     let a = key("n", "a");
-    let at = created(&store, &a, "1").await;
+    let at = commit_create(&store, &a, "1").await;
     // etcd itself rejects the first size, and its gRPC layer rejects the second.
     for bytes in [1_800_000, 2 << 20] {
         match store.commit(vec![update(&a, at, &"x".repeat(bytes))]).await {
@@ -350,12 +351,12 @@ async fn a_body_larger_than_etcd_takes_is_refused_and_nothing_else_is() {
 }
 
 /// A certificate and its private key, in PEM.
-struct Signed {
+struct CertifiedKey {
     certificate: String,
     key: String,
 }
 
-fn signed(issuer: &rcgen::Issuer<'_, rcgen::KeyPair>, names: &[&str]) -> Signed {
+fn issue_certificate(issuer: &rcgen::Issuer<'_, rcgen::KeyPair>, names: &[&str]) -> CertifiedKey {
     let names: Vec<_> = names.iter().map(|name| (*name).to_owned()).collect();
     let mut params = rcgen::CertificateParams::new(names).expect("names");
     params.extended_key_usages = vec![
@@ -364,24 +365,24 @@ fn signed(issuer: &rcgen::Issuer<'_, rcgen::KeyPair>, names: &[&str]) -> Signed 
     ];
     let key = rcgen::KeyPair::generate().expect("a key");
     let certificate = params.signed_by(&key, issuer).expect("a certificate");
-    Signed {
+    CertifiedKey {
         certificate: certificate.pem(),
         key: key.serialize_pem(),
     }
 }
 
 #[tokio::test]
-async fn both_sides_show_certificates_and_refuse_strangers() {
-    let key_of_authority = rcgen::KeyPair::generate().expect("a key");
-    let mut authority = rcgen::CertificateParams::default();
-    authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let ca = authority
-        .self_signed(&key_of_authority)
+async fn mutual_tls_rejects_untrusted_peers() {
+    let ca_key = rcgen::KeyPair::generate().expect("a key");
+    let mut ca_params = rcgen::CertificateParams::default();
+    ca_params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let ca = ca_params
+        .self_signed(&ca_key)
         .expect("a CA certificate")
         .pem();
-    let issuer = rcgen::Issuer::new(authority, key_of_authority);
-    let server = signed(&issuer, &["localhost", "127.0.0.1"]);
-    let client = signed(&issuer, &["evenkeel"]);
+    let issuer = rcgen::Issuer::new(ca_params, ca_key);
+    let server = issue_certificate(&issuer, &["localhost", "127.0.0.1"]);
+    let client = issue_certificate(&issuer, &["evenkeel"]);
     let dir = tempfile::tempdir().expect("a directory");
     let file = |name: &str, text: &str| {
         let path = dir.path().join(name);
@@ -403,16 +404,19 @@ async fn both_sides_show_certificates_and_refuse_strangers() {
     etcd.ca = Some(ca.into_bytes());
     etcd.identity = Some((client.certificate.into_bytes(), client.key.into_bytes()));
     let store = open(&etcd, &options()).await;
-    created(&store, &key("n", "a"), "1").await;
-    recovered(&store).await;
+    commit_create(&store, &key("n", "a"), "1").await;
+    wait_until_writable(&store).await;
 
-    let mut nameless = etcd.clone();
-    nameless.identity = None;
-    let mut trustless = etcd.clone();
-    trustless.ca = Some(server.certificate.into_bytes());
-    for (what, etcd) in [("no client certificate", nameless), ("wrong CA", trustless)] {
+    let mut no_client_cert = etcd.clone();
+    no_client_cert.identity = None;
+    let mut wrong_ca = etcd.clone();
+    wrong_ca.ca = Some(server.certificate.into_bytes());
+    for (what, etcd) in [
+        ("no client certificate", no_client_cert),
+        ("wrong CA", wrong_ca),
+    ] {
         assert!(
-            Store::open_etcd(&impatient(&etcd), options())
+            Store::open_etcd(&with_short_deadline(&etcd), options())
                 .await
                 .is_err(),
             "{what}"
@@ -422,17 +426,17 @@ async fn both_sides_show_certificates_and_refuse_strangers() {
 
 /// A write that one replica acknowledged must be readable through another replica after a read barrier.
 #[tokio::test]
-async fn a_store_that_has_caught_up_shows_what_others_were_told_is_done() {
+async fn the_read_barrier_shows_writes_of_other_replicas() {
     let address = shared();
     let etcd = options_for(address);
     let [one, two] = [open(&etcd, &options()).await, open(&etcd, &options()).await];
-    let stranger = open(&options_for(address), &options()).await;
+    let other_prefix = open(&options_for(address), &options()).await;
     for number in 0..300 {
         let key = key("n", &format!("k{number}"));
-        created(&one, &key, "1").await;
+        commit_create(&one, &key, "1").await;
         if number % 10 == 0 {
             // Create revisions under another prefix, which this store's watch never reports.
-            created(&stranger, &key, "2").await;
+            commit_create(&other_prefix, &key, "2").await;
         }
         let (first, second) = tokio::join!(two.catch_up(), two.catch_up());
         first.and(second).expect("caught up");
@@ -442,9 +446,9 @@ async fn a_store_that_has_caught_up_shows_what_others_were_told_is_done() {
 
 /// The watch must leave a partitioned member quickly. Waiting for the keepalive would block all writes for up to 15 s.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_falls_silent_is_left_for_another_one() {
+async fn the_client_fails_over_from_an_unresponsive_member() {
     let address = shared();
-    let members = [Proxy::before(address), Proxy::before(address)];
+    let members = [Proxy::start(address), Proxy::start(address)];
     let mut etcd = options_for(address);
     let endpoints = members.iter().map(|member| member.address);
     etcd.endpoints = endpoints.map(|at| format!("http://{at}")).collect();
@@ -452,30 +456,30 @@ async fn a_member_that_falls_silent_is_left_for_another_one() {
     let leadership = store.campaign("me").await;
     // The store uses one of the members. Only that one may fail, because two failures in a row outlast the leader's lease.
     for (number, member) in members.iter().enumerate() {
-        member.set_silent(true);
-        let begun = tokio::time::Instant::now();
+        member.set_paused(true);
+        let started = tokio::time::Instant::now();
         for attempt in 0.. {
             let write = create(&key("n", &format!("a{number}-{attempt}")), "1");
-            let made = store.commit_as(leadership.fence(), vec![write]);
-            let made = tokio::time::timeout(Duration::from_millis(500), made).await;
-            if made.is_ok_and(|made| made.is_ok()) {
+            let result = store.commit_as(leadership.fence(), vec![write]);
+            let result = tokio::time::timeout(Duration::from_millis(500), result).await;
+            if result.is_ok_and(|result| result.is_ok()) {
                 break;
             }
-            let passed = begun.elapsed();
+            let passed = started.elapsed();
             assert!(passed < Duration::from_secs(4), "{number}: {passed:?}");
         }
-        if begun.elapsed() >= Duration::from_millis(500) {
+        if started.elapsed() >= Duration::from_millis(500) {
             return;
         }
-        member.set_silent(false);
+        member.set_paused(false);
     }
     panic!("the store used neither member");
 }
 
 #[tokio::test]
-async fn a_store_that_is_cut_off_says_for_how_long_and_shows_nothing_as_new() {
+async fn a_partitioned_store_reports_the_outage_and_fails_the_read_barrier() {
     let address = shared();
-    let proxy = Proxy::before(address);
+    let proxy = Proxy::start(address);
     let mut etcd = options_for(proxy.address);
     etcd.deadline = Duration::from_millis(200);
     let store = open(&etcd, &options()).await;
@@ -490,6 +494,6 @@ async fn a_store_that_is_cut_off_says_for_how_long_and_shows_nothing_as_new() {
     let _ = store.catch_up().await;
     assert!(store.silence() >= Duration::from_millis(300));
     proxy.set_down(false);
-    recovered(&store).await;
+    wait_until_writable(&store).await;
     assert!(store.silence() < Duration::from_secs(5));
 }

@@ -50,9 +50,9 @@ async fn write_until_killed() {
 async fn write(store: Store, namespace: String) {
     let mut at = store.revision();
     for n in 0.. {
-        let (key, part) = step(&namespace, n);
-        at = match part {
-            0 => created(&store, &key, "created").await,
+        let (key, phase) = step(&namespace, n);
+        at = match phase {
+            0 => commit_create(&store, &key, "created").await,
             1 => commit_one(&store, update(&key, at, "updated")).await,
             _ if n / 3 % 2 == 0 => commit_one(&store, delete(&key, at)).await,
             _ => at,
@@ -87,10 +87,10 @@ fn run_and_kill(
     let mut count = 0;
     for line in out.lines() {
         let line = line.expect("text");
-        let Some(told) = line.strip_prefix("ack ") else {
+        let Some(ack) = line.strip_prefix("ack ") else {
             continue;
         };
-        let words: Vec<_> = told.split(' ').collect();
+        let words: Vec<_> = ack.split(' ').collect();
         // The kill may truncate the last line.
         let [namespace, n, revision] = words[..] else {
             continue;
@@ -139,18 +139,18 @@ async fn acknowledged_writes_survive_kill_9() {
         let mut watch = store
             .watch(&all(), before)
             .expect("the revision is retained");
-        let mut told = 0;
+        let mut added = 0;
         while watch.progress().is_none() {
             let event = next(&mut watch).await;
             assert!(event.revision > before);
-            told += usize::from(event.kind == EventKind::Added);
+            added += usize::from(event.kind == EventKind::Added);
         }
         let listing = store
             .list(&all(), &evenkeel_store::ListQuery::default(), &|object| {
                 object.created > before
             })
             .expect("a listing");
-        assert_eq!(told, listing.objects.len(), "round {round}");
+        assert_eq!(added, listing.objects.len(), "round {round}");
         before = store.revision();
         store.close().await.expect("closed");
     }

@@ -8,10 +8,10 @@ use tokio::time::Instant;
 use crate::common::{homes::engines, *};
 
 /// Polls until `check` returns a value. Panics after 15 s.
-async fn soon<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(15);
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = check() {
             return found;
         }
         assert!(Instant::now() < deadline, "{what}: timed out");
@@ -19,17 +19,17 @@ async fn soon<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
+async fn with_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(20), future)
         .await
         .unwrap_or_else(|_| panic!("{what}: timed out"))
 }
 
 #[tokio::test]
-async fn who_is_alone_leads_at_once_and_decides() {
+async fn a_single_replica_becomes_leader_immediately() {
     for (name, opened) in engines(options()).await {
         let store: &Store = &opened.store;
-        let leadership = in_time(name, store.campaign("me")).await;
+        let leadership = with_timeout(name, store.campaign("me")).await;
         assert_eq!(leadership.fence().is_some(), store.is_shared(), "{name}");
         let written = store
             .commit_as(leadership.fence(), vec![create(&key("n", "a"), "1")])
@@ -42,7 +42,7 @@ async fn who_is_alone_leads_at_once_and_decides() {
         store.post("me", "hello".into()).await.expect(name);
         assert_eq!(store.notices().len(), 1, "{name}");
         leadership.resign().await;
-        in_time(name, store.campaign("me")).await;
+        with_timeout(name, store.campaign("me")).await;
     }
 }
 
@@ -54,60 +54,60 @@ mod shared {
     use crate::common::etcd::{Proxy, open, options_for, shared};
 
     #[tokio::test]
-    async fn one_leads_and_the_next_one_does_as_soon_as_it_resigns() {
+    async fn a_standby_takes_over_when_the_leader_resigns() {
         let address = shared();
         let etcd = options_for(address);
         let [one, two] = [open(&etcd, &options()).await, open(&etcd, &options()).await];
-        let first = in_time("one leads", one.campaign("one")).await;
+        let first = with_timeout("one leads", one.campaign("one")).await;
         {
             let mut second = std::pin::pin!(two.campaign("two"));
             let early = tokio::time::timeout(Duration::from_secs(2), second.as_mut()).await;
             assert!(early.is_err(), "there are two leaders at the same time");
             let fence = first.fence().cloned();
             first.resign().await;
-            let second = in_time("two leads", second).await;
+            let second = with_timeout("two leads", second).await;
             // A write with the former leader's fence is rejected, while its unfenced writes still succeed.
             let late = one.commit_as(fence.as_ref(), vec![create(&key("n", "a"), "1")]);
             assert!(matches!(late.await, Err(CommitError::Unavailable(_))));
-            created(&one, &key("n", "b"), "1").await;
+            commit_create(&one, &key("n", "b"), "1").await;
             let timely = two.commit_as(second.fence(), vec![create(&key("n", "a"), "2")]);
             assert!(timely.await.is_ok());
         }
     }
 
     #[tokio::test]
-    async fn who_is_not_heard_of_is_followed_within_five_seconds_and_changes_nothing_more() {
+    async fn a_partitioned_leader_is_replaced_within_five_seconds_and_fenced() {
         let address = shared();
-        let proxy = Proxy::before(address);
+        let proxy = Proxy::start(address);
         let mut cut_off = options_for(proxy.address);
         let one = open(&cut_off, &options()).await;
         cut_off.endpoints = vec![format!("http://{address}")];
         let two = open(&cut_off, &options()).await;
-        let first = in_time("one leads", one.campaign("one")).await;
+        let first = with_timeout("one leads", one.campaign("one")).await;
         one.post("one", "here".into()).await.expect("posted");
-        soon("the broadcast of replica one arrives", || {
+        eventually("the broadcast of replica one arrives", || {
             two.notices().pop()
         })
         .await;
 
         proxy.set_down(true);
         let cut = Instant::now();
-        let second = in_time("two leads", two.campaign("two")).await;
+        let second = with_timeout("two leads", two.campaign("two")).await;
         assert!(
             cut.elapsed() < Duration::from_secs(5),
             "{:?}",
             cut.elapsed()
         );
-        soon("the broadcast expires", || {
+        eventually("the broadcast expires", || {
             two.notices().is_empty().then_some(())
         })
         .await;
 
         proxy.set_down(false);
-        crate::common::etcd::recovered(&one).await;
+        crate::common::etcd::wait_until_writable(&one).await;
         let late = one.commit_as(first.fence(), vec![create(&key("n", "a"), "1")]);
         assert!(late.await.is_err());
-        in_time("replica one notices the lost leadership", first.lost()).await;
+        with_timeout("replica one notices the lost leadership", first.lost()).await;
         // The fence must also stop a former leader from writing state blobs.
         let late = one.set_state_as(first.fence(), "times", "of one".into());
         assert!(late.await.is_err());
@@ -120,7 +120,7 @@ mod shared {
     }
 
     #[tokio::test]
-    async fn of_two_that_begin_together_one_decides_and_both_know() {
+    async fn concurrent_replicas_agree_on_the_first_state_value() {
         let address = shared();
         let etcd = options_for(address);
         let [one, two] = [open(&etcd, &options()).await, open(&etcd, &options()).await];
@@ -133,17 +133,17 @@ mod shared {
         assert_eq!(one.state("authority"), Some(settled.clone()));
         assert_eq!(two.state("authority"), Some(settled));
         one.set_state("times", "1".into()).await.expect("stored");
-        soon("the state blob of replica one arrives", || {
+        eventually("the state blob of replica one arrives", || {
             two.state("times")
         })
         .await;
         one.post("one", "here".into()).await.expect("posted");
-        soon("the broadcast of replica one arrives", || {
+        eventually("the broadcast of replica one arrives", || {
             two.notices().pop()
         })
         .await;
         one.close().await.expect("closed");
-        soon("closing replica one deletes its broadcast", || {
+        eventually("closing replica one deletes its broadcast", || {
             two.notices().is_empty().then_some(())
         })
         .await;
@@ -152,11 +152,11 @@ mod shared {
 
     /// A replica must recognize its own leader key. Otherwise it stands by while renewing that key's lease, and no replica leads.
     #[tokio::test]
-    async fn who_won_without_hearing_of_it_leads_with_its_next_try() {
+    async fn a_winner_that_missed_the_response_leads_on_retry() {
         let address = shared();
         let store = open(&options_for(address), &options()).await;
-        drop(in_time("it wins", store.campaign("one")).await);
-        let leadership = in_time("it leads", store.campaign("one")).await;
+        drop(with_timeout("it wins", store.campaign("one")).await);
+        let leadership = with_timeout("it leads", store.campaign("one")).await;
         let written = store.commit_as(leadership.fence(), vec![create(&key("n", "a"), "1")]);
         assert!(written.await.is_ok());
     }

@@ -7,7 +7,7 @@ use evenkeel_store::{
 };
 use proptest::prelude::*;
 
-use crate::common::{homes::Home, *};
+use crate::common::{homes::Backend, *};
 
 #[derive(Clone, Debug)]
 enum Op {
@@ -26,13 +26,13 @@ enum Op {
     },
     Renew,
     /// Lists and watches from a past revision. `part` is its position in the history, in 256ths.
-    LookBack {
+    ReadPast {
         part: u8,
     },
     /// Lets the engine discard history that the store cannot serve.
     Compact,
     /// Drops the engine's connections.
-    Cut,
+    DropConnections,
     /// Closes and reopens the store, if the engine is persistent.
     Reopen,
 }
@@ -47,9 +47,9 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
         4 => object.clone().prop_map(|object| Op::Delete { object }),
         2 => (object.clone(), object).prop_map(|(first, second)| Op::Both { first, second }),
         1 => Just(Op::Renew),
-        4 => any::<u8>().prop_map(|part| Op::LookBack { part }),
+        4 => any::<u8>().prop_map(|part| Op::ReadPast { part }),
         1 => Just(Op::Compact),
-        1 => Just(Op::Cut),
+        1 => Just(Op::DropConnections),
         1 => Just(Op::Reopen),
     ];
     prop::collection::vec(op, 1..60)
@@ -120,15 +120,15 @@ async fn write(store: &Store, model: &mut Model, objects: &[(usize, bool)], stal
     let mut steps = Vec::new();
     for (index, (object, deletes)) in objects.iter().enumerate() {
         let key = path(*object);
-        let standing = model.now().get(&*key.path).map(|state| state.revision);
-        let precondition = match (standing, stale) {
+        let current = model.now().get(&*key.path).map(|state| state.revision);
+        let precondition = match (current, stale) {
             (Some(revision), false) => Precondition::At(revision),
             (None, false) | (Some(_), true) => Precondition::Absent,
             (None, true) => Precondition::At(model.revision()),
         };
         let text = format!("{n}-{index}");
         steps.push((key.path.to_string(), *deletes, text.clone()));
-        writes.push(match (*deletes, standing) {
+        writes.push(match (*deletes, current) {
             (true, at) => delete(&key, at.unwrap_or(Revision(1))),
             (false, _) => put(&key, precondition, &text),
         });
@@ -172,7 +172,7 @@ async fn write(store: &Store, model: &mut Model, objects: &[(usize, bool)], stal
 }
 
 /// Drains a watch and applies its events to `states`.
-async fn follow(watch: &mut Watch, states: &mut States) {
+async fn drain_watch(watch: &mut Watch, states: &mut States) {
     let mut last = Revision(0);
     while watch.progress().is_none() {
         let event = next(watch).await;
@@ -197,7 +197,7 @@ async fn follow(watch: &mut Watch, states: &mut States) {
     }
 }
 
-async fn look_back(store: &Store, model: &Model, part: u8, opened: Revision) {
+async fn check_past_revision(store: &Store, model: &Model, part: u8, opened: Revision) {
     let revisions: Vec<_> = model.history.keys().copied().collect();
     let at = revisions[revisions.len() * usize::from(part) / 256];
     // A shared etcd also has revisions of other prefixes, so the store may have been opened after our latest write.
@@ -235,7 +235,7 @@ async fn look_back(store: &Store, model: &Model, part: u8, opened: Revision) {
         match store.watch(&scope, at) {
             Ok(mut watch) => {
                 let mut states = within(model.at(at));
-                follow(&mut watch, &mut states).await;
+                drain_watch(&mut watch, &mut states).await;
                 assert_eq!(states, within(model.now()), "watch from {at}");
             }
             Err(expired) => assert!(at < expired.oldest && !is_newest),
@@ -243,15 +243,15 @@ async fn look_back(store: &Store, model: &Model, part: u8, opened: Revision) {
     }
 }
 
-async fn check(ops: Vec<Op>, home: Home, options: StoreOptions) {
-    let open = async || home.open(options.clone()).await;
+async fn check(ops: Vec<Op>, backend: Backend, options: StoreOptions) {
+    let open = async || backend.open(options.clone()).await;
     let mut store = open().await;
     let lease = lease("m");
-    let mut lease_state = created(&store, &lease, "0").await;
+    let mut lease_state = commit_create(&store, &lease, "0").await;
     let mut model = Model::new(lease_state);
     let mut opened = model.revision();
     let (_, mut live) = store.list_and_watch(&all());
-    let mut heard = States::new();
+    let mut observed = States::new();
     for (n, op) in ops.into_iter().enumerate() {
         match op {
             Op::Write { object, stale } => {
@@ -269,15 +269,15 @@ async fn check(ops: Vec<Op>, home: Home, options: StoreOptions) {
                 assert_eq!(renewed.revision, lease_state);
                 lease_state = renewed.revision;
             }
-            Op::LookBack { part } => look_back(&store, &model, part, opened).await,
+            Op::ReadPast { part } => check_past_revision(&store, &model, part, opened).await,
             Op::Compact => store.compact(),
-            Op::Cut => home.cut(&store).await,
-            Op::Reopen if home.keeps() => {
+            Op::DropConnections => backend.drop_connections(&store).await,
+            Op::Reopen if backend.is_persistent() => {
                 store.close().await.expect("closed");
-                follow_to_end(&mut live, &mut heard).await;
+                assert_watch_ends(&mut live, &mut observed).await;
                 store = open().await;
                 opened = store.revision();
-                if !home.keeps_renewals() {
+                if !backend.persists_renewals() {
                     model.renewals = 0;
                 }
                 live = store
@@ -286,24 +286,24 @@ async fn check(ops: Vec<Op>, home: Home, options: StoreOptions) {
             }
             Op::Reopen => {}
         }
-        follow(&mut live, &mut heard).await;
+        drain_watch(&mut live, &mut observed).await;
         assert_eq!(store.revision(), model.revision().max(opened));
-        assert_eq!(&heard, model.now());
+        assert_eq!(&observed, model.now());
         let listing = store
             .list(&all(), &ListQuery::default(), &|_| true)
             .expect("a list at the current revision");
         assert_eq!(&states(&listing.objects), model.now());
-        let held = store.get(&lease).expect("the object exists");
-        assert_eq!(value(&held.json), model.renewals.to_string());
+        let stored = store.get(&lease).expect("the object exists");
+        assert_eq!(value(&stored.json), model.renewals.to_string());
     }
     store.close().await.expect("closed");
 }
 
 /// Asserts that a drained watch ends without further events when the store closes.
-async fn follow_to_end(watch: &mut Watch, heard: &mut States) {
-    let before = heard.clone();
+async fn assert_watch_ends(watch: &mut Watch, observed: &mut States) {
+    let before = observed.clone();
     assert!(watch.next().await.is_none());
-    assert_eq!(*heard, before);
+    assert_eq!(*observed, before);
 }
 
 fn run(check: impl Future<Output = ()>) {
@@ -314,7 +314,7 @@ fn run(check: impl Future<Output = ()>) {
         .block_on(check);
 }
 
-fn small(ring: usize, deletions: usize) -> StoreOptions {
+fn small_history(ring: usize, deletions: usize) -> StoreOptions {
     let mut options = options();
     options.ring_events = ring;
     options.deletions = deletions;
@@ -326,7 +326,7 @@ proptest! {
 
     #[test]
     fn in_memory(ops in ops(), ring in 1_usize..40, deletions in 1_usize..10) {
-        run(check(ops, Home::Memory, small(ring, deletions)));
+        run(check(ops, Backend::Memory, small_history(ring, deletions)));
     }
 }
 
@@ -335,7 +335,7 @@ proptest! {
 
     #[test]
     fn embedded(ops in ops(), ring in 1_usize..40, deletions in 1_usize..10) {
-        run(check(ops, Home::embedded(), small(ring, deletions)));
+        run(check(ops, Backend::embedded(), small_history(ring, deletions)));
     }
 }
 
@@ -345,8 +345,8 @@ proptest! {
 
     #[test]
     fn etcd(ops in ops(), ring in 1_usize..40, deletions in 1_usize..10) {
-        if let Some(home) = Home::etcd() {
-            run(check(ops, home, small(ring, deletions)));
+        if let Some(home) = Backend::etcd() {
+            run(check(ops, home, small_history(ring, deletions)));
         }
     }
 }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use evenkeel_store::{ListQuery, Listing, Object, Scope, Store};
 
-use crate::common::{all, commit_one, created, delete, key, options, pods, update};
+use crate::common::{all, commit_create, commit_one, delete, key, options, pods, update};
 
 /// More objects than the cache reads per chunk, so that a page spans several chunks.
 const OBJECTS: usize = 1000;
 
-fn tenth(object: &Object) -> bool {
+fn is_every_tenth(object: &Object) -> bool {
     object.key.name().ends_with('0')
 }
 
@@ -19,19 +19,19 @@ fn paths(listing: &Listing) -> Vec<Arc<str>> {
 }
 
 #[tokio::test]
-async fn pages_make_the_whole_of_their_revision() {
+async fn pages_add_up_to_the_full_list_at_their_revision() {
     let store = Store::in_memory(options());
     for number in 0..OBJECTS {
         let namespace = if number % 2 == 0 { "even" } else { "odd" };
-        created(&store, &key(namespace, &format!("o{number:04}")), "1").await;
+        commit_create(&store, &key(namespace, &format!("o{number:04}")), "1").await;
     }
-    let taken: &dyn Fn(&Object) -> bool = &tenth;
+    let selective: &dyn Fn(&Object) -> bool = &is_every_tenth;
     for (scope, filter, counted, limit) in [
-        (all(), taken, false, 7),
+        (all(), selective, false, 7),
         (all(), &|_| true, true, 300),
-        (Scope::namespace(pods(), "even"), taken, false, 49),
+        (Scope::namespace(pods(), "even"), selective, false, 49),
         (Scope::namespace(pods(), "odd"), &|_| true, true, 13),
-        (Scope::namespace(pods(), "odd"), taken, false, 5),
+        (Scope::namespace(pods(), "odd"), selective, false, 5),
     ] {
         let whole = store.list(&scope, &ListQuery::default(), filter).unwrap();
         let mut query = ListQuery {
@@ -53,12 +53,13 @@ async fn pages_make_the_whole_of_their_revision() {
             query.after = Some(last.key.path.to_string());
             query.at = Some(page.revision);
             // Creates, deletes and updates between pages must not show up in later pages.
-            let (come, go) = (format!("p{round}"), format!("o{:04}", OBJECTS - 1 - round));
+            let (new_name, old_name) =
+                (format!("p{round}"), format!("o{:04}", OBJECTS - 1 - round));
             for namespace in ["even", "odd"] {
-                if store.get(&key(namespace, &come)).is_none() {
-                    created(&store, &key(namespace, &come), "1").await;
+                if store.get(&key(namespace, &new_name)).is_none() {
+                    commit_create(&store, &key(namespace, &new_name), "1").await;
                 }
-                if let Some(object) = store.get(&key(namespace, &go)) {
+                if let Some(object) = store.get(&key(namespace, &old_name)) {
                     if round % 2 == 0 {
                         commit_one(&store, delete(&object.key, object.revision)).await;
                     } else {

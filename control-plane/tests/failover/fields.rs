@@ -9,15 +9,15 @@ use serde_json::{Value, json};
 use crate::failover::world::{ROW, World};
 
 /// The evidence that a field is handled.
-enum Fate {
+enum Coverage {
     /// Two policies that differ only in this field have different outcomes.
     Changes(Value, Value),
     /// The effect needs other policies or templates, and is covered by the test with this file and name.
-    Seen(&'static str, &'static str),
+    TestedIn(&'static str, &'static str),
     /// Validation rejects this policy at this path.
-    Refused(Value, &'static str),
+    Rejected(Value, &'static str),
 }
-use Fate::{Changes, Refused, Seen};
+use Coverage::{Changes, Rejected, TestedIn};
 
 const AFFINITY: (&str, &str) = (
     "control-plane/placement/tests/karmada/affinity.rs",
@@ -70,16 +70,16 @@ fn state(label: &str, path: &str) -> Value {
 }
 
 #[expect(clippy::too_many_lines, reason = "a row for each field")]
-fn table() -> Vec<(&'static str, Fate)> {
+fn table() -> Vec<(&'static str, Coverage)> {
     let named = |names: &[&str]| json!({ "clusterNames": names });
     let term = |name: &str, names: &[&str]| json!({"affinityName": name, "clusterNames": names});
     let terms = |terms: Value| placed(&json!({ "clusterAffinities": terms }));
     let third =
         |targets: Value| weights(&json!({"targetCluster": targets, "weight": 3}), &json!({}));
     let everywhere = || placed(&json!({}));
-    let kept = |kept: Value| {
+    let with_fields = |with_fields: Value| {
         let mut spec = placed(&json!({}));
-        for (field, value) in kept.as_object().into_iter().flatten() {
+        for (field, value) in with_fields.as_object().into_iter().flatten() {
             spec[field] = value.clone();
         }
         spec
@@ -90,20 +90,20 @@ fn table() -> Vec<(&'static str, Fate)> {
     vec![
         (
             "resourceSelectors.*",
-            Seen(
+            TestedIn(
                 "control-plane/placement/tests/karmada/policies.rs",
                 "policy_claims_match_karmada",
             ),
         ),
         (
             "association",
-            Refused(json!({"association": true}), "spec.association"),
+            Rejected(json!({"association": true}), "spec.association"),
         ),
         (
             "propagateDeps",
-            Seen(
+            TestedIn(
                 "tests/tests/e2e/placement.rs",
-                "what_a_workload_mentions_goes_along_and_leaves_with_it",
+                "dependencies_are_propagated_only_while_propagate_deps_is_set",
             ),
         ),
         (
@@ -155,23 +155,23 @@ fn table() -> Vec<(&'static str, Fate)> {
         ),
         (
             "placement.clusterAffinities.exclude",
-            Seen(AFFINITY.0, AFFINITY.1),
+            TestedIn(AFFINITY.0, AFFINITY.1),
         ),
         (
             "placement.clusterAffinities.labelSelector",
-            Seen(AFFINITY.0, AFFINITY.1),
+            TestedIn(AFFINITY.0, AFFINITY.1),
         ),
         (
             "placement.clusterAffinities.fieldSelector.*",
-            Seen(AFFINITY.0, AFFINITY.1),
+            TestedIn(AFFINITY.0, AFFINITY.1),
         ),
         (
             "placement.clusterAffinities.overflowAffinities.*",
-            Seen(DECISION, "replicas_are_shared"),
+            TestedIn(DECISION, "replicas_are_shared"),
         ),
         (
             "placement.clusterTolerations.*",
-            Seen(
+            TestedIn(
                 "control-plane/placement/tests/karmada/taints.rs",
                 "taint_filtering_and_eviction_match_karmada",
             ),
@@ -268,7 +268,7 @@ fn table() -> Vec<(&'static str, Fate)> {
         ),
         (
             "placement.workloadAffinity.*",
-            Seen(
+            TestedIn(
                 "control-plane/placement/tests/rules/contention.rs",
                 "workload_affinity_filters_clusters_but_keeps_current_ones",
             ),
@@ -319,61 +319,64 @@ fn table() -> Vec<(&'static str, Fate)> {
         ),
         (
             "placement.topologySpreadConstraints.labelSelector",
-            Seen(
+            TestedIn(
                 "control-plane/placement/tests/spread_vectors.rs",
                 "filter_and_score_match_kube_scheduler",
             ),
         ),
         (
             "placement.topologySpreadConstraints.matchLabelKeys",
-            Seen(CELLS, "match_label_keys_select_the_counted_pods"),
+            TestedIn(CELLS, "match_label_keys_select_the_counted_pods"),
         ),
         (
             "placement.topologySpreadConstraints.nodeAffinityPolicy",
-            Seen(CELLS, "reported_nodes_determine_the_spread"),
+            TestedIn(CELLS, "reported_nodes_determine_the_spread"),
         ),
         (
             "placement.topologySpreadConstraints.nodeTaintsPolicy",
-            Seen(CELLS, "reported_nodes_determine_the_spread"),
+            TestedIn(CELLS, "reported_nodes_determine_the_spread"),
         ),
         (
             "placement.inheritTopologySpreadConstraints",
-            Seen(
+            TestedIn(
                 DECISION,
                 "template_constraints_apply_when_the_policy_inherits_them",
             ),
         ),
         (
             "placement.rebalance",
-            Refused(
+            Rejected(
                 placed(&json!({"rebalance": "OnViolation"})),
                 "spec.placement.rebalance",
             ),
         ),
         (
             "priority",
-            Seen(
+            TestedIn(
                 "control-plane/placement/src/claim.rs",
                 "a_policy_keeps_its_claim_unless_preempted",
             ),
         ),
         (
             "preemption",
-            Seen(
+            TestedIn(
                 "control-plane/placement/src/claim.rs",
                 "a_policy_keeps_its_claim_unless_preempted",
             ),
         ),
         (
             "dependentOverrides",
-            Seen(
+            TestedIn(
                 "tests/tests/e2e/policies.rs",
                 "a_lazy_policy_waits_for_the_template_and_a_dependent_one_for_its_override",
             ),
         ),
         (
             "schedulerName",
-            Changes(everywhere(), kept(json!({"schedulerName": "another"}))),
+            Changes(
+                everywhere(),
+                with_fields(json!({"schedulerName": "another"})),
+            ),
         ),
         (
             "failover.application.decisionConditions.tolerationSeconds",
@@ -388,7 +391,7 @@ fn table() -> Vec<(&'static str, Fate)> {
         ),
         (
             "failover.application.gracePeriodSeconds",
-            Seen(
+            TestedIn(
                 "control-plane/propagation/src/failover/graceful_eviction.rs",
                 "grace_period_counts_from_the_creation_of_the_task",
             ),
@@ -418,12 +421,12 @@ fn table() -> Vec<(&'static str, Fate)> {
             "conflictResolution",
             Changes(
                 everywhere(),
-                kept(json!({"conflictResolution": "Overwrite"})),
+                with_fields(json!({"conflictResolution": "Overwrite"})),
             ),
         ),
         (
             "activationPreference",
-            Seen(
+            TestedIn(
                 PROPAGATION,
                 "a_lazy_policy_takes_effect_with_the_next_change_of_the_template",
             ),
@@ -432,30 +435,32 @@ fn table() -> Vec<(&'static str, Fate)> {
             "suspension.dispatching",
             Changes(
                 everywhere(),
-                kept(json!({"suspension": {"dispatching": true}})),
+                with_fields(json!({"suspension": {"dispatching": true}})),
             ),
         ),
         (
             "suspension.dispatchingOnClusters.clusterNames",
             Changes(
                 everywhere(),
-                kept(json!({"suspension": {"dispatchingOnClusters": {"clusterNames": ["m1"]}}})),
+                with_fields(
+                    json!({"suspension": {"dispatchingOnClusters": {"clusterNames": ["m1"]}}}),
+                ),
             ),
         ),
         (
             "preserveResourcesOnDeletion",
             Changes(
                 everywhere(),
-                kept(json!({"preserveResourcesOnDeletion": true})),
+                with_fields(json!({"preserveResourcesOnDeletion": true})),
             ),
         ),
         (
             "schedulePriority.priorityClassName",
-            Seen(PROPAGATION, "scheduling_waits_for_the_priority_class"),
+            TestedIn(PROPAGATION, "scheduling_waits_for_the_priority_class"),
         ),
         (
             "schedulePriority.priorityClassSource",
-            Refused(
+            Rejected(
                 json!({"schedulePriority": {"priorityClassName": "a", "priorityClassSource": "Mine"}}),
                 "spec.schedulePriority.priorityClassSource",
             ),
@@ -465,7 +470,7 @@ fn table() -> Vec<(&'static str, Fate)> {
 
 /// A field that has no effect in combination with others must not be accepted silently.
 #[test]
-fn fields_that_have_no_effect_together_are_refused_or_warned_of() {
+fn ineffective_field_combinations_are_rejected_or_warned_about() {
     let kinds = evenkeel_kinds::fleet();
     let policies = kinds.iter().find(|kind| kind.kind == "PropagationPolicy");
     let strategy = &policies.expect("it is served").strategy;
@@ -517,7 +522,7 @@ fn fields_that_have_no_effect_together_are_refused_or_warned_of() {
         ),
     ];
     let selector = |api: &str, kind: &str| json!({"apiVersion": api, "kind": kind, "name": "web"});
-    let judged = |spec: Value| {
+    let validate = |spec: Value| {
         let mut policy = json!({"metadata": {"name": "p", "namespace": "shop"}, "spec": spec});
         strategy.default(&mut policy);
         let errors = strategy.validate(&policy).into_iter();
@@ -526,12 +531,12 @@ fn fields_that_have_no_effect_together_are_refused_or_warned_of() {
         let errors: Vec<_> = errors.map(|error| error.path).collect();
         (errors, warnings.map(path).collect::<Vec<_>>())
     };
-    for (placement, refused, warned) in table {
+    for (placement, rejected, warned) in table {
         let selectors = [selector("apps/v1", "Deployment")];
-        let found = judged(json!({"resourceSelectors": selectors, "placement": placement}));
+        let found = validate(json!({"resourceSelectors": selectors, "placement": placement}));
         // A rejected policy need not have warnings.
         let (errors, warnings) = found;
-        assert_eq!(errors, refused, "{placement}");
+        assert_eq!(errors, rejected, "{placement}");
         if errors.is_empty() {
             assert_eq!(warnings, warned, "{placement}");
         }
@@ -541,7 +546,7 @@ fn fields_that_have_no_effect_together_are_refused_or_warned_of() {
         selector("v1", "Namespace"),
         selector("work.karmada.io/v1alpha1", "Work"),
     ];
-    let (errors, warnings) = judged(json!({"resourceSelectors": selectors}));
+    let (errors, warnings) = validate(json!({"resourceSelectors": selectors}));
     assert_eq!(errors, [""; 0]);
     assert_eq!(warnings, ["spec.resourceSelectors[2]"]);
 }
@@ -564,7 +569,7 @@ pub fn leaves(schema: &Value, path: &str, found: &mut BTreeSet<String>) {
 }
 
 #[test]
-fn every_field_is_in_the_table_and_nothing_else() {
+fn the_table_matches_the_schema() {
     let mut left = BTreeSet::new();
     leaves(&PropagationSpec::shape(), "", &mut left);
     for (field, _) in table() {
@@ -587,7 +592,7 @@ fn every_field_is_in_the_table_and_nothing_else() {
 fn outcome(spec: &Value) -> String {
     let mut world = World::new(4, 4, spec);
     let mut seen = Vec::new();
-    let mut look = |world: &World| {
+    let mut record = |world: &World| {
         let binding = world.binding.as_ref().expect("a binding");
         let status = binding.status.as_ref().expect("a status");
         let works = world.works.values().map(|work| {
@@ -612,29 +617,29 @@ fn outcome(spec: &Value) -> String {
             .to_string(),
         );
     };
-    look(&world);
-    world.members[0].cut_until = world.now + 300;
+    record(&world);
+    world.members[0].partitioned_until = world.now + 300;
     for _ in 0..12 {
         world.run(25);
-        look(&world);
+        record(&world);
     }
     for at in [1, 0] {
         world.members[at].broken_until = u64::MAX;
         for _ in 0..8 {
             world.run(20);
-            look(&world);
+            record(&world);
         }
     }
     seen.join("\n")
 }
 
 #[test]
-fn every_field_that_is_accepted_does_something() {
+fn every_accepted_field_has_an_effect() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let kinds = evenkeel_kinds::fleet();
     let policies = kinds.iter().find(|kind| kind.kind == "PropagationPolicy");
     let strategy = &policies.expect("it is served").strategy;
-    let refused = |spec: &Value| -> Vec<String> {
+    let rejected = |spec: &Value| -> Vec<String> {
         let mut policy = json!({"metadata": {"name": "p", "namespace": "shop"}, "spec": spec});
         policy["spec"]["resourceSelectors"] =
             json!([{"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}]);
@@ -642,16 +647,16 @@ fn every_field_that_is_accepted_does_something() {
         let errors = strategy.validate(&policy);
         errors.into_iter().map(|error| error.path).collect()
     };
-    for (field, fate) in table() {
-        match fate {
+    for (field, coverage) in table() {
+        match coverage {
             Changes(without, with) => {
                 for spec in [&without, &with] {
-                    assert_eq!(refused(spec), [""; 0], "{field}: {spec}");
+                    assert_eq!(rejected(spec), [""; 0], "{field}: {spec}");
                 }
                 assert!(outcome(&without) != outcome(&with), "{field} has no effect");
             }
-            Refused(spec, path) => assert_eq!(refused(&spec), [path], "{field}"),
-            Seen(file, test) => {
+            Rejected(spec, path) => assert_eq!(rejected(&spec), [path], "{field}"),
+            TestedIn(file, test) => {
                 let text = std::fs::read_to_string(root.join(file));
                 let text = text.unwrap_or_else(|error| panic!("{file}: {error}"));
                 let name = format!("fn {test}(");

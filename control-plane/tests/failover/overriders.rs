@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use evenkeel_control_plane::controllers::cluster::taints::{Conditions, apply as taint, asked};
+use evenkeel_control_plane::controllers::cluster::taints::{
+    Conditions, apply as taint, requested_changes,
+};
 use evenkeel_placement::{claim::Template, fleet::ClusterView};
 use evenkeel_propagation::overrides::{Policy, apply, in_order};
 use evenkeel_shared::{openapi::Shape, overrides::OverrideSpec, policy::ClusterTaintPolicySpec};
@@ -35,12 +37,12 @@ fn workload() -> Value {
 }
 
 /// Returns the overridden workload as JSON, or the error.
-fn copy(spec: &Value) -> String {
+fn overridden_workload(spec: &Value) -> String {
     let spec: OverrideSpec = serde_json::from_value(spec.clone()).expect("a spec");
     let policy = Policy {
         namespace: String::new(),
         name: "p".into(),
-        unread: None,
+        decode_error: None,
         spec,
     };
     let mut object = workload();
@@ -178,8 +180,8 @@ fn overriders() -> Vec<Row> {
     let of = "fieldOverrider";
     let field =
         |path: &str, form: &str, operation: &Value| json!({"fieldPath": path, form: [operation]});
-    let place = "/metadata/annotations/json";
-    let base = field(place, "json", &replace);
+    let field_path = "/metadata/annotations/json";
+    let base = field(field_path, "json", &replace);
     row(
         "fieldOverrider.fieldPath",
         of,
@@ -204,20 +206,20 @@ fn overriders() -> Vec<Row> {
             ],
         ),
     ] {
-        let place = format!("/metadata/annotations/{form}");
-        let base = field(&place, form, &replace);
+        let field_path = format!("/metadata/annotations/{form}");
+        let base = field(&field_path, form, &replace);
         row(
             path,
             of,
             &base,
-            field(&place, form, &with(&replace, "subPath", "/b".into())),
+            field(&field_path, form, &with(&replace, "subPath", "/b".into())),
         );
-        row(operator, of, &base, field(&place, form, &remove));
+        row(operator, of, &base, field(&field_path, form, &remove));
         row(
             value,
             of,
             &base,
-            field(&place, form, &with(&replace, "value", 3.into())),
+            field(&field_path, form, &with(&replace, "value", 3.into())),
         );
     }
     rows
@@ -271,7 +273,11 @@ fn selectors() -> Vec<Row> {
 }
 
 /// Asserts that every row changes the outcome, and that the rows cover all fields of the schema.
-fn holds(shape: &Value, rows: Vec<(String, Value, Value)>, outcome: impl Fn(&Value) -> String) {
+fn assert_every_field_has_an_effect(
+    shape: &Value,
+    rows: Vec<(String, Value, Value)>,
+    outcome: impl Fn(&Value) -> String,
+) {
     let mut left = BTreeSet::new();
     leaves(shape, "", &mut left);
     for (field, one, other) in rows {
@@ -290,7 +296,7 @@ fn holds(shape: &Value, rows: Vec<(String, Value, Value)>, outcome: impl Fn(&Val
 }
 
 #[test]
-fn every_field_of_an_override_policy_does_something() {
+fn every_override_policy_field_has_an_effect() {
     let label = json!({"labelsOverrider": [{"operator": "add", "value": {"seen": "yes"}}]});
     let mut rows = Vec::new();
     for (field, one, other) in selectors() {
@@ -317,22 +323,22 @@ fn every_field_of_an_override_policy_does_something() {
         let old = |overriders: &Value| json!({ "overriders": overriders });
         rows.push((format!("overriders.{field}"), old(&one), old(&other)));
     }
-    holds(&OverrideSpec::shape(), rows, copy);
+    assert_every_field_has_an_effect(&OverrideSpec::shape(), rows, overridden_workload);
 }
 
 /// Returns the taints of a cluster that is not Ready and has the taint `old`, after a policy is applied.
 fn taints(spec: &Value) -> String {
     let spec: ClusterTaintPolicySpec = serde_json::from_value(spec.clone()).expect("a spec");
     let steady: Conditions = [("Ready".to_owned(), "False".to_owned())].into();
-    let asked = asked([&spec], &cluster(), &steady);
+    let requested = requested_changes([&spec], &cluster(), &steady);
     let mut taints =
         serde_json::from_value(json!([{"key": "old", "effect": "NoSchedule"}])).expect("taints");
-    taint(&mut taints, &[], &asked, jiff::Timestamp::UNIX_EPOCH);
+    taint(&mut taints, &[], &requested, jiff::Timestamp::UNIX_EPOCH);
     json!(taints).to_string()
 }
 
 #[test]
-fn every_field_of_a_taint_policy_does_something() {
+fn every_taint_policy_field_has_an_effect() {
     let condition = json!({"conditionType": "Ready", "operator": "In", "statusValues": ["False"]});
     let new = json!({"key": "new", "effect": "NoSchedule", "value": "a"});
     let mut rows = Vec::new();
@@ -358,5 +364,5 @@ fn every_field_of_a_taint_policy_does_something() {
         let other = with(&new, field, other.into());
         rows.push((format!("taints.{field}"), spec(&new), spec(&other)));
     }
-    holds(&ClusterTaintPolicySpec::shape(), rows, taints);
+    assert_every_field_has_an_effect(&ClusterTaintPolicySpec::shape(), rows, taints);
 }

@@ -1,6 +1,6 @@
 //! Regression tests for placement, most of them for problems that users reported in Karmada's issue tracker.
 
-use evenkeel_propagation::failover::Rules;
+use evenkeel_propagation::failover::FailoverRules;
 use evenkeel_shared::{policy::PropagationSpec, validate, well_known};
 use k8s_openapi::{api::core::v1::Taint, apimachinery::pkg::apis::meta::v1::Time};
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::failover::world::{GRACE, RULES, START, World};
 
 /// Returns the paths of a policy's validation errors.
-fn refused(spec: &Value) -> Vec<String> {
+fn rejected(spec: &Value) -> Vec<String> {
     let mut spec = spec.clone();
     spec["resourceSelectors"] = json!([{"apiVersion": "apps/v1", "kind": "Deployment"}]);
     let spec: PropagationSpec = serde_json::from_value(spec).unwrap();
@@ -36,37 +36,37 @@ fn replace(world: &mut World, spec: &Value) {
 /// With failover disabled, a cluster that is not Ready must keep its workloads (Karmada issue 5375), and the condition must say
 /// why nothing moves (issues 6925 and 2096).
 #[test]
-fn with_failover_off_silence_takes_nothing_away_and_the_condition_says_so() {
+fn disabled_failover_evicts_nothing_and_the_condition_says_so() {
     let spec = json!({
         "placement": {"spreadConstraints": [{"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1}]},
         "failover": {"cluster": {"purgeMode": "Gracefully"}},
     });
     let mut world = World::new(3, 2, &spec);
-    world.rules = Rules::default();
+    world.rules = FailoverRules::default();
     world.dirty = true;
     world.members[0].dead_until = world.now + 3000;
     world.run(2000);
     assert_eq!(world.placement(), ["m0"]);
     assert!(world.works.keys().eq(["m0"]));
-    assert_eq!(world.story(), Vec::<String>::new());
+    assert_eq!(world.eviction_history(), Vec::<String>::new());
     let (_, message) = world.scheduled();
     assert!(message.contains("--failover"), "{message}");
 }
 
 /// Karmada issue 7458: application failover must not be silently disabled when `propagateDeps` is false.
 #[test]
-fn application_failover_without_dependencies_is_refused() {
+fn application_failover_requires_propagate_deps() {
     let failover = json!({"application": {"decisionConditions": {"tolerationSeconds": 30}}});
     let mut spec = json!({"placement": {}, "failover": failover});
-    assert_eq!(refused(&spec), ["spec.propagateDeps"]);
+    assert_eq!(rejected(&spec), ["spec.propagateDeps"]);
     spec["propagateDeps"] = true.into();
-    assert_eq!(refused(&spec), Vec::<String>::new());
+    assert_eq!(rejected(&spec), Vec::<String>::new());
 }
 
 /// When a cluster joins a divided placement, the others must not scale down before its replicas run.
 #[test]
 fn a_share_shrinks_only_as_far_as_replicas_run_elsewhere() {
-    let asked = |world: &World| -> Vec<i64> {
+    let requested = |world: &World| -> Vec<i64> {
         let manifests = world
             .works
             .values()
@@ -77,13 +77,13 @@ fn a_share_shrinks_only_as_far_as_replicas_run_elsewhere() {
     for heals in [true, false] {
         let mut world = World::new(3, 10, &by_weight(&[1, 1]));
         world.run(3 * START);
-        assert_eq!(asked(&world), [5, 5]);
+        assert_eq!(requested(&world), [5, 5]);
         world.members[2].broken_until = u64::MAX;
         replace(&mut world, &by_weight(&[1, 1, 1]));
         world.run(4 * START);
         let placed = world.shares();
         assert_eq!(placed.iter().sum::<i32>(), 10, "the final shares");
-        assert_eq!(asked(&world), [5, 5, i64::from(placed[2])]);
+        assert_eq!(requested(&world), [5, 5, i64::from(placed[2])]);
         if heals {
             world.members[2].broken_until = world.now;
             world.run(4 * START);
@@ -91,7 +91,7 @@ fn a_share_shrinks_only_as_far_as_replicas_run_elsewhere() {
             world.run(RULES.timeout.unsigned_abs());
         }
         let placed: Vec<i64> = placed.into_iter().map(i64::from).collect();
-        assert_eq!(asked(&world), placed, "heals: {heals}");
+        assert_eq!(requested(&world), placed, "heals: {heals}");
     }
 }
 
@@ -148,7 +148,7 @@ fn the_remainder_does_not_always_go_to_the_same_cluster() {
 
 /// An unset `maxGroups` (Karmada issue 4617) and `spreadByLabel` (issue 3187) are accepted, so they must be schedulable.
 #[test]
-fn what_is_accepted_of_groups_works() {
+fn accepted_spread_constraints_are_schedulable() {
     let spread = |one: Value| json!({"placement": {"spreadConstraints": [one]}});
     let world = World::new(
         4,
@@ -159,7 +159,7 @@ fn what_is_accepted_of_groups_works() {
     let by_label = spread(
         json!({"spreadByLabel": crate::failover::world::ROW, "minGroups": 1, "maxGroups": 1}),
     );
-    assert_eq!(refused(&by_label), Vec::<String>::new());
+    assert_eq!(rejected(&by_label), Vec::<String>::new());
     let world = World::new(4, 1, &by_label);
     let rows: Vec<bool> = world
         .placement()
@@ -175,7 +175,7 @@ fn what_is_accepted_of_groups_works() {
 
 /// A scale-up must not exceed `maxGroups` (Karmada issue 1323), and a field must not be constrained twice (issue 3356).
 #[test]
-fn the_most_groups_are_the_most_whatever_the_replicas() {
+fn max_groups_holds_for_any_replica_count() {
     let one = json!({"spreadByField": "cluster", "minGroups": 1, "maxGroups": 2});
     let mut spec = json!({"placement": {"spreadConstraints": [one],
         "replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Aggregated"}}});
@@ -191,13 +191,13 @@ fn the_most_groups_are_the_most_whatever_the_replicas() {
     }
     assert_eq!(world.shares().iter().sum::<i32>(), 2500);
     spec["placement"]["spreadConstraints"] = json!([one, one]);
-    assert_ne!(refused(&spec), Vec::<String>::new());
+    assert_ne!(rejected(&spec), Vec::<String>::new());
 }
 
 /// A region without capacity must not cause a division by zero (Karmada issues 7154 and 7237), and a workload that cannot be
 /// placed must show the cause (issue 5241).
 #[test]
-fn regions_without_room_are_no_end() {
+fn regions_without_capacity_are_reported_as_unschedulable() {
     let spec = json!({"placement": {"spreadConstraints": [
         {"spreadByField": "region", "minGroups": 2, "maxGroups": 2},
         {"spreadByField": "cluster", "minGroups": 2, "maxGroups": 4}],
@@ -217,7 +217,7 @@ fn regions_without_room_are_no_end() {
 /// Users must be able to move a workload back after a recovery (Karmada issues 1189 and 5206), and that rescheduling must start
 /// at the first affinity term (issues 5070, 5172 and 7717).
 #[test]
-fn what_moved_goes_back_when_it_is_asked_for_and_new_copies_come_first() {
+fn rescheduling_moves_a_workload_back_gracefully() {
     let spec = json!({"placement": {"clusterAffinities": [
         {"affinityName": "first", "clusterNames": ["m0"]},
         {"affinityName": "backup", "clusterNames": ["m1", "m2"]}],
@@ -227,22 +227,26 @@ fn what_moved_goes_back_when_it_is_asked_for_and_new_copies_come_first() {
     world.members[0].dead_until = world.now + 500;
     world.run(500 + 2 * GRACE);
     assert_eq!(world.placement(), ["m1"]);
-    assert_eq!(world.copies(), ["m1"], "it does not go back by itself");
-    let asked = Time(world.wall());
+    assert_eq!(
+        world.members_with_object(),
+        ["m1"],
+        "it does not go back by itself"
+    );
+    let requested = Time(world.wall());
     let binding = world.binding.as_mut().unwrap();
-    binding.spec.reschedule_triggered_at = Some(asked);
+    binding.spec.reschedule_triggered_at = Some(requested);
     world.dirty = true;
     world.run(START - 2);
     assert_eq!(world.placement(), ["m0"]);
-    assert_eq!(world.copies(), ["m0", "m1"]);
+    assert_eq!(world.members_with_object(), ["m0", "m1"]);
     world.run(2 * START);
-    assert_eq!(world.copies(), ["m0"]);
+    assert_eq!(world.members_with_object(), ["m0"]);
 }
 
 /// When a cluster that already runs the workload takes over more replicas, its earlier healthy status must not end the eviction
 /// before the additional replicas run.
 #[test]
-fn replicas_that_are_taken_over_are_there_before_the_old_ones_go() {
+fn evicted_replicas_run_elsewhere_before_they_are_deleted() {
     let spec = json!({"placement": {"topologySpreadConstraints": [
         {"maxSkew": 1, "topologyKey": "topology.evenkeel.io/cluster", "whenUnsatisfiable": "ScheduleAnyway"}]}});
     let mut world = World::new(2, 8, &spec);
@@ -254,7 +258,10 @@ fn replicas_that_are_taken_over_are_there_before_the_old_ones_go() {
     });
     world.dirty = true;
     world.run(START - 2);
-    assert_eq!((world.shares(), world.copies().len()), (vec![8], 2));
+    assert_eq!(
+        (world.shares(), world.members_with_object().len()),
+        (vec![8], 2)
+    );
     world.run(START);
-    assert_eq!(world.copies(), ["m1"]);
+    assert_eq!(world.members_with_object(), ["m1"]);
 }

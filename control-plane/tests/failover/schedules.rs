@@ -12,14 +12,14 @@
 
 use serde_json::{Value, json};
 
-use crate::failover::world::{LATE, World};
+use crate::failover::world::{MAX_REPORT_DELAY, World};
 
 const SCHEDULES: u64 = 250;
 
 /// A reproducible random number generator (splitmix64).
-struct Seeded(u64);
+struct Rng(u64);
 
-impl Seeded {
+impl Rng {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -37,7 +37,7 @@ impl Seeded {
     }
 
     /// Returns a duration in seconds: short, around or above the heartbeat grace period, or long.
-    fn lasts(&mut self) -> u64 {
+    fn duration(&mut self) -> u64 {
         match self.below(3) {
             0 => 1 + self.below(30),
             1 => 30 + self.below(120),
@@ -47,8 +47,8 @@ impl Seeded {
 }
 
 /// Returns a random policy, with or without application failover.
-fn policy(seeded: &mut Seeded) -> Value {
-    let placement = match seeded.below(6) {
+fn policy(rng: &mut Rng) -> Value {
+    let placement = match rng.below(6) {
         0 => {
             json!({"spreadConstraints": [{"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1}]})
         }
@@ -69,7 +69,7 @@ fn policy(seeded: &mut Seeded) -> Value {
             {"maxSkew": 1, "topologyKey": "topology.evenkeel.io/cluster", "whenUnsatisfiable": "ScheduleAnyway"}]}),
     };
     let mut spec = json!({"placement": placement});
-    if seeded.below(2) == 0 {
+    if rng.below(2) == 0 {
         spec["propagateDeps"] = true.into();
         spec["failover"] =
             json!({"application": {"decisionConditions": {"tolerationSeconds": 60}}});
@@ -78,11 +78,11 @@ fn policy(seeded: &mut Seeded) -> Value {
 }
 
 /// Returns a random placement for a policy edit: some members by name, or another division strategy.
-fn edit(seeded: &mut Seeded, members: usize) -> Value {
-    let mut placement = policy(seeded)["placement"].clone();
-    if seeded.below(3) > 0 {
-        let first = seeded.at(members);
-        let count = 1 + seeded.at(members);
+fn edit(rng: &mut Rng, members: usize) -> Value {
+    let mut placement = policy(rng)["placement"].clone();
+    if rng.below(3) > 0 {
+        let first = rng.at(members);
+        let count = 1 + rng.at(members);
         let names: Vec<String> = (first..first + count)
             .map(|at| format!("m{}", at % members))
             .collect();
@@ -92,94 +92,94 @@ fn edit(seeded: &mut Seeded, members: usize) -> Value {
 }
 
 fn run(number: u64) {
-    disturb(number, None, false);
+    run_schedule(number, None, false);
 }
 
 /// Runs a schedule with the given policy instead of a random one.
 pub fn run_with(number: u64, spec: Option<&Value>) -> World {
-    disturb(number, spec, false)
+    run_schedule(number, spec, false)
 }
 
 /// Runs one schedule. With `edits`, it also edits the policy and sets the clock.
-fn disturb(number: u64, spec: Option<&Value>, edits: bool) -> World {
-    let mut seeded = Seeded(number);
-    let members = 3 + seeded.at(4);
-    let drawn = policy(&mut seeded);
+fn run_schedule(number: u64, spec: Option<&Value>, edits: bool) -> World {
+    let mut rng = Rng(number);
+    let members = 3 + rng.at(4);
+    let drawn = policy(&mut rng);
     let spec = spec.cloned().unwrap_or(drawn);
-    let replicas = 1 + i64::try_from(seeded.below(8)).unwrap();
+    let replicas = 1 + i64::try_from(rng.below(8)).unwrap();
     let mut world = World::new(members, replicas, &spec);
-    world.note(format!(
+    world.log_line(format!(
         "schedule {number}: {members} members, {replicas} replicas, {spec}"
     ));
-    for _ in 0..4 + seeded.below(14) {
-        let at = seeded.at(members);
-        let until = world.now + seeded.lasts();
-        match seeded.below(if edits { 14 } else { 10 }) {
+    for _ in 0..4 + rng.below(14) {
+        let at = rng.at(members);
+        let until = world.now + rng.duration();
+        match rng.below(if edits { 14 } else { 10 }) {
             0..=2 => {
-                world.note(format!("m{at} dies until {until}"));
+                world.log_line(format!("m{at} dies until {until}"));
                 world.members[at].dead_until = until;
             }
             3 | 4 => {
-                world.note(format!("m{at} is cut off until {until}"));
-                world.members[at].cut_until = until;
+                world.log_line(format!("m{at} is cut off until {until}"));
+                world.members[at].partitioned_until = until;
             }
             5 | 6 => {
-                world.note(format!("the application fails in m{at} until {until}"));
+                world.log_line(format!("the application fails in m{at} until {until}"));
                 world.members[at].broken_until = until;
             }
             7 => {
-                world.note(format!("the control plane is down until {until}"));
+                world.log_line(format!("the control plane is down until {until}"));
                 world.down_until = until;
             }
-            8 => world.dies_after = Some(u32::try_from(seeded.below(4)).unwrap()),
+            8 => world.dies_after = Some(u32::try_from(rng.below(4)).unwrap()),
             10 => {
-                world.skew += i64::try_from(seeded.lasts()).unwrap() * 8 - 4000;
-                world.note(format!(
+                world.skew += i64::try_from(rng.duration()).unwrap() * 8 - 4000;
+                world.log_line(format!(
                     "the clock is set, {}s from where it began",
                     world.skew
                 ));
                 world.dirty = true;
             }
             11.. => {
-                let placement = edit(&mut seeded, members);
-                world.note(format!("the policy asks for {placement}"));
+                let placement = edit(&mut rng, members);
+                world.log_line(format!("the policy asks for {placement}"));
                 world.claim.spec.placement = serde_json::from_value(placement).unwrap();
                 world.dirty = true;
             }
             _ => {
-                world.late = seeded.below(LATE);
-                let replicas = 1 + i64::try_from(seeded.below(8)).unwrap();
-                world.note(format!(
+                world.report_delay = rng.below(MAX_REPORT_DELAY);
+                let replicas = 1 + i64::try_from(rng.below(8)).unwrap();
+                world.log_line(format!(
                     "{replicas} replicas, reports are {}s late",
-                    world.late
+                    world.report_delay
                 ));
                 world.scale(replicas);
             }
         }
-        let pause = seeded.lasts() / 2;
+        let pause = rng.duration() / 2;
         world.run(pause);
     }
     // All disturbances end.
     let ends = world.members.iter().map(|member| {
         member
             .dead_until
-            .max(member.cut_until)
+            .max(member.partitioned_until)
             .max(member.broken_until)
     });
     let last = ends.chain([world.down_until]).max().unwrap();
     world.run(last.saturating_sub(world.now));
-    world.come_to_rest();
+    world.converge();
     world
 }
 
 /// A placement change right after a restart, before any heartbeat has arrived, must not delete the only member object.
 #[test]
-fn a_restart_takes_away_no_copy_that_was_healthy() {
+fn a_restart_deletes_no_healthy_object() {
     run(1120);
 }
 
 /// Runs the schedule that `EVENKEEL_SCHEDULE` names, or else the configured number of schedules.
-fn each(run: impl Fn(u64)) {
+fn for_each_schedule(run: impl Fn(u64)) {
     let number = |name: &str| {
         std::env::var(name)
             .ok()
@@ -195,14 +195,14 @@ fn each(run: impl Fn(u64)) {
 }
 
 #[test]
-fn whatever_happens_in_whatever_order() {
-    each(run);
+fn invariants_hold_under_random_faults() {
+    for_each_schedule(run);
 }
 
 #[test]
-fn whatever_policies_and_clocks_say_meanwhile() {
-    each(|number| {
-        disturb(number, None, true);
+fn invariants_hold_under_policy_edits_and_clock_jumps() {
+    for_each_schedule(|number| {
+        run_schedule(number, None, true);
     });
 }
 
@@ -214,6 +214,6 @@ fn an_agents_reports_arrive_in_order() {
 
 /// Right after a restart, an old Unhealthy report must not count as the current health.
 #[test]
-fn an_old_report_takes_away_no_copy_after_a_restart() {
+fn a_stale_report_deletes_nothing_after_a_restart() {
     run(1390);
 }

@@ -1,6 +1,6 @@
 //! Tests rebalancing: it moves few replicas at a time, starts the new ones first, and terminates.
 
-use evenkeel_propagation::failover::eviction::{Stage, What};
+use evenkeel_propagation::failover::eviction::{RebalanceStage, Transition};
 use evenkeel_shared::well_known;
 use k8s_openapi::api::core::v1::Taint;
 use serde_json::{Value, json};
@@ -41,38 +41,48 @@ fn lopsided(spec: &Value) -> World {
     world
 }
 
-fn stages(world: &World) -> Vec<Stage> {
+fn stages(world: &World) -> Vec<RebalanceStage> {
     let moves = world.moves.iter();
     moves
-        .filter_map(|moved| match moved.what {
-            What::Rebalance(stage) => Some(stage),
+        .filter_map(|moved| match moved.transition {
+            Transition::Rebalance(stage) => Some(stage),
             _ => None,
         })
         .collect()
 }
 
 #[test]
-fn replicas_go_back_to_a_region_that_recovered_and_then_rest() {
+fn replicas_return_to_a_recovered_region_and_stay() {
     let mut world = lopsided(&over_regions("OnViolation"));
     world.run(GRACE + 8 * MOVE);
     let [a, b] = world.regions();
     assert_eq!((a + b, (a - b).abs() <= 1), (8, true), "{a} and {b}");
-    let told = stages(&world);
-    let begun = told.iter().filter(|stage| **stage == Stage::Begun).count();
-    let done = told.iter().filter(|stage| **stage == Stage::Done).count();
-    assert!((3..=4).contains(&begun) && begun == done, "{told:?}");
+    let recorded = stages(&world);
+    let started = recorded
+        .iter()
+        .filter(|stage| **stage == RebalanceStage::Started)
+        .count();
+    let done = recorded
+        .iter()
+        .filter(|stage| **stage == RebalanceStage::Done)
+        .count();
+    assert!(
+        (3..=4).contains(&started) && started == done,
+        "{recorded:?}"
+    );
     // Each move ended before the next one started.
     assert!(
-        told.chunks(2)
-            .all(|pair| pair == [Stage::Begun, Stage::Done]),
-        "{told:?}"
+        recorded
+            .chunks(2)
+            .all(|pair| pair == [RebalanceStage::Started, RebalanceStage::Done]),
+        "{recorded:?}"
     );
     world.run(20 * MOVE);
-    assert_eq!(stages(&world), told, "rebalancing does not stop");
+    assert_eq!(stages(&world), recorded, "rebalancing does not stop");
 }
 
 #[test]
-fn a_policy_or_the_operator_can_say_that_nothing_moves() {
+fn a_policy_or_a_flag_disables_rebalancing() {
     let mut world = lopsided(&over_regions("Never"));
     world.run(GRACE + 8 * MOVE);
     assert_eq!(stages(&world), []);
@@ -84,12 +94,12 @@ fn a_policy_or_the_operator_can_say_that_nothing_moves() {
 }
 
 #[test]
-fn nothing_moves_while_too_many_clusters_are_silent() {
+fn an_unhealthy_fleet_pauses_rebalancing() {
     let mut world = lopsided(&over_regions("OnViolation"));
     let before = stages(&world);
     // The two clusters with all replicas stay Ready. The control plane cannot know why the other two are unreachable.
     for at in [0, 2] {
-        world.members[at].cut_until = world.now + 1000;
+        world.members[at].partitioned_until = world.now + 1000;
     }
     world.run(900);
     assert_eq!(stages(&world), before);
@@ -99,23 +109,23 @@ fn nothing_moves_while_too_many_clusters_are_silent() {
 }
 
 #[test]
-fn a_move_that_does_not_succeed_is_called_off_and_not_repeated() {
+fn a_failed_move_is_cancelled_and_not_repeated() {
     let mut world = lopsided(&over_regions("OnViolation"));
     let until = world.now + 3000;
     for at in [0, 2] {
         world.members[at].broken_until = until;
     }
     world.run(2900);
-    let told = stages(&world);
+    let recorded = stages(&world);
     assert!(
-        told.ends_with(&[Stage::Begun, Stage::CalledOff]),
-        "{told:?}"
+        recorded.ends_with(&[RebalanceStage::Started, RebalanceStage::Cancelled]),
+        "{recorded:?}"
     );
-    let called_off = told
+    let cancelled = recorded
         .iter()
-        .filter(|stage| **stage == Stage::CalledOff)
+        .filter(|stage| **stage == RebalanceStage::Cancelled)
         .count();
-    assert_eq!(called_off, 1, "{told:?}");
+    assert_eq!(cancelled, 1, "{recorded:?}");
     assert!(!world.rebalances());
     assert_eq!(world.regions().iter().sum::<i32>(), 8);
 }
@@ -147,24 +157,27 @@ fn a_move_to_a_cluster_that_just_joined_ends_when_its_report_counts() {
         world.members[at].ready_since = world.now;
     }
     world.run(GRACE - 1);
-    assert_eq!(stages(&world), [Stage::Begun]);
+    assert_eq!(stages(&world), [RebalanceStage::Started]);
     world.run(2);
-    assert_eq!(stages(&world), [Stage::Begun, Stage::Done]);
+    assert_eq!(
+        stages(&world),
+        [RebalanceStage::Started, RebalanceStage::Done]
+    );
 }
 
 #[test]
-fn a_change_of_the_template_calls_a_move_off() {
+fn a_template_change_cancels_a_move() {
     let mut world = moving();
     world.scale(4);
     world.run(1);
-    assert_eq!(stages(&world).last(), Some(&Stage::CalledOff));
+    assert_eq!(stages(&world).last(), Some(&RebalanceStage::Cancelled));
     assert_eq!(world.regions().iter().sum::<i32>(), 4);
-    world.come_to_rest();
+    world.converge();
 }
 
 /// Runs the fault schedules with a topology spread policy, whose constraints must be satisfied at the end.
 #[test]
-fn whatever_happens_the_spread_is_restored() {
+fn the_spread_is_restored_after_random_faults() {
     let spec = over_regions("OnViolation");
     for number in 0..150 {
         let world = run_with(number, Some(&spec));

@@ -12,11 +12,11 @@ use evenkeel_placement::fleet::{ClusterView, Resources};
 use evenkeel_propagation::{
     binding::Claim,
     failover::{
-        Gate, Rules, Situation,
-        eviction::{Move, What},
+        FailoverRules, FailoverState, GateState,
+        eviction::{EvictionEvent, Transition},
         handover,
-        limiter::{Limiter, brakes},
-        observed::Returned,
+        limiter::{EvictionLimiter, is_fleet_unhealthy},
+        observed::RecentlyReady,
     },
     plan::{Action, Plan, Snapshot, plan, rebalance},
 };
@@ -36,8 +36,8 @@ pub const GRACE: u64 = 40;
 /// The seconds that a member object needs to become healthy after it is applied.
 pub const START: u64 = 15;
 /// The maximum delay of a report, in seconds.
-pub const LATE: u64 = 20;
-pub const RULES: Rules = Rules {
+pub const MAX_REPORT_DELAY: u64 = 20;
+pub const RULES: FailoverRules = FailoverRules {
     enabled: true,
     toleration: 60,
     timeout: 600,
@@ -49,7 +49,7 @@ pub const ROW: &str = "example.io/row";
 
 /// The workload in one member cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Copy {
+struct MemberObject {
     replicas: i64,
     generation: i64,
     /// The time from which the object is healthy.
@@ -60,15 +60,15 @@ struct Copy {
 #[derive(Clone, Debug, Default)]
 pub struct Member {
     pub dead_until: u64,
-    pub cut_until: u64,
+    pub partitioned_until: u64,
     /// The application is unhealthy in this member until this time.
     pub broken_until: u64,
-    copy: Option<Copy>,
+    object: Option<MemberObject>,
     /// The last time at which the workload was really healthy, regardless of reports.
     healthy: Option<u64>,
-    sent: Option<(Copy, bool)>,
+    sent: Option<(MemberObject, bool)>,
     // The control plane's view of the member.
-    heard: u64,
+    last_heartbeat: u64,
     ready: bool,
     pub ready_since: u64,
     pub taints: Vec<Taint>,
@@ -77,7 +77,7 @@ pub struct Member {
 impl Member {
     fn serves(&self, now: u64) -> bool {
         let broken = now < self.dead_until.max(self.broken_until);
-        self.copy.is_some_and(|copy| now >= copy.healthy_at) && !broken
+        self.object.is_some_and(|object| now >= object.healthy_at) && !broken
     }
 }
 
@@ -88,10 +88,10 @@ pub struct World {
     pub claim: Claim,
     pub binding: Option<ResourceBinding>,
     pub works: BTreeMap<String, Work>,
-    pub moves: Vec<Move>,
-    pub rules: Rules,
+    pub moves: Vec<EvictionEvent>,
+    pub rules: FailoverRules,
     /// The delay of the agents' reports, in seconds.
-    pub late: u64,
+    pub report_delay: u64,
     /// The control plane is down until this time.
     pub down_until: u64,
     /// The offset of the control plane's clock, in seconds.
@@ -99,8 +99,8 @@ pub struct World {
     /// The control plane is killed after this many more writes.
     pub dies_after: Option<u32>,
     started: u64,
-    limiter: Limiter<u8>,
-    look_again: Option<u64>,
+    limiter: EvictionLimiter<u8>,
+    requeue_at: Option<u64>,
     /// Whether the template is in the work queue.
     pub dirty: bool,
     reports: Vec<(u64, usize, WorkStatus)>,
@@ -142,13 +142,13 @@ impl World {
             works: BTreeMap::new(),
             moves: Vec::new(),
             rules: RULES,
-            late: 0,
+            report_delay: 0,
             down_until: 0,
             skew: 0,
             dies_after: None,
             started: 0,
-            limiter: Limiter::new(Duration::from_secs(2)),
-            look_again: None,
+            limiter: EvictionLimiter::new(Duration::from_secs(2)),
+            requeue_at: None,
             dirty: true,
             reports: Vec::new(),
             placed: false,
@@ -193,10 +193,10 @@ impl World {
     }
 
     /// Returns the members that have the workload.
-    pub fn copies(&self) -> Vec<String> {
+    pub fn members_with_object(&self) -> Vec<String> {
         let members = self.members.iter().enumerate();
         members
-            .filter(|(_, member)| member.copy.is_some())
+            .filter(|(_, member)| member.object.is_some())
             .map(|(index, _)| name(index))
             .collect()
     }
@@ -233,9 +233,19 @@ impl World {
     }
 
     /// Returns the reason and the cluster of each eviction event so far, except for held evictions.
-    pub fn story(&self) -> Vec<String> {
-        let told = self.moves.iter().filter(|moved| moved.what != What::Held);
-        told.map(|moved| format!("{} {}", moved.what.word(), moved.cluster))
+    pub fn eviction_history(&self) -> Vec<String> {
+        let events = self
+            .moves
+            .iter()
+            .filter(|eviction| eviction.transition != Transition::Held);
+        events
+            .map(|eviction| {
+                format!(
+                    "{} {}",
+                    eviction.transition.event_reason(),
+                    eviction.cluster
+                )
+            })
             .collect()
     }
 
@@ -245,7 +255,7 @@ impl World {
         panic!("at {}s: {what}\n  {log}", self.now);
     }
 
-    pub fn note(&mut self, what: impl Into<String>) {
+    pub fn log_line(&mut self, what: impl Into<String>) {
         self.log.push(format!("{:5} {}", self.now, what.into()));
     }
 
@@ -259,9 +269,9 @@ impl World {
         for member in &mut self.members {
             // The pods of a failed member restart when it recovers.
             if now == member.dead_until
-                && let Some(copy) = &mut member.copy
+                && let Some(object) = &mut member.object
             {
-                copy.healthy_at = copy.healthy_at.max(now + START);
+                object.healthy_at = object.healthy_at.max(now + START);
             }
             if member.serves(now) {
                 member.healthy = Some(now);
@@ -269,11 +279,11 @@ impl World {
         }
         if self.up() && self.down_until == now {
             self.started = now;
-            self.look_again = None;
+            self.requeue_at = None;
             self.dirty = true;
-            self.limiter = Limiter::new(Duration::from_secs(2));
+            self.limiter = EvictionLimiter::new(Duration::from_secs(2));
             for member in &mut self.members {
-                member.heard = now;
+                member.last_heartbeat = now;
             }
         }
         for at in 0..self.members.len() {
@@ -282,9 +292,9 @@ impl World {
         if self.up() {
             self.deliver();
             self.monitor();
-            self.decide();
+            self.reconcile_if_due();
         }
-        self.check();
+        self.check_invariants();
     }
 
     /// Runs one sync of a member's agent.
@@ -295,35 +305,36 @@ impl World {
         if now < member.dead_until {
             return;
         }
-        if up && now >= member.cut_until {
-            member.heard = now;
+        if up && now >= member.partitioned_until {
+            member.last_heartbeat = now;
             match self.works.get(&name(at)) {
                 None => {
-                    if member.copy.is_some() {
+                    if member.object.is_some() {
                         self.panic(&format!("the object in m{at} has no Work"));
                     }
                     member.sent = None;
                 }
                 Some(work) if work.metadata.deletion_timestamp.is_some() => {
-                    member.copy = None;
+                    member.object = None;
                     member.sent = None;
                     self.works.remove(&name(at));
                     self.dirty = true;
                     self.reports.retain(|report| report.1 != at);
-                    self.note(format!("m{at} deletes its object"));
+                    self.log_line(format!("m{at} deletes its object"));
                     return;
                 }
                 Some(work) => {
                     let manifest = &work.spec.workload.manifests[0];
                     let replicas = manifest["spec"]["replicas"].as_i64().unwrap();
-                    let notes = &manifest["metadata"]["annotations"];
-                    let generation = notes[well_known::TEMPLATE_GENERATION_ANNOTATION].as_str();
+                    let annotations = &manifest["metadata"]["annotations"];
+                    let generation =
+                        annotations[well_known::TEMPLATE_GENERATION_ANNOTATION].as_str();
                     let generation = generation.unwrap().parse().unwrap();
-                    let healthy_at = match member.copy {
-                        Some(copy) if copy.replicas >= replicas => copy.healthy_at,
+                    let healthy_at = match member.object {
+                        Some(object) if object.replicas >= replicas => object.healthy_at,
                         _ => now + START,
                     };
-                    member.copy = Some(Copy {
+                    member.object = Some(MemberObject {
                         replicas,
                         generation,
                         healthy_at,
@@ -331,29 +342,30 @@ impl World {
                 }
             }
         }
-        let reachable = up && now >= self.members[at].cut_until;
-        let Some(copy) = self.members[at].copy.filter(|_| reachable) else {
+        let reachable = up && now >= self.members[at].partitioned_until;
+        let Some(object) = self.members[at].object.filter(|_| reachable) else {
             return;
         };
         let serves = self.members[at].serves(now);
-        if self.members[at].sent.replace((copy, serves)) == Some((copy, serves)) {
+        if self.members[at].sent.replace((object, serves)) == Some((object, serves)) {
             return;
         }
         let health = if serves { "Healthy" } else { "Unhealthy" };
-        let available = if serves { copy.replicas } else { 0 };
+        let available = if serves { object.replicas } else { 0 };
         let status: WorkStatus = serde_json::from_value(json!({
             "conditions": [{"type": "Applied", "status": "True", "reason": "AppliedSuccessful",
                 "message": "", "lastTransitionTime": "2026-01-02T03:04:05Z"}],
             "manifestStatuses": [{"identifier": {"ordinal": 0, "version": "v1", "kind": "Deployment", "name": "web"},
                 "health": health,
-                "status": {"replicas": copy.replicas, "availableReplicas": available,
-                    "resourceTemplateGeneration": copy.generation}}],
+                "status": {"replicas": object.replicas, "availableReplicas": available,
+                    "resourceTemplateGeneration": object.generation}}],
         }))
         .unwrap();
         // An agent's reports arrive in order, whatever their delay.
         let before = self.reports.iter().filter(|report| report.1 == at);
         let before = before.map(|report| report.0).max().unwrap_or(0);
-        self.reports.push((before.max(now + self.late), at, status));
+        self.reports
+            .push((before.max(now + self.report_delay), at, status));
     }
 
     fn deliver(&mut self) {
@@ -375,19 +387,21 @@ impl World {
         let (now, wall) = (self.now, self.wall());
         for at in 0..self.members.len() {
             let member = &mut self.members[at];
-            let ready = now - member.heard < GRACE && (member.ready || member.heard == now);
-            let says = if ready { Ready::True } else { Ready::Unknown };
-            let turned = member.ready != ready;
+            let ready = now - member.last_heartbeat < GRACE
+                && (member.ready || member.last_heartbeat == now);
+            let status_of_ready = if ready { Ready::True } else { Ready::Unknown };
+            let changed = member.ready != ready;
             member.ready = ready;
-            if let Some(taints) = conditions::taints(&member.taints, says, self.rules.enabled, wall)
+            if let Some(taints) =
+                conditions::taints(&member.taints, status_of_ready, self.rules.enabled, wall)
             {
                 member.taints = taints;
                 self.dirty = true;
             }
-            if turned {
+            if changed {
                 member.ready_since = now;
                 self.dirty = true;
-                self.note(format!("m{at} is {says:?}"));
+                self.log_line(format!("m{at} is {status_of_ready:?}"));
             }
         }
     }
@@ -415,15 +429,15 @@ impl World {
     }
 
     /// Reconciles the template until it converges, if it is enqueued or its requeue time has come.
-    fn decide(&mut self) {
-        let due = self.look_again.is_some_and(|at| self.now >= at);
+    fn reconcile_if_due(&mut self) {
+        let due = self.requeue_at.is_some_and(|at| self.now >= at);
         if !self.dirty && !due {
             return;
         }
         let fleet = self.fleet();
         for _ in 0..12 {
-            self.look_again = None;
-            let steps = self.turn(&fleet);
+            self.requeue_at = None;
+            let steps = self.reconcile_once(&fleet);
             let Some(steps) = steps else {
                 return;
             };
@@ -435,7 +449,7 @@ impl World {
         self.panic("the planner does not converge");
     }
 
-    fn returned(&self, settling: u64) -> Returned {
+    fn returned(&self, warm_up: u64) -> RecentlyReady {
         let seconds = |left: u64| i64::try_from(left).ok().filter(|left| *left > 0);
         let members = self.members.iter().enumerate();
         let clusters = members
@@ -445,22 +459,22 @@ impl World {
                 Some((name(at), seconds(left)?))
             })
             .collect();
-        Returned {
-            all: seconds(settling),
+        RecentlyReady {
+            all: seconds(warm_up),
             clusters,
         }
     }
 
     /// Runs one reconcile. Returns the number of writes, or `None` if the control plane was killed.
-    fn turn(&mut self, fleet: &[Arc<ClusterView>]) -> Option<usize> {
+    fn reconcile_once(&mut self, fleet: &[Arc<ClusterView>]) -> Option<usize> {
         let ready = self.members.iter().filter(|member| member.ready).count();
-        let settling = (self.started + GRACE).saturating_sub(self.now);
-        let gate = if settling > 0 {
-            Gate::Settling
-        } else if brakes(ready, self.members.len()) {
-            Gate::Braked
+        let warm_up = (self.started + GRACE).saturating_sub(self.now);
+        let gate = if warm_up > 0 {
+            GateState::WarmingUp
+        } else if is_fleet_unhealthy(ready, self.members.len()) {
+            GateState::FleetUnhealthy
         } else {
-            Gate::Open
+            GateState::Open
         };
         let template = self.template.clone();
         let mut snapshot = Snapshot {
@@ -469,27 +483,30 @@ impl World {
             binding: self.binding.clone(),
             works: self.works.clone(),
             fleet,
-            failover: Situation {
+            failover: FailoverState {
                 rules: self.rules,
                 gate,
             },
-            returned: self.returned(settling),
+            recently_ready: self.returned(warm_up),
             ..Snapshot::default()
         };
         let mut decided = plan(&snapshot, self.wall());
-        let mut again = (decided.gated && settling > 0).then_some(settling);
-        if decided.begun == 0 {
+        let mut again = (decided.gated && warm_up > 0).then_some(warm_up);
+        if decided.started == 0 {
             self.limiter.withdraw(&0);
-        } else if let Err(wait) = self.limiter.ask(&0, Duration::from_secs(self.now)) {
-            snapshot.failover.gate = Gate::Slow;
+        } else if let Err(wait) = self.limiter.try_acquire(&0, Duration::from_secs(self.now)) {
+            snapshot.failover.gate = GateState::RateLimited;
             decided = plan(&snapshot, self.wall());
             again = Some(wait.as_secs().max(1));
         }
         let Plan {
-            steps, moves, next, ..
+            steps,
+            evictions: moves,
+            requeue_after: next,
+            ..
         } = decided;
         let next = next.map(|seconds| seconds.max(1).unsigned_abs());
-        self.look_again = again
+        self.requeue_at = again
             .into_iter()
             .chain(next)
             .min()
@@ -500,26 +517,26 @@ impl World {
                 if *left == 0 {
                     self.dies_after = None;
                     self.down_until = self.now + 30;
-                    self.note("the control plane dies between two writes");
+                    self.log_line("the control plane dies between two writes");
                     return None;
                 }
                 *left -= 1;
             }
-            self.act(step.action);
+            self.apply(step.action);
         }
-        for moved in &moves {
-            self.note(format!(
+        for eviction in &moves {
+            self.log_line(format!(
                 "{} {}: {}",
-                moved.what.word(),
-                moved.cluster,
-                moved.message
+                eviction.transition.event_reason(),
+                eviction.cluster,
+                eviction.message
             ));
         }
         self.moves.extend(moves);
         Some(count)
     }
 
-    fn act(&mut self, action: Action) {
+    fn apply(&mut self, action: Action) {
         match action {
             Action::CreateBinding(mut binding) => {
                 binding.metadata.generation = Some(1);
@@ -534,7 +551,7 @@ impl World {
                     .collect();
                 let tasks = binding.spec.graceful_eviction_tasks.iter();
                 let tasks: Vec<_> = tasks.map(|task| task.from_cluster.as_str()).collect();
-                self.note(format!(
+                self.log_line(format!(
                     "placed {} leaving {}",
                     shown.join(" "),
                     tasks.join(" ")
@@ -567,7 +584,7 @@ impl World {
         let directly = cluster_failover
             .is_some_and(|failover| failover.purge_mode == Some(PurgeMode::Directly));
         if !directly && self.members[gone].serves(self.now) {
-            let recent = |at: u64| self.now - at <= GRACE + LATE + 5;
+            let recent = |at: u64| self.now - at <= GRACE + MAX_REPORT_DELAY + 5;
             let others = self.members.iter().enumerate();
             let mut others = others.filter(|(at, _)| *at != gone);
             let kept = others.any(|(at, member)| {
@@ -582,11 +599,11 @@ impl World {
         let wall = self.wall();
         let work = self.works.get_mut(cluster).unwrap();
         work.metadata.deletion_timestamp = Some(Time(wall));
-        self.note(format!("the Work in {cluster} is deleted"));
+        self.log_line(format!("the Work in {cluster} is deleted"));
     }
 
     /// Checks the invariants that must hold at all times.
-    fn check(&mut self) {
+    fn check_invariants(&mut self) {
         let Some(binding) = &self.binding else {
             return;
         };
@@ -620,8 +637,9 @@ impl World {
             if leaving.contains(cluster) {
                 surge += replicas;
             }
-            let notes = work.metadata.annotations.as_ref();
-            if notes.is_some_and(|notes| notes.contains_key(handover::ANNOTATION)) {
+            let annotations = work.metadata.annotations.as_ref();
+            if annotations.is_some_and(|annotations| annotations.contains_key(handover::ANNOTATION))
+            {
                 let placed = clusters.iter().find(|target| target.name == *cluster);
                 surge += replicas - placed.map_or(0, |target| i64::from(target.replicas));
             }
@@ -634,12 +652,12 @@ impl World {
 
     /// Returns whether a rebalancing move is in progress.
     pub fn rebalances(&self) -> bool {
-        let notes = self
+        let annotations = self
             .binding
             .as_ref()
             .and_then(|binding| binding.metadata.annotations.as_ref());
-        let note = notes.and_then(|notes| notes.get(rebalance::ANNOTATION));
-        note.is_some_and(|note| note.contains("\"moving\""))
+        let log_line = annotations.and_then(|annotations| annotations.get(rebalance::ANNOTATION));
+        log_line.is_some_and(|log_line| log_line.contains("\"moving\""))
     }
 
     /// Returns the replicas that the binding assigns to each region.
@@ -659,9 +677,9 @@ impl World {
     }
 
     /// Runs without faults until the fleet converges, and checks that the workload runs exactly where it is placed.
-    pub fn come_to_rest(&mut self) {
+    pub fn converge(&mut self) {
         self.dies_after = None;
-        self.late = 0;
+        self.report_delay = 0;
         self.run(2 * GRACE + u64::try_from(RULES.timeout + RULES.toleration).unwrap() + 300);
         // Rebalancing repairs a violated spread a few replicas at a time.
         for _ in 0..self.replicas() {
@@ -677,15 +695,17 @@ impl World {
             self.panic("an eviction task remains");
         }
         let placement = self.placement();
-        if self.copies() != placement {
-            let copies = self.copies();
-            self.panic(&format!("copies in {copies:?}, placed in {placement:?}"));
+        if self.members_with_object() != placement {
+            let members_with_object = self.members_with_object();
+            self.panic(&format!(
+                "copies in {members_with_object:?}, placed in {placement:?}"
+            ));
         }
         let all: i64 = self
             .members
             .iter()
-            .filter_map(|member| member.copy)
-            .map(|copy| copy.replicas)
+            .filter_map(|member| member.object)
+            .map(|object| object.replicas)
             .sum();
         let expected = match self.divided() {
             Some(()) => self.replicas(),
@@ -697,9 +717,9 @@ impl World {
                 self.serving()
             ));
         }
-        let notes = self.binding.as_ref().unwrap().metadata.annotations.as_ref();
-        let timers =
-            notes.is_some_and(|notes| notes.contains_key("failover.evenkeel.io/unhealthy"));
+        let annotations = self.binding.as_ref().unwrap().metadata.annotations.as_ref();
+        let timers = annotations
+            .is_some_and(|annotations| annotations.contains_key("failover.evenkeel.io/unhealthy"));
         if timers {
             self.panic("an application failover timer remains");
         }

@@ -9,8 +9,8 @@ use std::{
 use evenkeel_hosted::{
     operation::Operation,
     provider::{
-        Access, Activity, Class, Cloud, CloudError, Clouds, Found, Observation, Progress, Started,
-        Target,
+        Activity, Class, Cloud, CloudError, Clouds, ClusterAccess, Observation, OperationLookup,
+        Progress, Started, Target,
     },
 };
 use evenkeel_shared::hosted::Provider;
@@ -20,20 +20,20 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 /// How long an operation takes.
-const TAKES: Duration = Duration::from_secs(40);
+const OPERATION_DURATION: Duration = Duration::from_secs(40);
 
 /// How a provider responds to every call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Mood {
+pub enum Behaviour {
     #[default]
-    Well,
+    Healthy,
     Hangs,
     Throttles(Option<Duration>),
 }
 
 /// An operation that a cloud has accepted.
 #[derive(Clone, Debug)]
-pub struct Taken {
+pub struct AcceptedOperation {
     pub cluster: String,
     pub token: String,
     pub operation: Operation,
@@ -51,23 +51,23 @@ pub struct Call {
 }
 
 #[derive(Default)]
-pub struct World {
+pub struct CloudState {
     pub upstream: BTreeMap<String, Value>,
-    pub taken: Vec<Taken>,
+    pub accepted: Vec<AcceptedOperation>,
     pub calls: Vec<Call>,
-    pub moods: HashMap<Provider, Mood>,
+    pub behaviours: HashMap<Provider, Behaviour>,
     /// The only key that is accepted. With `None`, any key or no key is accepted.
     pub key: Option<String>,
     /// The error that the next mutating request returns.
-    pub refusal: Option<CloudError>,
+    pub next_error: Option<CloudError>,
     /// The credentials that the cloud issues for every cluster.
-    pub access: Option<Access>,
+    pub access: Option<ClusterAccess>,
     /// The steps until the simulated crash. Each request has two: before the cloud accepts it, and before its response arrives.
-    pub lives: Option<usize>,
+    pub steps_left: Option<usize>,
 }
 
 #[derive(Clone, Default)]
-pub struct Sky(pub Arc<Mutex<World>>);
+pub struct FakeClouds(pub Arc<Mutex<CloudState>>);
 
 pub fn error(class: Class, code: &str) -> CloudError {
     CloudError {
@@ -78,11 +78,11 @@ pub fn error(class: Class, code: &str) -> CloudError {
     }
 }
 
-impl Clouds for Sky {
+impl Clouds for FakeClouds {
     fn connect(&self, target: &Target) -> Result<Box<dyn Cloud>, CloudError> {
         let key = target.credential.as_ref().and_then(|data| data.get("key"));
-        Ok(Box::new(One {
-            sky: self.clone(),
+        Ok(Box::new(FakeClient {
+            clouds: self.clone(),
             provider: target.provider,
             cluster: target.provider.cluster_name(&target.config).to_owned(),
             key: key.map(|key| String::from_utf8_lossy(key).into_owned()),
@@ -90,8 +90,8 @@ impl Clouds for Sky {
     }
 }
 
-struct One {
-    sky: Sky,
+struct FakeClient {
+    clouds: FakeClouds,
     provider: Provider,
     cluster: String,
     key: Option<String>,
@@ -101,10 +101,10 @@ fn never<T: Send + 'static>() -> BoxFuture<'static, T> {
     std::future::pending().boxed()
 }
 
-impl World {
+impl CloudState {
     /// Consumes one step. Returns false once the process has crashed.
-    fn lives(&mut self) -> bool {
-        match &mut self.lives {
+    fn take_step(&mut self) -> bool {
+        match &mut self.steps_left {
             None => true,
             Some(0) => false,
             Some(left) => {
@@ -115,15 +115,15 @@ impl World {
     }
 
     /// Applies the operations that have run for long enough.
-    fn settle(&mut self) {
-        let mut taken = std::mem::take(&mut self.taken);
-        for taken in &mut taken {
-            if !taken.done && taken.at.elapsed() >= TAKES {
-                taken.done = true;
-                self.apply(&taken.cluster, &taken.operation);
+    fn finish_operations(&mut self) {
+        let mut accepted = std::mem::take(&mut self.accepted);
+        for accepted in &mut accepted {
+            if !accepted.done && accepted.at.elapsed() >= OPERATION_DURATION {
+                accepted.done = true;
+                self.apply(&accepted.cluster, &accepted.operation);
             }
         }
-        self.taken = taken;
+        self.accepted = accepted;
     }
 
     fn apply(&mut self, cluster: &str, operation: &Operation) {
@@ -156,24 +156,29 @@ impl World {
     }
 }
 
-impl One {
+impl FakeClient {
     /// Records and handles a request. `None` means that it never returns.
-    fn ask<T>(
+    fn handle<T>(
         &self,
         what: &'static str,
-        answer: impl FnOnce(&mut World) -> Result<T, CloudError>,
+        response: impl FnOnce(&mut CloudState) -> Result<T, CloudError>,
     ) -> Option<Result<T, CloudError>> {
-        let mut world = self.sky.0.lock();
+        let mut world = self.clouds.0.lock();
         world.calls.push(Call {
             provider: self.provider,
             cluster: self.cluster.clone(),
             what,
             at: Instant::now(),
         });
-        match world.moods.get(&self.provider).cloned().unwrap_or_default() {
-            Mood::Well => {}
-            Mood::Hangs => return None,
-            Mood::Throttles(retry_after) => {
+        match world
+            .behaviours
+            .get(&self.provider)
+            .cloned()
+            .unwrap_or_default()
+        {
+            Behaviour::Healthy => {}
+            Behaviour::Hangs => return None,
+            Behaviour::Throttles(retry_after) => {
                 let error = error(Class::Throttled, "TooManyRequests");
                 return Some(Err(CloudError {
                     retry_after,
@@ -184,27 +189,27 @@ impl One {
         if world.key.is_some() && world.key != self.key {
             return Some(Err(error(Class::Credentials, "InvalidKey")));
         }
-        if !world.lives() {
+        if !world.take_step() {
             return None;
         }
-        world.settle();
-        let answer = answer(&mut world);
-        world.lives().then_some(answer)
+        world.finish_operations();
+        let response = response(&mut world);
+        world.take_step().then_some(response)
     }
 }
 
-fn ready<T: Send + 'static>(answer: Option<T>) -> BoxFuture<'static, T> {
-    match answer {
+fn ready<T: Send + 'static>(response: Option<T>) -> BoxFuture<'static, T> {
+    match response {
         None => never(),
-        Some(answer) => async { answer }.boxed(),
+        Some(response) => async { response }.boxed(),
     }
 }
 
-impl Cloud for One {
+impl Cloud for FakeClient {
     fn observe(&self) -> BoxFuture<'_, Result<Option<Observation>, CloudError>> {
-        ready(self.ask("observe", |world| {
-            let mut running = world.taken.iter();
-            let busy = running.any(|taken| taken.cluster == self.cluster && !taken.done);
+        ready(self.handle("observe", |world| {
+            let mut running = world.accepted.iter();
+            let busy = running.any(|accepted| accepted.cluster == self.cluster && !accepted.done);
             let upstream = world.upstream.get(&self.cluster).cloned();
             Ok(upstream.map(|upstream| Observation {
                 upstream,
@@ -224,11 +229,11 @@ impl Cloud for One {
         _: Option<&'a Observation>,
         token: &'a str,
     ) -> BoxFuture<'a, Result<Started, CloudError>> {
-        ready(self.ask("start", |world| {
-            if let Some(refusal) = world.refusal.take() {
-                return Err(refusal);
+        ready(self.handle("start", |world| {
+            if let Some(next_error) = world.next_error.take() {
+                return Err(next_error);
             }
-            world.taken.push(Taken {
+            world.accepted.push(AcceptedOperation {
                 cluster: self.cluster.clone(),
                 token: token.to_owned(),
                 operation: operation.clone(),
@@ -244,10 +249,10 @@ impl Cloud for One {
         _: &'a Operation,
         id: &'a str,
     ) -> BoxFuture<'a, Result<Progress, CloudError>> {
-        ready(self.ask("poll", |world| {
-            let taken = world.taken.iter().find(|taken| taken.token == id);
-            Ok(match taken {
-                Some(taken) if taken.done => Progress::Succeeded,
+        ready(self.handle("poll", |world| {
+            let accepted = world.accepted.iter().find(|accepted| accepted.token == id);
+            Ok(match accepted {
+                Some(accepted) if accepted.done => Progress::Succeeded,
                 _ => Progress::Running(None),
             })
         }))
@@ -257,13 +262,13 @@ impl Cloud for One {
         &'a self,
         _: &'a Operation,
         token: &'a str,
-    ) -> BoxFuture<'a, Result<Found, CloudError>> {
-        ready(self.ask("find", |world| {
-            let mut taken = world.taken.iter();
-            Ok(if taken.any(|taken| taken.token == token) {
-                Found::Running(token.to_owned())
+    ) -> BoxFuture<'a, Result<OperationLookup, CloudError>> {
+        ready(self.handle("find", |world| {
+            let mut accepted = world.accepted.iter();
+            Ok(if accepted.any(|accepted| accepted.token == token) {
+                OperationLookup::Running(token.to_owned())
             } else {
-                Found::Nothing
+                OperationLookup::Nothing
             })
         }))
     }
@@ -272,8 +277,8 @@ impl Cloud for One {
         ready(Some(Ok(String::new())))
     }
 
-    fn access(&self) -> BoxFuture<'_, Result<Access, CloudError>> {
-        ready(self.ask("access", |world| {
+    fn access(&self) -> BoxFuture<'_, Result<ClusterAccess, CloudError>> {
+        ready(self.handle("access", |world| {
             let access = world.access.clone();
             access.ok_or_else(|| error(Class::NotFound, "NoAccess"))
         }))

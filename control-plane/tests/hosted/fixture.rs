@@ -10,10 +10,10 @@ use evenkeel_api::{
 };
 use evenkeel_control_plane::controllers::{
     hosted::{
-        controller::Controller, install::Installer, metrics::Metrics, rate_limit::Accounts,
-        state::Standings,
+        controller::Controller, install::Installer, metrics::Metrics, rate_limit::AccountLimiter,
+        state::SyncStates,
     },
-    registration::FleetView,
+    registration::ClusterIndex,
 };
 use evenkeel_store::{Resource, Store, StoreOptions};
 use jiff::Timestamp;
@@ -22,12 +22,12 @@ use serde_json::{Value, json};
 use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::fake_cloud::Sky;
+use super::fake_cloud::FakeClouds;
 
 pub const INTERVAL: Duration = Duration::from_mins(5);
 
-pub struct House {
-    pub sky: Sky,
+pub struct Fixture {
+    pub clouds: FakeClouds,
     pub store: Store,
     pub client: Client,
     server: Arc<Server>,
@@ -36,7 +36,7 @@ pub struct House {
     running: Option<(CancellationToken, JoinHandle<()>)>,
 }
 
-impl House {
+impl Fixture {
     pub async fn new() -> Self {
         let store = Store::in_memory(StoreOptions::new(evenkeel_kinds::attributes()));
         let registry = Registry::new(evenkeel_kinds::kubernetes());
@@ -52,8 +52,8 @@ impl House {
         let client = Client::new(Arc::clone(&server), Arc::new(user));
         let (began, wall) = (Instant::now(), "2026-01-02T03:04:05Z".parse::<Timestamp>());
         let wall = wall.expect("a time");
-        let house = Self {
-            sky: Sky::default(),
+        let fixture = Self {
+            clouds: FakeClouds::default(),
             store,
             client,
             server,
@@ -63,9 +63,9 @@ impl House {
         };
         for name in ["default", "clouds"] {
             let namespace = json!({"metadata": {"name": name}});
-            house.create("", "Namespace", None, namespace).await;
+            fixture.create("", "Namespace", None, namespace).await;
         }
-        house
+        fixture
     }
 
     pub fn kind(&self, group: &str, kind: &str) -> Arc<Kind> {
@@ -80,26 +80,26 @@ impl House {
     /// Starts the controller, as a new process would.
     pub fn start(&mut self) {
         let metrics = Metrics::default();
-        let standings = Arc::new(Standings::default());
+        let states = Arc::new(SyncStates::default());
         self.metrics = registry::Registry::default();
         metrics.register(
             &mut self.metrics,
-            Arc::clone(&standings),
+            Arc::clone(&states),
             Arc::clone(&self.clock),
         );
-        let (joining, _) = FleetView::of_store(&self.store, CancellationToken::new());
+        let (cluster_index, _) = ClusterIndex::of_store(&self.store, CancellationToken::new());
         let controller = Controller {
             store: self.store.clone(),
             client: self.client.clone(),
             kind: self.hosted(),
             events: self.kind("", "Event"),
             secrets: self.kind("", "Secret"),
-            clouds: Arc::new(self.sky.clone()),
+            clouds: Arc::new(self.clouds.clone()),
             clock: Arc::clone(&self.clock),
             interval: INTERVAL,
             metrics,
-            standings,
-            accounts: Accounts::default(),
+            states,
+            limiter: AccountLimiter::default(),
             installer: Installer {
                 store: self.store.clone(),
                 client: self.client.clone(),
@@ -107,7 +107,7 @@ impl House {
                 clusters: self.kind("cluster.karmada.io", "Cluster"),
                 secrets: self.kind("", "Secret"),
                 config_maps: self.kind("", "ConfigMap"),
-                joining,
+                cluster_index,
                 image: "registry.example.com/evenkeel-agent:1".to_owned(),
             },
         };
@@ -196,10 +196,10 @@ impl House {
         let events = self.client.list(&self.kind("", "Event"), None, "").await;
         let events = events.unwrap_or_else(|failure| panic!("{}", failure.message));
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let told = events
+        let pairs = events
             .iter()
             .map(|event| (text(&event["reason"]), text(&event["message"])));
-        told.collect()
+        pairs.collect()
     }
 
     /// Returns all metrics in the text exposition format.

@@ -12,17 +12,17 @@ use evenkeel_api::{
     loopback::{Client, Preconditions},
 };
 use evenkeel_control_plane::{
-    auth::prepare,
+    auth::ensure_default_objects,
     pki::{Pki, PkiOptions},
 };
-use evenkeel_hosted::provider::Access;
+use evenkeel_hosted::provider::ClusterAccess;
 use evenkeel_store::{Resource, Store, StoreOptions};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::fixture::{House, condition};
+use super::fixture::{Fixture, condition};
 use crate::hosted::is_active;
 
 const TOKEN: &str = "marked-cluster-token";
@@ -71,7 +71,7 @@ fn pki(dir: &tempfile::TempDir, bind: std::net::SocketAddr) -> Pki {
         data_dir: dir.path().into(),
         bind,
         advertise: Vec::new(),
-        operator: None,
+        operator_ca: None,
     };
     Pki::open(&options, wall()).expect("a CA")
 }
@@ -84,7 +84,7 @@ fn reason(object: &Value) -> &str {
 }
 
 #[tokio::test]
-async fn an_agent_is_brought_and_its_token_goes_when_it_has_joined_until_its_cluster_is_deleted() {
+async fn the_token_is_deleted_after_joining_and_reissued_after_cluster_deletion() {
     // The hosted cluster.
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
@@ -113,31 +113,37 @@ async fn an_agent_is_brought_and_its_token_goes_when_it_has_joined_until_its_clu
         stop.clone(),
     ));
 
-    let mut house = House::new().await;
+    let mut fixture = Fixture::new().await;
     let own = pki(&dirs[1], "127.0.0.1:6443".parse().expect("an address"));
-    let prepared = prepare(&house.client, &own, "https://fleet.example.com:6443").await;
+    let prepared =
+        ensure_default_objects(&fixture.client, &own, "https://fleet.example.com:6443").await;
     prepared.unwrap_or_else(|failure| panic!("{}", failure.message));
-    house.sky.0.lock().access = Some(Access {
+    fixture.clouds.0.lock().access = Some(ClusterAccess {
         server: format!("https://{address}"),
         ca: inside.ca_pem().into_bytes(),
         token: TOKEN.into(),
     });
     let upstream =
         json!({"displayName": "one", "region": "eu-west-1", "imported": true, "tags": {}});
-    house.sky.0.lock().upstream.insert("one".into(), upstream);
-    house.eks("one", &json!({"imported": true})).await;
-    house.start();
-    house.until("one", SOON, is_active).await;
+    fixture
+        .clouds
+        .0
+        .lock()
+        .upstream
+        .insert("one".into(), upstream);
+    fixture.eks("one", &json!({"imported": true})).await;
+    fixture.start();
+    fixture.until("one", SOON, is_active).await;
     assert_eq!(
-        reason(&house.get("one").await.expect("it")),
+        reason(&fixture.get("one").await.expect("it")),
         "",
         "not requested"
     );
 
-    house
+    fixture
         .patch("one", &json!({"spec": {"installAgent": true}}))
         .await;
-    let object = house
+    let object = fixture
         .until("one", SOON, |object| !reason(object).is_empty())
         .await;
     assert_eq!(reason(&object), "Installed", "{object:#}");
@@ -154,54 +160,54 @@ async fn an_agent_is_brought_and_its_token_goes_when_it_has_joined_until_its_clu
     let text = deployment.to_string();
     assert!(text.contains("https://fleet.example.com:6443"), "{text}");
     let tokens = || async {
-        let secrets = house.kind("", "Secret");
-        let tokens = house
+        let secrets = fixture.kind("", "Secret");
+        let tokens = fixture
             .client
             .list(&secrets, Some("kube-system"), "hosted.evenkeel.io/joins")
             .await;
         tokens.unwrap_or_else(|failure| panic!("{}", failure.message))
     };
     assert_eq!(tokens().await.len(), 1);
-    let brought = || async {
+    let installed_token = || async {
         let secrets = kind("Secret", "");
         let secret = member.get(&secrets, Some("evenkeel-system"), "evenkeel-agent-token");
         let secret = secret.await;
         secret.unwrap_or_else(|failure| panic!("{}", failure.message))["data"]["token"].clone()
     };
-    let first = brought().await;
+    let first = installed_token().await;
     assert!(first.is_string(), "{first}");
 
     // The agent joins: its Cluster has the ID that the installer recorded.
     let cluster = json!({"metadata": {"name": "one"}, "spec": {"id": id, "syncMode": "Pull"}});
-    house
+    fixture
         .create("cluster.karmada.io", "Cluster", None, cluster)
         .await;
-    let ask = json!({"metadata": {"annotations": {"hosted.evenkeel.io/refresh": "1"}}});
-    house.patch("one", &ask).await;
-    let object = house
+    let refresh = json!({"metadata": {"annotations": {"hosted.evenkeel.io/refresh": "1"}}});
+    fixture.patch("one", &refresh).await;
+    let object = fixture
         .until("one", SOON, |object| reason(object) == "Joined")
         .await;
     assert!(tokens().await.is_empty(), "{object:#}");
 
     // After the Cluster is deleted, the installer delivers a new token, which the agent picks up.
     let (clusters, any) = (
-        house.kind("cluster.karmada.io", "Cluster"),
+        fixture.kind("cluster.karmada.io", "Cluster"),
         Preconditions::default(),
     );
-    let deleted = house.client.delete(&clusters, None, "one", &any).await;
+    let deleted = fixture.client.delete(&clusters, None, "one", &any).await;
     deleted.unwrap_or_else(|failure| panic!("{}", failure.message));
-    let ask = json!({"metadata": {"annotations": {"hosted.evenkeel.io/refresh": "2"}}});
-    house.patch("one", &ask).await;
-    let object = house
+    let refresh = json!({"metadata": {"annotations": {"hosted.evenkeel.io/refresh": "2"}}});
+    fixture.patch("one", &refresh).await;
+    let object = fixture
         .until("one", SOON, |object| reason(object) == "Installed")
         .await;
     assert_eq!(tokens().await.len(), 1);
-    let second = brought().await;
+    let second = installed_token().await;
     assert!(second.is_string() && second != first, "{second}");
 
-    let told = format!("{object}{:?}", house.events().await);
-    assert!(!told.contains(TOKEN), "the cluster's token leaked");
-    house.kill().await;
+    let visible = format!("{object}{:?}", fixture.events().await);
+    assert!(!visible.contains(TOKEN), "the cluster's token leaked");
+    fixture.kill().await;
     stop.cancel();
     let served = serving.await.expect("it ends");
     served.expect("it served to its end");

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{
     fake_cloud::error,
-    fixture::{House, condition},
+    fixture::{Fixture, condition},
 };
 use crate::hosted::{A_WHILE, SOON, is_active};
 
@@ -21,7 +21,7 @@ fn message<'a>(object: &'a Value, type_: &str) -> &'a str {
 
 /// Each rejection by the cloud produces a condition that names the cause, and the cluster is unchanged.
 #[tokio::test(start_paused = true)]
-async fn refusals_are_shown() {
+async fn cloud_rejections_appear_in_the_condition() {
     let forbidden = Class::Forbidden("eks:UpdateClusterConfig".into());
     let table = [
         (
@@ -37,14 +37,16 @@ async fn refusals_are_shown() {
         ("a quota", Class::Quota, ["SomeCode", "supportType"]),
     ];
     for (name, class, words) in table {
-        let mut house = House::new().await;
-        house.start();
-        house.eks("one", &json!({"supportType": "STANDARD"})).await;
-        house.until("one", A_WHILE, is_active).await;
-        house.sky.0.lock().refusal = Some(error(class, "SomeCode"));
+        let mut fixture = Fixture::new().await;
+        fixture.start();
+        fixture
+            .eks("one", &json!({"supportType": "STANDARD"}))
+            .await;
+        fixture.until("one", A_WHILE, is_active).await;
+        fixture.clouds.0.lock().next_error = Some(error(class, "SomeCode"));
         let edit = json!({"spec": {"eksConfig": {"supportType": "EXTENDED"}}});
-        house.patch("one", &edit).await;
-        let object = house
+        fixture.patch("one", &edit).await;
+        let object = fixture
             .until("one", SOON, |object| {
                 object["status"]["operation"]["outcome"] == "Failed"
             })
@@ -54,14 +56,14 @@ async fn refusals_are_shown() {
             assert!(synced.contains(word), "{name}: {word} is not in {synced}");
         }
         assert_eq!(
-            house.sky.0.lock().upstream["one"]["supportType"],
+            fixture.clouds.0.lock().upstream["one"]["supportType"],
             "STANDARD",
             "{name}"
         );
         // The change stays in the spec and is retried.
-        house.until("one", A_WHILE, is_active).await;
+        fixture.until("one", A_WHILE, is_active).await;
         assert_eq!(
-            house.sky.0.lock().upstream["one"]["supportType"],
+            fixture.clouds.0.lock().upstream["one"]["supportType"],
             "EXTENDED",
             "{name}"
         );
@@ -70,7 +72,7 @@ async fn refusals_are_shown() {
 
 /// An impossible change is reported with its field, and no request is sent.
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_is_not_sent() {
+async fn impossible_changes_are_not_sent() {
     let upstream = json!({
         "displayName": "one", "region": "eu-west-1", "imported": true, "kubernetesVersion": "1.31",
         "tags": {}, "nodeGroups": [{"nodegroupName": "a", "version": "1.30", "desiredSize": 1, "minSize": 1, "maxSize": 1}],
@@ -82,7 +84,11 @@ async fn what_cannot_be_is_not_sent() {
             json!({"kubernetesVersion": "1.31"}),
             json!({"kubernetesVersion": "1.34"}),
             "Drift",
-            vec!["kubernetesVersion", "pool a first: it is at 1.30", "3 minor versions"],
+            vec![
+                "kubernetesVersion",
+                "pool a first: it is at 1.30",
+                "3 minor versions",
+            ],
         ),
         (
             "back to an older version",
@@ -110,18 +116,18 @@ async fn what_cannot_be_is_not_sent() {
         ),
     ];
     for (name, config, edit, reason, words) in table {
-        let mut house = House::new().await;
-        house.start();
+        let mut fixture = Fixture::new().await;
+        fixture.start();
         let there = upstream.clone();
-        house.sky.0.lock().upstream.insert("one".into(), there);
+        fixture.clouds.0.lock().upstream.insert("one".into(), there);
         let mut config = config;
         config["imported"] = true.into();
-        house.eks("one", &config).await;
-        house.until("one", A_WHILE, is_active).await;
-        house
+        fixture.eks("one", &config).await;
+        fixture.until("one", A_WHILE, is_active).await;
+        fixture
             .patch("one", &json!({"spec": {"eksConfig": edit}}))
             .await;
-        let object = house
+        let object = fixture
             .until("one", SOON, |object| condition(object, "Synced") == "False")
             .await;
         let synced = message(&object, "Synced");
@@ -139,18 +145,18 @@ async fn what_cannot_be_is_not_sent() {
             "{name}"
         );
         tokio::time::sleep(A_WHILE).await;
-        assert!(house.sky.0.lock().taken.is_empty(), "{name}");
-        assert_eq!(house.sky.0.lock().upstream["one"], upstream, "{name}");
+        assert!(fixture.clouds.0.lock().accepted.is_empty(), "{name}");
+        assert_eq!(fixture.clouds.0.lock().upstream["one"], upstream, "{name}");
     }
 }
 
 /// Covers a wrong cluster name or region, and a key that was valid and is then revoked.
 #[tokio::test(start_paused = true)]
-async fn what_the_cloud_does_not_know() {
-    let mut house = House::new().await;
-    house.start();
-    house.eks("lost", &json!({"imported": true})).await;
-    let object = house
+async fn unknown_clusters_and_revoked_keys_are_reported() {
+    let mut fixture = Fixture::new().await;
+    fixture.start();
+    fixture.eks("lost", &json!({"imported": true})).await;
+    let object = fixture
         .until("lost", SOON, |object| object["status"]["phase"] == "Failed")
         .await;
     assert_eq!(
@@ -158,15 +164,15 @@ async fn what_the_cloud_does_not_know() {
         "spec.eksConfig.displayName: EKS has no cluster lost in eu-west-1"
     );
 
-    house.secret("aws", "good").await;
-    house.sky.0.lock().key = Some("good".into());
+    fixture.secret("aws", "good").await;
+    fixture.clouds.0.lock().key = Some("good".into());
     let config = json!({"amazonCredentialSecret": "clouds:aws", "supportType": "STANDARD"});
-    house.eks("one", &config).await;
-    house.until("one", A_WHILE, is_active).await;
-    house.sky.0.lock().key = Some("other".into());
+    fixture.eks("one", &config).await;
+    fixture.until("one", A_WHILE, is_active).await;
+    fixture.clouds.0.lock().key = Some("other".into());
     let edit = json!({"spec": {"eksConfig": {"supportType": "EXTENDED"}}});
-    house.patch("one", &edit).await;
-    let object = house
+    fixture.patch("one", &edit).await;
+    let object = fixture
         .until("one", SOON, |object| {
             condition(object, "CredentialsValid") == "False"
         })
@@ -176,10 +182,10 @@ async fn what_the_cloud_does_not_know() {
         "spec.eksConfig.amazonCredentialSecret: InvalidKey: message from the cloud"
     );
     assert_eq!(
-        house.sky.0.lock().upstream["one"]["supportType"],
+        fixture.clouds.0.lock().upstream["one"]["supportType"],
         "STANDARD"
     );
-    let events = house.events().await;
+    let events = fixture.events().await;
     assert!(
         events
             .iter()
@@ -190,33 +196,33 @@ async fn what_the_cloud_does_not_know() {
 
 /// A credential that is rejected, accepted and rejected again never appears in the object, its events or the metrics.
 #[tokio::test(start_paused = true)]
-async fn a_marked_credential_is_nowhere() {
+async fn credentials_never_leak() {
     const MARK: &str = "m4rked-cr3dential";
     const MARK_AS_BASE64: &str = "bTRya2VkLWNyM2RlbnRpYWw=";
-    let mut house = House::new().await;
-    house.start();
-    house.secret("aws", MARK).await;
+    let mut fixture = Fixture::new().await;
+    fixture.start();
+    fixture.secret("aws", MARK).await;
     let config = json!({"amazonCredentialSecret": "clouds:aws", "supportType": "STANDARD"});
-    house.sky.0.lock().key = Some("another".into());
-    house.eks("one", &config).await;
-    let refused = |object: &Value| condition(object, "CredentialsValid") == "False";
-    house.until("one", SOON, refused).await;
-    house.sky.0.lock().key = Some(MARK.into());
-    let ask =
+    fixture.clouds.0.lock().key = Some("another".into());
+    fixture.eks("one", &config).await;
+    let is_rejected = |object: &Value| condition(object, "CredentialsValid") == "False";
+    fixture.until("one", SOON, is_rejected).await;
+    fixture.clouds.0.lock().key = Some(MARK.into());
+    let refresh =
         |value: &str| json!({"metadata": {"annotations": {"hosted.evenkeel.io/refresh": value}}});
-    house.patch("one", &ask("1")).await;
-    house.until("one", A_WHILE, is_active).await;
-    house.sky.0.lock().key = Some("another".into());
-    house.patch("one", &ask("2")).await;
-    let object = house.until("one", SOON, refused).await;
-    let shown = format!("{object}{:?}{}", house.events().await, house.metrics());
+    fixture.patch("one", &refresh("1")).await;
+    fixture.until("one", A_WHILE, is_active).await;
+    fixture.clouds.0.lock().key = Some("another".into());
+    fixture.patch("one", &refresh("2")).await;
+    let object = fixture.until("one", SOON, is_rejected).await;
+    let shown = format!("{object}{:?}{}", fixture.events().await, fixture.metrics());
     assert!(shown.contains("CredentialsRefused"), "{shown}");
     for mark in [MARK, MARK_AS_BASE64] {
         assert!(!shown.contains(mark), "{shown}");
     }
     // As a control, the same search does find the marker in the Secret.
-    let secrets = house.kind("", "Secret");
-    let stored = house.client.get(&secrets, Some("clouds"), "aws").await;
+    let secrets = fixture.kind("", "Secret");
+    let stored = fixture.client.get(&secrets, Some("clouds"), "aws").await;
     let stored = stored.unwrap_or_else(|failure| panic!("{}", failure.message));
     assert!(stored.to_string().contains(MARK_AS_BASE64));
 }

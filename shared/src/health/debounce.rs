@@ -15,6 +15,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::probe::Observation;
+pub use crate::compat::health_debounce::*;
 
 /// How long a change must last before it is published.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +49,7 @@ impl Published {
 }
 
 /// Returns the time since a condition's last transition, or zero if the clock was set back.
-pub fn standing_for(condition: &Condition, now: Timestamp) -> Duration {
+pub fn time_since_transition(condition: &Condition, now: Timestamp) -> Duration {
     Duration::try_from(now.duration_since(condition.last_transition_time.0)).unwrap_or_default()
 }
 
@@ -67,7 +68,7 @@ pub enum Decision {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Run {
+struct Streak {
     healthy: bool,
     /// The start of the streak. `None` means that it is older than any threshold.
     since: Option<Duration>,
@@ -76,20 +77,20 @@ struct Run {
 /// The debounce state of one cluster. Times are offsets from an arbitrary fixed instant.
 #[derive(Clone, Debug, Default)]
 pub struct Debounce {
-    run: Option<Run>,
+    streak: Option<Streak>,
 }
 
 impl Debounce {
     /// Restores the state after a restart from the published status and its age, `for_`.
     pub fn resume(published: Option<Published>, for_: Duration, now: Duration) -> Self {
-        let run = |healthy| Run {
+        let streak = |healthy| Streak {
             healthy,
             since: now.checked_sub(for_),
         };
         Self {
-            run: match published {
-                Some(Published::True) => Some(run(true)),
-                Some(Published::False) => Some(run(false)),
+            streak: match published {
+                Some(Published::True) => Some(streak(true)),
+                Some(Published::False) => Some(streak(false)),
                 Some(Published::Unknown) | None => None,
             },
         }
@@ -104,8 +105,8 @@ impl Debounce {
         now: Duration,
     ) -> Decision {
         let healthy = observation.is_healthy();
-        let Some(run) = &mut self.run else {
-            self.run = Some(Run {
+        let Some(streak) = &mut self.streak else {
+            self.streak = Some(Streak {
                 healthy,
                 since: None,
             });
@@ -114,8 +115,8 @@ impl Debounce {
         let Some(published) = published else {
             return Decision::Publish;
         };
-        if run.healthy != healthy {
-            *run = Run {
+        if streak.healthy != healthy {
+            *streak = Streak {
                 healthy,
                 since: Some(now),
             };
@@ -126,7 +127,7 @@ impl Debounce {
             thresholds.failure
         };
         let opposite = healthy != (published == Published::True);
-        let held = run
+        let held = streak
             .since
             .map_or(Duration::MAX, |since| now.saturating_sub(since));
         if opposite && held < threshold {
@@ -157,7 +158,7 @@ mod tests {
     };
 
     #[test]
-    fn rules_of_a_restart() {
+    fn a_restart_resumes_from_the_published_condition() {
         let second = Duration::from_secs;
         let hold = Decision::Hold {
             held: Duration::ZERO,
@@ -202,21 +203,21 @@ mod tests {
             ("never reported", None, 0, false, Decision::Publish),
         ] {
             let now = second(1000);
-            let mut memory = Debounce::resume(published, second(for_), now);
-            let found = memory.observe(&observation(healthy), published, THRESHOLDS, now);
+            let mut debounce = Debounce::resume(published, second(for_), now);
+            let found = debounce.observe(&observation(healthy), published, THRESHOLDS, now);
             assert_eq!(found, expected, "{name}");
         }
     }
 
     #[test]
-    fn an_agent_that_was_only_cut_off_is_believed_at_once() {
-        let mut memory = Debounce::resume(
+    fn a_reconnected_agent_is_ready_immediately() {
+        let mut debounce = Debounce::resume(
             Some(Published::True),
             Duration::from_secs(90),
             Duration::from_secs(100),
         );
         let mut observe = |published, at| {
-            memory.observe(
+            debounce.observe(
                 &observation(true),
                 Some(published),
                 THRESHOLDS,

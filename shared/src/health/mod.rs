@@ -13,11 +13,12 @@ pub use self::{
     debounce::{Debounce, Decision, Published, Thresholds},
     probe::Observation,
 };
+pub use crate::compat::health::*;
 use crate::{condition, well_known::READY};
 
 /// Returns the Ready condition for an observation. While a change is being debounced, the published status and reason stay,
 /// and the message describes the pending change.
-pub fn ready(
+pub fn ready_condition(
     observation: &Observation,
     decision: Decision,
     published: Option<&Condition>,
@@ -58,21 +59,21 @@ mod tests {
     }
 
     #[test]
-    fn a_held_change_is_told_in_the_message() {
+    fn a_pending_change_is_described_in_the_message() {
         let hold = Decision::Hold {
             held: Duration::from_secs(3),
             threshold: Duration::from_secs(30),
         };
-        let standing = ready(&Observation::Healthy, Decision::Publish, None, at(0));
+        let current = ready_condition(&Observation::Healthy, Decision::Publish, None, at(0));
         let failing = Observation::Unreachable("connection refused".into());
-        let held = ready(&failing, hold, Some(&standing), at(3));
+        let held = ready_condition(&failing, hold, Some(&current), at(3));
         assert_eq!(
             (held.status.as_str(), held.reason.as_str()),
             ("True", "ClusterReady")
         );
         assert_eq!(held.message, "unhealthy for 3 of 30s: connection refused");
-        let fallen = ready(&failing, Decision::Publish, Some(&standing), at(3));
-        let back = ready(&Observation::Healthy, hold, Some(&fallen), at(9));
+        let not_ready = ready_condition(&failing, Decision::Publish, Some(&current), at(3));
+        let back = ready_condition(&Observation::Healthy, hold, Some(&not_ready), at(9));
         assert_eq!(
             (back.status.as_str(), back.reason.as_str()),
             ("False", "ClusterNotReachable")

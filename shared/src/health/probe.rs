@@ -1,21 +1,22 @@
 //! Interprets the response of an API server's health endpoint.
 
+pub use crate::compat::health_probe::*;
 use crate::well_known::{
     REASON_CLUSTER_NOT_REACHABLE, REASON_CLUSTER_NOT_READY, REASON_CLUSTER_READY,
 };
 
 /// The maximum number of bytes to read from the body of a failed probe.
-pub const LONGEST_ANSWER: usize = 64 * 1024;
+pub const MAX_BODY_BYTES: usize = 64 * 1024;
 /// The path of the API server's readiness endpoint.
-pub const HEALTH: &str = "/readyz";
+pub const READYZ_PATH: &str = "/readyz";
 /// The path to probe on older API servers that have no `/readyz`.
-pub const FALLBACK: &str = "/healthz";
+pub const HEALTHZ_PATH: &str = "/healthz";
 /// The maximum number of failing checks that a message lists.
-const MOST_CHECKS: usize = 5;
+const MAX_REPORTED_CHECKS: usize = 5;
 
 /// The raw result of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum ProbeResponse {
     /// An HTTP response.
     Status {
         /// The status code.
@@ -74,28 +75,30 @@ impl Observation {
 }
 
 /// Returns whether the probe must be repeated on `/healthz`.
-pub fn wants_fallback(answer: &Answer) -> bool {
-    matches!(answer, Answer::Status { code: 404, .. })
+pub fn needs_fallback(response: &ProbeResponse) -> bool {
+    matches!(response, ProbeResponse::Status { code: 404, .. })
 }
 
 /// Classifies a probe response. 200 is healthy. No response, 401 and 403 are unreachable. Every other status code is
 /// unhealthy.
-pub fn verdict(answer: &Answer) -> Observation {
-    match answer {
-        Answer::Nothing(why) => Observation::Unreachable(why.clone()),
-        Answer::Status { code: 200, .. } => Observation::Healthy,
-        Answer::Status { code: 401, .. } => Observation::Unreachable(
+pub fn classify_response(response: &ProbeResponse) -> Observation {
+    match response {
+        ProbeResponse::Nothing(why) => Observation::Unreachable(why.clone()),
+        ProbeResponse::Status { code: 200, .. } => Observation::Healthy,
+        ProbeResponse::Status { code: 401, .. } => Observation::Unreachable(
             "the member's API server rejected the credentials (401)".to_owned(),
         ),
-        Answer::Status { code: 403, .. } => Observation::Unreachable(
+        ProbeResponse::Status { code: 403, .. } => Observation::Unreachable(
             "the credentials may not read the member's health endpoint (403)".to_owned(),
         ),
-        Answer::Status { code, body } => Observation::Unhealthy(unhappy(*code, body)),
+        ProbeResponse::Status { code, body } => {
+            Observation::Unhealthy(describe_failure(*code, body))
+        }
     }
 }
 
 /// Describes a failed probe with its failing checks, which the body lists as `[-]etcd failed: reason withheld`.
-fn unhappy(code: u16, body: &str) -> String {
+fn describe_failure(code: u16, body: &str) -> String {
     let failing: Vec<_> = body
         .lines()
         .filter_map(|line| line.trim().strip_prefix("[-]"))
@@ -104,7 +107,7 @@ fn unhappy(code: u16, body: &str) -> String {
     if failing.is_empty() {
         return format!("status {code}");
     }
-    let more = failing.len().saturating_sub(MOST_CHECKS);
+    let more = failing.len().saturating_sub(MAX_REPORTED_CHECKS);
     let named = failing[..failing.len() - more].join(", ");
     if more > 0 {
         format!("status {code}, failing checks: {named} and {more} more")
@@ -118,8 +121,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn verdicts() {
-        let status = |code, body: &str| Answer::Status {
+    fn responses_are_classified() {
+        let status = |code, body: &str| ProbeResponse::Status {
             code,
             body: body.to_owned(),
         };
@@ -162,13 +165,13 @@ mod tests {
             ("not allowed", status(403, ""), "ClusterNotReachable", "403"),
             (
                 "refused",
-                Answer::Nothing("connection refused".into()),
+                ProbeResponse::Nothing("connection refused".into()),
                 "ClusterNotReachable",
                 "connection refused",
             ),
         ];
-        for (name, answer, reason, message) in table {
-            let observation = verdict(&answer);
+        for (name, response, reason, message) in table {
+            let observation = classify_response(&response);
             assert_eq!(observation.reason(), reason, "{name}");
             assert!(
                 observation.message().contains(message),
@@ -177,7 +180,7 @@ mod tests {
         }
         let many = "[-]check failed\n".repeat(9);
         assert!(
-            verdict(&status(500, &many))
+            classify_response(&status(500, &many))
                 .message()
                 .ends_with("and 4 more")
         );
@@ -187,8 +190,11 @@ mod tests {
     fn only_a_missing_endpoint_falls_back() {
         for (code, expected) in [(200, false), (404, true), (403, false), (500, false)] {
             let body = String::new();
-            assert_eq!(wants_fallback(&Answer::Status { code, body }), expected);
+            assert_eq!(
+                needs_fallback(&ProbeResponse::Status { code, body }),
+                expected
+            );
         }
-        assert!(!wants_fallback(&Answer::Nothing(String::new())));
+        assert!(!needs_fallback(&ProbeResponse::Nothing(String::new())));
     }
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::table::{ACCESS, FIXED, IDENTITY, Owner, call, config};
+pub use crate::compat::hosted_eks::*;
 
 /// The tag by which the cluster autoscaler discovers the node groups that it scales.
-pub const AUTOSCALED: &str = "k8s.io/cluster-autoscaler/enabled";
+pub const AUTOSCALER_TAG: &str = "k8s.io/cluster-autoscaler/enabled";
 /// The location of that tag in a node group's config.
 const AUTOSCALER: Owner = Owner::Item("/tags/k8s.io~1cluster-autoscaler~1enabled");
 

@@ -34,16 +34,16 @@ pub fn untrusted(text: impl AsRef<[u8]>) -> serde_json::Result<Value> {
 }
 
 /// Returns the remainders of the paths that start with `segment`.
-pub fn below(paths: &[Path], step: &str) -> Vec<Path> {
+pub fn descend(paths: &[Path], segment: &str) -> Vec<Path> {
     let rest = |path: &Path| {
         path.split_first()
-            .and_then(|(first, rest)| (*first == step).then_some(rest))
+            .and_then(|(first, rest)| (*first == segment).then_some(rest))
     };
     paths.iter().filter_map(rest).collect()
 }
 
 /// Returns whether one of the paths is empty, and so selects the current value.
-pub fn ends(paths: &[Path]) -> bool {
+pub fn selects_current(paths: &[Path]) -> bool {
     paths.iter().any(|path| path.is_empty())
 }
 
@@ -61,7 +61,7 @@ pub fn parse(text: &[u8], verbatim: &[Path]) -> serde_json::Result<Parsed> {
 }
 
 /// Parses JSON as Go decodes a typed object: the objects under a duplicate key are merged.
-pub fn merged(text: &[u8]) -> Option<Value> {
+pub fn parse_merging_duplicates(text: &[u8]) -> Option<Value> {
     read(text, &[], true).ok().map(|parsed| parsed.value)
 }
 
@@ -80,27 +80,27 @@ fn read_from<'de, D: Deserializer<'de>>(
     merges: bool,
 ) -> Result<Parsed, D::Error> {
     let (mut value, mut repeats) = (Value::Null, false);
-    let whole = Onto {
+    let root = ValueSeed {
         value: &mut value,
         repeats: &mut repeats,
         verbatim,
         merges,
     };
-    whole.deserialize(input)?;
+    root.deserialize(input)?;
     Ok(Parsed { value, repeats })
 }
 
 /// A seed that deserializes into an existing value.
-struct Onto<'a> {
+struct ValueSeed<'a> {
     value: &'a mut Value,
     repeats: &'a mut bool,
     verbatim: &'a [Path],
     merges: bool,
 }
 
-impl Onto<'_> {
-    fn at<'b>(&'b mut self, value: &'b mut Value, verbatim: &'b [Path]) -> Onto<'b> {
-        Onto {
+impl ValueSeed<'_> {
+    fn child<'b>(&'b mut self, value: &'b mut Value, verbatim: &'b [Path]) -> ValueSeed<'b> {
+        ValueSeed {
             value,
             repeats: self.repeats,
             verbatim,
@@ -115,18 +115,18 @@ impl Onto<'_> {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Onto<'_> {
+impl<'de> DeserializeSeed<'de> for ValueSeed<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<(), D::Error> {
-        if ends(self.verbatim) {
+        if selects_current(self.verbatim) {
             return self.put(<&RawValue>::deserialize(input)?.get());
         }
         input.deserialize_any(self)
     }
 }
 
-impl<'de> Visitor<'de> for Onto<'_> {
+impl<'de> Visitor<'de> for ValueSeed<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -142,19 +142,19 @@ impl<'de> Visitor<'de> for Onto<'_> {
             if key == RESERVED {
                 return Err(A::Error::custom(format!("field name {key} is reserved")));
             }
-            let verbatim = below(self.verbatim, &key);
+            let verbatim = descend(self.verbatim, &key);
             let entry = fields.entry(key);
             *self.repeats |= matches!(entry, Entry::Occupied(_));
-            map.next_value_seed(self.at(entry.or_insert(Value::Null), &verbatim))?;
+            map.next_value_seed(self.child(entry.or_insert(Value::Null), &verbatim))?;
         }
         self.put(fields)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut seq: A) -> Result<(), A::Error> {
-        let verbatim = below(self.verbatim, EACH);
+        let verbatim = descend(self.verbatim, EACH);
         let (mut items, mut item) = (Vec::new(), Value::Null);
         while seq
-            .next_element_seed(self.at(&mut item, &verbatim))?
+            .next_element_seed(self.child(&mut item, &verbatim))?
             .is_some()
         {
             items.push(item.take());
@@ -198,18 +198,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_field_that_occurs_again_is_replaced_or_added_to() {
+    fn duplicate_keys_are_replaced_or_merged() {
         let text = br#"{"data":{"a":"1","b":"2"},"data":{"a":"3"},"l":[1],"l":[2]}"#;
         let added = json!({"data": {"a": "3", "b": "2"}, "l": [2]});
-        assert_eq!(merged(text), Some(added));
-        assert_eq!(merged(b"{"), None);
+        assert_eq!(parse_merging_duplicates(text), Some(added));
+        assert_eq!(parse_merging_duplicates(b"{"), None);
         let parsed = parse(text, &[]).unwrap();
         assert_eq!(parsed.value, json!({"data": {"a": "3"}, "l": [2]}));
         assert!(parsed.repeats);
     }
 
     #[test]
-    fn only_what_is_at_a_path_stays_text() {
+    fn only_verbatim_paths_stay_unparsed() {
         let text = br#"{"a":[{"b":{"c": 1},"c":1.5},{"b":"x"}],"b":[null]}"#;
         let parsed = parse(text, &[&["a", EACH, "b"], &["b", "c"]]).unwrap();
         let want = json!({"a": [{"b": "{\"c\": 1}", "c": 1.5}, {"b": "\"x\""}], "b": [null]});
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_string_is_never_taken_for_more_json() {
+    fn the_reserved_key_is_rejected() {
         let text = json!({"a": {RESERVED: "[]"}}).to_string();
         assert!(untrusted(&text).is_err());
         assert!(serde_json::from_str::<Untrusted>(&text).is_err());

@@ -34,26 +34,26 @@ pub enum PathError {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-enum Step {
+enum Segment {
     Field(String),
     Index(i64),
     /// `[from:to]`
     Slice(i64, Option<i64>),
-    Every,
+    Wildcard,
     /// `..name`: a field at any depth.
-    Anywhere(String),
+    RecursiveDescent(String),
     Filter(Filter),
 }
 
 #[derive(Clone, Debug, PartialEq)]
 struct Filter {
-    left: Vec<Step>,
+    left: Vec<Segment>,
     /// The comparison, or `None` if the filter only checks that `left` exists.
-    test: Option<(Compare, Value)>,
+    test: Option<(Comparison, Value)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Compare {
+enum Comparison {
     Equal,
     NotEqual,
     Less,
@@ -65,7 +65,7 @@ enum Compare {
 /// A parsed JSONPath.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JsonPath {
-    steps: Vec<Step>,
+    steps: Vec<Segment>,
 }
 
 impl JsonPath {
@@ -92,36 +92,36 @@ impl JsonPath {
     pub fn fields(&self) -> Option<Vec<&str>> {
         self.steps
             .iter()
-            .map(|step| match step {
-                Step::Field(name) => Some(name.as_str()),
+            .map(|segment| match segment {
+                Segment::Field(name) => Some(name.as_str()),
                 _ => None,
             })
             .collect()
     }
 }
 
-fn steps(mut text: &str) -> Result<Vec<Step>, PathError> {
+fn steps(mut text: &str) -> Result<Vec<Segment>, PathError> {
     let mut steps = Vec::new();
     while let Some(head) = text.chars().next() {
         if let Some(rest) = text.strip_prefix("..") {
             let (name, rest) = name(rest);
-            steps.push(Step::Anywhere(name));
+            steps.push(Segment::RecursiveDescent(name));
             text = rest;
         } else if let Some(rest) = text.strip_prefix('.') {
             let (name, rest) = name(rest);
             match name.as_str() {
                 "" => {}
-                "*" => steps.push(Step::Every),
-                _ => steps.push(Step::Field(name)),
+                "*" => steps.push(Segment::Wildcard),
+                _ => steps.push(Segment::Field(name)),
             }
             text = rest;
         } else if head == '[' {
-            let end = closing(text).ok_or(PathError::Unterminated("array"))?;
-            steps.push(bracket(text[1..end].trim())?);
+            let end = find_closing_bracket(text).ok_or(PathError::Unterminated("array"))?;
+            steps.push(parse_bracket(text[1..end].trim())?);
             text = &text[end + 1..];
         } else if steps.is_empty() && (head.is_alphanumeric() || head == '_') {
             let (name, rest) = name(text);
-            steps.push(Step::Field(name));
+            steps.push(Segment::Field(name));
             text = rest;
         } else {
             return Err(PathError::Unexpected(head));
@@ -134,10 +134,10 @@ fn steps(mut text: &str) -> Result<Vec<Step>, PathError> {
 fn name(text: &str) -> (String, &str) {
     let mut name = String::new();
     let mut characters = text.char_indices();
-    while let Some((place, c)) = characters.next() {
+    while let Some((offset, c)) = characters.next() {
         match c {
             '\\' => name.extend(characters.next().map(|(_, c)| c)),
-            '.' | '[' | ' ' | '|' | '}' => return (name, &text[place..]),
+            '.' | '[' | ' ' | '|' | '}' => return (name, &text[offset..]),
             c => name.push(c),
         }
     }
@@ -145,10 +145,10 @@ fn name(text: &str) -> (String, &str) {
 }
 
 /// Returns the offset of the bracket that closes the one at the start of the text.
-fn closing(text: &str) -> Option<usize> {
+fn find_closing_bracket(text: &str) -> Option<usize> {
     let mut depth = 0_usize;
     let mut quote = None;
-    for (place, c) in text.char_indices() {
+    for (offset, c) in text.char_indices() {
         match (quote, c) {
             (Some(open), c) if open == c => quote = None,
             (None, '"' | '\'') => quote = Some(c),
@@ -156,7 +156,7 @@ fn closing(text: &str) -> Option<usize> {
             (None, ']') => {
                 depth -= 1;
                 if depth == 0 {
-                    return Some(place);
+                    return Some(offset);
                 }
             }
             _ => {}
@@ -165,18 +165,18 @@ fn closing(text: &str) -> Option<usize> {
     None
 }
 
-fn bracket(inner: &str) -> Result<Step, PathError> {
+fn parse_bracket(inner: &str) -> Result<Segment, PathError> {
     if inner == "*" {
-        return Ok(Step::Every);
+        return Ok(Segment::Wildcard);
     }
     if let Some(text) = quoted(inner) {
-        return Ok(Step::Field(text));
+        return Ok(Segment::Field(text));
     }
     if let Some(filter) = inner.strip_prefix("?(") {
         let filter = filter
             .strip_suffix(')')
             .ok_or(PathError::Unterminated("filter"))?;
-        return filter_of(filter.trim());
+        return parse_filter(filter.trim());
     }
     let number = |text: &str| {
         text.trim()
@@ -194,9 +194,9 @@ fn bracket(inner: &str) -> Result<Step, PathError> {
         } else {
             Some(number(to)?)
         };
-        return Ok(Step::Slice(from, to));
+        return Ok(Segment::Slice(from, to));
     }
-    number(inner).map(Step::Index)
+    number(inner).map(Segment::Index)
 }
 
 fn quoted(text: &str) -> Option<String> {
@@ -208,71 +208,71 @@ fn quoted(text: &str) -> Option<String> {
     })
 }
 
-fn filter_of(text: &str) -> Result<Step, PathError> {
-    const OPERATORS: [(&str, Compare); 6] = [
-        ("==", Compare::Equal),
-        ("!=", Compare::NotEqual),
-        ("<=", Compare::LessOrEqual),
-        (">=", Compare::GreaterOrEqual),
-        ("<", Compare::Less),
-        (">", Compare::Greater),
+fn parse_filter(text: &str) -> Result<Segment, PathError> {
+    const OPERATORS: [(&str, Comparison); 6] = [
+        ("==", Comparison::Equal),
+        ("!=", Comparison::NotEqual),
+        ("<=", Comparison::LessOrEqual),
+        (">=", Comparison::GreaterOrEqual),
+        ("<", Comparison::Less),
+        (">", Comparison::Greater),
     ];
-    let wrong = || PathError::Filter(text.to_owned());
+    let invalid = || PathError::Filter(text.to_owned());
     let path = |side: &str| {
-        let side = side.trim().strip_prefix('@').ok_or_else(wrong)?;
+        let side = side.trim().strip_prefix('@').ok_or_else(invalid)?;
         steps(side)
     };
     let found = OPERATORS
         .iter()
         .filter_map(|(operator, compare)| Some((text.find(operator)?, operator, *compare)))
-        .min_by_key(|(place, operator, _)| (*place, usize::MAX - operator.len()));
-    let Some((place, operator, compare)) = found else {
-        return Ok(Step::Filter(Filter {
+        .min_by_key(|(offset, operator, _)| (*offset, usize::MAX - operator.len()));
+    let Some((offset, operator, compare)) = found else {
+        return Ok(Segment::Filter(Filter {
             left: path(text)?,
             test: None,
         }));
     };
-    let right = text[place + operator.len()..].trim();
+    let right = text[offset + operator.len()..].trim();
     let value = match quoted(right) {
         Some(text) => Value::from(text),
-        None => super::parse::untrusted(right).map_err(|_| wrong())?,
+        None => super::parse::untrusted(right).map_err(|_| invalid())?,
     };
-    Ok(Step::Filter(Filter {
-        left: path(&text[..place])?,
+    Ok(Segment::Filter(Filter {
+        left: path(&text[..offset])?,
         test: Some((compare, value)),
     }))
 }
 
-fn first<'a>(steps: &[Step], value: &'a Value) -> Option<&'a Value> {
-    let Some((step, rest)) = steps.split_first() else {
+fn first<'a>(steps: &[Segment], value: &'a Value) -> Option<&'a Value> {
+    let Some((segment, rest)) = steps.split_first() else {
         return Some(value);
     };
-    match step {
-        Step::Field(name) => first(rest, value.get(name)?),
-        Step::Index(index) => first(rest, value.as_array()?.get(place(*index, value)?)?),
-        Step::Slice(from, to) => {
+    match segment {
+        Segment::Field(name) => first(rest, value.get(name)?),
+        Segment::Index(index) => first(rest, value.as_array()?.get(resolve_index(*index, value)?)?),
+        Segment::Slice(from, to) => {
             let items = value.as_array()?;
-            let from = place(*from, value)?;
-            let to = to.map_or(Some(items.len()), |to| place(to, value))?;
+            let from = resolve_index(*from, value)?;
+            let to = to.map_or(Some(items.len()), |to| resolve_index(to, value))?;
             items
                 .get(from..to.min(items.len()))?
                 .iter()
                 .find_map(|item| first(rest, item))
         }
-        Step::Every => children(value).find_map(|child| first(rest, child)),
-        Step::Anywhere(name) => value
+        Segment::Wildcard => children(value).find_map(|child| first(rest, child)),
+        Segment::RecursiveDescent(name) => value
             .get(name)
             .and_then(|found| first(rest, found))
             .or_else(|| children(value).find_map(|child| first(steps, child))),
-        Step::Filter(filter) => value
+        Segment::Filter(filter) => value
             .as_array()?
             .iter()
-            .find_map(|item| filter.holds(item).then(|| first(rest, item))?),
+            .find_map(|item| filter.matches(item).then(|| first(rest, item))?),
     }
 }
 
 /// Resolves a list index. A negative index counts from the end.
-fn place(index: i64, value: &Value) -> Option<usize> {
+fn resolve_index(index: i64, value: &Value) -> Option<usize> {
     let length = i64::try_from(value.as_array()?.len()).ok()?;
     let index = if index < 0 { index + length } else { index };
     usize::try_from(index).ok()
@@ -287,7 +287,7 @@ fn children(value: &Value) -> Box<dyn Iterator<Item = &Value> + '_> {
 }
 
 impl Filter {
-    fn holds(&self, item: &Value) -> bool {
+    fn matches(&self, item: &Value) -> bool {
         let Some(left) = first(&self.left, item) else {
             return false;
         };
@@ -297,15 +297,15 @@ impl Filter {
         let order = match (left, right) {
             (Value::Number(a), Value::Number(b)) => a.as_f64().partial_cmp(&b.as_f64()),
             (Value::String(a), Value::String(b)) => Some(a.cmp(b)),
-            (a, b) => return (*compare == Compare::Equal) == (a == b),
+            (a, b) => return (*compare == Comparison::Equal) == (a == b),
         };
         order.is_some_and(|order| match compare {
-            Compare::Equal => order.is_eq(),
-            Compare::NotEqual => order.is_ne(),
-            Compare::Less => order.is_lt(),
-            Compare::LessOrEqual => order.is_le(),
-            Compare::Greater => order.is_gt(),
-            Compare::GreaterOrEqual => order.is_ge(),
+            Comparison::Equal => order.is_eq(),
+            Comparison::NotEqual => order.is_ne(),
+            Comparison::Less => order.is_lt(),
+            Comparison::LessOrEqual => order.is_le(),
+            Comparison::Greater => order.is_gt(),
+            Comparison::GreaterOrEqual => order.is_ge(),
         })
     }
 }
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_within_searches_within_searches_is_refused() {
+    fn three_recursive_descents_are_rejected() {
         assert!(JsonPath::parse(".spec..a..b").is_ok());
         assert_eq!(
             JsonPath::parse("..a..a..b"),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::{api::core::v1::Taint, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 
-use super::{Word, faults, names, shown, url};
+use super::{Word, invalid_values, names, to_json, url};
 use crate::{
     cluster::{Cluster, ClusterSpec, LocalSecretReference, ResourceModel, SyncMode},
     field::FieldError,
@@ -16,9 +16,9 @@ use crate::{
 const NAME_MAX: usize = 48;
 
 /// Validates the name and spec of a Cluster. The status is not validated.
-pub fn cluster(called: &str, of: &ClusterSpec) -> Vec<FieldError> {
-    let mut errors = name(called);
-    errors.extend(spec(of));
+pub fn cluster(cluster_name: &str, cluster_spec: &ClusterSpec) -> Vec<FieldError> {
+    let mut errors = name(cluster_name);
+    errors.extend(spec(cluster_spec));
     errors
 }
 
@@ -32,35 +32,38 @@ pub fn cluster_update(new: &Cluster, old: &Cluster) -> Vec<FieldError> {
         .unwrap_or_default()
         .is_empty()
     {
-        let why = "must be specified for an update";
+        let detail = "must be specified for an update";
         errors.push(FieldError::invalid(
             "metadata.resourceVersion",
             &"".into(),
-            why,
+            detail,
         ));
     }
     if after.generation.unwrap_or_default() < before.generation.unwrap_or_default() {
-        let why = "must not be decremented";
+        let detail = "must not be decremented";
         errors.push(FieldError::invalid(
             "metadata.generation",
-            &shown(&after.generation),
-            why,
+            &to_json(&after.generation),
+            detail,
         ));
     }
-    let fixed = |metadata: &ObjectMeta| {
+    let immutable_fields = |metadata: &ObjectMeta| {
         [
-            ("name", shown(&metadata.name)),
-            ("namespace", shown(&metadata.namespace)),
-            ("uid", shown(&metadata.uid)),
-            ("creationTimestamp", shown(&metadata.creation_timestamp)),
-            ("deletionTimestamp", shown(&metadata.deletion_timestamp)),
+            ("name", to_json(&metadata.name)),
+            ("namespace", to_json(&metadata.namespace)),
+            ("uid", to_json(&metadata.uid)),
+            ("creationTimestamp", to_json(&metadata.creation_timestamp)),
+            ("deletionTimestamp", to_json(&metadata.deletion_timestamp)),
             (
                 "deletionGracePeriodSeconds",
-                shown(&metadata.deletion_grace_period_seconds),
+                to_json(&metadata.deletion_grace_period_seconds),
             ),
         ]
     };
-    for ((field, new), (_, old)) in fixed(after).into_iter().zip(fixed(before)) {
+    for ((field, new), (_, old)) in immutable_fields(after)
+        .into_iter()
+        .zip(immutable_fields(before))
+    {
         if new != old {
             let path = format!("metadata.{field}");
             errors.push(FieldError::invalid(path, &new, "field is immutable"));
@@ -83,10 +86,10 @@ fn name(name: &str) -> Vec<FieldError> {
         )];
     }
     if name.len() > NAME_MAX {
-        let why = format!("must be no more than {NAME_MAX} characters");
-        return vec![FieldError::invalid(path, &name.into(), &why)];
+        let detail = format!("must be no more than {NAME_MAX} characters");
+        return vec![FieldError::invalid(path, &name.into(), &detail)];
     }
-    faults(path, name, &names::dns_label(name))
+    invalid_values(path, name, &names::dns_label(name))
 }
 
 fn spec(spec: &ClusterSpec) -> Vec<FieldError> {
@@ -125,19 +128,23 @@ fn spec(spec: &ClusterSpec) -> Vec<FieldError> {
         ("spec.provider", &spec.provider),
         ("spec.region", &spec.region),
     ] {
-        errors.extend(faults(path, value, &names::label_value(value)));
+        errors.extend(invalid_values(path, value, &names::label_value(value)));
     }
     if !spec.zone.is_empty() && !spec.zones.is_empty() {
-        let why = "zone and zones cannot co-exist";
-        errors.push(FieldError::type_invalid("spec", &shown(&spec.zone), why));
+        let detail = "zone and zones cannot co-exist";
+        errors.push(FieldError::type_invalid(
+            "spec",
+            &to_json(&spec.zone),
+            detail,
+        ));
     } else {
-        errors.extend(faults(
+        errors.extend(invalid_values(
             "spec.zone",
             &spec.zone,
             &names::label_value(&spec.zone),
         ));
         for (i, zone) in spec.zones.iter().enumerate() {
-            errors.extend(faults(
+            errors.extend(invalid_values(
                 &format!("spec.zones[{i}]"),
                 zone,
                 &names::label_value(zone),
@@ -169,13 +176,13 @@ fn taints(taints: &[Taint]) -> Vec<FieldError> {
     for (i, taint) in taints.iter().enumerate() {
         let path = format!("spec.taints[{i}]");
         let key_path = format!("{path}.key");
-        errors.extend(faults(
+        errors.extend(invalid_values(
             &key_path,
             &taint.key,
             &names::qualified_name(&taint.key),
         ));
         let value = taint.value.as_deref().unwrap_or_default();
-        errors.extend(faults(
+        errors.extend(invalid_values(
             &format!("{path}.value"),
             value,
             &names::label_value(value),
@@ -190,7 +197,7 @@ fn taints(taints: &[Taint]) -> Vec<FieldError> {
             )),
         }
         if !seen.insert((&taint.key, &taint.effect)) {
-            let mut error = FieldError::duplicate(path, &shown(taint));
+            let mut error = FieldError::duplicate(path, &to_json(taint));
             error
                 .message
                 .push_str(": taints must be unique by key and effect pair");
@@ -202,41 +209,45 @@ fn taints(taints: &[Taint]) -> Vec<FieldError> {
 
 /// Returns the first error in the resource models. They must already be sorted by grade, which the API server does.
 fn models(models: &[ResourceModel]) -> Option<FieldError> {
-    let wrong = |why| {
+    let invalid = |detail| {
         Some(FieldError::invalid(
             "spec.resourceModels",
-            &shown(&models),
-            why,
+            &to_json(&models),
+            detail,
         ))
     };
     for (i, model) in models.iter().enumerate() {
         let before = i.checked_sub(1).map(|before| &models[before]);
         if before.is_some_and(|before| before.grade == model.grade) {
-            return wrong("The grade of each models should not be the same");
+            return invalid("The grade of each models should not be the same");
         }
         if before.is_some_and(|before| before.ranges.len() != model.ranges.len()) {
-            return wrong("The number of resource types should be the same");
+            return invalid("The number of resource types should be the same");
         }
         for (k, range) in model.ranges.iter().enumerate() {
             if range.max <= range.min {
-                return wrong("The max value of each resource must be greater than the min value");
+                return invalid(
+                    "The max value of each resource must be greater than the min value",
+                );
             }
             match before.map(|before| &before.ranges[k]) {
                 None if range.min != Quantity::ZERO => {
-                    return wrong("The min value of each resource in the first model should be 0");
+                    return invalid(
+                        "The min value of each resource in the first model should be 0",
+                    );
                 }
                 Some(before) if before.name != range.name => {
-                    return wrong("The resource types of each models should be the same");
+                    return invalid("The resource types of each models should be the same");
                 }
                 Some(before) if before.max != range.min => {
-                    return wrong(
+                    return invalid(
                         "Model intervals for resources must be contiguous and non-overlapping",
                     );
                 }
                 _ => {}
             }
             if i + 1 == models.len() && range.max.value() != i64::MAX {
-                return wrong(
+                return invalid(
                     "The max value of each resource in the last model should be MaxInt64",
                 );
             }

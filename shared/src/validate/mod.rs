@@ -124,18 +124,18 @@ pub(crate) fn known<W: Word>(word: Option<&W>, path: impl Into<String>) -> Optio
 }
 
 /// Converts each message about a value into an "Invalid value" error at `path`.
-pub(crate) fn faults(path: &str, value: &str, faults: &[String]) -> Vec<FieldError> {
-    faults
+pub(crate) fn invalid_values(path: &str, value: &str, messages: &[String]) -> Vec<FieldError> {
+    messages
         .iter()
-        .map(|fault| FieldError::invalid(path, &value.into(), fault))
+        .map(|message| FieldError::invalid(path, &value.into(), message))
         .collect()
 }
 
 /// Validates a JSON pointer, which must be empty or start with a slash.
 pub(crate) fn pointer(path: impl Into<String>, pointer: &str) -> Option<FieldError> {
     (!pointer.is_empty() && !pointer.starts_with('/')).then(|| {
-        let why = "JSON pointer must be empty or start with a \"/\"";
-        FieldError::invalid(path, &pointer.into(), why)
+        let detail = "JSON pointer must be empty or start with a \"/\"";
+        FieldError::invalid(path, &pointer.into(), detail)
     })
 }
 
@@ -146,8 +146,8 @@ pub(crate) fn labels<'a>(
 ) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (key, value) in labels {
-        errors.extend(faults(path, key, &names::qualified_name(key)));
-        errors.extend(faults(path, value, &names::label_value(value)));
+        errors.extend(invalid_values(path, key, &names::qualified_name(key)));
+        errors.extend(invalid_values(path, value, &names::label_value(value)));
     }
     errors
 }
@@ -158,11 +158,11 @@ pub(crate) fn annotation_keys<'a>(
     keys: impl IntoIterator<Item = &'a String>,
 ) -> Vec<FieldError> {
     keys.into_iter()
-        .flat_map(|key| faults(path, key, &names::qualified_name(&key.to_lowercase())))
+        .flat_map(|key| invalid_values(path, key, &names::qualified_name(&key.to_lowercase())))
         .collect()
 }
 
 /// Serializes a value for display in an error.
-pub(crate) fn shown<T: serde::Serialize>(value: &T) -> Value {
+pub(crate) fn to_json<T: serde::Serialize>(value: &T) -> Value {
     serde_json::to_value(value).unwrap_or_default()
 }

@@ -14,14 +14,14 @@ pub const MAX_LABEL: usize = 63;
 
 /// Validates a DNS subdomain (RFC 1123).
 pub fn subdomain(name: &str) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     if name.len() > MAX_SUBDOMAIN {
-        wrong.push(longer(MAX_SUBDOMAIN));
+        errors.push(too_long(MAX_SUBDOMAIN));
     }
     if !is_subdomain(name) {
-        wrong.push(SUBDOMAIN.to_owned());
+        errors.push(SUBDOMAIN.to_owned());
     }
-    wrong
+    errors
 }
 
 fn is_subdomain(name: &str) -> bool {
@@ -29,15 +29,15 @@ fn is_subdomain(name: &str) -> bool {
 }
 
 /// Returns the message for a name that is too long. For labels, kube-apiserver says "bytes" instead of "characters".
-fn longer(most: usize) -> String {
-    format!("must be no more than {most} characters")
+fn too_long(max: usize) -> String {
+    format!("must be no more than {max} characters")
 }
 
 /// Validates a DNS label (RFC 1123).
 pub fn dns_label(name: &str) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     if name.len() > MAX_LABEL {
-        wrong.push(longer(MAX_LABEL));
+        errors.push(too_long(MAX_LABEL));
     }
     if !is_dns_label(name) {
         let why = if is_subdomain(name) {
@@ -45,9 +45,9 @@ pub fn dns_label(name: &str) -> Vec<String> {
         } else {
             LABEL
         };
-        wrong.push(why.to_owned());
+        errors.push(why.to_owned());
     }
-    wrong
+    errors
 }
 
 /// Validates a DNS label that starts with a letter (RFC 1035), as the names of kinds and versions must.
@@ -91,91 +91,91 @@ pub fn qualified_name(name: &str) -> Vec<String> {
         (Some(prefix), Some(part), None) => (Some(prefix), part),
         _ => return vec![QUALIFIED.to_owned()],
     };
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     match prefix {
-        Some("") => wrong.push("prefix part must be non-empty".to_owned()),
+        Some("") => errors.push("prefix part must be non-empty".to_owned()),
         Some(prefix) => {
             if prefix.len() > MAX_SUBDOMAIN {
-                wrong.push(format!(
+                errors.push(format!(
                     "prefix part must be no more than {MAX_SUBDOMAIN} bytes"
                 ));
             }
             if !is_subdomain(prefix) {
-                wrong.push(format!("prefix part {SUBDOMAIN}"));
+                errors.push(format!("prefix part {SUBDOMAIN}"));
             }
         }
         None => {}
     }
     if part.is_empty() {
-        wrong.push("name part must be non-empty".to_owned());
+        errors.push("name part must be non-empty".to_owned());
     } else if part.len() > MAX_LABEL {
-        wrong.push(format!("name part must be no more than {MAX_LABEL} bytes"));
+        errors.push(format!("name part must be no more than {MAX_LABEL} bytes"));
     }
     if !is_qualified_part(part) {
-        wrong.push(QUALIFIED_PART.to_owned());
+        errors.push(QUALIFIED_PART.to_owned());
     }
-    wrong
+    errors
 }
 
 /// Validates a label value.
 pub fn label_value(value: &str) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     if value.len() > MAX_LABEL {
-        wrong.push(format!("must be no more than {MAX_LABEL} bytes"));
+        errors.push(format!("must be no more than {MAX_LABEL} bytes"));
     }
     if !value.is_empty() && !is_qualified_part(value) {
-        wrong.push(LABEL_VALUE.to_owned());
+        errors.push(LABEL_VALUE.to_owned());
     }
-    wrong
+    errors
 }
 
 /// Validates a key of a ConfigMap or Secret.
 pub fn config_key(key: &str) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     if key.len() > MAX_SUBDOMAIN {
-        wrong.push(longer(MAX_SUBDOMAIN));
+        errors.push(too_long(MAX_SUBDOMAIN));
     }
     let inner = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     if key.is_empty() || !key.bytes().all(inner) {
-        wrong.push(CONFIG_KEY.to_owned());
+        errors.push(CONFIG_KEY.to_owned());
     }
     if key == "." || key == ".." {
-        wrong.push(format!("must not be '{key}'"));
+        errors.push(format!("must not be '{key}'"));
     } else if key.starts_with("..") {
-        wrong.push("must not start with '..'".to_owned());
+        errors.push("must not start with '..'".to_owned());
     }
-    wrong
+    errors
 }
 
 /// Validates a DNS search domain, which may contain underscores.
 pub fn search_path(path: &str) -> Vec<String> {
-    const WRONG: &str = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?(\\._?[a-z0-9]([-_a-z0-9]*[a-z0-9])?)*')";
-    let mut wrong = Vec::new();
+    const SEARCH_DOMAIN: &str = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?(\\._?[a-z0-9]([-_a-z0-9]*[a-z0-9])?)*')";
+    let mut errors = Vec::new();
     if path.len() > MAX_SUBDOMAIN {
-        wrong.push(longer(MAX_SUBDOMAIN));
+        errors.push(too_long(MAX_SUBDOMAIN));
     }
     let is_label = |label: &str| {
         let label = label.strip_prefix('_').unwrap_or(label);
         is_dns_label(&label.replace('_', "-"))
     };
     if !path.split('.').all(is_label) {
-        wrong.push(WRONG.to_owned());
+        errors.push(SEARCH_DOMAIN.to_owned());
     }
-    wrong
+    errors
 }
 
 /// Validates a port name.
 pub fn port_name(name: &str) -> Vec<String> {
-    const MOST: usize = 15;
-    let mut wrong = Vec::new();
-    if name.len() > MOST {
-        wrong.push(longer(MOST));
+    const MAX_PORT_NAME: usize = 15;
+    let mut errors = Vec::new();
+    if name.len() > MAX_PORT_NAME {
+        errors.push(too_long(MAX_PORT_NAME));
     }
-    let is_known = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let ends = |dash: char| name.starts_with(dash) || name.ends_with(dash);
-    for (is_wrong, why) in [
+    for (is_invalid, why) in [
         (
-            name.is_empty() || !name.bytes().all(is_known),
+            name.is_empty() || !name.bytes().all(is_allowed),
             "must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)",
         ),
         (
@@ -185,11 +185,11 @@ pub fn port_name(name: &str) -> Vec<String> {
         (name.contains("--"), "must not contain consecutive hyphens"),
         (ends('-'), "must not begin or end with a hyphen"),
     ] {
-        if is_wrong {
-            wrong.push(why.to_owned());
+        if is_invalid {
+            errors.push(why.to_owned());
         }
     }
-    wrong
+    errors
 }
 
 /// Validates the name of an environment variable.
@@ -205,8 +205,8 @@ pub fn variable(name: &str) -> Option<&'static str> {
 
 /// Validates the name of an HTTP header.
 pub fn header(name: &str) -> Option<&'static str> {
-    let is_known = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-    (name.is_empty() || !name.bytes().all(is_known)).then_some(
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+    (name.is_empty() || !name.bytes().all(is_allowed)).then_some(
         "a valid HTTP header must consist of alphanumeric characters or '-' (e.g. 'X-Header-Name', regex used for validation is '[-A-Za-z0-9]+')",
     )
 }
@@ -263,7 +263,7 @@ mod tests {
 
     #[test]
     fn names_of_parts_of_containers() {
-        for (name, faults) in [
+        for (name, error_count) in [
             ("http", 0),
             ("a-1", 0),
             ("80", 1),
@@ -272,7 +272,7 @@ mod tests {
             ("", 2),
             ("a234567890123456", 1),
         ] {
-            assert_eq!(port_name(name).len(), faults, "{name:?}");
+            assert_eq!(port_name(name).len(), error_count, "{name:?}");
         }
         for (name, good) in [
             ("a b.c-1", true),

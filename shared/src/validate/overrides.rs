@@ -1,6 +1,6 @@
 //! Validation of override policies.
 
-use super::{annotation_keys, labels, placement, pointer, policy, shown};
+use super::{annotation_keys, labels, placement, pointer, policy, to_json};
 use crate::{
     field::FieldError,
     overrides::{
@@ -14,19 +14,19 @@ pub fn override_policy(spec: &OverrideSpec, namespace: &str) -> Vec<FieldError> 
     let deprecated = spec.overriders != Overriders::default();
     if !spec.override_rules.is_empty() {
         if let Some(clusters) = &spec.target_cluster {
-            let why = "overrideRules and targetCluster can't co-exist";
+            let detail = "overrideRules and targetCluster can't co-exist";
             errors.push(FieldError::invalid(
                 "spec.targetCluster",
-                &shown(clusters),
-                why,
+                &to_json(clusters),
+                detail,
             ));
         }
         if deprecated {
-            let why = "overrideRules and overriders can't co-exist";
+            let detail = "overrideRules and overriders can't co-exist";
             errors.push(FieldError::invalid(
                 "spec.overriders",
-                &shown(&spec.overriders),
-                why,
+                &to_json(&spec.overriders),
+                detail,
             ));
         }
     }
@@ -75,8 +75,8 @@ fn field(overrider: &FieldOverrider, path: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     match (overrider.json.is_empty(), overrider.yaml.is_empty()) {
         (false, false) => {
-            let why = "FieldOverrider has both YAML and JSON set. Only one is allowed";
-            errors.push(FieldError::invalid(path, &shown(overrider), why));
+            let detail = "FieldOverrider has both YAML and JSON set. Only one is allowed";
+            errors.push(FieldError::invalid(path, &to_json(overrider), detail));
         }
         (true, true) => {
             errors.push(FieldError::required(
@@ -101,15 +101,15 @@ fn operation(operation: &DocumentPatchOperation, path: &str) -> Vec<FieldError> 
     let value_path = format!("{path}.value");
     match (&operation.operator, &operation.value) {
         (Some(OverriderOperator::Remove), Some(value)) => {
-            let why = "value is not allowed for remove operation";
-            errors.push(FieldError::invalid(value_path, value, why));
+            let detail = "value is not allowed for remove operation";
+            errors.push(FieldError::invalid(value_path, value, detail));
         }
         (Some(OverriderOperator::Add | OverriderOperator::Replace), None) => {
-            let why = "value is required for add or replace operation";
+            let detail = "value is required for add or replace operation";
             errors.push(FieldError::invalid(
                 value_path,
                 &serde_json::Value::Null,
-                why,
+                detail,
             ));
         }
         _ => {}

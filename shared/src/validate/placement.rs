@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{NodeSelectorRequirement, TopologySpreadConstraint};
 
-use super::{faults, known, names, shown};
+use super::{invalid_values, known, names, to_json};
 use crate::{
     field::FieldError,
     placement::{
@@ -18,11 +18,11 @@ use crate::{
 pub fn placement(placement: &Placement, path: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if placement.cluster_affinity.is_some() && !placement.cluster_affinities.is_empty() {
-        let why = "clusterAffinities cannot co-exist with clusterAffinity";
+        let detail = "clusterAffinities cannot co-exist with clusterAffinity";
         errors.push(FieldError::invalid(
             path,
-            &shown(&placement.cluster_affinities),
-            why,
+            &to_json(&placement.cluster_affinities),
+            detail,
         ));
     }
     if let Some(affinity) = &placement.cluster_affinity {
@@ -65,8 +65,8 @@ pub fn placement(placement: &Placement, path: &str) -> Vec<FieldError> {
             for (i, rule) in weights.static_weight_list.iter().enumerate() {
                 if rule.weight < 1 {
                     let path = format!("{path}.staticWeightList[{i}].weight");
-                    let why = "should be greater than or equal to 1";
-                    errors.push(FieldError::invalid(path, &rule.weight.into(), why));
+                    let detail = "should be greater than or equal to 1";
+                    errors.push(FieldError::invalid(path, &rule.weight.into(), detail));
                 }
             }
         }
@@ -85,13 +85,13 @@ pub fn placement(placement: &Placement, path: &str) -> Vec<FieldError> {
 /// Validates a cluster affinity, whose field selector may only use `provider`, `region` and `zone`.
 pub fn affinity(affinity: &ClusterAffinity, path: &str) -> Vec<FieldError> {
     let selector = affinity.field_selector.as_ref();
-    let fault = selector.and_then(|selector| fields(selector, &format!("{path}.fieldSelector")));
-    fault.into_iter().collect()
+    let error = selector.and_then(|selector| fields(selector, &format!("{path}.fieldSelector")));
+    error.into_iter().collect()
 }
 
 /// Returns only the first error of a field selector, because all errors would have the same path.
 fn fields(selector: &FieldSelector, path: &str) -> Option<FieldError> {
-    let fault = |expression: &NodeSelectorRequirement| {
+    let error = |expression: &NodeSelectorRequirement| {
         let (key, operator) = (&expression.key, &expression.operator);
         if !matches!(key.as_str(), "provider" | "region" | "zone") {
             Some(format!(
@@ -105,8 +105,8 @@ fn fields(selector: &FieldSelector, path: &str) -> Option<FieldError> {
             None
         }
     };
-    let why = selector.match_expressions.iter().find_map(fault)?;
-    Some(FieldError::invalid(path, &shown(selector), &why))
+    let detail = selector.match_expressions.iter().find_map(error)?;
+    Some(FieldError::invalid(path, &to_json(selector), &detail))
 }
 
 fn terms(placement: &Placement, list: &str) -> Vec<FieldError> {
@@ -115,14 +115,14 @@ fn terms(placement: &Placement, list: &str) -> Vec<FieldError> {
     let overflows = placement
         .replica_scheduling
         .as_ref()
-        .is_some_and(divides_by_room);
+        .is_some_and(divides_by_capacity);
     let with_overflow =
         |(_, term): &(usize, &ClusterAffinityTerm)| !term.overflow_affinities.is_empty();
     if !overflows {
         for (i, term) in terms.iter().enumerate().filter(with_overflow) {
             errors.push(FieldError::invalid(
                 format!("{list}[{i}].overflowAffinities"),
-                &shown(&term.overflow_affinities),
+                &to_json(&term.overflow_affinities),
                 "overflowAffinities can only be used together with dynamic weight or aggregated scheduling",
             ));
         }
@@ -130,7 +130,7 @@ fn terms(placement: &Placement, list: &str) -> Vec<FieldError> {
     let mut names = BTreeSet::new();
     for (i, term) in terms.iter().enumerate() {
         let path = format!("{list}[{i}]");
-        errors.extend(faults(
+        errors.extend(invalid_values(
             &path,
             &term.affinity_name,
             &names::qualified_name(&term.affinity_name),
@@ -140,7 +140,7 @@ fn terms(placement: &Placement, list: &str) -> Vec<FieldError> {
         if !names.insert(&term.affinity_name) {
             errors.push(FieldError::invalid(
                 list,
-                &shown(terms),
+                &to_json(terms),
                 "each affinity term in a policy must have a unique name",
             ));
         }
@@ -149,7 +149,7 @@ fn terms(placement: &Placement, list: &str) -> Vec<FieldError> {
 }
 
 /// Returns whether replicas are divided by available capacity. Only then can a term overflow.
-fn divides_by_room(scheduling: &ReplicaSchedulingStrategy) -> bool {
+fn divides_by_capacity(scheduling: &ReplicaSchedulingStrategy) -> bool {
     let weights = scheduling.weight_preference.as_ref();
     scheduling.replica_scheduling_type == Some(ReplicaSchedulingType::Divided)
         && match scheduling.replica_division_preference {
@@ -166,7 +166,7 @@ fn overflow(term: &ClusterAffinityTerm, path: &str) -> Vec<FieldError> {
     if !term.overflow_affinities.is_empty() && term.affinity == ClusterAffinity::default() {
         errors.push(FieldError::invalid(
             path,
-            &shown(&term.overflow_affinities),
+            &to_json(&term.overflow_affinities),
             "overflowAffinities can only be used together with the inline ClusterAffinity",
         ));
     }
@@ -175,7 +175,11 @@ fn overflow(term: &ClusterAffinityTerm, path: &str) -> Vec<FieldError> {
         let path = format!("{path}[{i}]");
         let name_path = format!("{path}.affinityName");
         let name = &overflow.affinity_name;
-        errors.extend(faults(&name_path, name, &names::qualified_name(name)));
+        errors.extend(invalid_values(
+            &name_path,
+            name,
+            &names::qualified_name(name),
+        ));
         if !names.insert(name) {
             errors.push(FieldError::invalid(
                 name_path,
@@ -193,23 +197,23 @@ fn spread(constraints: &[SpreadConstraint], path: &str) -> Vec<FieldError> {
     let mut fields = Vec::new();
     for (i, constraint) in constraints.iter().enumerate() {
         let path = format!("{path}[{i}]");
-        let value = shown(constraint);
-        let mut wrong = |why| errors.push(FieldError::invalid(path.clone(), &value, why));
+        let value = to_json(constraint);
+        let mut invalid = |detail| errors.push(FieldError::invalid(path.clone(), &value, detail));
         if constraint.spread_by_field.is_some() && !constraint.spread_by_label.is_empty() {
-            wrong("spreadByLabel should not co-exist with spreadByField");
+            invalid("spreadByLabel should not co-exist with spreadByField");
         }
         let (min, max) = (
             constraint.min_groups.unwrap_or_default(),
             constraint.max_groups.unwrap_or_default(),
         );
         if min < 0 {
-            wrong("minGroups lower than 0 is not allowed");
+            invalid("minGroups lower than 0 is not allowed");
         }
         if max < 0 {
-            wrong("maxGroups lower than 0 is not allowed");
+            invalid("maxGroups lower than 0 is not allowed");
         }
         if max > 0 && max < min {
-            wrong("maxGroups lower than minGroups is not allowed");
+            invalid("maxGroups lower than minGroups is not allowed");
         }
         if let Some(field) = &constraint.spread_by_field {
             fields.push(field);
@@ -220,14 +224,14 @@ fn spread(constraints: &[SpreadConstraint], path: &str) -> Vec<FieldError> {
         ));
     }
     if !fields.is_empty() && !fields.contains(&&SpreadField::Cluster) {
-        let why = "the cluster spread constraint must be enabled in one of the constraints in case of SpreadByField is enabled";
-        errors.push(FieldError::invalid(path, &shown(&constraints), why));
+        let detail = "the cluster spread constraint must be enabled in one of the constraints in case of SpreadByField is enabled";
+        errors.push(FieldError::invalid(path, &to_json(&constraints), detail));
     }
     let distinct = fields.iter().collect::<BTreeSet<_>>();
     for field in distinct {
         if fields.iter().filter(|other| *other == field).count() > 1 {
-            let why = format!("multiple {field} spread constraints are not allowed");
-            errors.push(FieldError::invalid(path, &shown(&constraints), &why));
+            let detail = format!("multiple {field} spread constraints are not allowed");
+            errors.push(FieldError::invalid(path, &to_json(&constraints), &detail));
         }
     }
     errors
@@ -243,17 +247,17 @@ fn workload(workload: &WorkloadAffinity, path: &str) -> Vec<FieldError> {
         if let Some(term) = term {
             let path = format!("{path}.{field}.groupByLabelKey");
             let key = &term.group_by_label_key;
-            errors.extend(faults(&path, key, &names::qualified_name(key)));
+            errors.extend(invalid_values(&path, key, &names::qualified_name(key)));
         }
     }
     if let (Some(near), Some(away)) = (&workload.affinity, &workload.anti_affinity)
         && near.group_by_label_key == away.group_by_label_key
     {
-        let why = "affinity and antiAffinity must not use the same groupByLabelKey";
+        let detail = "affinity and antiAffinity must not use the same groupByLabelKey";
         errors.push(FieldError::invalid(
             path,
             &near.group_by_label_key.as_str().into(),
-            why,
+            detail,
         ));
     }
     errors
@@ -274,7 +278,7 @@ fn topology(constraint: &TopologySpreadConstraint, path: &str) -> Vec<FieldError
     if constraint.topology_key.is_empty() {
         errors.push(FieldError::required(key_path, "can not be empty"));
     } else {
-        errors.extend(faults(
+        errors.extend(invalid_values(
             &key_path,
             &constraint.topology_key,
             &names::qualified_name(&constraint.topology_key),
@@ -294,7 +298,7 @@ fn topology(constraint: &TopologySpreadConstraint, path: &str) -> Vec<FieldError
         let path = format!("{path}.minDomains");
         errors.push(FieldError::invalid(
             path,
-            &shown(&constraint.min_domains),
+            &to_json(&constraint.min_domains),
             "must be greater than 0",
         ));
     }

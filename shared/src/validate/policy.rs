@@ -1,6 +1,6 @@
 //! Validation of propagation policies and taint policies.
 
-use super::{faults, known, names, placement, shown};
+use super::{invalid_values, known, names, placement, to_json};
 use crate::{
     field::FieldError,
     policy::{
@@ -15,11 +15,11 @@ pub fn propagation_policy(spec: &PropagationSpec, namespace: &str) -> Vec<FieldE
     let mut errors = placement::placement(&spec.placement, "spec.placement");
     if let Some(failover) = &spec.failover {
         if failover.application.is_some() && !spec.propagate_deps {
-            let why = "application failover is set, propagateDeps must be true";
+            let detail = "application failover is set, propagateDeps must be true";
             errors.push(FieldError::invalid(
                 "spec.propagateDeps",
                 &false.into(),
-                why,
+                detail,
             ));
         }
         errors.extend(self::failover(failover));
@@ -31,9 +31,9 @@ pub fn propagation_policy(spec: &PropagationSpec, namespace: &str) -> Vec<FieldE
     if spec.preemption == Some(PreemptionBehavior::Always) {
         for (i, selector) in spec.resource_selectors.iter().enumerate() {
             if selector.name.is_empty() {
-                let why = "name cannot be empty if preemption is Always, the empty name may cause unexpected resources preemption";
+                let detail = "name cannot be empty if preemption is Always, the empty name may cause unexpected resources preemption";
                 let path = format!("spec.resourceSelectors[{i}].name");
-                errors.push(FieldError::invalid(path, &"".into(), why));
+                errors.push(FieldError::invalid(path, &"".into(), detail));
             }
         }
     }
@@ -44,11 +44,12 @@ pub fn propagation_policy(spec: &PropagationSpec, namespace: &str) -> Vec<FieldE
             .as_ref()
             .is_some_and(|clusters| !clusters.cluster_names.is_empty())
     {
-        let why = "suspension dispatching cannot co-exist with dispatchingOnClusters.clusterNames";
+        let detail =
+            "suspension dispatching cannot co-exist with dispatchingOnClusters.clusterNames";
         errors.push(FieldError::invalid(
             "spec.suspension",
-            &shown(suspension),
-            why,
+            &to_json(suspension),
+            detail,
         ));
     }
     errors.extend(known(spec.preemption.as_ref(), "spec.preemption"));
@@ -84,13 +85,13 @@ pub(crate) fn selectors(selectors: &[ResourceSelector], namespace: &str) -> Vec<
             && !selector.namespace.is_empty()
             && selector.namespace != namespace
         {
-            let why =
+            let detail =
                 "namespace of resource selector must be the same as the namespace of the policy";
             let path = format!("{path}.namespace");
             errors.push(FieldError::invalid(
                 path,
                 &selector.namespace.as_str().into(),
-                why,
+                detail,
             ));
         }
     }
@@ -122,32 +123,32 @@ fn application(application: &ApplicationFailoverBehavior) -> Vec<FieldError> {
         && seconds < 0
     {
         let path = format!("{path}.decisionConditions.tolerationSeconds");
-        let why = "must be greater than or equal to 0";
-        errors.push(FieldError::invalid(path, &seconds.into(), why));
+        let detail = "must be greater than or equal to 0";
+        errors.push(FieldError::invalid(path, &seconds.into(), detail));
     }
     let gracefully = application.purge_mode == Some(PurgeMode::Gracefully);
     let grace_path = format!("{path}.gracePeriodSeconds");
     let grace = application.grace_period_seconds;
     if !gracefully && grace.is_some() {
-        let why = "only takes effect when purgeMode is gracefully";
+        let detail = "only takes effect when purgeMode is gracefully";
         errors.push(FieldError::invalid(
             grace_path.as_str(),
-            &shown(&grace),
-            why,
+            &to_json(&grace),
+            detail,
         ));
     }
     if gracefully && grace.is_none() {
-        let why = "should not be empty when purgeMode is gracefully";
+        let detail = "should not be empty when purgeMode is gracefully";
         errors.push(FieldError::invalid(
             grace_path.as_str(),
-            &shown(&grace),
-            why,
+            &to_json(&grace),
+            detail,
         ));
     }
     if grace.is_some_and(|seconds| seconds <= 0) {
         errors.push(FieldError::invalid(
             grace_path,
-            &shown(&grace),
+            &to_json(&grace),
             "must be greater than 0",
         ));
     }
@@ -167,7 +168,7 @@ fn preservation(state: Option<&StatePreservation>, path: &str) -> Vec<FieldError
     for (i, rule) in rules.iter().enumerate() {
         let path = format!("{path}.statePreservation.rules[{i}].aliasLabelName");
         let name = &rule.alias_label_name;
-        errors.extend(faults(&path, name, &names::qualified_name(name)));
+        errors.extend(invalid_values(&path, name, &names::qualified_name(name)));
     }
     errors
 }
@@ -181,14 +182,14 @@ pub fn taint_policy(spec: &ClusterTaintPolicySpec, allow_no_execute: bool) -> Ve
     for (i, taint) in spec.taints.iter().enumerate() {
         let path = format!("spec.taints[{i}]");
         if taint.effect == well_known::NO_EXECUTE && !allow_no_execute {
-            let why = "Configuring taint with NoExecute effect is not allowed, this capability must be explicitly enabled by administrators through command-line flags";
-            errors.push(FieldError::forbidden(path.as_str(), why));
+            let detail = "Configuring taint with NoExecute effect is not allowed, this capability must be explicitly enabled by administrators through command-line flags";
+            errors.push(FieldError::forbidden(path.as_str(), detail));
         }
-        let again = spec.taints[i + 1..]
+        let is_duplicate = spec.taints[i + 1..]
             .iter()
             .any(|other| other.key == taint.key && other.effect == taint.effect);
-        if again {
-            errors.push(FieldError::duplicate(path, &shown(taint)));
+        if is_duplicate {
+            errors.push(FieldError::duplicate(path, &to_json(taint)));
         }
     }
     errors

@@ -2,7 +2,7 @@
 
 use crate::field::FieldError;
 
-struct Parts<'a> {
+struct UrlParts<'a> {
     scheme: &'a str,
     /// The host and port, including any user information.
     authority: Option<&'a str>,
@@ -11,7 +11,7 @@ struct Parts<'a> {
 }
 
 /// Splits a URL. Returns `None` if the first path segment has a colon that does not follow a valid scheme.
-fn parts(text: &str) -> Option<Parts<'_>> {
+fn parts(text: &str) -> Option<UrlParts<'_>> {
     let (text, fragment) = match text.split_once('#') {
         Some((text, fragment)) => (text, !fragment.is_empty()),
         None => (text, false),
@@ -35,7 +35,7 @@ fn parts(text: &str) -> Option<Parts<'_>> {
     let authority = rest
         .strip_prefix("//")
         .map(|rest| rest.split('/').next().unwrap_or_default());
-    Some(Parts {
+    Some(UrlParts {
         scheme,
         authority,
         query,
@@ -46,12 +46,12 @@ fn parts(text: &str) -> Option<Parts<'_>> {
 /// Validates the URL of a member's API server.
 pub fn endpoint(path: &str, text: &str) -> Vec<FieldError> {
     const FORMAT: &str = "desired format: hostname, hostname:port, IP or IP:port";
-    let invalid = |why: &str| FieldError::invalid(path, &text.into(), why);
+    let invalid = |detail: &str| FieldError::invalid(path, &text.into(), detail);
     let Some(parts) = parts(text) else {
-        let why = format!(
+        let detail = format!(
             "apiEndpoint must be a valid URL: parse \"{text}\": first path segment in URL cannot contain colon; {FORMAT}"
         );
-        return vec![invalid(&why)];
+        return vec![invalid(&detail)];
     };
     let (user, host) = match parts.authority.unwrap_or_default().rsplit_once('@') {
         Some((_, host)) => (true, host),
@@ -79,6 +79,6 @@ pub fn proxy(path: &str, text: &str) -> Vec<FieldError> {
     if matches!(scheme, "http" | "https" | "socks5") {
         return Vec::new();
     }
-    let why = format!("unsupported scheme \"{scheme}\", must be http, https, or socks5");
-    vec![FieldError::invalid(path, &text.into(), &why)]
+    let detail = format!("unsupported scheme \"{scheme}\", must be http, https, or socks5");
+    vec![FieldError::invalid(path, &text.into(), &detail)]
 }

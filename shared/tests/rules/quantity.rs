@@ -64,16 +64,16 @@ fn quantities_print_in_canonical_form() {
 
 /// A value that saturated at either end of the range must print without overflow.
 #[test]
-fn what_is_cut_at_the_ends_of_the_range_is_printed() {
+fn saturated_values_can_be_printed() {
     for text in ["-9223372036854775807Ki", "9223372036854775807Ki"] {
-        let cut = text.parse::<Quantity>().unwrap().times(u32::MAX);
-        let printed = cut.times(u32::MAX).times(u32::MAX).to_string();
+        let saturated = text.parse::<Quantity>().unwrap().times(u32::MAX);
+        let printed = saturated.times(u32::MAX).times(u32::MAX).to_string();
         assert_eq!(printed.starts_with('-'), text.starts_with('-'), "{printed}");
     }
 }
 
 #[test]
-fn what_is_no_quantity_is_refused() {
+fn invalid_quantities_are_rejected() {
     for text in [
         "",
         "-",
@@ -177,7 +177,7 @@ proptest! {
 
     /// Parsing arbitrary text terminates, and an accepted quantity survives a round trip.
     #[test]
-    fn reading_any_text_ends(text in "[-+0-9.eEkKMGTPimnu]{0,48}|.{0,12}") {
+    fn parsing_arbitrary_text_terminates(text in "[-+0-9.eEkKMGTPimnu]{0,48}|.{0,12}") {
         if let Ok(quantity) = text.parse::<Quantity>() {
             prop_assert_eq!(read(&quantity.to_string()), quantity);
         }

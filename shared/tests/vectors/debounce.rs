@@ -37,7 +37,7 @@ fn play(
     };
     let mut current = input.get("current").cloned().unwrap_or_default();
     let mut since = Duration::ZERO;
-    let mut memory = restart(published(&current), Duration::ZERO, Duration::ZERO);
+    let mut debounce = restart(published(&current), Duration::ZERO, Duration::ZERO);
     let mut found = Vec::new();
     for step in input["steps"].as_array().unwrap() {
         let now = Duration::from_secs(step["at"].as_u64().unwrap());
@@ -45,7 +45,7 @@ fn play(
             "probe" => {
                 let healthy = step["status"] == "True";
                 let decision =
-                    memory.observe(&observation(healthy), published(&current), thresholds, now);
+                    debounce.observe(&observation(healthy), published(&current), thresholds, now);
                 if decision == Decision::Publish {
                     if current["status"] != step["status"] {
                         since = now;
@@ -62,7 +62,7 @@ fn play(
                 current = step.clone();
             }
             "clearCurrent" => current = Value::Null,
-            "restart" => memory = restart(published(&current), now.saturating_sub(since), now),
+            "restart" => debounce = restart(published(&current), now.saturating_sub(since), now),
             other => panic!("{other}"),
         }
     }
@@ -80,7 +80,7 @@ fn expected(case: &Value) -> Vec<(String, String)> {
 }
 
 #[test]
-fn decides_as_the_reference_does() {
+fn debouncing_matches_karmada() {
     for case in &cases("debounce") {
         let found = play(case, |_, _, _| Debounce::default());
         assert_eq!(found, expected(case), "{}", case["id"]);
@@ -91,7 +91,7 @@ fn decides_as_the_reference_does() {
 /// Karmada publishes immediately.
 #[test]
 fn the_restart_rule_changes_only_what_follows_a_restart() {
-    let mut verdicts = BTreeMap::new();
+    let mut counts = BTreeMap::new();
     for case in cases("debounce") {
         let same = play(&case, Debounce::resume) == expected(&case);
         let restarts = case["input"]["steps"]
@@ -103,9 +103,9 @@ fn the_restart_rule_changes_only_what_follows_a_restart() {
         if !same {
             assert!(restarts, "{} differs without a restart", case["id"]);
         }
-        *verdicts.entry((restarts, same)).or_insert(0) += 1;
+        *counts.entry((restarts, same)).or_insert(0) += 1;
     }
-    assert_eq!(verdicts.get(&(false, false)), None);
-    assert!(verdicts.contains_key(&(false, true)), "{verdicts:?}");
-    assert!(verdicts.contains_key(&(true, false)), "{verdicts:?}");
+    assert_eq!(counts.get(&(false, false)), None);
+    assert!(counts.contains_key(&(false, true)), "{counts:?}");
+    assert!(counts.contains_key(&(true, false)), "{counts:?}");
 }

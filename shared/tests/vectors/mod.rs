@@ -43,11 +43,11 @@ fn cases(topic: &str) -> Vec<Value> {
 }
 
 /// Runs `evaluate` on each case of a topic and reports every result that differs from the recorded one.
-fn check(topic: &str, answer: impl Fn(&Value) -> Value) {
-    let wrong = cases(topic)
+fn check(topic: &str, evaluate: impl Fn(&Value) -> Value) {
+    let mismatches = cases(topic)
         .iter()
         .filter_map(|case| {
-            let got = answer(&case["input"]);
+            let got = evaluate(&case["input"]);
             (got != case["expect"]).then(|| {
                 format!(
                     "{}: expected {}, got {got}; input {}",
@@ -57,9 +57,9 @@ fn check(topic: &str, answer: impl Fn(&Value) -> Value) {
         })
         .collect::<Vec<_>>();
     assert!(
-        wrong.is_empty(),
+        mismatches.is_empty(),
         "{} differ:\n{}",
-        wrong.len(),
-        wrong.join("\n")
+        mismatches.len(),
+        mismatches.join("\n")
     );
 }

@@ -2,7 +2,7 @@ use evenkeel_shared::names;
 use serde_json::{Value, json};
 
 #[test]
-fn names_are_the_references() {
+fn names_match_karmada() {
     super::check("names", |input| {
         let text = |field: &str| input[field].as_str().unwrap_or_default();
         match text("op") {

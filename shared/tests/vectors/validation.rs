@@ -10,8 +10,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 /// Maps a field path in Karmada's errors to the path that Evenkeel deliberately reports instead.
-fn field(reference: &str) -> &str {
-    match reference {
+fn field(karmada_path: &str) -> &str {
+    match karmada_path {
         // Karmada misspells these paths.
         "spec.spec" => "spec",
         "spec.Zone" => "spec.zone",
@@ -23,7 +23,7 @@ fn field(reference: &str) -> &str {
 
 /// Returns whether only Evenkeel's validation reports an error, because Karmada leaves the check to its CRD schema or misses
 /// it: unknown enum values, required fields, and errors in the deprecated `spec.overriders`.
-fn is_beyond((kind, path): &(FieldErrorKind, String)) -> bool {
+fn is_extra_error((kind, path): &(FieldErrorKind, String)) -> bool {
     path.starts_with("spec.overriders")
         || match kind {
             FieldErrorKind::NotSupported => true,
@@ -35,24 +35,24 @@ fn is_beyond((kind, path): &(FieldErrorKind, String)) -> bool {
 }
 
 /// Returns whether Karmada reports an error that Evenkeel's API server normalizes away before validation.
-fn is_put_right(error: &Value, object: &Value) -> bool {
+fn is_normalized_away(error: &Value, object: &Value) -> bool {
     let path = error["field"].as_str().unwrap_or_default();
     let detail = error["detail"].as_str().unwrap_or_default();
-    let place = format!(
+    let field_pointer = format!(
         "/{}",
         path.replace('[', ".").replace(']', "").replace('.', "/")
     );
-    let given = |pointer: &str| object.pointer(pointer).cloned().unwrap_or_default();
+    let value_at = |pointer: &str| object.pointer(pointer).cloned().unwrap_or_default();
     // A selector's namespace defaults to the policy's.
-    let own_namespace =
-        path.ends_with("].namespace") && matches!(given(&place).as_str(), None | Some(""));
+    let own_namespace = path.ends_with("].namespace")
+        && matches!(value_at(&field_pointer).as_str(), None | Some(""));
     // An empty list equals an absent one.
-    let empty = |pointer: &str| given(pointer) == json!([]);
+    let empty = |pointer: &str| value_at(pointer) == json!([]);
     let co_exist = (path == "spec.placement" && empty("/spec/placement/clusterAffinities"))
         || (detail.starts_with("overrideRules and") && empty("/spec/overrideRules"))
-        || (path.ends_with(".overflowAffinities") && empty(&place));
+        || (path.ends_with(".overflowAffinities") && empty(&field_pointer));
     // Bounds are compared by value, regardless of their unit.
-    let models = given("/spec/resourceModels");
+    let models = value_at("/spec/resourceModels");
     let touch = detail.contains("must be contiguous") && are_contiguous(&models);
     own_namespace || co_exist || touch
 }
@@ -70,7 +70,7 @@ fn are_contiguous(models: &Value) -> bool {
 }
 
 /// The checked-in cases for which Evenkeel reports additional errors.
-const BEYOND: [&str; 4] = [
+const CASES_WITH_EXTRA_ERRORS: [&str; 4] = [
     "policy-validation-p-0016",
     "policy-validation-p-0024",
     "policy-validation-p-0042",
@@ -81,7 +81,7 @@ fn read<T: DeserializeOwned>(value: &Value) -> T {
     serde_json::from_value(value.clone()).expect("it decodes")
 }
 
-fn judge(input: &Value) -> Vec<FieldError> {
+fn validate_case(input: &Value) -> Vec<FieldError> {
     let object = &input["object"];
     let spec = &object["spec"];
     let namespace = input["namespace"].as_str().unwrap_or_default();
@@ -109,8 +109,8 @@ fn judge(input: &Value) -> Vec<FieldError> {
 }
 
 #[test]
-fn policies_and_clusters_are_refused_for_the_references_reasons() {
-    let (mut wrong, mut beyond) = (Vec::new(), Vec::new());
+fn validation_errors_match_karmada() {
+    let (mut mismatches, mut with_extra_errors) = (Vec::new(), Vec::new());
     for case in super::cases("policy-validation") {
         // Karmada panics on a missing tolerationSeconds, which defaulting fills in before validation.
         if case["expect"].get("panic").is_some() {
@@ -127,14 +127,14 @@ fn policies_and_clusters_are_refused_for_the_references_reasons() {
         let mut expected = Vec::new();
         let object = &case["input"]["object"];
         let errors = case["expect"]["errors"].as_array().into_iter().flatten();
-        for error in errors.filter(|error| !is_put_right(error, object)) {
+        for error in errors.filter(|error| !is_normalized_away(error, object)) {
             let kind = kinds
                 .into_iter()
                 .find(|kind| error["type"] == kind.as_str());
             let path = field(error["field"].as_str().unwrap_or_default());
             expected.push((kind.expect("a known kind"), path.to_owned()));
         }
-        let mut got = judge(&case["input"])
+        let mut got = validate_case(&case["input"])
             .into_iter()
             .map(|error| (error.kind, error.path))
             .collect::<Vec<_>>();
@@ -150,24 +150,24 @@ fn policies_and_clusters_are_refused_for_the_references_reasons() {
         order(&mut got);
         order(&mut expected);
         let before = got.len();
-        got.retain(|error| expected.contains(error) || !is_beyond(error));
+        got.retain(|error| expected.contains(error) || !is_extra_error(error));
         if got.len() < before {
-            beyond.push(case["id"].as_str().unwrap_or_default().to_owned());
+            with_extra_errors.push(case["id"].as_str().unwrap_or_default().to_owned());
         }
         if got != expected {
-            wrong.push(format!(
+            mismatches.push(format!(
                 "{}: expected {expected:?}, got {got:?}; {}",
                 case["id"], case["input"]
             ));
         }
     }
     assert!(
-        wrong.is_empty(),
+        mismatches.is_empty(),
         "{} differ:\n{}",
-        wrong.len(),
-        wrong.join("\n")
+        mismatches.len(),
+        mismatches.join("\n")
     );
     if std::env::var_os("EVENKEEL_KARMADA_VECTORS").is_none() {
-        assert_eq!(beyond, BEYOND);
+        assert_eq!(with_extra_errors, CASES_WITH_EXTRA_ERRORS);
     }
 }

@@ -7,7 +7,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 /// A parsed request.
-pub(super) struct Call {
+pub(super) struct CloudRequest {
     pub method: Method,
     /// The path as it was sent.
     pub path: String,
@@ -23,20 +23,20 @@ pub(super) struct Call {
 
 /// The cloud provider whose API a request addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Whose {
+pub(super) enum Vendor {
     Amazon,
     Azure,
     Google,
 }
 
-impl Call {
+impl CloudRequest {
     /// Determines the provider from the path. The three APIs have no path prefix in common.
-    pub fn whose(&self) -> Whose {
+    pub fn vendor(&self) -> Vendor {
         let parts = self.parts.iter().map(String::as_str).collect::<Vec<_>>();
         match parts[..] {
-            ["subscriptions" | "metadata", ..] | [_, "oauth2", ..] => Whose::Azure,
-            ["v1" | "computeMetadata" | "token", ..] => Whose::Google,
-            _ => Whose::Amazon,
+            ["subscriptions" | "metadata", ..] | [_, "oauth2", ..] => Vendor::Azure,
+            ["v1" | "computeMetadata" | "token", ..] => Vendor::Google,
+            _ => Vendor::Amazon,
         }
     }
 
@@ -85,7 +85,7 @@ impl Call {
     }
 
     /// Returns the first value of a query parameter.
-    pub fn asked(&self, name: &str) -> Option<&str> {
+    pub fn query_param(&self, name: &str) -> Option<&str> {
         let mut found = self.query.iter().filter(|(key, _)| key == name);
         found.next().map(|(_, value)| value.as_str())
     }
@@ -108,16 +108,16 @@ fn decoded(text: &str) -> String {
 
 /// A response of the simulated cloud.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct CloudResponse {
     pub status: u16,
     pub headers: Vec<(&'static str, String)>,
     pub body: String,
 }
 
 /// A success response or an error response.
-pub(super) type Outcome = Result<Answer, Answer>;
+pub(super) type HandlerResult = Result<CloudResponse, CloudResponse>;
 
-impl Answer {
+impl CloudResponse {
     pub fn json(body: &Value) -> Self {
         Self::of(200, body)
     }
@@ -145,17 +145,17 @@ impl Answer {
 
     /// Builds an error in the format of AWS REST services, with the code in a header.
     pub fn error(status: u16, code: &str, message: &str) -> Self {
-        let mut answer = Self::of(status, &json!({"message": message}));
-        answer.headers.push(("x-amzn-errortype", code.into()));
-        answer
+        let mut response = Self::of(status, &json!({"message": message}));
+        response.headers.push(("x-amzn-errortype", code.into()));
+        response
     }
 
     /// Builds an error in the format of the given provider.
-    pub fn refusal(whose: Whose, status: u16, code: &str, message: &str) -> Self {
-        let body = match whose {
-            Whose::Amazon => return Self::error(status, code, message),
-            Whose::Azure => json!({"error": {"code": code, "message": message}}),
-            Whose::Google => {
+    pub fn vendor_error(vendor: Vendor, status: u16, code: &str, message: &str) -> Self {
+        let body = match vendor {
+            Vendor::Amazon => return Self::error(status, code, message),
+            Vendor::Azure => json!({"error": {"code": code, "message": message}}),
+            Vendor::Google => {
                 json!({"error": {"code": status, "message": message, "status": code}})
             }
         };

@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use super::{
-    World,
-    call::{Answer, Call, Outcome},
+    CloudState,
+    call::{CloudRequest, CloudResponse, HandlerResult},
 };
 
 /// An out-of-band change to a cluster, as made in the provider's web console.
@@ -34,12 +34,12 @@ pub struct Edit {
 }
 
 impl Edit {
-    pub(super) fn lasts(&self) -> Duration {
+    pub(super) fn duration(&self) -> Duration {
         Duration::from_secs(self.seconds)
     }
 }
 
-impl World {
+impl CloudState {
     pub(super) fn state(&mut self, name: &str, now: Timestamp) -> Option<Value> {
         let state = self.eks.state(name, now);
         let state = state.or_else(|| self.aks.state(name, now));
@@ -68,39 +68,39 @@ impl World {
     }
 }
 
-fn read<T: DeserializeOwned>(call: &Call) -> Result<T, Answer> {
+fn read<T: DeserializeOwned>(call: &CloudRequest) -> Result<T, CloudResponse> {
     let body = serde_json::from_slice(&call.body);
-    body.map_err(|error| Answer::error(400, "BadRequest", &error.to_string()))
+    body.map_err(|error| CloudResponse::error(400, "BadRequest", &error.to_string()))
 }
 
-pub(super) fn answer(call: &Call, world: &mut World, now: Timestamp) -> Outcome {
+pub(super) fn handle(call: &CloudRequest, world: &mut CloudState, now: Timestamp) -> HandlerResult {
     let parts = call.parts.iter().map(String::as_str).collect::<Vec<_>>();
-    let none = |why: &str| Answer::error(404, "NotFound", why);
+    let none = |why: &str| CloudResponse::error(404, "NotFound", why);
     match (&call.method, &parts[1..]) {
-        (&Method::GET, ["log"]) => Ok(Answer::json(&json!(world.log))),
+        (&Method::GET, ["log"]) => Ok(CloudResponse::json(&json!(world.log))),
         (&Method::POST, ["faults"]) => {
             world.faults.add(read(call)?);
-            Ok(Answer::json(&json!({})))
+            Ok(CloudResponse::json(&json!({})))
         }
         (&Method::GET, ["clusters", name]) => {
             let state = world.state(name, now);
             state
-                .map(|state| Answer::json(&state))
+                .map(|state| CloudResponse::json(&state))
                 .ok_or_else(|| none("no such cluster"))
         }
         (&Method::POST, ["clusters", name]) => {
             let edited = world.edit(name, &read(call)?, now);
             edited.map_err(none)?;
-            Ok(Answer::json(&json!({})))
+            Ok(CloudResponse::json(&json!({})))
         }
         (&Method::POST, ["clusters", name, "finish"]) => {
             world.finish(name, now).map_err(none)?;
-            Ok(Answer::json(&json!({})))
+            Ok(CloudResponse::json(&json!({})))
         }
         (&Method::POST, ["google-keys", email]) => {
             let key = world.gke.accounts.key(email);
-            key.map(|key| Answer::json(&key))
-                .ok_or_else(|| Answer::error(500, "Internal", "failed to generate a key"))
+            key.map(|key| CloudResponse::json(&key))
+                .ok_or_else(|| CloudResponse::error(500, "Internal", "failed to generate a key"))
         }
         _ => Err(none("no such console endpoint")),
     }

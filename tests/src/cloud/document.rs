@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 /// Sets the field at a JSON pointer, and creates missing parent objects. A null removes the field. Arrays keep their length.
-pub(super) fn set(document: &mut Value, place: &str, value: &Value) {
+pub(super) fn set(document: &mut Value, pointer: &str, value: &Value) {
     let mut at = document;
-    let mut parts = place
+    let mut parts = pointer
         .split('/')
         .skip(1)
         .map(|part| part.replace("~1", "/").replace("~0", "~"))
@@ -22,14 +22,14 @@ pub(super) fn set(document: &mut Value, place: &str, value: &Value) {
         if !at.is_object() {
             *at = json!({});
         }
-        let Some(members) = at.as_object_mut() else {
+        let Some(fields) = at.as_object_mut() else {
             return;
         };
         if parts.peek().is_none() && value.is_null() {
-            members.remove(&part);
+            fields.remove(&part);
             return;
         }
-        at = members.entry(part).or_insert(Value::Null);
+        at = fields.entry(part).or_insert(Value::Null);
     }
     *at = value.clone();
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::call::{Answer, Call};
+use super::call::{CloudRequest, CloudResponse};
 
 /// The effect of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,17 +56,18 @@ const fn one() -> u32 {
 }
 
 impl Fault {
-    pub(super) fn lasts(&self) -> Duration {
+    pub(super) fn delay(&self) -> Duration {
         Duration::from_secs(self.seconds.unwrap_or_default())
     }
 
     /// Builds the rejection in the error format of the request's provider.
-    pub(super) fn answer(&self, call: &Call) -> Answer {
-        let mut answer = Answer::refusal(call.whose(), self.status, &self.code, &self.message);
+    pub(super) fn rejection(&self, call: &CloudRequest) -> CloudResponse {
+        let mut response =
+            CloudResponse::vendor_error(call.vendor(), self.status, &self.code, &self.message);
         if let Some(seconds) = self.seconds {
-            answer.headers.push(("retry-after", seconds.to_string()));
+            response.headers.push(("retry-after", seconds.to_string()));
         }
-        answer
+        response
     }
 }
 
@@ -80,12 +81,12 @@ impl Faults {
     }
 
     /// Returns the first fault that matches the request, and decrements its remaining count.
-    pub fn take(&mut self, call: &Call) -> Option<Fault> {
-        let meant = |fault: &Fault| {
+    pub fn take(&mut self, call: &CloudRequest) -> Option<Fault> {
+        let is_match = |fault: &Fault| {
             (fault.method.is_empty() || call.method == *fault.method)
                 && (call.path.contains(&fault.path) || call.action() == fault.path)
         };
-        let at = self.0.iter().position(meant)?;
+        let at = self.0.iter().position(is_match)?;
         let fault = self.0[at].clone();
         self.0[at].times = fault.times.saturating_sub(1);
         if self.0[at].times == 0 {

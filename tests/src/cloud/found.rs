@@ -10,14 +10,14 @@ use http::Request;
 use serde_json::{Value, json};
 
 use super::{
-    Asked, Cloud, Settings,
-    call::{Answer, Call, Outcome},
+    Cloud, RequestContext, Settings,
+    call::{CloudRequest, CloudResponse, HandlerResult},
     signature::Scope,
 };
 
 /// An error while seeding a cluster.
 #[derive(Debug, thiserror::Error)]
-pub enum NotFounded {
+pub enum SeedError {
     /// The config does not describe a valid cluster.
     #[error(transparent)]
     Config(#[from] CloudError),
@@ -26,18 +26,18 @@ pub enum NotFounded {
     Path(#[from] http::Error),
     /// The simulated cloud rejected the request.
     #[error("{0}: {1}")]
-    Refused(u16, String),
+    Rejected(u16, String),
 }
 
-impl From<Answer> for NotFounded {
-    fn from(answer: Answer) -> Self {
-        Self::Refused(answer.status, answer.body)
+impl From<CloudResponse> for SeedError {
+    fn from(response: CloudResponse) -> Self {
+        Self::Rejected(response.status, response.body)
     }
 }
 
 impl Cloud {
     /// Creates a cluster from `config` immediately, as if it had been created outside Evenkeel.
-    pub fn found(&self, provider: Provider, config: &Value) -> Result<(), NotFounded> {
+    pub fn seed_cluster(&self, provider: Provider, config: &Value) -> Result<(), SeedError> {
         let operation = Operation::CreateCluster {
             config: config.clone(),
         };
@@ -45,7 +45,7 @@ impl Cloud {
         let null = Value::Null;
         match provider {
             Provider::Eks => {
-                let from = eks::request::From {
+                let from = eks::request::RequestContext {
                     name,
                     upstream: &null,
                     known: &null,
@@ -56,15 +56,17 @@ impl Cloud {
                     service: "eks".into(),
                 };
                 for call in eks::request::calls(from, &operation)? {
-                    self.at_once(&call, "", |world, asked| world.eks.answer(asked, &scope))?;
+                    self.execute_immediately(&call, "", |world, context| {
+                        world.eks.handle(context, &scope)
+                    })?;
                 }
             }
             Provider::Aks => {
                 let group = config["resourceGroup"].as_str().unwrap_or_default();
-                let home = transport::Call {
+                let resource_group = transport::ApiCall {
                     body: Some(json!({"location": config["resourceLocation"]})),
                     method: http::Method::PUT,
-                    ..transport::Call::get(
+                    ..transport::ApiCall::get(
                         "",
                         format!("/subscriptions/s/resourceGroups/{group}?api-version=1"),
                     )
@@ -72,7 +74,7 @@ impl Cloud {
                 let cluster = format!(
                     "/subscriptions/s/resourceGroups/{group}/providers/Microsoft.ContainerService/managedClusters/{name}"
                 );
-                let from = aks::request::From {
+                let from = aks::request::RequestContext {
                     subscription: "/subscriptions/s",
                     cluster: &cluster,
                     upstream: &null,
@@ -80,33 +82,37 @@ impl Cloud {
                 };
                 let (cluster, _) = aks::request::call(from, &operation)?;
                 let token = self.world.lock().aks.token(self.now());
-                for call in [home, cluster] {
-                    self.at_once(&call, &token, |world, asked| world.aks.answer(asked))?;
+                for call in [resource_group, cluster] {
+                    self.execute_immediately(&call, &token, |world, context| {
+                        world.aks.handle(context)
+                    })?;
                 }
             }
             Provider::Gke => {
                 let project = config["projectID"].as_str().unwrap_or_default();
-                let place = provider.location(config);
-                let from = gke::request::From {
-                    parent: &format!("/v1/projects/{project}/locations/{place}"),
+                let location = provider.location(config);
+                let from = gke::request::RequestContext {
+                    parent: &format!("/v1/projects/{project}/locations/{location}"),
                     name,
                     upstream: &null,
                     raw: &null,
                 };
                 let call = gke::request::call(from, &operation)?;
                 let token = self.world.lock().gke.accounts.token(self.now());
-                self.at_once(&call, &token, |world, asked| world.gke.answer(asked))?;
+                self.execute_immediately(&call, &token, |world, context| {
+                    world.gke.handle(context)
+                })?;
             }
         }
         Ok(())
     }
 
-    fn at_once(
+    fn execute_immediately(
         &self,
-        call: &transport::Call,
+        call: &transport::ApiCall,
         token: &str,
-        answer: impl FnOnce(&mut super::World, Asked<'_>) -> Outcome,
-    ) -> Result<(), NotFounded> {
+        handler: impl FnOnce(&mut super::CloudState, RequestContext<'_>) -> HandlerResult,
+    ) -> Result<(), SeedError> {
         let request = Request::builder()
             .method(call.method.clone())
             .uri(&call.path)
@@ -118,13 +124,13 @@ impl Cloud {
             group: Duration::ZERO,
             ..(*self.settings).clone()
         };
-        let asked = Asked {
-            call: &Call::new(&parts, Bytes::from(body)),
+        let context = RequestContext {
+            call: &CloudRequest::new(&parts, Bytes::from(body)),
             settings: &settings,
             fails: None,
             now: self.now(),
         };
-        answer(&mut self.world.lock(), asked)?;
+        handler(&mut self.world.lock(), context)?;
         Ok(())
     }
 }

@@ -32,7 +32,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{
     aks::Aks,
-    call::{Answer, Call, Outcome, Whose},
+    call::{CloudRequest, CloudResponse, HandlerResult, Vendor},
     eks::Eks,
     fault::Faults,
     gke::Gke,
@@ -44,9 +44,9 @@ pub use self::{
 };
 
 /// The maximum size of a request body, in bytes.
-const LARGEST: usize = 1 << 20;
+const MAX_BODY_BYTES: usize = 1 << 20;
 /// The maximum number of requests in the log.
-const REMEMBERED: usize = 10_000;
+const MAX_LOG_ENTRIES: usize = 10_000;
 
 /// Configuration of the simulated cloud.
 #[derive(Clone)]
@@ -95,29 +95,29 @@ pub fn variables(address: SocketAddr) -> Vec<(String, String)> {
 #[derive(Clone)]
 pub struct Cloud {
     settings: Arc<Settings>,
-    world: Arc<Mutex<World>>,
+    world: Arc<Mutex<CloudState>>,
 }
 
 #[derive(Clone, Default)]
-struct World {
+struct CloudState {
     eks: Eks,
     aks: Aks,
     gke: Gke,
     faults: Faults,
-    log: Vec<Logged>,
+    log: Vec<LoggedRequest>,
 }
 
 /// A request, with the settings and the time that its handler uses.
 #[derive(Clone, Copy)]
-struct Asked<'a> {
-    call: &'a Call,
+struct RequestContext<'a> {
+    call: &'a CloudRequest,
     settings: &'a Settings,
     /// The fault that makes the request's operation fail.
     fails: Option<&'a Fault>,
     now: Timestamp,
 }
 
-impl Asked<'_> {
+impl RequestContext<'_> {
     /// Returns the injected error code and message, if any, for an operation that this request starts.
     fn failure(&self) -> Option<(String, String)> {
         self.fails
@@ -127,7 +127,7 @@ impl Asked<'_> {
 
 /// A logged request and its response status.
 #[derive(Clone, Debug, serde::Serialize)]
-pub struct Logged {
+pub struct LoggedRequest {
     /// The time of the response.
     pub at: Timestamp,
     /// The HTTP method.
@@ -177,7 +177,7 @@ impl Cloud {
             let Ok((stream, _)) = accepted else { continue };
             let (cloud, stop) = (self.clone(), stop.clone());
             tasks.spawn(async move {
-                let service = service_fn(|request| cloud.answer(request));
+                let service = service_fn(|request| cloud.handle(request));
                 let served = hyper::server::conn::http1::Builder::new()
                     .timer(TokioTimer::new())
                     .serve_connection(TokioIo::new(stream), service);
@@ -198,17 +198,17 @@ impl Cloud {
     }
 
     /// Removes all pending faults.
-    pub fn forgive(&self) {
+    pub fn clear_faults(&self) {
         self.world.lock().faults = Faults::default();
     }
 
     /// Returns all requests to the providers' APIs so far. Console requests are not logged.
-    pub fn log(&self) -> Vec<Logged> {
+    pub fn log(&self) -> Vec<LoggedRequest> {
         self.world.lock().log.clone()
     }
 
     /// Returns the request log and clears it.
-    pub fn take_log(&self) -> Vec<Logged> {
+    pub fn take_log(&self) -> Vec<LoggedRequest> {
         std::mem::take(&mut self.world.lock().log)
     }
 
@@ -248,21 +248,26 @@ impl Cloud {
     }
 
     /// Handles a request. An error closes the connection without a response.
-    async fn answer(&self, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Gone> {
+    async fn handle(
+        &self,
+        request: Request<Incoming>,
+    ) -> Result<Response<Full<Bytes>>, ConnectionDropped> {
         let (parts, body) = request.into_parts();
-        let body = Limited::new(body, LARGEST).collect().await;
-        let Ok(body) = body else { return Err(Gone) };
-        let call = Call::new(&parts, body.to_bytes());
+        let body = Limited::new(body, MAX_BODY_BYTES).collect().await;
+        let Ok(body) = body else {
+            return Err(ConnectionDropped);
+        };
+        let call = CloudRequest::new(&parts, body.to_bytes());
         if call.path.starts_with("/console/") {
-            let answer = console::answer(&call, &mut self.world.lock(), self.now());
-            return Ok(answer.unwrap_or_else(|error| error).into_response());
+            let response = console::handle(&call, &mut self.world.lock(), self.now());
+            return Ok(response.unwrap_or_else(|error| error).into_response());
         }
         let fault = self.world.lock().faults.take(&call);
-        let answer = self.faulty(&call, fault).await;
-        let status = answer.as_ref().map_or(0, |answer| answer.status);
+        let response = self.execute_with_fault(&call, fault).await;
+        let status = response.as_ref().map_or(0, |response| response.status);
         let mut world = self.world.lock();
-        if world.log.len() < REMEMBERED {
-            world.log.push(Logged {
+        if world.log.len() < MAX_LOG_ENTRIES {
+            world.log.push(LoggedRequest {
                 at: self.now(),
                 method: call.method.to_string(),
                 path: call.target.clone(),
@@ -271,56 +276,62 @@ impl Cloud {
                 status,
             });
         }
-        answer.map(Answer::into_response).ok_or(Gone)
+        response
+            .map(CloudResponse::into_response)
+            .ok_or(ConnectionDropped)
     }
 
-    async fn faulty(&self, call: &Call, fault: Option<Fault>) -> Option<Answer> {
+    async fn execute_with_fault(
+        &self,
+        call: &CloudRequest,
+        fault: Option<Fault>,
+    ) -> Option<CloudResponse> {
         let Some(fault) = fault else {
-            return Some(self.done(call, None));
+            return Some(self.execute(call, None));
         };
         match fault.kind {
-            Kind::Refused => Some(fault.answer(call)),
+            Kind::Refused => Some(fault.rejection(call)),
             Kind::Unheard => None,
             Kind::Lost => {
-                self.done(call, None);
+                self.execute(call, None);
                 None
             }
             Kind::Late => {
-                tokio::time::sleep(fault.lasts()).await;
-                Some(self.done(call, None))
+                tokio::time::sleep(fault.delay()).await;
+                Some(self.execute(call, None))
             }
-            Kind::Fails => Some(self.done(call, Some(&fault))),
+            Kind::Fails => Some(self.execute(call, Some(&fault))),
         }
     }
 
     /// Executes a request. With `fails`, the operation that it starts will fail.
-    fn done(&self, call: &Call, fails: Option<&Fault>) -> Answer {
-        let asked = Asked {
+    fn execute(&self, call: &CloudRequest, fails: Option<&Fault>) -> CloudResponse {
+        let request = RequestContext {
             call,
             settings: &self.settings,
             fails,
             now: self.now(),
         };
         let mut world = self.world.lock();
-        let answer = match call.whose() {
-            Whose::Amazon => amazon(&mut world.eks, asked),
-            Whose::Azure => world.aks.answer(asked),
-            Whose::Google => world.gke.answer(asked),
+        let response = match call.vendor() {
+            Vendor::Amazon => handle_aws(&mut world.eks, request),
+            Vendor::Azure => world.aks.handle(request),
+            Vendor::Google => world.gke.handle(request),
         };
-        answer.unwrap_or_else(|error| error)
+        response.unwrap_or_else(|error| error)
     }
 }
 
 /// Routes an AWS request by the service in its signature's scope.
-fn amazon(eks: &mut Eks, asked: Asked<'_>) -> Outcome {
-    let keys: &Keys = &asked.settings.keys;
-    let scope = signature::check(asked.call, keys, asked.now)?;
+fn handle_aws(eks: &mut Eks, request: RequestContext<'_>) -> HandlerResult {
+    let keys: &Keys = &request.settings.keys;
+    let scope = signature::check(request.call, keys, request.now)?;
     match scope.service.as_str() {
-        "eks" => eks.answer(asked, &scope),
-        "sts" | "ec2" => query::answer(&mut eks.templates, asked, &scope),
+        "eks" => eks.handle(request, &scope),
+        "sts" | "ec2" => query::answer(&mut eks.templates, request, &scope),
         _ => {
             let why = "no such service here";
-            Err(Answer::error(404, "UnknownOperationException", why))
+            Err(CloudResponse::error(404, "UnknownOperationException", why))
         }
     }
 }
@@ -328,4 +339,4 @@ fn amazon(eks: &mut Eks, asked: Asked<'_>) -> Outcome {
 /// The error that closes a connection without a response.
 #[derive(Debug, thiserror::Error)]
 #[error("the connection is closed without a response")]
-struct Gone;
+struct ConnectionDropped;

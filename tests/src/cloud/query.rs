@@ -1,16 +1,20 @@
 //! The parts of the STS and EC2 query APIs that EKS clients need.
 
 use super::{
-    Asked,
-    call::{Answer, Outcome},
+    RequestContext,
+    call::{CloudResponse, HandlerResult},
     eks::{ACCOUNT, Templates},
     signature::Scope,
 };
 
-pub(super) fn answer(templates: &mut Templates, asked: Asked<'_>, scope: &Scope) -> Outcome {
-    let form = asked.call.form();
-    if let Some(answer) = templates.answer(&form, asked.settings.page) {
-        return answer;
+pub(super) fn answer(
+    templates: &mut Templates,
+    request: RequestContext<'_>,
+    scope: &Scope,
+) -> HandlerResult {
+    let form = request.call.form();
+    if let Some(response) = templates.handle(&form, request.settings.page) {
+        return response;
     }
     let value = |name: &str| {
         let mut found = form.iter().filter(|(key, _)| key == name);
@@ -20,15 +24,15 @@ pub(super) fn answer(templates: &mut Templates, asked: Asked<'_>, scope: &Scope)
             .unwrap_or_default()
     };
     match value("Action") {
-        "GetCallerIdentity" => Ok(Answer::xml(format!(
+        "GetCallerIdentity" => Ok(CloudResponse::xml(format!(
             "<GetCallerIdentityResponse><GetCallerIdentityResult><Account>{ACCOUNT}</Account>\
              </GetCallerIdentityResult></GetCallerIdentityResponse>"
         ))),
         "DescribeSubnets" => {
-            let asked = form
+            let request = form
                 .iter()
                 .filter(|(name, _)| name.starts_with("SubnetId."));
-            let items = asked.map(|(_, id)| {
+            let items = request.map(|(_, id)| {
                 // The last letter of the ID is the zone: `subnet-0a` is in zone a.
                 let letter = id.chars().last().unwrap_or('a');
                 format!(
@@ -37,7 +41,7 @@ pub(super) fn answer(templates: &mut Templates, asked: Asked<'_>, scope: &Scope)
                 )
             });
             let items = items.collect::<String>();
-            Ok(Answer::xml(format!(
+            Ok(CloudResponse::xml(format!(
                 "<DescribeSubnetsResponse><subnetSet>{items}</subnetSet></DescribeSubnetsResponse>"
             )))
         }
@@ -48,12 +52,12 @@ pub(super) fn answer(templates: &mut Templates, asked: Asked<'_>, scope: &Scope)
             } else {
                 "/dev/xvda"
             };
-            Ok(Answer::xml(format!(
+            Ok(CloudResponse::xml(format!(
                 "<DescribeImagesResponse><imagesSet><item><rootDeviceName>{device}</rootDeviceName></item></imagesSet>\
                  </DescribeImagesResponse>"
             )))
         }
-        other => Err(Answer::error(
+        other => Err(CloudResponse::error(
             400,
             "InvalidAction",
             &format!("no action {other} here"),

@@ -6,7 +6,7 @@ use aws_lc_rs::{digest, hmac};
 use jiff::{SignedDuration, Timestamp, civil::DateTime, tz::TimeZone};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::call::{Answer, Call};
+use super::call::{CloudRequest, CloudResponse};
 
 /// Secret access keys, by access key ID.
 pub(super) type Keys = BTreeMap<String, String>;
@@ -20,7 +20,7 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
 /// The characters that are percent-encoded in a path, which keeps its slashes.
 const PATH: &AsciiSet = &ENCODED.remove(b'/');
 /// The maximum clock skew of a request.
-const SKEW: SignedDuration = SignedDuration::from_mins(15);
+const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_mins(15);
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
 /// The region and service that a request was signed for.
@@ -31,9 +31,13 @@ pub(super) struct Scope {
 }
 
 /// Verifies the request's signature, and returns its scope.
-pub(super) fn check(call: &Call, keys: &Keys, now: Timestamp) -> Result<Scope, Answer> {
+pub(super) fn check(
+    call: &CloudRequest,
+    keys: &Keys,
+    now: Timestamp,
+) -> Result<Scope, CloudResponse> {
     let missing = || {
-        Answer::error(
+        CloudResponse::error(
             403,
             "MissingAuthenticationTokenException",
             "Missing Authentication Token",
@@ -48,7 +52,7 @@ pub(super) fn check(call: &Call, keys: &Keys, now: Timestamp) -> Result<Scope, A
         parts.find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
     };
     let incomplete = || {
-        Answer::error(
+        CloudResponse::error(
             403,
             "IncompleteSignatureException",
             "the signature is not complete",
@@ -62,7 +66,7 @@ pub(super) fn check(call: &Call, keys: &Keys, now: Timestamp) -> Result<Scope, A
         return Err(incomplete());
     };
     let unknown = "The security token included in the request is invalid.";
-    let unknown = || Answer::error(403, "UnrecognizedClientException", unknown);
+    let unknown = || CloudResponse::error(403, "UnrecognizedClientException", unknown);
     let secret = keys.get(id).ok_or_else(unknown)?;
     let time = call.header("x-amz-date");
     let sent = DateTime::strptime("%Y%m%dT%H%M%SZ", time).map_err(|_| incomplete())?;
@@ -70,8 +74,8 @@ pub(super) fn check(call: &Call, keys: &Keys, now: Timestamp) -> Result<Scope, A
         .to_zoned(TimeZone::UTC)
         .map_err(|_| incomplete())?
         .timestamp();
-    let wrong = |why: &str| Answer::error(403, "InvalidSignatureException", why);
-    if now.duration_since(sent).abs() > SKEW || !time.starts_with(date) {
+    let wrong = |why: &str| CloudResponse::error(403, "InvalidSignatureException", why);
+    if now.duration_since(sent).abs() > MAX_CLOCK_SKEW || !time.starts_with(date) {
         return Err(wrong("Signature expired"));
     }
     let canonical = canonical(call, headers);
@@ -83,10 +87,10 @@ pub(super) fn check(call: &Call, keys: &Keys, now: Timestamp) -> Result<Scope, A
     for part in [date, region, service, "aws4_request"] {
         key = sign(&key, part.as_bytes());
     }
-    let is_whole = ["host", "x-amz-date"]
+    let has_required_headers = ["host", "x-amz-date"]
         .iter()
         .all(|name| headers.split(';').any(|signed| signed == *name));
-    if !is_whole || hex(&sign(&key, text.as_bytes())) != signature {
+    if !has_required_headers || hex(&sign(&key, text.as_bytes())) != signature {
         // Like AWS, return the canonical request in the error, including the session token.
         return Err(wrong(&format!(
             "The Canonical String for this request should have been\n{canonical}"
@@ -98,7 +102,7 @@ pub(super) fn check(call: &Call, keys: &Keys, now: Timestamp) -> Result<Scope, A
     })
 }
 
-fn canonical(call: &Call, headers: &str) -> String {
+fn canonical(call: &CloudRequest, headers: &str) -> String {
     let encode = |text: &str| utf8_percent_encode(text, ENCODED).to_string();
     let mut query = call
         .query
@@ -149,7 +153,7 @@ mod tests {
 
     /// The worked example in AWS' documentation of the signature ("Create a signed request": ListUsers of IAM).
     #[test]
-    fn the_documented_example() {
+    fn the_example_from_the_aws_documentation_is_verified() {
         let request = Request::get("/?Action=ListUsers&Version=2010-05-08")
             .header("host", "iam.amazonaws.com")
             .header(
@@ -164,7 +168,7 @@ mod tests {
                  Signature=5d672d79c15b13162d9279b0855cfba6789a8edb4c82c400e06b5924a6f2b5d7",
             );
         let (parts, ()) = request.body(()).unwrap().into_parts();
-        let call = Call::new(&parts, bytes::Bytes::new());
+        let call = CloudRequest::new(&parts, bytes::Bytes::new());
         let secret = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
         let right = Keys::from([("AKIDEXAMPLE".to_owned(), secret.to_owned())]);
         let wrong = Keys::from([("AKIDEXAMPLE".to_owned(), "another".to_owned())]);
@@ -181,10 +185,10 @@ mod tests {
             (&Keys::new(), then, "UnrecognizedClientException"),
         ];
         for (keys, now, want) in table {
-            let refused = check(&call, keys, now).expect_err(want);
+            let rejection = check(&call, keys, now).expect_err(want);
             assert!(
-                refused.headers.iter().any(|(_, value)| value == want),
-                "{refused:?}"
+                rejection.headers.iter().any(|(_, value)| value == want),
+                "{rejection:?}"
             );
         }
     }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
-use super::call::Call;
+use super::call::CloudRequest;
 
 /// The lifetime of a token.
-const LASTS: SignedDuration = SignedDuration::from_hours(1);
+const LIFETIME: SignedDuration = SignedDuration::from_hours(1);
 
 /// The issued tokens.
 #[derive(Clone, Default)]
@@ -17,41 +17,46 @@ pub(super) struct Tokens(BTreeMap<String, Token>);
 #[derive(Clone)]
 struct Token {
     audience: String,
-    end: Timestamp,
+    expires_at: Timestamp,
 }
 
 /// The reason that a token is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fault {
+pub(super) enum TokenError {
     /// The request has no bearer token.
     Missing,
     /// The token was never issued, or was issued for another audience.
     Unknown,
     /// The token has expired.
-    Ended,
+    Expired,
 }
 
 impl Tokens {
     /// Issues a token, and returns it with its lifetime in seconds.
-    pub fn give(&mut self, kind: &str, audience: &str, now: Timestamp) -> (String, i64) {
+    pub fn issue(&mut self, kind: &str, audience: &str, now: Timestamp) -> (String, i64) {
         let text = format!("{kind}.{}", Uuid::new_v4().simple());
-        self.0.retain(|_, token| token.end > now - LASTS);
+        self.0.retain(|_, token| token.expires_at > now - LIFETIME);
         let token = Token {
             audience: audience.to_owned(),
-            end: now + LASTS,
+            expires_at: now + LIFETIME,
         };
         self.0.insert(text.clone(), token);
-        (text, LASTS.as_secs() - 1)
+        (text, LIFETIME.as_secs() - 1)
     }
 
     /// Checks that the request has an unexpired token for `audience`.
-    pub fn check(&self, call: &Call, audience: &str, now: Timestamp) -> Result<(), Fault> {
+    pub fn check(
+        &self,
+        call: &CloudRequest,
+        audience: &str,
+        now: Timestamp,
+    ) -> Result<(), TokenError> {
         let value = call.header("authorization");
-        let text = value.strip_prefix("Bearer ").ok_or(Fault::Missing)?;
-        let known = self.0.get(text).ok_or(Fault::Unknown)?;
+        let text = value.strip_prefix("Bearer ").ok_or(TokenError::Missing)?;
+        let known = self.0.get(text).ok_or(TokenError::Unknown)?;
         match () {
-            () if known.audience != audience => Err(Fault::Unknown),
-            () if known.end <= now => Err(Fault::Ended),
+            () if known.audience != audience => Err(TokenError::Unknown),
+            () if known.expires_at <= now => Err(TokenError::Expired),
             () => Ok(()),
         }
     }

@@ -20,13 +20,13 @@ pub(super) fn is_known(version: &str) -> bool {
 }
 
 /// Returns whether a pool's minor version is newer than its control plane's.
-pub(super) fn is_ahead(version: &Value, standing: &Value) -> bool {
+pub(super) fn is_ahead(version: &Value, control_plane: &Value) -> bool {
     let minor = |version: &Value| minor(version.as_str()?);
-    minor(version) > minor(standing)
+    minor(version) > minor(control_plane)
 }
 
 /// Adds the patch version if it is missing: `1.34` becomes `1.34.7`.
-pub(super) fn patched(version: &str) -> String {
+pub(super) fn with_patch_version(version: &str) -> String {
     if version.split('.').count() > 2 {
         version.to_owned()
     } else {

@@ -3,17 +3,17 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use evenkeel_agent::{CONTROL_DEADLINE, Trouble};
+use evenkeel_agent::{CONTROL_PLANE_TIMEOUT, FailoverReason};
 use futures::future::{Fuse, FusedFuture as _, FutureExt as _};
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::Instant};
 
-use super::{endpoint::Way, objects};
+use super::{endpoint::ServerSelector, objects};
 use crate::{
     clock,
-    wire::{Answer, Connection, WireError},
+    wire::{Connection, WireError, WireResponse},
 };
 
 /// The periodic requests that simulated agents send.
@@ -47,7 +47,7 @@ pub struct Fleet {
 
 /// The statistics of one or more simulated agents.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Seen {
+pub struct AgentStats {
     pub registered: usize,
     pub renewals: Vec<Duration>,
     pub statuses: Vec<Duration>,
@@ -59,7 +59,7 @@ pub struct Seen {
     pub reconnects: usize,
 }
 
-impl Seen {
+impl AgentStats {
     /// Merges the statistics of other agents into these.
     pub fn extend(&mut self, mut other: Self) {
         self.registered += other.registered;
@@ -73,60 +73,68 @@ impl Seen {
 }
 
 /// Range of the retry delay: in seconds for a rejected renewal on the same server, and in intervals for a registration.
-const AGAIN: std::ops::Range<f64> = 0.5..2.0;
+const RETRY_DELAY: std::ops::Range<f64> = 0.5..2.0;
 
 /// Runs a simulated agent until [`Stage::Over`]. `phase` is the offset of its requests within each interval.
-pub async fn live(
+pub async fn run_simulated_agent(
     fleet: Arc<Fleet>,
-    mut way: Way,
+    mut selector: ServerSelector,
     name: String,
     index: usize,
     phase: Duration,
-) -> Seen {
+) -> AgentStats {
     let mut stage = fleet.stage.clone();
     let ended = async move {
         // The sender normally outlives the fleet. If it is dropped, the run is over too.
         let _ = stage.wait_for(|stage| *stage == Stage::Over).await;
     };
     tokio::pin!(ended);
-    let mut heart = Heart {
+    let mut agent = SimulatedAgent {
         fleet,
         name,
         index,
         since: clock::now(),
         next: Instant::now() + phase,
         round: 0,
-        is_known: false,
+        has_connected: false,
         has_reported: false,
         lost: None,
-        seen: Seen::default(),
+        stats: AgentStats::default(),
     };
     loop {
-        let rest = tokio::select! {
-            () = &mut ended => return heart.seen,
-            rest = session(&mut way, &mut heart) => rest,
+        let delay = tokio::select! {
+            () = &mut ended => return agent.stats,
+            delay = session(&mut selector, &mut agent) => delay,
         };
         tokio::select! {
-            () = &mut ended => return heart.seen,
-            () = tokio::time::sleep(rest) => {}
+            () = &mut ended => return agent.stats,
+            () = tokio::time::sleep(delay) => {}
         }
     }
 }
 
 /// Runs one connection until it ends. Returns the delay before the next connection attempt.
-async fn session(way: &mut Way, heart: &mut Heart) -> Duration {
-    let mut connection = match way.connect().await {
+async fn session(selector: &mut ServerSelector, agent: &mut SimulatedAgent) -> Duration {
+    let mut connection = match selector.connect().await {
         Ok(connection) => connection,
-        Err(error) => return heart.lose(way, Trouble::Unreachable, &error.to_string()),
+        Err(error) => {
+            return agent.handle_disconnect(
+                selector,
+                FailoverReason::Unreachable,
+                &error.to_string(),
+            );
+        }
     };
-    match heart.beat(way, &mut connection).await {
-        Ok(rest) => rest,
-        Err(error) => heart.lose(way, Trouble::Lost, &error.to_string()),
+    match agent.run_connection(selector, &mut connection).await {
+        Ok(delay) => delay,
+        Err(error) => {
+            agent.handle_disconnect(selector, FailoverReason::ConnectionLost, &error.to_string())
+        }
     }
 }
 
 /// The state and statistics of one simulated agent.
-struct Heart {
+struct SimulatedAgent {
     fleet: Arc<Fleet>,
     name: String,
     index: usize,
@@ -134,54 +142,64 @@ struct Heart {
     next: Instant,
     round: u64,
     /// Whether the agent has been connected to a server before.
-    is_known: bool,
+    has_connected: bool,
     /// Whether a status write has succeeded.
     has_reported: bool,
     /// When the agent lost its server, if no renewal has succeeded since.
     lost: Option<Instant>,
-    seen: Seen,
+    stats: AgentStats,
 }
 
-impl Heart {
-    fn fault(&mut self, reason: &str) {
-        if *self.fleet.stage.borrow() == Stage::Measure || self.seen.registered == 0 {
-            self.seen.errors += 1;
-            self.seen
+impl SimulatedAgent {
+    fn record_error(&mut self, reason: &str) {
+        if *self.fleet.stage.borrow() == Stage::Measure || self.stats.registered == 0 {
+            self.stats.errors += 1;
+            self.stats
                 .first_error
                 .get_or_insert_with(|| reason.to_owned());
         }
     }
 
-    fn lose(&mut self, way: &mut Way, why: Trouble, reason: &str) -> Duration {
-        self.fault(reason);
-        self.seen.reconnects += 1;
+    fn handle_disconnect(
+        &mut self,
+        selector: &mut ServerSelector,
+        why: FailoverReason,
+        reason: &str,
+    ) -> Duration {
+        self.record_error(reason);
+        self.stats.reconnects += 1;
         self.lost.get_or_insert_with(Instant::now);
-        way.leave(why).unwrap_or_default()
+        selector.fail_over(why).unwrap_or_default()
     }
 
     /// Registers, opens the watches and renews the lease. Returns the delay before connecting to another server, or the error
     /// that ended this connection.
-    async fn beat(
+    async fn run_connection(
         &mut self,
-        way: &mut Way,
+        selector: &mut ServerSelector,
         connection: &mut Connection,
     ) -> Result<Duration, WireError> {
         let name = &self.name.clone();
         let status = format!("{}/{name}/status", objects::CLUSTERS);
         let lease = format!("{}/{name}", objects::LEASES);
-        if self.seen.registered == 0 {
-            while let Err(error) = register(&mut patient(connection), name, self.index).await {
-                if !matches!(error, WireError::Deadline(_) | WireError::Refused(_)) {
+        if self.stats.registered == 0 {
+            while let Err(error) =
+                register(&mut with_control_deadline(connection), name, self.index).await
+            {
+                if !matches!(error, WireError::Deadline(_) | WireError::Rejected(_)) {
                     return Err(error);
                 }
-                self.fault(&format!("register: {error}"));
-                tokio::time::sleep(self.fleet.interval.mul_f64(rand::random_range(AGAIN))).await;
+                self.record_error(&format!("register: {error}"));
+                tokio::time::sleep(self.fleet.interval.mul_f64(rand::random_range(RETRY_DELAY)))
+                    .await;
             }
-            self.seen.registered = 1;
+            self.stats.registered = 1;
             // A status write that times out must not prevent lease renewals.
             let body = objects::status(self.since, 0);
-            let told = self.ask(connection, "first status", &status, &body).await?;
-            self.has_reported = matches!(told, Told::Done(_));
+            let result = self
+                .send_patch(connection, "first status", &status, &body)
+                .await?;
+            self.has_reported = matches!(result, RequestResult::Succeeded(_));
         }
         let works = format!(
             "/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-{name}/works?watch=true&allowWatchBookmarks=true"
@@ -195,28 +213,28 @@ impl Heart {
             .await?;
         let own = connection.open(Method::GET, &own, "", Bytes::new()).await?;
         let (mut works, mut own) = (pin!(drain(works)), pin!(drain(own)));
-        if std::mem::replace(&mut self.is_known, true) {
+        if std::mem::replace(&mut self.has_connected, true) {
             // After a reconnect, renew immediately, because the new server has no heartbeat from this agent.
             self.next = Instant::now();
         }
         loop {
             tokio::select! {
-                refused = self.send(connection, &lease, &status) => refused?,
+                refused = self.renew_periodically(connection, &lease, &status) => refused?,
                 error = &mut works => return Err(error),
                 error = &mut own => return Err(error),
-                () = way.lead_back() => return Ok(Duration::ZERO),
+                () = selector.wait_for_preferred_server() => return Ok(Duration::ZERO),
             }
-            if let Some(rest) = way.leave(Trouble::Refuses) {
-                self.seen.reconnects += 1;
+            if let Some(delay) = selector.fail_over(FailoverReason::HeartbeatFailed) {
+                self.stats.reconnects += 1;
                 self.lost.get_or_insert_with(Instant::now);
-                return Ok(rest);
+                return Ok(delay);
             }
-            tokio::time::sleep(Duration::from_secs_f64(rand::random_range(AGAIN))).await;
+            tokio::time::sleep(Duration::from_secs_f64(rand::random_range(RETRY_DELAY))).await;
         }
     }
 
     /// Renews the lease every interval, until a renewal times out or is rejected with 503.
-    async fn send(
+    async fn renew_periodically(
         &mut self,
         connection: &mut Connection,
         lease: &str,
@@ -228,22 +246,26 @@ impl Heart {
             tokio::select! {
                 () = tokio::time::sleep_until(self.next) => {}
                 (start, answer) = &mut writing => {
-                    let told = self.note("status", start, answer)?;
-                    self.has_reported |= matches!(told, Told::Done(_));
-                    if let Told::Done(Some(took)) = told {
-                        self.seen.statuses.push(took);
+                    let told = self.record_response("status", start, answer)?;
+                    self.has_reported |= matches!(told, RequestResult::Succeeded(_));
+                    if let RequestResult::Succeeded(Some(took)) = told {
+                        self.stats.statuses.push(took);
                     }
                     continue;
                 }
             }
             let renewal = objects::renewal(clock::now());
-            match self.ask(connection, "renewal", lease, &renewal).await? {
-                Told::Refused(StatusCode::SERVICE_UNAVAILABLE) | Told::Late => return Ok(()),
-                Told::Refused(_) => {}
-                Told::Done(None) => self.heard(),
-                Told::Done(Some(took)) => {
-                    self.heard();
-                    self.seen.renewals.push(took);
+            match self
+                .send_patch(connection, "renewal", lease, &renewal)
+                .await?
+            {
+                RequestResult::Rejected(StatusCode::SERVICE_UNAVAILABLE)
+                | RequestResult::TimedOut => return Ok(()),
+                RequestResult::Rejected(_) => {}
+                RequestResult::Succeeded(None) => self.record_recovery(),
+                RequestResult::Succeeded(Some(took)) => {
+                    self.record_recovery();
+                    self.stats.renewals.push(took);
                 }
             }
             // After a delay of more than one interval, continue from now. Agents do not make up for missed renewals.
@@ -253,30 +275,30 @@ impl Heart {
                 && writing.is_terminated()
             {
                 let body = objects::status(self.since, self.round);
-                let (start, mut connection) = (self.start(), patient(connection));
+                let (start, mut connection) = (self.start(), with_control_deadline(connection));
                 writing.set(async move { (start, connection.patch(status, &body).await) }.fuse());
             }
         }
     }
 
-    fn heard(&mut self) {
+    fn record_recovery(&mut self) {
         let lost = self.lost.take();
         if let Some(lost) = lost.filter(|_| *self.fleet.stage.borrow() == Stage::Trouble) {
-            self.seen.away.push(lost.elapsed());
+            self.stats.away.push(lost.elapsed());
         }
     }
 
     /// Sends a patch. A timeout does not close the connection, because HTTP/2 pings detect a dead one.
-    async fn ask(
+    async fn send_patch(
         &mut self,
         connection: &mut Connection,
         what: &str,
         path: &str,
         body: &(impl Serialize + Sync),
-    ) -> Result<Told, WireError> {
+    ) -> Result<RequestResult, WireError> {
         let start = self.start();
-        let answer = connection.patch(path, body).await;
-        self.note(what, start, answer)
+        let response = connection.patch(path, body).await;
+        self.record_response(what, start, response)
     }
 
     /// Returns the current time during the measurement, and `None` otherwise.
@@ -284,42 +306,42 @@ impl Heart {
         (*self.fleet.stage.borrow() == Stage::Measure).then(Instant::now)
     }
 
-    fn note(
+    fn record_response(
         &mut self,
         what: &str,
         start: Option<Instant>,
-        answer: Result<Answer, WireError>,
-    ) -> Result<Told, WireError> {
-        match answer {
+        response: Result<WireResponse, WireError>,
+    ) -> Result<RequestResult, WireError> {
+        match response {
             Err(late @ WireError::Deadline(_)) => {
-                self.fault(&format!("{what}: {late}"));
-                Ok(Told::Late)
+                self.record_error(&format!("{what}: {late}"));
+                Ok(RequestResult::TimedOut)
             }
             Err(error) => Err(error),
-            Ok(answer) if answer.code.is_success() => {
-                Ok(Told::Done(start.map(|start| start.elapsed())))
+            Ok(response) if response.code.is_success() => {
+                Ok(RequestResult::Succeeded(start.map(|start| start.elapsed())))
             }
-            Ok(answer) => {
-                let (code, text) = (answer.code, answer.text());
-                self.fault(&format!("{what}: {code}: {text}"));
-                Ok(Told::Refused(code))
+            Ok(response) => {
+                let (code, text) = (response.code, response.text());
+                self.record_error(&format!("{what}: {code}: {text}"));
+                Ok(RequestResult::Rejected(code))
             }
         }
     }
 }
 
 /// The result of a request.
-enum Told {
+enum RequestResult {
     /// The request succeeded. Holds its latency if it was sent during the measurement.
-    Done(Option<Duration>),
-    Refused(StatusCode),
-    Late,
+    Succeeded(Option<Duration>),
+    Rejected(StatusCode),
+    TimedOut,
 }
 
 /// Returns a handle to the same connection with the deadline for requests other than renewals.
-fn patient(connection: &Connection) -> Connection {
+fn with_control_deadline(connection: &Connection) -> Connection {
     connection
-        .share(CONTROL_DEADLINE)
+        .share(CONTROL_PLANE_TIMEOUT)
         .expect("agents use only HTTP/2")
 }
 
@@ -328,20 +350,20 @@ async fn register(connection: &mut Connection, name: &str, index: usize) -> Resu
         (objects::CLUSTERS, objects::cluster(name, index)),
         (objects::LEASES, objects::lease(name, clock::now())),
     ] {
-        let answer = connection.post(path, &body).await?;
-        if answer.code == StatusCode::TOO_MANY_REQUESTS {
-            return Err(WireError::Refused(answer.code));
+        let response = connection.post(path, &body).await?;
+        if response.code == StatusCode::TOO_MANY_REQUESTS {
+            return Err(WireError::Rejected(response.code));
         }
         // A conflict is fine: the connection may have broken after an earlier create succeeded.
-        if !answer.code.is_success() && answer.code != StatusCode::CONFLICT {
-            return Err(refused("register", &answer));
+        if !response.code.is_success() && response.code != StatusCode::CONFLICT {
+            return Err(rejection("register", &response));
         }
     }
     Ok(())
 }
 
-fn refused(what: &str, answer: &Answer) -> WireError {
-    std::io::Error::other(format!("{what}: {}: {}", answer.code, answer.text())).into()
+fn rejection(what: &str, response: &WireResponse) -> WireError {
+    std::io::Error::other(format!("{what}: {}: {}", response.code, response.text())).into()
 }
 
 /// Reads a watch to its end.

@@ -2,13 +2,13 @@
 
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
-use evenkeel_agent::{Choice, Servers, Trouble};
+use evenkeel_agent::{EndpointSelector, FailoverReason, Servers};
 use http::{StatusCode, Uri};
 use tokio::time::Instant;
 
 use crate::{
-    ca::{Authority, client_config},
-    harness::control_plane::{agent_identity, authority_of},
+    ca::{TestCa, client_config},
+    harness::control_plane::{agent_identity, load_ca},
     wire::{Connection, Endpoint, WireError},
 };
 
@@ -16,22 +16,22 @@ use crate::{
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 
 /// The control plane's addresses, and the CA that signs the simulated agents' certificates.
-pub struct Entrance {
+pub struct FleetConnector {
     servers: Vec<SocketAddr>,
-    authority: Authority,
+    authority: TestCa,
 }
 
-impl Entrance {
+impl FleetConnector {
     /// Loads the CA from `data_dir`, the data directory of one of the servers.
     pub fn new(servers: Vec<SocketAddr>, data_dir: &Path) -> Self {
         Self {
             servers,
-            authority: authority_of(data_dir),
+            authority: load_ca(data_dir),
         }
     }
 
     /// Creates the server selector for the agent of `cluster`, with its own certificate. `interval` is the renewal interval.
-    pub fn way(&self, cluster: &str, interval: Duration) -> Way {
+    pub fn selector_for(&self, cluster: &str, interval: Duration) -> ServerSelector {
         let identity = agent_identity(&self.authority, cluster);
         let mut tls = client_config(self.authority.certificate(), Some(&identity), &["h2"])
             .unwrap_or_else(|error| panic!("failed to configure TLS: {error}"));
@@ -43,13 +43,13 @@ impl Entrance {
             // A real agent also waits one interval for the response to a renewal.
             deadline: interval,
         };
-        Way::new(&self.servers, cluster, interval, endpoint)
+        ServerSelector::new(&self.servers, cluster, interval, endpoint)
     }
 }
 
 /// Selects the server that one simulated agent connects to.
-pub struct Way {
-    choice: Choice,
+pub struct ServerSelector {
+    choice: EndpointSelector,
     /// The period over which agents that lose a server spread their reconnects.
     spread: Duration,
     /// Connection settings. The address is replaced by that of the selected server.
@@ -63,7 +63,7 @@ fn address(server: &Uri) -> SocketAddr {
     address.unwrap_or_else(|| panic!("{server} is not a socket address"))
 }
 
-impl Way {
+impl ServerSelector {
     fn new(servers: &[SocketAddr], cluster: &str, interval: Duration, endpoint: Endpoint) -> Self {
         let uri = |address: &SocketAddr| {
             let text = format!("https://{address}");
@@ -71,14 +71,14 @@ impl Way {
                 .unwrap_or_else(|error| panic!("{text}: {error}"))
         };
         let servers = Servers {
-            near: servers.iter().map(uri).collect(),
+            primary: servers.iter().map(uri).collect(),
             fallback: Vec::new(),
             cluster: cluster.to_owned(),
-            spread: interval / 2,
+            reconnect_jitter: interval / 2,
         };
         Self {
-            spread: servers.spread,
-            choice: Choice::new(&servers, Instant::now()),
+            spread: servers.reconnect_jitter,
+            choice: EndpointSelector::new(&servers, Instant::now()),
             endpoint,
             open: None,
         }
@@ -89,13 +89,13 @@ impl Way {
         if let Some(open) = self.open.take() {
             return Ok(open);
         }
-        let endpoint = self.to(self.choice.current());
+        let endpoint = self.endpoint_for(self.choice.current());
         tokio::time::timeout(CONNECT_DEADLINE, endpoint.connect())
             .await
             .map_err(|_| WireError::Deadline(CONNECT_DEADLINE))?
     }
 
-    fn to(&self, server: &Uri) -> Endpoint {
+    fn endpoint_for(&self, server: &Uri) -> Endpoint {
         Endpoint {
             address: address(server),
             ..self.endpoint.clone()
@@ -103,21 +103,21 @@ impl Way {
     }
 
     /// Selects another server, and returns the delay before connecting to it. Returns `None` if the agent should stay.
-    pub fn leave(&mut self, why: Trouble) -> Option<Duration> {
+    pub fn fail_over(&mut self, why: FailoverReason) -> Option<Duration> {
         let draw = rand::random_range(0.0..1.0);
         self.choice.leave(why, Instant::now(), draw)
     }
 
     /// Probes servers that the agent prefers to the current one. Returns when one is ready, after selecting it.
-    pub async fn lead_back(&mut self) {
+    pub async fn wait_for_preferred_server(&mut self) {
         loop {
             tokio::time::sleep(self.spread.mul_f64(rand::random_range(0.5..1.5))).await;
-            let Some((at, server)) = self.choice.better(Instant::now()) else {
+            let Some((at, server)) = self.choice.failback_candidate(Instant::now()) else {
                 continue;
             };
-            let candidate = ready(&self.to(&server)).await;
+            let candidate = ready(&self.endpoint_for(&server)).await;
             let serves = candidate.is_some();
-            self.choice.tried(at, serves, Instant::now());
+            self.choice.record_failback(at, serves, Instant::now());
             if serves {
                 self.open = candidate;
                 return;
@@ -129,6 +129,6 @@ impl Way {
 /// Returns a connection to `server` if its `/readyz` succeeds.
 async fn ready(server: &Endpoint) -> Option<Connection> {
     let mut connection = server.connect().await.ok()?;
-    let answer = connection.get("/readyz").await.ok()?;
-    (answer.code == StatusCode::OK).then_some(connection)
+    let response = connection.get("/readyz").await.ok()?;
+    (response.code == StatusCode::OK).then_some(connection)
 }

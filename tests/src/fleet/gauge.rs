@@ -5,17 +5,17 @@ use std::{fmt, iter::Sum, time::Duration};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::harness::process::{processor_time, resident};
+use crate::harness::process::{cpu_time, resident};
 
 /// The resident memory of a process, and its average CPU usage over a period.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub struct Cost {
+pub struct ResourceUsage {
     pub resident_megabytes: f64,
     /// 1.0 is one fully used core.
     pub cores: f64,
 }
 
-impl fmt::Display for Cost {
+impl fmt::Display for ResourceUsage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             resident_megabytes,
@@ -25,7 +25,7 @@ impl fmt::Display for Cost {
     }
 }
 
-impl Sum for Cost {
+impl Sum for ResourceUsage {
     fn sum<I: Iterator<Item = Self>>(costs: I) -> Self {
         costs.fold(Self::default(), |all, one| Self {
             resident_megabytes: all.resident_megabytes + one.resident_megabytes,
@@ -46,15 +46,15 @@ impl Gauge {
         Self {
             pid,
             since: Instant::now(),
-            used: processor_time(pid).unwrap_or_default(),
+            used: cpu_time(pid).unwrap_or_default(),
         }
     }
 
-    pub fn read(&self) -> Cost {
-        let used = processor_time(self.pid)
+    pub fn read(&self) -> ResourceUsage {
+        let used = cpu_time(self.pid)
             .unwrap_or_default()
             .saturating_sub(self.used);
-        Cost {
+        ResourceUsage {
             resident_megabytes: resident(self.pid).unwrap_or(0) as f64 / 1e6,
             cores: used.as_secs_f64() / self.since.elapsed().as_secs_f64().max(1e-9),
         }

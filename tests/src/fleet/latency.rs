@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_samples_that_were_seen() {
+    fn quantiles_use_the_nearest_rank() {
         for (name, count, expected) in [
             ("none", 0, (0.0, 0.0, 0.0)),
             ("one", 1, (1.0, 1.0, 1.0)),

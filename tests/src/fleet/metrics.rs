@@ -3,7 +3,7 @@
 /// The number of fsyncs of the embedded store.
 pub const FSYNCS: &str = "evenkeel_store_fsyncs_total";
 /// The number of cluster transitions from Ready to Unknown.
-pub const SILENCED: &str =
+pub const READY_TO_UNKNOWN: &str =
     r#"evenkeel_cluster_ready_transitions_total{from="True",ready="Unknown"}"#;
 
 /// Returns the sum over all series of a metric, or `None` if the metric is absent.

@@ -6,13 +6,13 @@ use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json, value::RawValue};
 
-use crate::member::workload::second;
+use crate::member::workload::format_time;
 
 pub const CLUSTERS: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
 pub const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/karmada-cluster/leases";
 
 /// Formats a time with microseconds, as in a Lease.
-pub fn micro(now: Timestamp) -> String {
+pub fn micro_time(now: Timestamp) -> String {
     now.strftime("%Y-%m-%dT%H:%M:%S.%6fZ").to_string()
 }
 
@@ -31,16 +31,16 @@ pub fn lease(name: &str, now: Timestamp) -> Value {
     json!({
         "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
         "metadata": {"name": name, "namespace": "karmada-cluster"},
-        "spec": {"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": micro(now)},
+        "spec": {"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": micro_time(now)},
     })
 }
 
 pub fn renewal(now: Timestamp) -> Value {
-    json!({"spec": {"renewTime": micro(now)}})
+    json!({"spec": {"renewTime": micro_time(now)}})
 }
 
 /// The `apiEnablements` of every member. They are most of a status, and are encoded once to leave the CPU to the control plane.
-static SERVED: LazyLock<Box<RawValue>> = LazyLock::new(|| {
+static API_ENABLEMENTS: LazyLock<Box<RawValue>> = LazyLock::new(|| {
     let groups = [
         ("v1", 16),
         ("apps/v1", 5),
@@ -75,7 +75,7 @@ struct Status {
 /// Builds a full status of about 7 kB: version, about 100 enabled kinds, conditions and summaries. `round` varies the
 /// sums, as pod churn would.
 pub fn status(since: Timestamp, round: u64) -> impl Serialize + Send + Sync {
-    let since = second(since);
+    let since = format_time(since);
     let condition = |type_: &str, reason: &str, message: &str| json!({"type": type_, "status": "True", "reason": reason, "message": message, "lastTransitionTime": since});
     let sums = |cpu: u64, memory: u64, pods: u64| json!({"cpu": format!("{cpu}m"), "memory": format!("{memory}Mi"), "pods": pods.to_string()});
     let rest = json!({
@@ -94,7 +94,7 @@ pub fn status(since: Timestamp, round: u64) -> impl Serialize + Send + Sync {
     BTreeMap::from([(
         "status",
         Status {
-            api_enablements: &SERVED,
+            api_enablements: &API_ENABLEMENTS,
             rest,
         },
     )])

@@ -38,7 +38,7 @@ impl Agent {
     }
 
     /// Joins like [`Agent::join`], with additional environment variables.
-    pub fn join_in(
+    pub fn join_with_env(
         variables: Vec<(String, String)>,
         control_plane: &ControlPlane,
         target: &Target,
@@ -154,7 +154,7 @@ impl Agent {
     }
 
     /// Restarts the agent with the same flags and its stored identity.
-    pub fn start_again(&mut self) {
+    pub fn restart(&mut self) {
         self.process.kill();
         self.process = spawn(
             &self.cluster,
@@ -166,13 +166,13 @@ impl Agent {
     }
 
     /// Restarts the agent with a new bootstrap token instead of its previous one.
-    pub fn start_again_with_token(&mut self, control_plane: &ControlPlane) {
+    pub fn restart_with_token(&mut self, control_plane: &ControlPlane) {
         let fresh = control_plane.join_flags(&self.cluster);
         let token = |flags: &[String]| flags.iter().position(|flag| flag == "--token");
         let (old, new) = (token(&self.flags), token(&fresh));
         let (old, new) = old.zip(new).expect("a token in the flags");
         self.flags[old + 1].clone_from(&fresh[new + 1]);
-        self.start_again();
+        self.restart();
     }
 
     /// Sends a `GET` to the agent's health port, and returns the status code and the body.
@@ -191,12 +191,12 @@ impl Agent {
                 .header(http::header::HOST, "localhost")
                 .body(Empty::<bytes::Bytes>::new())
                 .map_err(|error| error.to_string())?;
-            let answer = sender
+            let response = sender
                 .send_request(request)
                 .await
                 .map_err(|error| error.to_string())?;
-            let code = answer.status().as_u16();
-            let body = answer
+            let code = response.status().as_u16();
+            let body = response
                 .into_body()
                 .collect()
                 .await
@@ -211,13 +211,13 @@ impl Agent {
     }
 
     /// Waits until the agent's `/readyz` returns `code`.
-    pub async fn answers(&self, code: u16, deadline: Duration) {
+    pub async fn wait_for_readyz(&self, code: u16, deadline: Duration) {
         eventually(
             &format!("the agent's /readyz returns {code}"),
             deadline,
             async || match self.health("/readyz").await {
-                Ok((answered, _)) if answered == code => Ok(()),
-                Ok((answered, body)) => Err(format!("{answered}: {body}")),
+                Ok((actual, _)) if actual == code => Ok(()),
+                Ok((actual, body)) => Err(format!("{actual}: {body}")),
                 Err(error) => Err(error),
             },
         )

@@ -16,14 +16,14 @@ use super::{
     process::{Process, program},
 };
 use crate::{
-    ca::{Authority, Identity, Validity, client_config},
+    ca::{Identity, TestCa, Validity, client_config},
     wire::Endpoint,
 };
 
 const PROGRAM: &str = "evenkeel-control-plane";
 
 /// Startup timeout, long enough for a busy machine.
-pub const START: Duration = Duration::from_secs(30);
+pub const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Cluster health timing flags, for both the control plane and the agent.
 #[derive(Clone, Copy, Debug)]
@@ -61,19 +61,19 @@ impl Timings {
     };
 
     pub fn control_plane_flags(&self) -> Vec<String> {
-        let mut of_the_monitor = flags(&[
+        let mut monitor_flags = flags(&[
             ("--cluster-monitor-period", self.monitor_period),
             ("--cluster-monitor-grace-period", self.monitor_grace),
             ("--cluster-startup-grace-period", self.startup_grace),
         ]);
-        of_the_monitor.extend(self.probe_flags());
-        of_the_monitor
+        monitor_flags.extend(self.probe_flags());
+        monitor_flags
     }
 
     pub fn agent_flags(&self) -> Vec<String> {
-        let mut of_the_agent = flags(&[("--cluster-lease-duration", self.lease_duration)]);
-        of_the_agent.extend(self.probe_flags());
-        of_the_agent
+        let mut lease_flags = flags(&[("--cluster-lease-duration", self.lease_duration)]);
+        lease_flags.extend(self.probe_flags());
+        lease_flags
     }
 
     /// Returns the flags for health probes of members, which agents use, and the control plane in push mode.
@@ -114,11 +114,11 @@ impl ControlPlane {
     }
 
     pub async fn start_with(timings: Timings, extra: &[&str]) -> Self {
-        Self::start_in(Vec::new(), timings, extra).await
+        Self::start_with_env(Vec::new(), timings, extra).await
     }
 
     /// Starts a control plane with additional environment variables.
-    pub async fn start_in(
+    pub async fn start_with_env(
         variables: Vec<(String, String)>,
         timings: Timings,
         extra: &[&str],
@@ -195,8 +195,8 @@ impl ControlPlane {
 
     /// Waits until `/readyz` succeeds.
     pub async fn ready(&mut self) {
-        eventually("the control plane is ready", START, async || {
-            if let Some(status) = self.process.ended() {
+        eventually("the control plane is ready", START_TIMEOUT, async || {
+            if let Some(status) = self.process.exit_status() {
                 return Err(format!("the process exited: {status}"));
             }
             if !self.admin_kubeconfig().is_file() {
@@ -207,8 +207,8 @@ impl ControlPlane {
                 .once(http::Method::GET, "/readyz", None)
                 .await
             {
-                Ok(answer) if answer.code == StatusCode::OK => Ok(()),
-                Ok(answer) => Err(answer.text()),
+                Ok(response) if response.code == StatusCode::OK => Ok(()),
+                Ok(response) => Err(response.text()),
                 Err(error) => Err(error.to_string()),
             }
         })
@@ -225,13 +225,13 @@ impl ControlPlane {
     }
 
     /// Restarts the control plane with the same port and data, and waits until it is ready.
-    pub async fn start_again(&mut self) {
-        self.launch_again();
+    pub async fn restart(&mut self) {
+        self.restart_without_waiting();
         self.ready().await;
     }
 
     /// Restarts the control plane without waiting for it.
-    pub fn launch_again(&mut self) {
+    pub fn restart_without_waiting(&mut self) {
         self.process.kill();
         self.process = spawn(
             &program(PROGRAM),
@@ -244,15 +244,15 @@ impl ControlPlane {
     }
 
     /// Adds a flag for this and all later starts, and restarts the control plane.
-    pub async fn start_again_with(&mut self, flag: &str) {
+    pub async fn restart_with(&mut self, flag: &str) {
         self.extra.push(flag.into());
-        self.start_again().await;
+        self.restart().await;
     }
 
     /// Removes a flag for this and all later starts, and restarts the control plane.
-    pub async fn start_again_without(&mut self, flag: &str) {
+    pub async fn restart_without(&mut self, flag: &str) {
         self.extra.retain(|extra| extra != flag);
-        self.start_again().await;
+        self.restart().await;
     }
 
     pub fn kubectl(&self) -> Kubectl {
@@ -269,7 +269,7 @@ impl ControlPlane {
     }
 
     /// Returns the CA certificate from the admin kubeconfig, as PEM.
-    pub fn authority(&self) -> String {
+    pub fn ca_pem(&self) -> String {
         self.admin_parts().0
     }
 
@@ -285,8 +285,8 @@ impl ControlPlane {
     }
 
     /// Loads the CA and its key from the data directory, to sign identities in bulk.
-    pub fn signing_authority(&self) -> Authority {
-        authority_of(&self.data_dir())
+    pub fn signing_ca(&self) -> TestCa {
+        load_ca(&self.data_dir())
     }
 
     /// Returns an endpoint without credentials.
@@ -296,7 +296,7 @@ impl ControlPlane {
 
     /// Returns an endpoint that presents `identity` and offers the ALPN `protocols`.
     pub fn endpoint(&self, identity: Option<&Identity>, protocols: &[&str]) -> Endpoint {
-        let tls = client_config(&self.authority(), identity, protocols)
+        let tls = client_config(&self.ca_pem(), identity, protocols)
             .unwrap_or_else(|error| panic!("failed to configure TLS: {error}"));
         Endpoint {
             address: self.address,
@@ -313,7 +313,7 @@ impl ControlPlane {
 
     /// Returns an endpoint with an agent certificate for `cluster`, which the test signs itself.
     pub fn agent_endpoint(&self, cluster: &str) -> Endpoint {
-        let identity = agent_identity(&self.signing_authority(), cluster);
+        let identity = agent_identity(&self.signing_ca(), cluster);
         self.endpoint(Some(&identity), &["h2", "http/1.1"])
     }
 
@@ -349,15 +349,15 @@ impl ControlPlane {
 
     /// Gets an object as the administrator. The error is the server's response or the connection error.
     pub async fn object(&self, path: &str) -> Result<serde_json::Value, String> {
-        let answer = self
+        let response = self
             .admin_endpoint()
             .once(http::Method::GET, path, None)
             .await
             .map_err(|error| error.to_string())?;
-        if answer.code.is_success() {
-            answer.json().map_err(|error| error.to_string())
+        if response.code.is_success() {
+            response.json().map_err(|error| error.to_string())
         } else {
-            Err(answer.text())
+            Err(response.text())
         }
     }
 
@@ -375,7 +375,12 @@ impl ControlPlane {
     }
 
     /// Waits until a cluster's Ready condition has `status`, and returns its reason.
-    pub async fn turns(&self, cluster: &str, status: &str, deadline: Duration) -> String {
+    pub async fn wait_for_ready_status(
+        &self,
+        cluster: &str,
+        status: &str,
+        deadline: Duration,
+    ) -> String {
         eventually(
             &format!("the Ready condition of {cluster} is {status}"),
             deadline,
@@ -388,7 +393,11 @@ impl ControlPlane {
     }
 
     /// Waits until a cluster is Ready, has no taints and has reported its full status. Returns the Cluster.
-    pub async fn reported(&self, cluster: &str, deadline: Duration) -> serde_json::Value {
+    pub async fn wait_for_full_status(
+        &self,
+        cluster: &str,
+        deadline: Duration,
+    ) -> serde_json::Value {
         let path = format!("{}/{cluster}", crate::fleet::objects::CLUSTERS);
         eventually(
             &format!("{cluster} is Ready and has reported its full status"),
@@ -422,11 +431,11 @@ impl ControlPlane {
 
     /// Returns the sum over all series of a metric in `/metrics`.
     pub async fn metric(&self, name: &str) -> f64 {
-        let answer = self
+        let response = self
             .admin_endpoint()
             .once(http::Method::GET, "/metrics", None)
             .await;
-        let text = answer
+        let text = response
             .unwrap_or_else(|error| panic!("/metrics: {error}"))
             .text();
         crate::fleet::metrics::sum(&text, name).unwrap_or_else(|| panic!("no metric {name}"))
@@ -461,24 +470,23 @@ fn spawn(
 }
 
 /// Loads the CA from a data directory.
-pub fn authority_of(data_dir: &Path) -> Authority {
+pub fn load_ca(data_dir: &Path) -> TestCa {
     let read = |name: &str| {
         let path = data_dir.join("pki").join(name);
         fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
     };
-    Authority::from_pem(&read("ca.crt"), &read("ca.key"))
+    TestCa::from_pem(&read("ca.crt"), &read("ca.key"))
         .unwrap_or_else(|error| panic!("failed to load the CA: {error}"))
 }
 
 /// Issues the client certificate for the agent of `cluster`.
-pub fn agent_identity(authority: &Authority, cluster: &str) -> Identity {
-    authority
-        .client(
-            &format!("system:karmada:agent:{cluster}"),
-            &["system:karmada:agents"],
-            Validity::DAY,
-        )
-        .unwrap_or_else(|error| panic!("failed to sign the agent's certificate: {error}"))
+pub fn agent_identity(ca: &TestCa, cluster: &str) -> Identity {
+    ca.client(
+        &format!("system:karmada:agent:{cluster}"),
+        &["system:karmada:agents"],
+        Validity::DAY,
+    )
+    .unwrap_or_else(|error| panic!("failed to sign the agent's certificate: {error}"))
 }
 
 /// Returns a kube client for the current context of a kubeconfig.

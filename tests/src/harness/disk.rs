@@ -42,43 +42,50 @@ impl Disk {
     }
 
     /// Replaces `folder` with a 4 GiB tmpfs that has the same contents.
-    pub fn over(folder: &Path) -> Self {
+    pub fn mount_over(folder: &Path) -> Self {
         let this = Self {
             at: folder.to_owned(),
             aside: folder.with_extension("aside"),
         };
-        let made =
+        let replaced =
             std::fs::rename(&this.at, &this.aside).and_then(|()| std::fs::create_dir(&this.at));
-        made.unwrap_or_else(|error| panic!("{}: {error}", this.at.display()));
+        replaced.unwrap_or_else(|error| panic!("{}: {error}", this.at.display()));
         run(
             "mount",
-            &["-t", "tmpfs", "-o", "size=4g", "evenkeel", &this.place()],
+            &[
+                "-t",
+                "tmpfs",
+                "-o",
+                "size=4g",
+                "evenkeel",
+                &this.mount_point(),
+            ],
         );
         copy(&this.aside, &this.at);
         this
     }
 
-    fn place(&self) -> String {
+    fn mount_point(&self) -> String {
         self.at.display().to_string()
     }
 
     /// Shrinks the tmpfs to its used size, so that it is full.
     pub fn fill(&self) {
-        let used = run("df", &["--output=used", "-k", &self.place()]);
+        let used = run("df", &["--output=used", "-k", &self.mount_point()]);
         let used = used.lines().last().unwrap_or_default().trim().to_owned();
         run(
             "mount",
-            &["-o", &format!("remount,size={used}k"), &self.place()],
+            &["-o", &format!("remount,size={used}k"), &self.mount_point()],
         );
     }
 
     /// Restores the original size of the tmpfs.
-    pub fn relieve(&self) {
-        run("mount", &["-o", "remount,size=4g", &self.place()]);
+    pub fn restore_capacity(&self) {
+        run("mount", &["-o", "remount,size=4g", &self.mount_point()]);
     }
 
     /// Unmounts the tmpfs, and keeps its contents in the original directory.
-    pub fn give_back(self) {
+    pub fn unmount(self) {
         let emptied =
             std::fs::remove_dir_all(&self.aside).and_then(|()| std::fs::create_dir(&self.aside));
         emptied.unwrap_or_else(|error| panic!("{}: {error}", self.aside.display()));

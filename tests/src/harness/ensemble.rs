@@ -72,7 +72,7 @@ impl Ensemble {
     }
 
     /// Injects a fault.
-    pub fn strike(&mut self, fault: Fault) {
+    pub fn inject(&mut self, fault: Fault) {
         match fault {
             Fault::ReplicaKilled(at) => self.replicas[at].kill(),
             Fault::ReplicaPaused(at) => self.replicas[at].process().signal("STOP"),
@@ -84,12 +84,12 @@ impl Ensemble {
     }
 
     /// Removes a fault. A killed process is restarted, but may not be ready yet when this returns.
-    pub fn mend(&mut self, fault: Fault) {
+    pub fn recover(&mut self, fault: Fault) {
         match fault {
-            Fault::ReplicaKilled(at) => self.replicas[at].launch_again(),
+            Fault::ReplicaKilled(at) => self.replicas[at].restart_without_waiting(),
             Fault::ReplicaPaused(at) => self.replicas[at].process().signal("CONT"),
             Fault::ReplicaCutOff(at) => self.set_reaches_etcd(at, true),
-            Fault::MemberKilled(at) => self.etcd.members[at].start_again(),
+            Fault::MemberKilled(at) => self.etcd.members[at].restart(),
             Fault::MemberPaused(at) => self.etcd.members[at].process().signal("CONT"),
             Fault::MemberUnplugged(at) => self.set_plugged(at, true),
         }
@@ -105,13 +105,13 @@ impl Ensemble {
             .iter()
             .filter_map(|member| member.machine.as_ref())
         {
-            machine.set_reaches(member, reaches);
+            machine.set_reachable(member, reaches);
         }
     }
 
     fn set_plugged(&self, member: usize, plugged: bool) {
         if let Some(machine) = &self.etcd.members[member].machine {
-            machine.set_plugged(plugged);
+            machine.set_link_up(plugged);
         }
     }
 

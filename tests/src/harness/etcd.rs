@@ -39,22 +39,22 @@ impl Etcd {
 
     /// Starts one member on each machine, with additional flags.
     pub fn start_on(machines: Vec<Machine>, flags: &[&str]) -> Self {
-        let places = machines.into_iter().map(|machine| {
+        let addresses = machines.into_iter().map(|machine| {
             let at = |port| SocketAddr::from((machine.address, port));
             (at(2379), at(2380), Some(machine))
         });
-        Self::start_at(places.collect(), flags)
+        Self::start_at(addresses.collect(), flags)
     }
 
-    fn start_at(places: Vec<(SocketAddr, SocketAddr, Option<Machine>)>, flags: &[&str]) -> Self {
+    fn start_at(addresses: Vec<(SocketAddr, SocketAddr, Option<Machine>)>, flags: &[&str]) -> Self {
         super::skip::require_program("etcd");
-        let all: Vec<_> = places
+        let all: Vec<_> = addresses
             .iter()
             .enumerate()
             .map(|(number, (_, peer, _))| format!("m{number}=http://{peer}"))
             .collect();
         let all = all.join(",");
-        let members = places
+        let members = addresses
             .into_iter()
             .enumerate()
             .map(|(number, (client, peer, machine))| {
@@ -119,7 +119,7 @@ impl Etcd {
     }
 
     /// Transfers the leadership to member `to`.
-    pub fn lead(&self, to: usize) {
+    pub fn move_leader(&self, to: usize) {
         let address = self.members[to].client.to_string();
         let status = self.status();
         let member = status.iter().find(|member| member["Endpoint"] == *address);
@@ -134,7 +134,7 @@ impl Etcd {
 
     /// Writes until the quota is exceeded. The cluster must have been started with a small quota.
     pub fn fill(&mut self) {
-        self.fill_until(|_, refused| refused.contains("space exceeded"));
+        self.fill_until(|_, error| error.contains("space exceeded"));
     }
 
     /// Writes filler keys until `is_full` returns true. `is_full` receives the last write's error, which is empty on success.
@@ -150,7 +150,7 @@ impl Etcd {
     }
 
     /// Deletes the filler keys, compacts, defragments and disarms the alarm, as an operator would.
-    pub fn make_room(&self) {
+    pub fn free_space(&self) {
         let run = |arguments: &[&str]| {
             let done = self.ctl(arguments);
             done.unwrap_or_else(|why| panic!("{arguments:?}: {why}"));
@@ -164,9 +164,9 @@ impl Etcd {
 
     /// Returns the output of `etcdctl endpoint status`, one entry per member.
     pub fn status(&self) -> Vec<Value> {
-        let told = self.ctl(&["endpoint", "status", "-w", "json"]);
-        let told = told.unwrap_or_else(|why| panic!("{why}"));
-        serde_json::from_str(&told).unwrap_or_else(|error| panic!("{error}: {told}"))
+        let output = self.ctl(&["endpoint", "status", "-w", "json"]);
+        let output = output.unwrap_or_else(|why| panic!("{why}"));
+        serde_json::from_str(&output).unwrap_or_else(|error| panic!("{error}: {output}"))
     }
 }
 
@@ -204,8 +204,8 @@ impl Member {
     /// Moves the member's data to a dedicated [`Disk`], and restarts the member.
     pub fn move_to_disk(&mut self) {
         self.process.kill();
-        self.disk = Some(Disk::over(&self.folder.path().join(DATA)));
-        self.start_again();
+        self.disk = Some(Disk::mount_over(&self.folder.path().join(DATA)));
+        self.restart();
     }
 
     /// Returns the member's dedicated disk, if it has one.
@@ -214,16 +214,16 @@ impl Member {
     }
 
     /// Moves the member's data back from its dedicated disk, and restarts the member.
-    pub fn leave_disk(&mut self) {
+    pub fn move_off_disk(&mut self) {
         self.process.kill();
         if let Some(disk) = self.disk.take() {
-            disk.give_back();
+            disk.unmount();
         }
-        self.start_again();
+        self.restart();
     }
 
     /// Restarts the member with its existing data.
-    pub fn start_again(&mut self) {
+    pub fn restart(&mut self) {
         self.process.kill();
         self.process = spawn(&self.folder, self.machine.as_ref(), &self.flags)
             .unwrap_or_else(|error| panic!("failed to restart etcd: {error}"));

@@ -7,17 +7,17 @@ const LIBRARY: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";
 
 /// A wall clock offset, stored in a file that libfaketime reads.
 #[derive(Clone, Debug)]
-pub struct Dial(PathBuf);
+pub struct FakeTime(PathBuf);
 
-impl Dial {
+impl FakeTime {
     /// Creates a clock with no offset, backed by `file`. Skips the test if libfaketime is not installed.
     pub fn new(file: PathBuf) -> Self {
         if !Path::new(LIBRARY).exists() {
             super::skip::missing("faketime");
         }
-        let dial = Self(file);
-        dial.set("+0");
-        dial
+        let clock = Self(file);
+        clock.set("+0");
+        clock
     }
 
     /// Sets the offset from the real time, such as `+1h` or `-4m`.

@@ -16,7 +16,7 @@ use super::{
 
 /// Returns the flags that make etcd log every request. Skips the test unless etcd is version 3.4, because the logger of 3.5
 /// and later drops lines under load.
-pub fn talkative() -> [&'static str; 2] {
+pub fn request_log_flags() -> [&'static str; 2] {
     let version = Command::new("etcd").arg("--version").output();
     let version = version.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
     if !version.is_ok_and(|version| version.contains("etcd Version: 3.4.")) {
@@ -33,10 +33,10 @@ const PREFIX: &str = "/evenkeel/";
 const LEADER: &str = "/evenkeel/leader";
 const MARK: &str = "/evenkeel/mark";
 const STATE: &str = "/evenkeel/state/";
-const COMES: Duration = Duration::from_secs(30);
+const WATCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Records all changes in etcd from its start.
-pub struct Record {
+pub struct FencingRecorder {
     watch: Process,
     folder: Folder,
     /// The leader's term at the start: the revision at which the leader key was created.
@@ -45,15 +45,15 @@ pub struct Record {
 
 /// The result of a fencing check.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Findings {
+pub struct FencingReport {
     /// The number of leader changes.
     pub terms: usize,
     /// The number of fenced writes that took effect within their leader's term.
-    pub led: usize,
+    pub fenced: usize,
     /// Writes that took effect after their leader's term had ended. Must be empty.
-    pub late: Vec<String>,
+    pub stale: Vec<String>,
     /// Controller writes that were not conditional on a term. Must be empty.
-    pub free: Vec<String>,
+    pub unfenced: Vec<String>,
 }
 
 /// A change in etcd's history.
@@ -67,13 +67,13 @@ struct Change {
 }
 
 /// A successful write in etcd's log that was conditional on a term.
-struct Led {
+struct FencedWrite {
     key: String,
     before: u64,
     term: u64,
 }
 
-impl Record {
+impl FencingRecorder {
     pub fn start(etcd: &Etcd) -> Self {
         let folder = Folder::new();
         let leader = etcd.ctl(&["get", LEADER, "-w", "json"]);
@@ -82,7 +82,7 @@ impl Record {
         let number = |at: &str| leader.pointer(at).and_then(Value::as_u64);
         let next = number("/header/revision").unwrap_or_default() + 1;
         let from = format!("--rev={next}");
-        let follow = [
+        let watch_args = [
             "watch",
             "--prefix",
             "--prev-kv",
@@ -91,7 +91,7 @@ impl Record {
             &from,
             PREFIX,
         ];
-        let mut command: Command = etcd.command(&follow);
+        let mut command: Command = etcd.command(&watch_args);
         let watch = Process::start("etcdctl", &mut command, &folder.path().join("history"));
         Self {
             watch: watch.unwrap_or_else(|error| panic!("etcdctl: {error}")),
@@ -101,37 +101,41 @@ impl Record {
     }
 
     /// Stops recording, and checks the recorded changes.
-    pub async fn end(self, etcd: &Etcd) -> Findings {
+    pub async fn end(self, etcd: &Etcd) -> FencingReport {
         let mark = self.folder.path().display().to_string();
         let put = etcd.ctl(&["put", MARK, &mark]);
         put.unwrap_or_else(|why| panic!("failed to write the end marker: {why}"));
         let last = BASE64_STANDARD.encode(mark);
-        eventually("the watch has received the end marker", COMES, async || {
-            let is_whole = self.watch.log().contains(&last);
-            is_whole.then_some(()).ok_or("changes are missing")
-        })
+        eventually(
+            "the watch has received the end marker",
+            WATCH_TIMEOUT,
+            async || {
+                let is_complete = self.watch.log().contains(&last);
+                is_complete.then_some(()).ok_or("changes are missing")
+            },
+        )
         .await;
         let history = self.watch.log();
         let logs = etcd.members.iter().map(Member::log);
-        judge(self.term, &history, &logs.collect::<String>())
+        check_fencing(self.term, &history, &logs.collect::<String>())
     }
 }
 
-fn judge(mut term: u64, history: &str, log: &str) -> Findings {
-    let mut findings = Findings::default();
-    let mut made = HashMap::new();
+fn check_fencing(mut term: u64, history: &str, log: &str) -> FencingReport {
+    let mut report = FencingReport::default();
+    let mut write_terms = HashMap::new();
     for (request, content) in log.lines().filter_map(|line| line.split_once(CONTENT)) {
-        for led in led(request, content) {
-            made.insert((led.key, led.before), led.term);
+        for led in fenced(request, content) {
+            write_terms.insert((led.key, led.before), led.term);
         }
         if request.contains("KV/Put,") && content.contains(STATE) {
-            findings.free.push(content.to_owned());
+            report.unfenced.push(content.to_owned());
         }
     }
     for change in history.lines().flat_map(changes) {
         if change.key == LEADER {
             if !change.new.is_null() {
-                findings.terms += 1;
+                report.terms += 1;
                 term = change.revision;
             }
             continue;
@@ -142,26 +146,26 @@ fn judge(mut term: u64, history: &str, log: &str) -> Findings {
             before,
             ..
         } = &change;
-        match made.get(&(key.clone(), *before)) {
-            Some(of) if *of == term => findings.led += 1,
+        match write_terms.get(&(key.clone(), *before)) {
+            Some(of) if *of == term => report.fenced += 1,
             Some(of) => {
-                let late = format!(
+                let stale = format!(
                     "{key} at {revision}: written in term {of}, but the current term was {term}"
                 );
-                findings.late.push(late);
+                report.stale.push(stale);
             }
-            None if is_of_controllers(&change) => {
-                findings.free.push(format!("{key} at {revision}"));
+            None if is_controller_write(&change) => {
+                report.unfenced.push(format!("{key} at {revision}"));
             }
             None => {}
         }
     }
-    findings
+    report
 }
 
 /// Returns the writes of a logged transaction if it was conditional on a term and succeeded. etcd logs the number of executed
 /// operations, and the failure branch reads one more key than the success branch writes.
-fn led(request: &str, content: &str) -> Vec<Led> {
+fn fenced(request: &str, content: &str) -> Vec<FencedWrite> {
     let Some((conditions, rest)) = content.split_once("success:<") else {
         return Vec::new();
     };
@@ -188,7 +192,7 @@ fn led(request: &str, content: &str) -> Vec<Led> {
     match term {
         Some(term) if done => writes
             .into_iter()
-            .map(|(key, before)| Led { key, before, term })
+            .map(|(key, before)| FencedWrite { key, before, term })
             .collect(),
         _ => Vec::new(),
     }
@@ -220,7 +224,7 @@ fn changes(line: &str) -> Vec<Change> {
 }
 
 /// Returns whether a controller made this change, judging by the latest time of the controllers' managedFields entries.
-fn is_of_controllers(change: &Change) -> bool {
+fn is_controller_write(change: &Change) -> bool {
     let last = |object: &Value| {
         let entries = object["metadata"]["managedFields"].as_array().cloned();
         let entries = entries.into_iter().flatten();
@@ -239,7 +243,7 @@ mod tests {
 
     use super::*;
 
-    fn asked(term: u64, key: &str, before: u64, done: u64) -> String {
+    fn logged_txn(term: u64, key: &str, before: u64, done: u64) -> String {
         format!(
             "response type = /etcdserverpb.KV/Txn, request count = {done}, request size = 9, {CONTENT}compare:<target:MOD key:\"{key}\" mod_revision:{before}  target:CREATE key:\"{LEADER}\" \
              create_revision:{term} > success:<request_put:<key:\"{key}\" value_size:9 >> \
@@ -257,13 +261,13 @@ mod tests {
     }
 
     #[test]
-    fn who_changed_what_in_whose_term_is_found_out() {
+    fn stale_and_unfenced_writes_are_detected() {
         const A: &str = "/evenkeel/objects/core/events/n/a";
         let log = [
-            asked(5, A, 0, 1),
+            logged_txn(5, A, 0, 1),
             // This transaction failed: its two operations are the reads of the failure branch.
-            asked(5, A, 11, 2),
-            asked(5, A, 12, 1),
+            logged_txn(5, A, 11, 2),
+            logged_txn(5, A, 12, 1),
             "something else".to_owned(),
         ];
         let history = [
@@ -273,16 +277,16 @@ mod tests {
             changed(A, 14, 12, Some("2")),
             changed(A, 15, 14, Some("3")),
         ];
-        let findings = judge(5, &history.join("\n"), &log.join("\n"));
+        let report = check_fencing(5, &history.join("\n"), &log.join("\n"));
         assert_eq!(
-            findings,
-            Findings {
+            report,
+            FencingReport {
                 terms: 1,
-                led: 1,
-                late: vec![format!(
+                fenced: 1,
+                stale: vec![format!(
                     "{A} at 14: written in term 5, but the current term was 12"
                 )],
-                free: vec![format!("{A} at 15")],
+                unfenced: vec![format!("{A} at 15")],
             }
         );
     }

@@ -26,7 +26,7 @@ use crate::{
 
 const WORKS: &str = "/apis/work.karmada.io/v1alpha1/works";
 /// Timeout for tombstones, which may arrive late after a control plane restart.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TOMBSTONE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The limits that a test sets for one workload.
 #[derive(Clone, Copy, Debug)]
@@ -34,23 +34,23 @@ pub struct Limits {
     /// The maximum replicas over the fleet: those of the resource template, plus those in clusters that are being evicted.
     pub replicas: i64,
     /// Whether the last healthy Deployment may be deleted, because the test deletes the workload or its policy purges first.
-    pub may_end: bool,
+    pub may_delete_last: bool,
 }
 
 impl Limits {
     /// Allows at most `replicas`, and requires a healthy Deployment at all times.
-    pub fn most(replicas: i64) -> Self {
+    pub fn at_most(replicas: i64) -> Self {
         Self {
             replicas,
-            may_end: false,
+            may_delete_last: false,
         }
     }
 
     /// Also allows the deletion of the last healthy Deployment.
     #[must_use]
-    pub fn ending(self) -> Self {
+    pub fn allow_deletion(self) -> Self {
         Self {
-            may_end: true,
+            may_delete_last: true,
             ..self
         }
     }
@@ -59,23 +59,23 @@ impl Limits {
 /// Propagated objects or tombstones, each as (cluster, Work name).
 type Names = HashSet<(String, String)>;
 
-struct Scene {
+struct CheckerState {
     members: Vec<(String, Store)>,
     scope: Scope,
     limits: Mutex<Limits>,
     tombstones: Mutex<Names>,
-    gone: Mutex<Names>,
-    findings: Mutex<Vec<String>>,
+    deleted: Mutex<Names>,
+    violations: Mutex<Vec<String>>,
 }
 
 /// A running invariant check. Violations are reported only by [`InvariantChecker::assert_holds`], not on drop.
-pub struct Witness {
-    scene: Arc<Scene>,
+pub struct InvariantChecker {
+    state: Arc<CheckerState>,
     // Dropping the set aborts the tasks.
     _tasks: JoinSet<()>,
 }
 
-impl Witness {
+impl InvariantChecker {
     /// Starts to check the Deployment `name` in `members`. Checks nothing if any member is a real cluster.
     pub fn start<'a>(
         control_plane: &ControlPlane,
@@ -89,7 +89,7 @@ impl Witness {
     }
 
     /// Starts to check all Deployments of a namespace, each against the same limits.
-    pub fn over<'a>(
+    pub fn for_namespace<'a>(
         control_plane: &ControlPlane,
         members: impl IntoIterator<Item = &'a Target>,
         namespace: &str,
@@ -111,41 +111,41 @@ impl Witness {
         }
         let stores = members.into_iter();
         let stores = stores.map(|target| (target.name.clone(), target.member().store.clone()));
-        let scene = Arc::new(Scene {
+        let state = Arc::new(CheckerState {
             members: stores.collect(),
             scope,
             limits: Mutex::new(limits),
             tombstones: Mutex::default(),
-            gone: Mutex::default(),
-            findings: Mutex::default(),
+            deleted: Mutex::default(),
+            violations: Mutex::default(),
         });
         let mut tasks = JoinSet::new();
-        for index in 0..scene.members.len() {
-            tasks.spawn(Arc::clone(&scene).follow(index));
+        for index in 0..state.members.len() {
+            tasks.spawn(Arc::clone(&state).watch_member(index));
         }
         let endpoint = control_plane.admin_endpoint();
-        tasks.spawn(Arc::clone(&scene).hear(endpoint));
+        tasks.spawn(Arc::clone(&state).watch_works(endpoint));
         Self {
-            scene,
+            state,
             _tasks: tasks,
         }
     }
 
     /// Replaces the limits.
     pub fn allow(&self, limits: Limits) {
-        *self.scene.limits.lock() = limits;
+        *self.state.limits.lock() = limits;
     }
 
     /// Panics if an invariant has been violated.
-    pub async fn agrees(&self) {
-        let scene = &self.scene;
+    pub async fn assert_holds(&self) {
+        let state = &self.state;
         eventually(
             "every deleted object has a Work that was marked for deletion",
-            PATIENCE,
+            TOMBSTONE_TIMEOUT,
             async || {
-                let tombstones = scene.tombstones.lock();
-                let gone = scene.gone.lock();
-                let without: Vec<_> = gone.difference(&tombstones).collect();
+                let tombstones = state.tombstones.lock();
+                let deleted = state.deleted.lock();
+                let without: Vec<_> = deleted.difference(&tombstones).collect();
                 if without.is_empty() {
                     Ok(())
                 } else {
@@ -154,8 +154,8 @@ impl Witness {
             },
         )
         .await;
-        let findings = scene.findings.lock();
-        assert!(findings.is_empty(), "{}", findings.join("\n"));
+        let violations = state.violations.lock();
+        assert!(violations.is_empty(), "{}", violations.join("\n"));
     }
 }
 
@@ -176,66 +176,66 @@ fn is_healthy(copy: &Value) -> bool {
     available > 0 && available >= replicas(copy)
 }
 
-impl Scene {
+impl CheckerState {
     /// Checks every change in one member.
-    async fn follow(self: Arc<Self>, index: usize) {
+    async fn watch_member(self: Arc<Self>, index: usize) {
         let (name, store) = &self.members[index];
         let (_, mut watch) = store.list_and_watch(&self.scope);
         while let Some(Ok(event)) = watch.next().await {
             let key = &event.object.key;
             let object: Value = serde_json::from_slice(&event.object.json).unwrap_or_default();
             if event.kind == EventKind::Deleted {
-                self.goes(name, key, &object);
+                self.check_deletion(name, key, &object);
             }
-            self.count(key);
+            self.check_replicas(key);
         }
-        self.finds(format!("{name}: the watch ended"));
+        self.record_violation(format!("{name}: the watch ended"));
     }
 
-    fn goes(&self, member: &str, key: &Key, copy: &Value) {
+    fn check_deletion(&self, member: &str, key: &Key, copy: &Value) {
         let metadata = &copy["metadata"];
         let work = metadata["annotations"][WORK_NAME_ANNOTATION].as_str();
         if let Some(work) = work.filter(|_| metadata["labels"][MANAGED_LABEL] == "true") {
-            self.gone
+            self.deleted
                 .lock()
                 .insert((member.to_owned(), work.to_owned()));
         }
-        if !is_healthy(copy) || self.limits.lock().may_end {
+        if !is_healthy(copy) || self.limits.lock().may_delete_last {
             return;
         }
         let mut others = self.members.iter().filter(|(name, _)| name != member);
         let kept = others.any(|(_, store)| self::copy(store, key).as_ref().is_some_and(is_healthy));
         if !kept {
-            self.finds(format!("{member} lost the last healthy Deployment: {copy}"));
+            self.record_violation(format!("{member} lost the last healthy Deployment: {copy}"));
         }
     }
 
-    fn count(&self, key: &Key) {
+    fn check_replicas(&self, key: &Key) {
         let copies = self.members.iter();
         let copies = copies.filter_map(|(_, store)| copy(store, key));
         let all: i64 = copies.map(|copy| replicas(&copy)).sum();
-        let most = self.limits.lock().replicas;
-        if all > most {
+        let limit = self.limits.lock().replicas;
+        if all > limit {
             let name = key.name();
-            self.finds(format!(
-                "{name}: {all} replicas over the fleet, but the limit is {most}"
+            self.record_violation(format!(
+                "{name}: {all} replicas over the fleet, but the limit is {limit}"
             ));
         }
     }
 
-    fn finds(&self, what: String) {
-        let mut findings = self.findings.lock();
-        if findings.len() < 10 {
-            findings.push(what);
+    fn record_violation(&self, what: String) {
+        let mut violations = self.violations.lock();
+        if violations.len() < 10 {
+            violations.push(what);
         }
     }
 
     /// Collects the Works that are marked for deletion, across restarts of the control plane.
-    async fn hear(self: Arc<Self>, endpoint: Endpoint) {
-        let mut at = None::<String>;
+    async fn watch_works(self: Arc<Self>, endpoint: Endpoint) {
+        let mut resume_version = None::<String>;
         loop {
             // Reconnect shortly after any error.
-            let _ = self.session(&endpoint, &mut at).await;
+            let _ = self.session(&endpoint, &mut resume_version).await;
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -243,41 +243,41 @@ impl Scene {
     async fn session(
         &self,
         endpoint: &Endpoint,
-        at: &mut Option<String>,
+        resume_version: &mut Option<String>,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let mut connection = endpoint.connect().await?;
-        let version = if let Some(version) = at {
+        let version = if let Some(version) = resume_version {
             version.clone()
         } else {
             let list = connection.get(WORKS).await?.json()?;
             for work in list["items"].as_array().into_iter().flatten() {
-                self.note(work);
+                self.record_tombstone(work);
             }
             let version = list["metadata"]["resourceVersion"].as_str();
             version.unwrap_or_default().to_owned()
         };
-        *at = Some(version.clone());
+        *resume_version = Some(version.clone());
         let path = format!("{WORKS}?resourceVersion={version}&allowWatchBookmarks=true");
         let watch = Watch::open(&mut connection, &path).await;
-        if matches!(watch, Err(WireError::Refused(StatusCode::GONE))) {
-            *at = None;
+        if matches!(watch, Err(WireError::Rejected(StatusCode::GONE))) {
+            *resume_version = None;
         }
         let mut watch = watch?;
         while let Some(event) = watch.next().await? {
             if event["type"] == "ERROR" {
-                *at = None;
+                *resume_version = None;
                 return Ok(());
             }
             let work = &event["object"];
-            self.note(work);
+            self.record_tombstone(work);
             if let Some(version) = work["metadata"]["resourceVersion"].as_str() {
-                *at = Some(version.to_owned());
+                *resume_version = Some(version.to_owned());
             }
         }
         Ok(())
     }
 
-    fn note(&self, work: &Value) {
+    fn record_tombstone(&self, work: &Value) {
         let metadata = &work["metadata"];
         let cluster = metadata["namespace"]
             .as_str()

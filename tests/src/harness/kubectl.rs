@@ -20,7 +20,7 @@ pub struct Kubectl {
 
 /// The exit code and output of a command.
 #[derive(Clone, Debug)]
-pub struct Printed {
+pub struct KubectlOutput {
     pub code: Option<i32>,
     pub stdout: String,
     pub stderr: String,
@@ -37,7 +37,7 @@ impl Kubectl {
     }
 
     /// Runs a command with `input` as its standard input. Panics on a timeout.
-    pub async fn run_with(&self, arguments: &[&str], input: &str) -> Printed {
+    pub async fn run_with(&self, arguments: &[&str], input: &str) -> KubectlOutput {
         let mut child = self
             .command(arguments)
             .stdin(Stdio::piped())
@@ -56,14 +56,14 @@ impl Kubectl {
                 )
             })
             .unwrap_or_else(|error| panic!("kubectl {}: {error}", arguments.join(" ")));
-        Printed {
+        KubectlOutput {
             code: output.status.code(),
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
             stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
         }
     }
 
-    pub async fn run(&self, arguments: &[&str]) -> Printed {
+    pub async fn run(&self, arguments: &[&str]) -> KubectlOutput {
         self.run_with(arguments, "").await
     }
 

@@ -40,7 +40,7 @@ impl Machine {
     }
 
     fn try_network(count: u8) -> Result<Vec<Self>, String> {
-        clear_up();
+        remove_leftovers();
         let process = std::process::id();
         let name = format!("{PREFIX}{process}");
         let [.., high, low] = process.to_be_bytes();
@@ -78,13 +78,13 @@ impl Machine {
     }
 
     /// Sets the machine's network link up or down.
-    pub fn set_plugged(&self, plugged: bool) {
-        let state = if plugged { "up" } else { "down" };
+    pub fn set_link_up(&self, is_up: bool) {
+        let state = if is_up { "up" } else { "down" };
         ip(&format!("link set {} {state}", self.name)).unwrap_or_else(|why| panic!("{why}"));
     }
 
     /// Partitions this machine from `other` in both directions, or removes the partition.
-    pub fn set_reaches(&self, other: &Self, reaches: bool) {
+    pub fn set_reachable(&self, other: &Self, reaches: bool) {
         let change = if reaches { "del" } else { "add" };
         for (from, to) in [(self, other), (other, self)] {
             let route = format!("-n {} route {change} blackhole {}", from.name, to.address);
@@ -112,7 +112,7 @@ fn remove(machine: &str) {
 }
 
 /// Removes the namespaces and bridges of test processes that have exited.
-fn clear_up() {
+fn remove_leftovers() {
     let is_gone = |name: &str| {
         let process = name.strip_prefix(PREFIX)?.split('m').next()?;
         let process = process.parse::<u32>().ok()?;

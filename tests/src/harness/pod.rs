@@ -10,9 +10,9 @@ use serde_json::json;
 use super::{Folder, Target};
 use crate::real::objects::Objects;
 
-const MOUNTED: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// A shell script that copies the files of $1 into the folder $2, and then executes the remaining arguments.
-const ENTER: &str =
+const MOUNT_SCRIPT: &str =
     r#"mount -t tmpfs none /var/run && mkdir -p "$2" && cp "$1"/* "$2" && shift 2 && exec "$@""#;
 
 /// The credentials and API server address that a pod receives for its service account.
@@ -55,7 +55,7 @@ impl ServiceAccount {
             .await
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let files = Folder::new();
-        let authority = match config.root_cert_file {
+        let ca = match config.root_cert_file {
             Some(path) => std::fs::read_to_string(path).unwrap_or_default(),
             None => config
                 .root_cert
@@ -64,19 +64,19 @@ impl ServiceAccount {
                 .map(|der| pem(der))
                 .collect(),
         };
-        files.write("ca.crt", &authority);
+        files.write("ca.crt", &ca);
         files.write("namespace", namespace);
         let tokens = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{name}/token");
-        let asked = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"expirationSeconds": 86400}});
-        let answer = Objects(super::control_plane::client_of(path).await)
-            .create(&tokens, &asked)
+        let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"expirationSeconds": 86400}});
+        let response = Objects(super::control_plane::client_of(path).await)
+            .create(&tokens, &request)
             .await
             .unwrap_or_else(|error| panic!("{error}"));
-        let token = answer["status"]["token"].as_str();
-        let token = token.unwrap_or_else(|| panic!("no token in {answer}"));
+        let token = response["status"]["token"].as_str();
+        let token = token.unwrap_or_else(|| panic!("no token in {response}"));
         files.write("token", token);
         let server = config.cluster_url.to_string();
-        let kubeconfig = crate::kubeconfig::with_token(name, &server, &authority, token);
+        let kubeconfig = crate::kubeconfig::with_token(name, &server, &ca, token);
         let host = config.cluster_url.host().unwrap_or_default();
         Self {
             files,
@@ -90,9 +90,9 @@ impl ServiceAccount {
     pub fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("unshare");
         command
-            .args(["--map-root-user", "--mount", "sh", "-c", ENTER, "sh"])
+            .args(["--map-root-user", "--mount", "sh", "-c", MOUNT_SCRIPT, "sh"])
             .arg(self.files.path())
-            .arg(MOUNTED)
+            .arg(MOUNT_PATH)
             .arg(program)
             .env("KUBERNETES_SERVICE_HOST", &self.host)
             .env("KUBERNETES_SERVICE_PORT", self.port.to_string());

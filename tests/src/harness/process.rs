@@ -66,7 +66,7 @@ impl Process {
     }
 
     /// Returns the exit status if the process has exited.
-    pub fn ended(&mut self) -> Option<ExitStatus> {
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
 
@@ -122,7 +122,7 @@ impl Process {
         eventually(
             &format!("{name} exits after SIGTERM"),
             deadline,
-            async || self.ended().ok_or("still running"),
+            async || self.exit_status().ok_or("still running"),
         )
         .await
     }
@@ -142,9 +142,9 @@ impl Drop for Process {
                 self.name,
                 tail(&self.log).unwrap_or_default()
             );
-        } else if let Some((_, place)) = self.log().split_once(" panicked at ") {
+        } else if let Some((_, location)) = self.log().split_once(" panicked at ") {
             // The programs survive a panic in a request handler or a reconcile, but it must fail the test.
-            panic!("{} panicked at {place:.2000}", self.name);
+            panic!("{} panicked at {location:.2000}", self.name);
         }
     }
 }
@@ -180,7 +180,7 @@ fn bytes_of(pid: u32, field: &str) -> Option<u64> {
 }
 
 /// Returns the CPU time that a process has used.
-pub fn processor_time(pid: u32) -> Option<Duration> {
+pub fn cpu_time(pid: u32) -> Option<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The name in parentheses may contain spaces, so count fields after it. Fields 14 and 15 are ticks of 10 ms.
     let fields = stat

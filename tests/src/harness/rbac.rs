@@ -11,7 +11,7 @@ const MANIFEST: &str = include_str!("../../../deploy/agent.yaml");
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 
 /// The agent's service account in a member.
-pub struct AgentRights {
+pub struct AgentAccount {
     /// A kubeconfig of the service account.
     pub kubeconfig: String,
     /// The paths of the objects that were created for it.
@@ -20,7 +20,7 @@ pub struct AgentRights {
 
 /// Creates the service account, roles and bindings of `deploy/agent.yaml` in the cluster of an administrator's kubeconfig.
 /// The objects get unique names, so that tests can share a cluster, even with an installed agent.
-pub async fn install(admin: &Path) -> AgentRights {
+pub async fn install(admin: &Path) -> AgentAccount {
     let objects = Objects(client_of(admin).await);
     let account = format!("evenkeel-test-agent-{:08x}", rand::random::<u32>());
     let manifest = MANIFEST
@@ -83,7 +83,7 @@ pub async fn install(admin: &Path) -> AgentRights {
         )
         .await;
     }
-    AgentRights {
+    AgentAccount {
         kubeconfig,
         created,
     }

@@ -13,14 +13,15 @@ use serde_json::json;
 use tokio::process::Command;
 
 use super::{
-    ControlPlane, Folder, Kubectl, control_plane::client_of, eventually, target::REAL, transcript,
+    ControlPlane, Folder, Kubectl, control_plane::client_of, eventually,
+    target::KUBECONFIG_VARIABLE, transcript,
 };
 use crate::real::{Cleanup, objects::Objects};
 
 /// Timeout of one script step.
-const STEP: Duration = Duration::from_mins(1);
+const STEP_TIMEOUT: Duration = Duration::from_mins(1);
 /// The number of scripts that run concurrently.
-const AT_ONCE: usize = 4;
+const CONCURRENCY: usize = 4;
 
 /// The API servers that a case applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +29,7 @@ pub enum On {
     /// Every API server.
     Any,
     /// Only Evenkeel, because a real cluster serves more kinds or runs more controllers.
-    Ours,
+    Evenkeel,
 }
 
 /// A named script in the [`transcript`] format. It runs in its own folder and namespace.
@@ -52,7 +53,7 @@ impl Server {
     /// Uses the cluster that `EVENKEEL_TEST_KUBECONFIG` names, or else starts a control plane.
     pub async fn start() -> Self {
         let folder = Folder::new();
-        if let Some(path) = std::env::var_os(REAL).map(PathBuf::from) {
+        if let Some(path) = std::env::var_os(KUBECONFIG_VARIABLE).map(PathBuf::from) {
             return Self {
                 own: None,
                 cleanup: Some(Cleanup::new(&path)),
@@ -112,7 +113,7 @@ impl Server {
             let account = format!("/api/v1/namespaces/{name}/serviceaccounts/default");
             eventually(
                 "the namespace has its default service account",
-                STEP,
+                STEP_TIMEOUT,
                 async || match objects.get(&account).await {
                     Ok(Some(_)) => Ok(()),
                     Ok(None) => Err("not yet".to_owned()),
@@ -129,10 +130,10 @@ impl Server {
     }
 
     /// Runs a table of kubectl scripts concurrently. Panics with a report of every failed case.
-    pub async fn tell(&self, cases: &[Case]) {
+    pub async fn run_cases(&self, cases: &[Case]) {
         let failed = futures::stream::iter(cases)
             .map(|case| self.case(case))
-            .buffer_unordered(AT_ONCE)
+            .buffer_unordered(CONCURRENCY)
             .filter_map(|failed| async { failed })
             .collect::<Vec<_>>()
             .await;
@@ -141,7 +142,7 @@ impl Server {
 
     /// Runs one case, and returns a report if it fails.
     async fn case(&self, case: &Case) -> Option<String> {
-        if self.own.is_none() && case.on == On::Ours {
+        if self.own.is_none() && case.on == On::Evenkeel {
             return None;
         }
         let namespace = self.namespace().await;
@@ -153,7 +154,7 @@ impl Server {
         for step in transcript::steps(case.script) {
             let (code, text) = self.run(&step.command, &folder, &namespace).await;
             let expected = step
-                .prints
+                .output
                 .iter()
                 .map(|line| line.replace("$NS", &namespace))
                 .collect::<Vec<_>>();
@@ -209,9 +210,9 @@ impl Server {
                 String::from_utf8_lossy(&printed).into_owned(),
             ))
         };
-        tokio::time::timeout(STEP, run)
+        tokio::time::timeout(STEP_TIMEOUT, run)
             .await
-            .unwrap_or_else(|_| panic!("{command}: timed out after {STEP:?}"))
+            .unwrap_or_else(|_| panic!("{command}: timed out after {STEP_TIMEOUT:?}"))
             .unwrap_or_else(|error| panic!("{command}: {error}"))
     }
 }

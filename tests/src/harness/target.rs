@@ -8,13 +8,13 @@ use kube::api::{Api, ObjectMeta, PostParams};
 use super::{Folder, Kubectl, control_plane::client_of, rbac};
 use crate::{
     member::{Member, MemberOptions, population::Population, switches::Switches},
-    real::{Cleanup, Gate, Kubernetes},
+    real::{Cleanup, FaultProxy, Kubernetes},
 };
 
 /// The variable that names the kubeconfig of a cluster that the tests did not start.
-pub const REAL: &str = "EVENKEEL_TEST_KUBECONFIG";
+pub const KUBECONFIG_VARIABLE: &str = "EVENKEEL_TEST_KUBECONFIG";
 /// The variable that names the folder with `0.kubeconfig` and `1.kubeconfig` of the real members that all tests share.
-const SHARED: &str = "EVENKEEL_TEST_MEMBERS";
+const MEMBERS_VARIABLE: &str = "EVENKEEL_TEST_MEMBERS";
 
 /// A member cluster.
 pub struct Target {
@@ -28,7 +28,7 @@ pub struct Target {
     /// A unique namespace for the test. It is deleted at the end of the test.
     pub namespace: String,
     /// The fault injection proxy in front of a real member.
-    gate: Option<Box<Gate>>,
+    proxy: Option<Box<FaultProxy>>,
     backend: Backend,
     folder: Folder,
 }
@@ -42,17 +42,17 @@ enum Backend {
 }
 
 /// The address and credentials of a member, for use without a kubeconfig.
-pub struct Door<'a> {
+pub struct MemberAccess<'a> {
     pub address: SocketAddr,
     pub token: &'a str,
     /// The CA certificate as PEM.
-    pub authority: &'a str,
+    pub ca_pem: &'a str,
 }
 
 impl Target {
     /// Uses the cluster that `EVENKEEL_TEST_KUBECONFIG` names, or else starts a simulated one.
     pub async fn start(name: &str) -> Self {
-        match std::env::var_os(REAL) {
+        match std::env::var_os(KUBECONFIG_VARIABLE) {
             Some(_) => Self::real(name, 0).await,
             None => Self::simulated(name, "eu-west-1").await,
         }
@@ -60,15 +60,15 @@ impl Target {
 
     /// Starts like [`Target::start`], for tests that inject network or health faults.
     pub async fn breakable(name: &str) -> Self {
-        Self::start(name).await.with_gate().await
+        Self::start(name).await.with_proxy().await
     }
 
     /// Uses the shared real member `index` (0 or 1). A test that runs without `tests/run.sh` starts its own cluster.
     pub async fn real(name: &str, index: usize) -> Self {
-        let external = std::env::var_os(REAL)
+        let external = std::env::var_os(KUBECONFIG_VARIABLE)
             .filter(|_| index == 0)
             .map(PathBuf::from);
-        let shared = std::env::var_os(SHARED).map(PathBuf::from);
+        let shared = std::env::var_os(MEMBERS_VARIABLE).map(PathBuf::from);
         match external.or(shared.map(|folder| folder.join(format!("{index}.kubeconfig")))) {
             Some(path) => {
                 Self::with(
@@ -111,35 +111,35 @@ impl Target {
     }
 
     async fn with(name: &str, backend: Backend, admin_kubeconfig: PathBuf, folder: Folder) -> Self {
-        let rights = rbac::install(&admin_kubeconfig).await;
+        let account = rbac::install(&admin_kubeconfig).await;
         let target = Self {
             name: name.into(),
-            kubeconfig: folder.write("agent.kubeconfig", &rights.kubeconfig),
+            kubeconfig: folder.write("agent.kubeconfig", &account.kubeconfig),
             client: client_of(&admin_kubeconfig).await,
             admin_kubeconfig,
             namespace: format!("evenkeel-test-{:08x}", rand::random::<u32>()),
-            gate: None,
+            proxy: None,
             backend,
             folder,
         };
-        target.look_after(&target.namespace);
-        for path in &rights.created {
-            target.take_away(path);
+        target.delete_namespace_on_drop(&target.namespace);
+        for path in &account.created {
+            target.delete_on_drop(path);
         }
         target
     }
 
     /// Puts a fault injection proxy in front of a real member. A simulated member already has one.
-    pub async fn with_gate(mut self) -> Self {
+    pub async fn with_proxy(mut self) -> Self {
         if !self.is_simulated() {
-            let gate = Gate::open(&self.kubeconfig).await;
-            let gate = gate.unwrap_or_else(|error| {
+            let proxy = FaultProxy::start(&self.kubeconfig).await;
+            let proxy = proxy.unwrap_or_else(|error| {
                 panic!("failed to start a proxy for {}: {error}", self.name)
             });
             self.kubeconfig = self
                 .folder
-                .write("gate.kubeconfig", &gate.kubeconfig(&self.name));
-            self.gate = Some(Box::new(gate));
+                .write("gate.kubeconfig", &proxy.kubeconfig(&self.name));
+            self.proxy = Some(Box::new(proxy));
         }
         self
     }
@@ -166,35 +166,35 @@ impl Target {
 
     /// Returns the fault injection switches. Panics for a real member without a proxy.
     pub fn switches(&self) -> &Switches {
-        match &self.gate {
-            Some(gate) => &gate.switches,
+        match &self.proxy {
+            Some(proxy) => &proxy.switches,
             None => &self.member().switches,
         }
     }
 
     /// Returns the member's address and credentials. Panics for a real member without a proxy.
-    pub fn door(&self) -> Door<'_> {
-        match &self.gate {
-            Some(gate) => Door {
-                address: gate.address,
-                token: &gate.token,
-                authority: gate.authority(),
+    pub fn access(&self) -> MemberAccess<'_> {
+        match &self.proxy {
+            Some(proxy) => MemberAccess {
+                address: proxy.address,
+                token: &proxy.token,
+                ca_pem: proxy.ca(),
             },
-            None => Door {
+            None => MemberAccess {
                 address: self.member().address,
                 token: self.member().token(),
-                authority: self.member().authority(),
+                ca_pem: self.member().ca(),
             },
         }
     }
 
     /// Registers another namespace for deletion from a shared cluster at the end of the test.
-    pub fn look_after(&self, namespace: &str) {
-        self.take_away(&format!("/api/v1/namespaces/{namespace}"));
+    pub fn delete_namespace_on_drop(&self, namespace: &str) {
+        self.delete_on_drop(&format!("/api/v1/namespaces/{namespace}"));
     }
 
     /// Registers the object at `path` for deletion from a shared cluster at the end of the test.
-    pub fn take_away(&self, path: &str) {
+    pub fn delete_on_drop(&self, path: &str) {
         if let Backend::Shared(cleanup) = &self.backend {
             cleanup.add(path);
         }

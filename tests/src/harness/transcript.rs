@@ -21,23 +21,23 @@
 
 /// A command with its expected exit code and output.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Step {
+pub struct ScriptStep {
     pub command: String,
     pub code: i32,
-    pub prints: Vec<String>,
+    pub output: Vec<String>,
 }
 
 /// Parses a script. Ignores empty lines before the first command, and the indentation that all lines share.
 ///
 /// Panics on a malformed script, which is a bug in the test.
-pub fn steps(script: &str) -> Vec<Step> {
-    let mut steps = Vec::<Step>::new();
+pub fn steps(script: &str) -> Vec<ScriptStep> {
+    let mut steps = Vec::<ScriptStep>::new();
     for line in unindented(script) {
         if let Some(command) = line.strip_prefix("$ ") {
-            steps.push(Step {
+            steps.push(ScriptStep {
                 command: command.to_owned(),
                 code: 0,
-                prints: Vec::new(),
+                output: Vec::new(),
             });
             continue;
         }
@@ -46,7 +46,7 @@ pub fn steps(script: &str) -> Vec<Step> {
             continue;
         };
         if let Some(more) = line.strip_prefix('>')
-            && step.prints.is_empty()
+            && step.output.is_empty()
         {
             step.command.push('\n');
             step.command
@@ -56,12 +56,12 @@ pub fn steps(script: &str) -> Vec<Step> {
                 .parse()
                 .unwrap_or_else(|_| panic!("invalid exit code: {line:?}"));
         } else {
-            step.prints.push(line.to_owned());
+            step.output.push(line.to_owned());
         }
     }
     for step in &mut steps {
-        while step.prints.last().is_some_and(String::is_empty) {
-            step.prints.pop();
+        while step.output.last().is_some_and(String::is_empty) {
+            step.output.pop();
         }
     }
     steps
@@ -86,9 +86,12 @@ pub fn matches(expected: &[String], text: &str) -> bool {
     let lines = text
         .trim_end()
         .lines()
-        .map(|line| spaced(line.trim_end()))
+        .map(|line| collapse_spaces(line.trim_end()))
         .collect::<Vec<_>>();
-    let expected = expected.iter().map(|line| spaced(line)).collect::<Vec<_>>();
+    let expected = expected
+        .iter()
+        .map(|line| collapse_spaces(line))
+        .collect::<Vec<_>>();
     all_match(
         &expected,
         &lines,
@@ -99,16 +102,16 @@ pub fn matches(expected: &[String], text: &str) -> bool {
 
 /// Matches a sequence against a pattern, in which an element that satisfies `is_gap` matches any number of items.
 fn all_match<W, G>(
-    wanted: &[W],
+    pattern: &[W],
     given: &[G],
     is_gap: impl Fn(&W) -> bool + Copy,
     same: impl Fn(&W, &G) -> bool + Copy,
 ) -> bool {
-    match (wanted.split_first(), given.split_first()) {
+    match (pattern.split_first(), given.split_first()) {
         (None, rest) => rest.is_none(),
         (Some((want, others)), rest) if is_gap(want) => {
             all_match(others, given, is_gap, same)
-                || rest.is_some_and(|(_, rest)| all_match(wanted, rest, is_gap, same))
+                || rest.is_some_and(|(_, rest)| all_match(pattern, rest, is_gap, same))
         }
         (Some(_), None) => false,
         (Some((want, others)), Some((got, rest))) => {
@@ -140,7 +143,7 @@ fn line_matches(want: &str, got: &str) -> bool {
 }
 
 /// Collapses the spaces between words, and keeps the indentation.
-fn spaced(line: &str) -> String {
+fn collapse_spaces(line: &str) -> String {
     let words = line.trim_start_matches(' ');
     let indentation = &line[..line.len() - words.len()];
     let words = words.split(' ').filter(|word| !word.is_empty());
@@ -152,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_script_is_commands_with_their_ends_and_lines() {
+    fn a_script_parses_into_commands_exit_codes_and_output() {
         let read = steps(
             "
             $ one <<END
@@ -165,10 +168,10 @@ mod tests {
             ? 3
             ",
         );
-        let step = |command: &str, code: i32, prints: &[&str]| Step {
+        let step = |command: &str, code: i32, output: &[&str]| ScriptStep {
             command: command.into(),
             code,
-            prints: prints.iter().map(ToString::to_string).collect(),
+            output: output.iter().map(ToString::to_string).collect(),
         };
         assert_eq!(
             read,
@@ -180,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_printed_is_held_against_what_is_expected() {
+    fn output_is_matched_against_the_expected_lines() {
         for (name, expected, text, matched) in [
             ("the same", "a b\nc", "a b\nc\n", true),
             ("spaces between words", "NAME AGE", "NAME    AGE  \n", true),

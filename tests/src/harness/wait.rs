@@ -5,18 +5,18 @@ use std::{fmt::Display, time::Duration};
 use tokio::time::Instant;
 
 /// Interval between two checks.
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Calls `check` until it returns `Ok`, and returns that value. Returns the last error at the deadline.
 pub async fn within<T, E>(
     deadline: Duration,
-    mut look: impl AsyncFnMut() -> Result<T, E>,
+    mut check: impl AsyncFnMut() -> Result<T, E>,
 ) -> Result<T, E> {
     let end = Instant::now() + deadline;
     loop {
-        match look().await {
-            Err(_) if Instant::now() < end => tokio::time::sleep(PAUSE).await,
-            found => return found,
+        match check().await {
+            Err(_) if Instant::now() < end => tokio::time::sleep(POLL_INTERVAL).await,
+            result => return result,
         }
     }
 }
@@ -25,9 +25,9 @@ pub async fn within<T, E>(
 pub async fn eventually<T, E: Display>(
     what: &str,
     deadline: Duration,
-    look: impl AsyncFnMut() -> Result<T, E>,
+    check: impl AsyncFnMut() -> Result<T, E>,
 ) -> T {
-    within(deadline, look)
+    within(deadline, check)
         .await
         .unwrap_or_else(|reason| panic!("{what}: not within {deadline:?}: {reason}"))
 }
@@ -36,13 +36,13 @@ pub async fn eventually<T, E: Display>(
 pub async fn throughout<E: Display>(
     what: &str,
     span: Duration,
-    mut look: impl AsyncFnMut() -> Result<(), E>,
+    mut check: impl AsyncFnMut() -> Result<(), E>,
 ) {
     let end = Instant::now() + span;
     while Instant::now() < end {
-        if let Err(reason) = look().await {
+        if let Err(reason) = check().await {
             panic!("{what}: did not hold for {span:?}: {reason}");
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -8,12 +8,12 @@ use evenkeel_api::{
         masters::Masters,
         rbac::{Rbac, RbacAdmission},
         reviews, serviceaccount,
-        serviceaccount::{ServiceAccounts, keys::Keys},
+        serviceaccount::{ServiceAccountAuthenticator, keys::Keys},
         statictoken::StaticTokens,
     },
     kind::Kind,
     loopback::Client,
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_control_plane::{
     auth::{defaults, keys},
@@ -41,14 +41,14 @@ pub struct Access {
     /// Access reviews, and service accounts with their tokens.
     pub kinds: Vec<Kind>,
     /// Keeps the RBAC cache in sync with the store. The caller must spawn it.
-    pub follow: BoxFuture<'static, ()>,
+    pub sync: BoxFuture<'static, ()>,
 }
 
 impl Access {
     pub fn of_store(store: &Store, administrator: StaticTokens, stop: &CancellationToken) -> Self {
-        let (rbac, follow) = Rbac::of_store(store, stop.clone());
+        let (rbac, sync) = Rbac::of_store(store, stop.clone());
         let keys = Keys::new(store.clone());
-        let accounts = ServiceAccounts::new(store.clone(), keys.clone(), clock::wall());
+        let accounts = ServiceAccountAuthenticator::new(store.clone(), keys.clone(), clock::wall());
         let authenticators: Arc<[Arc<dyn Authenticator>]> =
             Arc::new([Arc::new(administrator) as _, Arc::new(accounts) as _]);
         let authorizers: Arc<[Arc<dyn Authorizer>]> =
@@ -61,13 +61,13 @@ impl Access {
             authorizers,
             admission: Arc::new(RbacAdmission::new(rbac, store.clone())),
             kinds: served,
-            follow: follow.boxed(),
+            sync: sync.boxed(),
         }
     }
 }
 
 /// Creates the default roles and the signing keys for service account tokens.
-pub async fn prepare(client: &Client) -> Result<(), Failure> {
+pub async fn prepare(client: &Client) -> Result<(), StatusError> {
     let table = client.server().registry().table();
     for (kind, namespace, object) in defaults::objects() {
         if DEFAULTS.contains(&name(&object))
@@ -76,5 +76,5 @@ pub async fn prepare(client: &Client) -> Result<(), Failure> {
             client.create(kind, namespace, object).await?;
         }
     }
-    keys::settle(client, &clock::wall()).await
+    keys::reconcile(client, &clock::wall()).await
 }

@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use evenkeel_api::{
     kind::Kind,
     loopback::{Client, Preconditions},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_store::{
     Change, CommitError, Key, Precondition, Revision, Scope, Store, Watch, Write,
@@ -26,9 +26,9 @@ use crate::clock;
 
 const MANAGER: &str = "kube-controller-manager";
 /// The maximum number of concurrent writes.
-const WRITES: usize = 32;
+const MAX_CONCURRENT_WRITES: usize = 32;
 /// The number of objects to load between two yields to the runtime.
-const SHARE: usize = 64;
+const LOAD_BATCH: usize = 64;
 /// The delay before pending work is retried.
 const RETRY: Duration = Duration::from_millis(250);
 
@@ -47,7 +47,7 @@ impl Controllers {
             let (mut view, mut watches) = self.load().await;
             tokio::select! {
                 () = shutdown.cancelled() => {}
-                () = self.follow(&mut view, &mut watches) => {}
+                () = self.reconcile_loop(&mut view, &mut watches) => {}
             }
         }
     }
@@ -62,7 +62,7 @@ impl Controllers {
             for (count, object) in listing.objects.iter().enumerate() {
                 view.add(kind, object);
                 // Loading a large member takes seconds, during which its API server must keep responding.
-                if count % SHARE == 0 {
+                if count % LOAD_BATCH == 0 {
                     tokio::task::yield_now().await;
                 }
             }
@@ -72,7 +72,7 @@ impl Controllers {
     }
 
     /// Reconciles until a watch ends.
-    async fn follow(&self, view: &mut View, watches: &mut [(Workload, Watch)]) {
+    async fn reconcile_loop(&self, view: &mut View, watches: &mut [(Workload, Watch)]) {
         let mut random = SmallRng::seed_from_u64(rand::random());
         loop {
             let idle =
@@ -80,8 +80,8 @@ impl Controllers {
             if !idle {
                 let actions = self.plan(view, &mut random);
                 let failed = stream::iter(actions)
-                    .map(|action| self.act(action))
-                    .buffer_unordered(WRITES)
+                    .map(|action| self.apply_action(action))
+                    .buffer_unordered(MAX_CONCURRENT_WRITES)
                     .filter(|done| std::future::ready(!done))
                     .count()
                     .await;
@@ -144,13 +144,13 @@ impl Controllers {
             let key = Key::new(pods.clone(), Some(&pod.namespace), &pod.name);
             serde_json::from_slice::<Value>(&self.store.get(&key)?.json).ok()
         };
-        let mut actions = steps::control(view, now, random);
-        actions.extend(steps::host(view, now, read));
+        let mut actions = steps::plan_workloads(view, now, random);
+        actions.extend(steps::plan_pods(view, now, read));
         actions
     }
 
     /// Applies an action. Returns `true` if it succeeded or has become obsolete.
-    async fn act(&self, action: Action) -> bool {
+    async fn apply_action(&self, action: Action) -> bool {
         let done = match &action {
             Action::Create { kind, object } => {
                 let namespace = text(object, "/metadata/namespace");
@@ -218,7 +218,7 @@ impl Controllers {
     }
 
     /// Binds a pod by writing to the store directly, because pod update validation does not apply to the scheduler.
-    async fn bind(&self, namespace: &str, name: &str, node: &str) -> Result<(), Failure> {
+    async fn bind(&self, namespace: &str, name: &str, node: &str) -> Result<(), StatusError> {
         let kind = &self.kinds[&Workload::Pod];
         let mut pod = self.client.get(kind, Some(namespace), name).await?;
         let version = text(&pod, "/metadata/resourceVersion").and_then(|text| text.parse().ok());
@@ -231,7 +231,7 @@ impl Controllers {
         match self.store.commit(vec![write]).await {
             // After a conflict, the other write's event triggers another reconcile.
             Ok(_) | Err(CommitError::Conflict { .. }) => Ok(()),
-            Err(error) => Err(Failure::internal(error.to_string())),
+            Err(error) => Err(StatusError::internal(error.to_string())),
         }
     }
 
@@ -241,7 +241,7 @@ impl Controllers {
         namespace: &str,
         name: &str,
         status: &Value,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         let kind = &self.kinds[&kind];
         let mut object = self.client.get(kind, Some(namespace), name).await?;
         object["status"] = status.clone();

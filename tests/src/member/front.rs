@@ -49,44 +49,48 @@ pub async fn run(
     let address = listener.local_addr()?;
     let mut listener = Some(listener);
     let connections = TaskTracker::new();
-    let mut standing = shutdown.child_token();
+    let mut established = shutdown.child_token();
     loop {
         let now = *network.borrow_and_update();
         if now == Network::Refuse {
             listener = None;
-            standing.cancel();
-            standing = shutdown.child_token();
+            established.cancel();
+            established = shutdown.child_token();
             tokio::select! {
                 () = shutdown.cancelled() => break,
                 changed = network.changed() => if changed.is_err() { break },
             }
             continue;
         }
-        let door = match listener.take() {
-            Some(door) => door,
+        let bound = match listener.take() {
+            Some(bound) => bound,
             None => TcpListener::bind(address).await?,
         };
         tokio::select! {
             () = shutdown.cancelled() => break,
             changed = network.changed() => if changed.is_err() { break },
-            accepted = door.accept() => if let Ok((outer, _)) = accepted {
-                let (network, stop) = (network.clone(), standing.clone());
+            accepted = bound.accept() => if let Ok((outer, _)) = accepted {
+                let (network, stop) = (network.clone(), established.clone());
                 connections.spawn(async move {
                     tokio::select! {
                         () = stop.cancelled() => {}
-                        () = carry(outer, inner, network) => {}
+                        () = forward_connection(outer, inner, network) => {}
                     }
                 });
             },
         }
-        listener = Some(door);
+        listener = Some(bound);
     }
     connections.close();
     connections.wait().await;
     Ok(())
 }
 
-async fn carry(outer: TcpStream, inner: SocketAddr, network: watch::Receiver<Network>) {
+async fn forward_connection(
+    outer: TcpStream,
+    inner: SocketAddr,
+    network: watch::Receiver<Network>,
+) {
     let Ok(inner) = TcpStream::connect(inner).await else {
         return;
     };
@@ -104,8 +108,8 @@ async fn pump(
     mut to: tokio::net::tcp::OwnedWriteHalf,
     mut network: watch::Receiver<Network>,
 ) {
-    let mut piece = vec![0; 16 * 1024];
-    while let Ok(length @ 1..) = from.read(&mut piece).await {
+    let mut buffer = vec![0; 16 * 1024];
+    while let Ok(length @ 1..) = from.read(&mut buffer).await {
         let Ok(now) = network
             .wait_for(|now| *now != Network::Hang)
             .await
@@ -116,7 +120,7 @@ async fn pump(
         if let Network::Slow(delay) = now {
             tokio::time::sleep(delay).await;
         }
-        if to.write_all(&piece[..length]).await.is_err() {
+        if to.write_all(&buffer[..length]).await.is_err() {
             break;
         }
     }

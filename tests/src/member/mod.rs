@@ -23,7 +23,7 @@ use std::{io, net::SocketAddr, sync::Arc};
 use evenkeel_api::{
     Server, VersionInfo,
     auth::{AUTHENTICATED, MASTERS, UserInfo, statictoken::StaticTokens},
-    crd::Definitions,
+    crd::CrdRegistrar,
     kind::Registry,
     loopback::Client,
 };
@@ -33,7 +33,7 @@ use switches::Switches;
 use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::{ca::Authority, clock};
+use crate::{ca::TestCa, clock};
 
 /// The Kubernetes version that simulated members report.
 pub const KUBERNETES_VERSION: &str = "v1.36.2";
@@ -90,7 +90,7 @@ pub struct Member {
     pub registry: Arc<Registry>,
     pub store: Store,
     token: String,
-    authority: Authority,
+    ca: TestCa,
     shutdown: CancellationToken,
     tasks: TaskTracker,
 }
@@ -101,8 +101,8 @@ const BATCH: usize = 512;
 impl Member {
     /// Starts a member, and returns when it is serving.
     pub async fn start(options: MemberOptions) -> Result<Self, StartError> {
-        let authority = Authority::new(&format!("{} ca", options.name))?;
-        let identity = authority.server(&[options.bind.ip(), [127, 0, 0, 1].into()])?;
+        let ca = TestCa::new(&format!("{} ca", options.name))?;
+        let identity = ca.server(&[options.bind.ip(), [127, 0, 0, 1].into()])?;
         let tls = crate::ca::server_config(&identity)?;
         let token = format!("{:032x}", rand::random::<u128>());
         let store = Store::in_memory(StoreOptions::new(evenkeel_kinds::attributes()));
@@ -120,7 +120,7 @@ impl Member {
         let administrator = StaticTokens::new([(token.clone(), masters.clone())]);
         let access = access::Access::of_store(&store, administrator, &shutdown);
         registry.register(access.kinds);
-        tasks.spawn(access.follow);
+        tasks.spawn(access.sync);
         let mut builder = Server::builder(store.clone(), registry.clone())
             .admission(access.admission)
             .admission(Arc::new(webhook::Webhook(switches.clone())))
@@ -143,7 +143,7 @@ impl Member {
             builder = builder.readiness(check, Arc::new(move || switches.check(check)));
         }
         let server = builder.build();
-        if let Some(definitions) = Definitions::load(&server) {
+        if let Some(definitions) = CrdRegistrar::load(&server) {
             tasks.spawn(definitions.run(shutdown.clone()));
         }
         let client =
@@ -211,7 +211,7 @@ impl Member {
             registry,
             store,
             token,
-            authority,
+            ca,
             shutdown,
             tasks,
         })
@@ -222,7 +222,7 @@ impl Member {
         crate::kubeconfig::with_token(
             &self.name,
             &format!("https://{}", self.address),
-            self.authority.certificate(),
+            self.ca.certificate(),
             &self.token,
         )
     }
@@ -233,8 +233,8 @@ impl Member {
     }
 
     /// Returns the member's CA certificate as PEM.
-    pub fn authority(&self) -> &str {
-        self.authority.certificate()
+    pub fn ca(&self) -> &str {
+        self.ca.certificate()
     }
 
     /// Stops the member, and waits for its tasks.

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::workload::{pod, second};
+use super::workload::{format_time, pod};
 
 /// The size and topology of a member.
 #[derive(Clone, Debug)]
@@ -71,7 +71,7 @@ impl Population {
         );
         let (instance, cpus, gibs) = INSTANCE_TYPES[index % INSTANCE_TYPES.len()];
         let name = Self::node_name(index);
-        let since = second(now);
+        let since = format_time(now);
         let labels = json!({
             "beta.kubernetes.io/arch": "amd64", "beta.kubernetes.io/os": "linux",
             "kubernetes.io/arch": "amd64", "kubernetes.io/os": "linux", "kubernetes.io/hostname": name,
@@ -177,7 +177,7 @@ impl Population {
 
 fn metadata(name: &str, namespace: Option<&str>, now: Timestamp, labels: &Value) -> Value {
     let mut metadata = json!({
-        "name": name, "uid": Uuid::new_v4().to_string(), "creationTimestamp": second(now), "labels": labels,
+        "name": name, "uid": Uuid::new_v4().to_string(), "creationTimestamp": format_time(now), "labels": labels,
     });
     if let Some(namespace) = namespace {
         metadata["namespace"] = namespace.into();

@@ -12,8 +12,8 @@ use super::{
 };
 
 /// Plans the workload controllers' actions for all workloads that changed since the last call.
-pub fn control(view: &mut View, now: Timestamp, random: &mut SmallRng) -> Vec<Action> {
-    let mut fresh = || {
+pub fn plan_workloads(view: &mut View, now: Timestamp, random: &mut SmallRng) -> Vec<Action> {
+    let mut random_suffix = || {
         const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
         (0..5)
             .map(|_| char::from(ALPHABET[random.random_range(0..ALPHABET.len())]))
@@ -27,19 +27,19 @@ pub fn control(view: &mut View, now: Timestamp, random: &mut SmallRng) -> Vec<Ac
         let pods = view.pods_of(&object);
         actions.extend(match name.0 {
             Workload::Deployment => deployment::plan(&object, &view.sets_of(&object), now),
-            Workload::ReplicaSet => replicaset::plan(&object, &pods, &mut fresh),
+            Workload::ReplicaSet => replicaset::plan(&object, &pods, &mut random_suffix),
             Workload::StatefulSet => statefulset::plan(&object, &pods),
             Workload::DaemonSet => {
-                let open = view.nodes.iter().filter(|(_, node)| !node.cordoned);
-                let places = open
-                    .map(|(name, node)| daemonset::Place {
+                let schedulable = view.nodes.iter().filter(|(_, node)| !node.cordoned);
+                let nodes = schedulable
+                    .map(|(name, node)| daemonset::NodeInfo {
                         name,
                         labels: &node.labels,
                     })
                     .collect::<Vec<_>>();
-                daemonset::plan(&object, &pods, &places, &mut fresh)
+                daemonset::plan(&object, &pods, &nodes, &mut random_suffix)
             }
-            Workload::Job => job::plan(&object, &pods, now, &mut fresh),
+            Workload::Job => job::plan(&object, &pods, now, &mut random_suffix),
             Workload::Pod | Workload::Node => Vec::new(),
         });
     }
@@ -47,27 +47,31 @@ pub fn control(view: &mut View, now: Timestamp, random: &mut SmallRng) -> Vec<Ac
 }
 
 /// Plans the scheduler's and the kubelets' actions for the waiting pods. `read` returns a pod's full object.
-pub fn host(view: &mut View, now: Timestamp, read: impl Fn(&Pod) -> Option<Value>) -> Vec<Action> {
-    let mut charged = Vec::new();
+pub fn plan_pods(
+    view: &mut View,
+    now: Timestamp,
+    read: impl Fn(&Pod) -> Option<Value>,
+) -> Vec<Action> {
+    let mut reserved = Vec::new();
     let mut actions = Vec::new();
     for path in view.waiting.iter().cloned().collect::<Vec<_>>() {
         if let Some(pod) = view.pods.get(&path).cloned() {
-            actions.extend(next(view, &pod, now, &read, &mut charged));
+            actions.extend(plan_pod(view, &pod, now, &read, &mut reserved));
         }
     }
-    for node in charged {
-        view.discharge(&node);
+    for node in reserved {
+        view.unreserve(&node);
     }
     actions
 }
 
 /// Plans the next action for a waiting pod: delete it, start it, or bind it to a node.
-fn next(
+fn plan_pod(
     view: &mut View,
     pod: &Pod,
     now: Timestamp,
     read: impl Fn(&Pod) -> Option<Value>,
-    charged: &mut Vec<String>,
+    reserved: &mut Vec<String>,
 ) -> Option<Action> {
     let (namespace, name) = (pod.namespace.clone(), pod.name.clone());
     if pod.deleting {
@@ -87,9 +91,9 @@ fn next(
             status: pod::run(&object, &address, now),
         });
     }
-    let node = view.place(&object)?.0.clone();
-    view.charge(&node);
-    charged.push(node.clone());
+    let node = view.select_node(&object)?.0.clone();
+    view.reserve(&node);
+    reserved.push(node.clone());
     Some(Action::Bind {
         namespace,
         name,

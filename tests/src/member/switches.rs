@@ -112,7 +112,7 @@ pub async fn serve(listener: TcpListener, switches: Switches, shutdown: Cancella
         };
         let (switches, stop) = (switches.clone(), shutdown.clone());
         connections.spawn(async move {
-            let service = service_fn(move |request| answer(switches.clone(), request));
+            let service = service_fn(move |request| handle(switches.clone(), request));
             let served = hyper::server::conn::http1::Builder::new()
                 .timer(TokioTimer::new())
                 .header_read_timeout(Duration::from_secs(10))
@@ -127,7 +127,7 @@ pub async fn serve(listener: TcpListener, switches: Switches, shutdown: Cancella
     connections.wait().await;
 }
 
-async fn answer(
+async fn handle(
     switches: Switches,
     request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {

@@ -19,7 +19,7 @@ pub struct Node {
     pub labels: Value,
     pub address: String,
     /// The number of allocatable pods.
-    pub room: i64,
+    pub pod_capacity: i64,
     pub pods: i64,
     pub cordoned: bool,
 }
@@ -42,43 +42,43 @@ pub struct View {
 
 impl View {
     pub fn apply(&mut self, kind: Workload, event: &Event) {
-        let gone = event.kind == EventKind::Deleted;
-        self.change(kind, &event.object, gone);
+        let deleted = event.kind == EventKind::Deleted;
+        self.change(kind, &event.object, deleted);
     }
 
     pub fn add(&mut self, kind: Workload, object: &Object) {
         self.change(kind, object, false);
     }
 
-    fn change(&mut self, kind: Workload, object: &Object, gone: bool) {
+    fn change(&mut self, kind: Workload, object: &Object, deleted: bool) {
         let Ok(value) = serde_json::from_slice::<Value>(&object.json) else {
             tracing::warn!(key = ?object.key, "failed to parse a member object as JSON");
             return;
         };
-        self.put(kind, &object.key.path, value, gone);
+        self.put(kind, &object.key.path, value, deleted);
     }
 
     /// Updates the cache with an object's current state. `path` is `namespace/name`, or the name of a node.
-    pub fn put(&mut self, kind: Workload, path: &Arc<str>, object: Value, gone: bool) {
+    pub fn put(&mut self, kind: Workload, path: &Arc<str>, object: Value, deleted: bool) {
         match kind {
-            Workload::Pod => self.change_pod(path, &object, gone),
-            Workload::Node => self.change_node(&object, gone),
-            _ => self.change_workload(kind, path, object, gone),
+            Workload::Pod => self.change_pod(path, &object, deleted),
+            Workload::Node => self.change_node(&object, deleted),
+            _ => self.change_workload(kind, path, object, deleted),
         }
     }
 
-    fn change_pod(&mut self, path: &Arc<str>, value: &Value, gone: bool) {
+    fn change_pod(&mut self, path: &Arc<str>, value: &Value, deleted: bool) {
         if let Some(old) = self.pods.remove(path) {
             self.count(&old, -1);
             if let Some(owner) = &old.owner {
                 if let Some(pods) = self.pods_of.get_mut(owner) {
                     pods.remove(path);
                 }
-                self.mark_owner(&owner.clone());
+                self.enqueue_owner(&owner.clone());
             }
         }
         self.waiting.remove(path);
-        if gone {
+        if deleted {
             return;
         }
         let pod = Pod::of(value);
@@ -88,7 +88,7 @@ impl View {
                 .entry(owner.clone())
                 .or_default()
                 .insert(path.clone());
-            self.mark_owner(&owner.clone());
+            self.enqueue_owner(&owner.clone());
         }
         let started = value.pointer("/status/startTime").is_some();
         if pod.deleting || pod.node.is_none() || !started {
@@ -108,9 +108,9 @@ impl View {
         }
     }
 
-    fn change_node(&mut self, value: &Value, gone: bool) {
+    fn change_node(&mut self, value: &Value, deleted: bool) {
         let name = super::workload::name(value).to_owned();
-        if gone {
+        if deleted {
             self.nodes.remove(&name);
         } else {
             let pods = self.nodes.get(&name).map_or_else(
@@ -125,7 +125,7 @@ impl View {
                 address: text(value, "/status/addresses/0/address")
                     .unwrap_or_default()
                     .into(),
-                room: text(value, "/status/allocatable/pods")
+                pod_capacity: text(value, "/status/allocatable/pods")
                     .and_then(|pods| pods.parse().ok())
                     .unwrap_or(110),
                 pods,
@@ -141,20 +141,20 @@ impl View {
         self.dirty.extend(sets);
     }
 
-    fn change_workload(&mut self, kind: Workload, path: &Arc<str>, value: Value, gone: bool) {
+    fn change_workload(&mut self, kind: Workload, path: &Arc<str>, value: Value, deleted: bool) {
         let name = (kind, path.clone());
         if kind == Workload::ReplicaSet
             && let Some(owner) = controller(&value)
         {
             let sets = self.sets_of.entry(owner.into()).or_default();
-            if gone {
+            if deleted {
                 sets.remove(path);
             } else {
                 sets.insert(path.clone());
             }
-            self.mark_owner(owner);
+            self.enqueue_owner(owner);
         }
-        if gone {
+        if deleted {
             self.owners.remove(uid(&value));
             self.objects.remove(&name);
             self.dirty.remove(&name);
@@ -165,7 +165,7 @@ impl View {
         }
     }
 
-    fn mark_owner(&mut self, uid: &str) {
+    fn enqueue_owner(&mut self, uid: &str) {
         if let Some(owner) = self.owners.get(uid) {
             self.dirty.insert(owner.clone());
         }
@@ -188,26 +188,26 @@ impl View {
     }
 
     /// Selects the node with the fewest pods among the schedulable nodes that have capacity and match the pod's selector.
-    pub fn place(&self, pod: &Value) -> Option<(&String, &Node)> {
+    pub fn select_node(&self, pod: &Value) -> Option<(&String, &Node)> {
         self.nodes
             .iter()
             .filter(|(_, node)| {
                 !node.cordoned
-                    && node.pods < node.room
-                    && super::workload::pod::admits(pod, &node.labels)
+                    && node.pods < node.pod_capacity
+                    && super::workload::pod::matches_node_selector(pod, &node.labels)
             })
             .min_by_key(|(_, node)| node.pods)
     }
 
     /// Counts a pod on a node before the binding's event arrives, so that scheduling the next pod accounts for it.
-    pub fn charge(&mut self, node: &str) {
+    pub fn reserve(&mut self, node: &str) {
         if let Some(node) = self.nodes.get_mut(node) {
             node.pods += 1;
         }
     }
 
     /// Undoes a [`reserve`](Self::reserve). The binding's event then counts the pod permanently.
-    pub fn discharge(&mut self, node: &str) {
+    pub fn unreserve(&mut self, node: &str) {
         if let Some(node) = self.nodes.get_mut(node) {
             node.pods -= 1;
         }

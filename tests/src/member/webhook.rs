@@ -2,7 +2,7 @@
 
 use evenkeel_api::{
     auth::{Admission, Attributes, UserInfo},
-    status::Failure,
+    status::StatusError,
 };
 use serde_json::{Value, json};
 
@@ -23,16 +23,16 @@ impl Admission for Webhook {
         attributes: &Attributes,
         _old: Option<&Value>,
         new: Option<&mut Value>,
-    ) -> Result<(), Failure> {
-        let concerns = attributes.resource == "deployments" && attributes.subresource.is_empty();
-        if let Some(object) = new.filter(|_| concerns && self.0.state().webhook) {
-            change(object);
+    ) -> Result<(), StatusError> {
+        let applies = attributes.resource == "deployments" && attributes.subresource.is_empty();
+        if let Some(object) = new.filter(|_| applies && self.0.state().webhook) {
+            mutate(object);
         }
         Ok(())
     }
 }
 
-fn change(deployment: &mut Value) {
+fn mutate(deployment: &mut Value) {
     let containers = deployment.pointer_mut("/spec/template/spec/containers");
     let Some(containers) = containers.and_then(Value::as_array_mut) else {
         return;

@@ -31,7 +31,9 @@ impl Cleanup {
         let paths = std::mem::take(&mut *self.paths.lock());
         for path in paths {
             match objects.delete(&path, "Background").await {
-                Err(error) if !error.is_overtaken() => eprintln!("failed to clean up: {error}"),
+                Err(error) if !error.is_conflict_or_not_found() => {
+                    eprintln!("failed to clean up: {error}");
+                }
                 _ => {}
             }
         }

@@ -8,9 +8,9 @@
 //! | anything else | runs and is Ready, or succeeds if a Job owns it |
 
 use evenkeel_member::{
-    client::{Caller, Failure},
+    client::{ApiClient, RequestError},
     metrics::Metrics,
-    watcher::{Event, Sink, Target, follow},
+    watcher::{Event, Sink, WatchTarget, list_and_watch},
 };
 use serde_json::{Value, json};
 
@@ -18,18 +18,18 @@ use crate::clock;
 
 /// Reports pods until the task is aborted.
 pub async fn run(client: kube::Client) {
-    let target = Target {
+    let target = WatchTarget {
         path: "/api/v1/pods".to_owned(),
         selector: "fieldSelector=spec.nodeName%21%3D".to_owned(),
     };
-    let kubelet = Kubelet(Caller::new(
+    let kubelet = Kubelet(ApiClient::new(
         client.clone(),
         std::time::Duration::from_secs(20),
     ));
-    follow(client, target, Metrics::default(), kubelet).await;
+    list_and_watch(client, target, Metrics::default(), kubelet).await;
 }
 
-struct Kubelet(Caller);
+struct Kubelet(ApiClient);
 
 impl Sink<Value> for Kubelet {
     const RELISTS_AFTER_INTERRUPTION: bool = true;
@@ -60,7 +60,7 @@ impl Sink<Value> for Kubelet {
         }
     }
 
-    fn trouble(&mut self, failure: &Failure) {
+    fn trouble(&mut self, failure: &RequestError) {
         tracing::debug!(error = %failure, "failed to watch pods");
     }
 }

@@ -6,7 +6,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{kubelet, objects::Objects};
 use crate::{
-    ca::Authority,
+    ca::TestCa,
     clock,
     harness::{Folder, control_plane::client_of, eventually, free_port, process::Process, skip},
     member::population::Population,
@@ -18,7 +18,7 @@ const PROGRAMS: [&str; 4] = [
     "kube-controller-manager",
     "kube-scheduler",
 ];
-const START: Duration = Duration::from_mins(3);
+const START_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// A running cluster. It stops when it is dropped.
 pub struct Kubernetes {
@@ -39,12 +39,10 @@ impl Kubernetes {
             skip::require_program(program);
         }
         let (folder, ports) = (Folder::new(), [free_port(), free_port(), free_port()]);
-        let authority = Authority::new(&format!("{name} ca")).expect("a CA");
-        let identity = authority
-            .server(&[[127, 0, 0, 1].into()])
-            .expect("a certificate");
+        let ca = TestCa::new(&format!("{name} ca")).expect("a CA");
+        let identity = ca.server(&[[127, 0, 0, 1].into()]).expect("a certificate");
         let token = format!("{:032x}", rand::random::<u128>());
-        folder.write("ca.crt", authority.certificate());
+        folder.write("ca.crt", ca.certificate());
         folder.write("server.crt", &identity.certificate);
         folder.write("server.key", &identity.key);
         folder.write(
@@ -52,8 +50,7 @@ impl Kubernetes {
             &format!("{token},admin,admin,system:masters\n"),
         );
         let server = format!("https://127.0.0.1:{}", ports[0]);
-        let kubeconfig =
-            crate::kubeconfig::with_token(name, &server, authority.certificate(), &token);
+        let kubeconfig = crate::kubeconfig::with_token(name, &server, ca.certificate(), &token);
         let mut cluster = Self {
             kubelet: None,
             processes: Vec::new(),
@@ -68,7 +65,7 @@ impl Kubernetes {
             created.unwrap_or_else(|error| panic!("{error}"));
         }
         let account = "/api/v1/namespaces/default/serviceaccounts/default";
-        eventually("kube-controller-manager works", START, async || {
+        eventually("kube-controller-manager works", START_TIMEOUT, async || {
             let found = objects
                 .get(account)
                 .await
@@ -138,8 +135,8 @@ impl Kubernetes {
             ),
         );
         let client = client_of(&self.kubeconfig).await;
-        eventually("kube-apiserver is ready", START, async || {
-            let ended = self.processes.iter_mut().find_map(Process::ended);
+        eventually("kube-apiserver is ready", START_TIMEOUT, async || {
+            let ended = self.processes.iter_mut().find_map(Process::exit_status);
             assert!(
                 ended.is_none(),
                 "etcd or kube-apiserver has exited: {ended:?}"

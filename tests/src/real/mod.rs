@@ -14,4 +14,4 @@ pub mod proxy;
 
 pub use cleanup::Cleanup;
 pub use kubernetes::Kubernetes;
-pub use proxy::Gate;
+pub use proxy::FaultProxy;

@@ -12,9 +12,9 @@ const DEADLINE: Duration = Duration::from_secs(20);
 #[derive(Debug, thiserror::Error)]
 pub enum ObjectError {
     #[error("{0}: {1}")]
-    Refused(String, Box<kube::Error>),
+    Failed(String, Box<kube::Error>),
     #[error("{0}: no response within {DEADLINE:?}")]
-    Late(String),
+    TimedOut(String),
     #[error("{0}: {1}")]
     Request(String, http::Error),
 }
@@ -22,7 +22,7 @@ pub enum ObjectError {
 impl ObjectError {
     fn code(&self) -> Option<u16> {
         match self {
-            Self::Refused(_, error) => match &**error {
+            Self::Failed(_, error) => match &**error {
                 kube::Error::Api(status) => Some(status.code),
                 _ => None,
             },
@@ -35,7 +35,7 @@ impl ObjectError {
     }
 
     /// Returns whether a concurrent writer has already created, deleted or changed the object (404 or 409).
-    pub fn is_overtaken(&self) -> bool {
+    pub fn is_conflict_or_not_found(&self) -> bool {
         matches!(self.code(), Some(404 | 409))
     }
 }
@@ -45,7 +45,7 @@ impl ObjectError {
 pub struct Objects(pub kube::Client);
 
 impl Objects {
-    async fn ask(
+    async fn send(
         &self,
         method: Method,
         path: &str,
@@ -63,23 +63,23 @@ impl Objects {
             )
             .map_err(|error| ObjectError::Request(what.clone(), error))?;
         match tokio::time::timeout(DEADLINE, self.0.request(request)).await {
-            Err(_) => Err(ObjectError::Late(what)),
-            Ok(answer) => answer.map_err(|error| ObjectError::Refused(what, Box::new(error))),
+            Err(_) => Err(ObjectError::TimedOut(what)),
+            Ok(response) => response.map_err(|error| ObjectError::Failed(what, Box::new(error))),
         }
     }
 
     /// Gets an object, or returns `None` if it does not exist.
     pub async fn get(&self, path: &str) -> Result<Option<Value>, ObjectError> {
-        match self.ask(Method::GET, path, "application/json", None).await {
+        match self.send(Method::GET, path, "application/json", None).await {
             Err(error) if error.is_not_found() => Ok(None),
-            answer => answer.map(Some),
+            response => response.map(Some),
         }
     }
 
     /// Lists a collection, and adds to each item the `apiVersion` and `kind` that lists omit.
     pub async fn list(&self, path: &str) -> Result<Vec<Value>, ObjectError> {
         let mut list = self
-            .ask(Method::GET, path, "application/json", None)
+            .send(Method::GET, path, "application/json", None)
             .await?;
         let version = list["apiVersion"].take();
         let kind = list["kind"]
@@ -97,19 +97,19 @@ impl Objects {
     }
 
     pub async fn create(&self, path: &str, object: &Value) -> Result<Value, ObjectError> {
-        self.ask(Method::POST, path, "application/json", Some(object))
+        self.send(Method::POST, path, "application/json", Some(object))
             .await
     }
 
     pub async fn replace(&self, path: &str, object: &Value) -> Result<Value, ObjectError> {
-        self.ask(Method::PUT, path, "application/json", Some(object))
+        self.send(Method::PUT, path, "application/json", Some(object))
             .await
     }
 
     /// Applies a JSON merge patch.
     pub async fn merge(&self, path: &str, patch: &Value) -> Result<Value, ObjectError> {
         let content = "application/merge-patch+json";
-        self.ask(Method::PATCH, path, content, Some(patch)).await
+        self.send(Method::PATCH, path, content, Some(patch)).await
     }
 
     /// Deletes an object or a collection with a grace period of zero.
@@ -118,7 +118,7 @@ impl Objects {
             "apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0, "propagationPolicy": propagation,
         });
         let content = "application/json";
-        self.ask(Method::DELETE, path, content, Some(&options))
+        self.send(Method::DELETE, path, content, Some(&options))
             .await
             .map(drop)
     }

@@ -18,7 +18,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    ca::{Authority, server_config},
+    ca::{TestCa, server_config},
     harness::control_plane::client_of,
     member::{
         front,
@@ -30,7 +30,7 @@ type Body = UnsyncBoxBody<Bytes, kube::Error>;
 
 /// An error while starting the proxy.
 #[derive(Debug, thiserror::Error)]
-pub enum GateError {
+pub enum ProxyError {
     #[error("failed to listen: {0}")]
     Listen(#[from] io::Error),
     #[error("failed to generate certificates: {0}")]
@@ -40,60 +40,60 @@ pub enum GateError {
 }
 
 /// A running proxy. It stops when it is dropped.
-pub struct Gate {
+pub struct FaultProxy {
     pub address: SocketAddr,
     pub switches: Switches,
     pub token: String,
-    authority: Authority,
+    ca: TestCa,
     shutdown: CancellationToken,
 }
 
-impl Gate {
+impl FaultProxy {
     /// Starts a proxy that forwards to the cluster of `kubeconfig`, with its credentials.
-    pub async fn open(kubeconfig: &Path) -> Result<Self, GateError> {
-        let authority = Authority::new("gate")?;
-        let identity = authority.server(&[[127, 0, 0, 1].into()])?;
+    pub async fn start(kubeconfig: &Path) -> Result<Self, ProxyError> {
+        let ca = TestCa::new("gate")?;
+        let identity = ca.server(&[[127, 0, 0, 1].into()])?;
         let tls = TlsAcceptor::from(Arc::new(server_config(&identity)?));
         let outer = TcpListener::bind(("127.0.0.1", 0)).await?;
         let inner = TcpListener::bind(("127.0.0.1", 0)).await?;
         let (address, behind) = (outer.local_addr()?, inner.local_addr()?);
         let switches = Switches::default();
         let shutdown = CancellationToken::new();
-        let passage = Passage {
+        let handler = Handler {
             client: client_of(kubeconfig).await,
             switches: switches.clone(),
             token: format!("{:032x}", rand::random::<u128>()),
         };
-        let token = passage.token.clone();
+        let token = handler.token.clone();
         tokio::spawn(front::run(
             outer,
             behind,
             switches.network(),
             shutdown.clone(),
         ));
-        tokio::spawn(serve(inner, tls, passage, shutdown.clone()));
+        tokio::spawn(serve(inner, tls, handler, shutdown.clone()));
         Ok(Self {
             address,
             switches,
             token,
-            authority,
+            ca,
             shutdown,
         })
     }
 
     /// Returns the proxy's CA certificate as PEM.
-    pub fn authority(&self) -> &str {
-        self.authority.certificate()
+    pub fn ca(&self) -> &str {
+        self.ca.certificate()
     }
 
     /// Builds a kubeconfig for the proxy. It has the permissions of the kubeconfig that the proxy was started with.
     pub fn kubeconfig(&self, name: &str) -> String {
         let server = format!("https://{}", self.address);
-        crate::kubeconfig::with_token(name, &server, self.authority(), &self.token)
+        crate::kubeconfig::with_token(name, &server, self.ca(), &self.token)
     }
 }
 
-impl Drop for Gate {
+impl Drop for FaultProxy {
     fn drop(&mut self) {
         self.shutdown.cancel();
     }
@@ -101,7 +101,7 @@ impl Drop for Gate {
 
 /// The state that each connection needs to handle requests.
 #[derive(Clone)]
-struct Passage {
+struct Handler {
     client: kube::Client,
     switches: Switches,
     token: String,
@@ -110,35 +110,39 @@ struct Passage {
 async fn serve(
     listener: TcpListener,
     tls: TlsAcceptor,
-    passage: Passage,
+    handler: Handler,
     shutdown: CancellationToken,
 ) {
     while let Some(accepted) = shutdown.run_until_cancelled(listener.accept()).await {
         let Ok((stream, _)) = accepted else { continue };
-        let (tls, passage, stop) = (tls.clone(), passage.clone(), shutdown.clone());
-        tokio::spawn(async move { stop.run_until_cancelled(carry(stream, tls, passage)).await });
+        let (tls, handler, stop) = (tls.clone(), handler.clone(), shutdown.clone());
+        tokio::spawn(async move {
+            stop.run_until_cancelled(handle_connection(stream, tls, handler))
+                .await
+        });
     }
 }
 
 /// Serves one connection until either side closes it.
-async fn carry(stream: TcpStream, tls: TlsAcceptor, passage: Passage) {
+async fn handle_connection(stream: TcpStream, tls: TlsAcceptor, handler: Handler) {
     let Ok(stream) = tls.accept(stream).await else {
         return;
     };
     let service = service_fn(move |request| {
-        let passage = passage.clone();
-        async move { Ok::<_, std::convert::Infallible>(passage.answer(request).await) }
+        let handler = handler.clone();
+        async move { Ok::<_, std::convert::Infallible>(handler.respond(request).await) }
     });
     let _ = auto::Builder::new(TokioExecutor::new())
         .serve_connection(TokioIo::new(stream), service)
         .await;
 }
 
-impl Passage {
-    async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
-        let shown = request.headers().get(header::AUTHORIZATION);
-        if shown.is_none_or(|shown| shown.as_bytes() != format!("Bearer {}", self.token).as_bytes())
-        {
+impl Handler {
+    async fn respond(&self, request: Request<Incoming>) -> Response<Body> {
+        let header_value = request.headers().get(header::AUTHORIZATION);
+        if header_value.is_none_or(|header_value| {
+            header_value.as_bytes() != format!("Bearer {}", self.token).as_bytes()
+        }) {
             return plain(StatusCode::UNAUTHORIZED, "invalid proxy token".to_owned());
         }
         if matches!(request.uri().path(), "/readyz" | "/healthz")
@@ -147,7 +151,7 @@ impl Passage {
             return plain(StatusCode::INTERNAL_SERVER_ERROR, self.checks());
         }
         match self.forward(request).await {
-            Ok(answer) => answer,
+            Ok(response) => response,
             Err(error) => plain(StatusCode::BAD_GATEWAY, error.to_string()),
         }
     }
@@ -174,17 +178,17 @@ impl Passage {
                 .body(kube::client::Body::from(
                     body.collect().await?.to_bytes().to_vec(),
                 ))?;
-        *onward.headers_mut() = for_the_next(parts.headers);
+        *onward.headers_mut() = strip_hop_by_hop(parts.headers);
         onward.headers_mut().remove(header::AUTHORIZATION);
         let (mut parts, body) = self.client.send(onward).await?.into_parts();
-        parts.headers = for_the_next(parts.headers);
+        parts.headers = strip_hop_by_hop(parts.headers);
         parts.version = http::Version::default();
         Ok(Response::from_parts(parts, body.boxed_unsync()))
     }
 }
 
 /// Removes the hop-by-hop headers.
-fn for_the_next(mut headers: HeaderMap) -> HeaderMap {
+fn strip_hop_by_hop(mut headers: HeaderMap) -> HeaderMap {
     for name in [
         header::HOST,
         header::CONNECTION,

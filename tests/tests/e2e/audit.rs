@@ -11,11 +11,11 @@ use crate::e2e::ARRIVES;
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 /// A marker value that must appear nowhere but in the Secret.
-const MARK: &str = "m4rk3d-s3cr3t";
+const MARKER: &str = "m4rk3d-s3cr3t";
 
 /// Returns valid and invalid requests for a Secret: method, path, content type, body, and whether the request succeeds.
-fn deeds() -> Vec<(Method, String, &'static str, String, bool)> {
-    let encoded = BASE64_STANDARD.encode(MARK);
+fn secret_requests() -> Vec<(Method, String, &'static str, String, bool)> {
+    let encoded = BASE64_STANDARD.encode(MARKER);
     let one = format!("{SECRETS}/s");
     let json = "application/json";
     let body = |data: Value| {
@@ -29,17 +29,23 @@ fn deeds() -> Vec<(Method, String, &'static str, String, bool)> {
             Method::POST,
             SECRETS.into(),
             json,
-            body(json!({"k": MARK})),
+            body(json!({"k": MARKER})),
             false,
         ),
         (
             Method::POST,
             SECRETS.into(),
             json,
-            body(json!({"k": [MARK]})),
+            body(json!({"k": [MARKER]})),
             false,
         ),
-        (Method::POST, SECRETS.into(), json, body(json!(MARK)), false),
+        (
+            Method::POST,
+            SECRETS.into(),
+            json,
+            body(json!(MARKER)),
+            false,
+        ),
         (
             Method::POST,
             SECRETS.into(),
@@ -59,28 +65,28 @@ fn deeds() -> Vec<(Method, String, &'static str, String, bool)> {
             Method::PATCH,
             one.clone(),
             "application/merge-patch+json",
-            format!(r#"{{"stringData":{{"j":"{MARK}"}}}}"#),
+            format!(r#"{{"stringData":{{"j":"{MARKER}"}}}}"#),
             true,
         ),
         (
             Method::PATCH,
             one.clone(),
             "application/merge-patch+json",
-            format!(r#"{{"data":{{"j":"{MARK}"}}}}"#),
+            format!(r#"{{"data":{{"j":"{MARKER}"}}}}"#),
             false,
         ),
         (
             Method::PATCH,
             one.clone(),
             "application/strategic-merge-patch+json",
-            format!(r#"{{"data":{{"j":["{MARK}"]}}}}"#),
+            format!(r#"{{"data":{{"j":["{MARKER}"]}}}}"#),
             false,
         ),
         (
             Method::PATCH,
             one.clone(),
             "application/json-patch+json",
-            format!(r#"[{{"op":"test","path":"/data/k","value":"{MARK}"}}]"#),
+            format!(r#"[{{"op":"test","path":"/data/k","value":"{MARKER}"}}]"#),
             false,
         ),
         (
@@ -89,7 +95,7 @@ fn deeds() -> Vec<(Method, String, &'static str, String, bool)> {
             "application/apply-patch+yaml",
             format!(
                 "apiVersion: v1\nkind: Secret\ndata: {{k: {}}}\n",
-                BASE64_STANDARD.encode(format!("{MARK}!"))
+                BASE64_STANDARD.encode(format!("{MARKER}!"))
             ),
             false,
         ),
@@ -97,7 +103,7 @@ fn deeds() -> Vec<(Method, String, &'static str, String, bool)> {
             Method::PATCH,
             format!("{one}?fieldManager=m"),
             "application/apply-patch+yaml",
-            format!("apiVersion: v1\nkind: Secret\ndata: [{MARK}]\n"),
+            format!("apiVersion: v1\nkind: Secret\ndata: [{MARKER}]\n"),
             false,
         ),
         (Method::GET, one.clone(), json, String::new(), true),
@@ -106,12 +112,12 @@ fn deeds() -> Vec<(Method, String, &'static str, String, bool)> {
     ]
 }
 
-fn shows(text: &str) -> bool {
-    text.contains(MARK) || text.contains(&BASE64_STANDARD.encode(MARK))
+fn contains_secret(text: &str) -> bool {
+    text.contains(MARKER) || text.contains(&BASE64_STANDARD.encode(MARKER))
 }
 
 #[tokio::test]
-async fn nothing_of_a_secret_is_told() {
+async fn secret_data_never_appears_in_errors_events_metrics_or_logs() {
     let flags = [
         "--audit-log=-",
         "--audit-level=RequestResponse",
@@ -123,15 +129,24 @@ async fn nothing_of_a_secret_is_told() {
         .connect()
         .await
         .expect("a connection");
-    for (method, path, type_, body, well) in deeds() {
+    for (method, path, type_, body, succeeds) in secret_requests() {
         let label = format!("{method} {path} {body}");
-        let answer = admin
+        let response = admin
             .send(method, &path, type_, body.into())
             .await
             .unwrap_or_else(|error| panic!("{label}: {error}"));
-        assert_eq!(answer.code.is_success(), well, "{label}: {}", answer.text());
-        if !answer.code.is_success() {
-            assert!(!shows(&answer.text()), "{label}: {}", answer.text());
+        assert_eq!(
+            response.code.is_success(),
+            succeeds,
+            "{label}: {}",
+            response.text()
+        );
+        if !response.code.is_success() {
+            assert!(
+                !contains_secret(&response.text()),
+                "{label}: {}",
+                response.text()
+            );
         }
     }
     for path in [
@@ -139,9 +154,13 @@ async fn nothing_of_a_secret_is_told() {
         "/api/v1/events",
         "/apis/events.k8s.io/v1/events",
     ] {
-        let answer = admin.get(path).await.expect("a response");
-        assert_eq!(answer.code, StatusCode::OK);
-        assert!(!shows(&answer.text()), "{path}: {}", answer.text());
+        let response = admin.get(path).await.expect("a response");
+        assert_eq!(response.code, StatusCode::OK);
+        assert!(
+            !contains_secret(&response.text()),
+            "{path}: {}",
+            response.text()
+        );
     }
     // The audit events go to the process's log, so this check covers both.
     control_plane.process().terminate(ARRIVES).await;
@@ -150,7 +169,7 @@ async fn nothing_of_a_secret_is_told() {
         log.contains("\"stage\":\"ResponseComplete\""),
         "no audit lines"
     );
-    assert!(!shows(&log), "a secret is in the log");
+    assert!(!contains_secret(&log), "a secret is in the log");
 }
 
 #[tokio::test]
@@ -166,11 +185,11 @@ async fn the_file_has_a_line_for_each_request_and_is_rotated() {
         .await
         .expect("a connection");
     for number in 0..300 {
-        let answer = admin
+        let response = admin
             .get(&format!("{SECRETS}/n{number}"))
             .await
             .expect("a response");
-        assert_eq!(answer.code, StatusCode::NOT_FOUND);
+        assert_eq!(response.code, StatusCode::NOT_FOUND);
     }
     let backup = folder.path().join("audit.log.1");
     eventually("the file is rotated", ARRIVES, async || {
@@ -185,7 +204,7 @@ async fn the_file_has_a_line_for_each_request_and_is_rotated() {
         .terminate(Duration::from_secs(20))
         .await;
     // The remaining files hold the most recent requests, without a gap.
-    let mut asked = Vec::new();
+    let mut logged_names = Vec::new();
     for name in ["audit.log.2", "audit.log.1", "audit.log"] {
         let text = fs::read_to_string(folder.path().join(name)).expect("an audit log file");
         assert!(text.len() <= 64 << 10, "{name} has {} bytes", text.len());
@@ -193,7 +212,7 @@ async fn the_file_has_a_line_for_each_request_and_is_rotated() {
             let event: Value = serde_json::from_str(line).expect("JSON");
             assert!(!line.contains("/readyz"), "{line}");
             if event["objectRef"]["resource"] == "secrets" {
-                asked.push(
+                logged_names.push(
                     event["objectRef"]["name"]
                         .as_str()
                         .unwrap_or_default()
@@ -202,8 +221,8 @@ async fn the_file_has_a_line_for_each_request_and_is_rotated() {
             }
         }
     }
-    let expected = (300 - asked.len()..300).map(|number| format!("n{number}"));
-    assert_eq!(asked, expected.collect::<Vec<_>>());
-    assert!(asked.len() > 100, "{} lines", asked.len());
+    let expected = (300 - logged_names.len()..300).map(|number| format!("n{number}"));
+    assert_eq!(logged_names, expected.collect::<Vec<_>>());
+    assert!(logged_names.len() > 100, "{} lines", logged_names.len());
     assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), 3);
 }

@@ -14,11 +14,13 @@ use crate::e2e::JOINS;
 /// Extra time that a busy machine gets on top of each deadline.
 const SLACK: Duration = Duration::from_secs(6);
 
-async fn joined(name: &str) -> (ControlPlane, Target, Agent) {
+async fn start_with_member(name: &str) -> (ControlPlane, Target, Agent) {
     let control_plane = ControlPlane::start().await;
     let member = Target::breakable(name).await;
     let agent = Agent::join(&control_plane, &member);
-    control_plane.turns(name, "True", JOINS).await;
+    control_plane
+        .wait_for_ready_status(name, "True", JOINS)
+        .await;
     (control_plane, member, agent)
 }
 
@@ -40,7 +42,7 @@ async fn taints(control_plane: &ControlPlane, cluster: &str) -> Result<Vec<Strin
         .collect())
 }
 
-pub async fn tainted(control_plane: &ControlPlane, cluster: &str, expected: &[&str]) {
+pub async fn wait_for_taints(control_plane: &ControlPlane, cluster: &str, expected: &[&str]) {
     eventually(
         &format!("the taints of {cluster} are {expected:?}"),
         Duration::from_secs(10),
@@ -57,8 +59,8 @@ pub async fn tainted(control_plane: &ControlPlane, cluster: &str, expected: &[&s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_agent_turns_its_cluster_unknown_within_bounds_and_a_started_one_true() {
-    let (control_plane, _member, mut agent) = joined("alpha").await;
+async fn a_cluster_turns_unknown_in_time_when_its_agent_stops_and_ready_when_it_restarts() {
+    let (control_plane, _member, mut agent) = start_with_member("alpha").await;
     let timings = control_plane.timings;
     agent.kill();
     let killed = Instant::now();
@@ -73,40 +75,50 @@ async fn a_stopped_agent_turns_its_cluster_unknown_within_bounds_and_a_started_o
         },
     )
     .await;
-    let bound = timings.monitor_grace + timings.monitor_period + SLACK;
+    let deadline = timings.monitor_grace + timings.monitor_period + SLACK;
     let reason = control_plane
-        .turns("alpha", "Unknown", bound.saturating_sub(killed.elapsed()))
+        .wait_for_ready_status(
+            "alpha",
+            "Unknown",
+            deadline.saturating_sub(killed.elapsed()),
+        )
         .await;
     assert_eq!(reason, "ClusterStatusUnknown");
-    tainted(
+    wait_for_taints(
         &control_plane,
         "alpha",
         &["cluster.karmada.io/unreachable:NoSchedule"],
     )
     .await;
 
-    agent.start_again();
+    agent.restart();
     // The cluster was unreachable, not unhealthy, so the first heartbeat makes it Ready without waiting for the threshold.
-    let reason = control_plane.turns("alpha", "True", JOINS).await;
+    let reason = control_plane
+        .wait_for_ready_status("alpha", "True", JOINS)
+        .await;
     assert_eq!(reason, "ClusterReady");
-    tainted(&control_plane, "alpha", &[]).await;
+    wait_for_taints(&control_plane, "alpha", &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silence_is_told_once_and_a_restart_does_not_move_its_beginning() {
-    let (mut control_plane, _member, mut agent) = joined("alpha").await;
+async fn missed_heartbeats_record_one_event_and_a_restart_keeps_the_transition_time() {
+    let (mut control_plane, _member, mut agent) = start_with_member("alpha").await;
     let timings = control_plane.timings;
     let never = objects::cluster("never", 0);
     let endpoint = control_plane.admin_endpoint();
-    let made = endpoint.once(http::Method::POST, CLUSTERS, Some(&never));
-    assert!(made.await.unwrap().code.is_success());
+    let created = endpoint.once(http::Method::POST, CLUSTERS, Some(&never));
+    assert!(created.await.unwrap().code.is_success());
     agent.kill();
-    let bound = timings.startup_grace + timings.monitor_period + SLACK;
-    control_plane.turns("alpha", "Unknown", bound).await;
-    let reason = control_plane.turns("never", "Unknown", bound).await;
+    let deadline = timings.startup_grace + timings.monitor_period + SLACK;
+    control_plane
+        .wait_for_ready_status("alpha", "Unknown", deadline)
+        .await;
+    let reason = control_plane
+        .wait_for_ready_status("never", "Unknown", deadline)
+        .await;
     assert_eq!(reason, "ClusterStatusNeverUpdated");
 
-    let told = async |control_plane: &ControlPlane| {
+    let event_and_conditions = async |control_plane: &ControlPlane| {
         let events = "/api/v1/events?fieldSelector=involvedObject.name%3Dalpha,reason%3DClusterStatusUnknown";
         let events = control_plane.object(events).await?["items"].take();
         let mut cluster = control_plane.object(&format!("{CLUSTERS}/alpha")).await?;
@@ -116,16 +128,16 @@ async fn a_silence_is_told_once_and_a_restart_does_not_move_its_beginning() {
         }
     };
     let before = eventually("one event is recorded", SLACK, async || {
-        told(&control_plane).await
+        event_and_conditions(&control_plane).await
     })
     .await;
     control_plane.kill();
-    control_plane.start_again().await;
+    control_plane.restart().await;
     throughout(
         "the event and the conditions are unchanged",
         timings.monitor_grace * 2,
         async || {
-            let now = told(&control_plane).await?;
+            let now = event_and_conditions(&control_plane).await?;
             (now == before)
                 .then_some(())
                 .ok_or_else(|| format!("{now:?} after {before:?}"))
@@ -135,15 +147,17 @@ async fn a_silence_is_told_once_and_a_restart_does_not_move_its_beginning() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_answers_500_is_not_ready_and_one_that_does_not_answer_is_not_reachable() {
-    let (control_plane, member, _agent) = joined("alpha").await;
+async fn a_member_that_returns_500_is_not_ready_and_an_unresponsive_one_is_not_reachable() {
+    let (control_plane, member, _agent) = start_with_member("alpha").await;
     let switches = member.switches();
-    let bound =
+    let deadline =
         control_plane.timings.threshold + control_plane.timings.status_frequency * 3 + SLACK;
 
     switches.fail(&["etcd"]).unwrap();
     assert_eq!(
-        control_plane.turns("alpha", "False", bound).await,
+        control_plane
+            .wait_for_ready_status("alpha", "False", deadline)
+            .await,
         "ClusterNotReady"
     );
     let cluster = control_plane
@@ -155,7 +169,7 @@ async fn a_member_that_answers_500_is_not_ready_and_one_that_does_not_answer_is_
         conditions.contains("etcd") && conditions.contains("500"),
         "{conditions}"
     );
-    tainted(
+    wait_for_taints(
         &control_plane,
         "alpha",
         &["cluster.karmada.io/not-ready:NoSchedule"],
@@ -163,26 +177,32 @@ async fn a_member_that_answers_500_is_not_ready_and_one_that_does_not_answer_is_
     .await;
 
     switches.fail(&[]).unwrap();
-    control_plane.turns("alpha", "True", bound).await;
-    tainted(&control_plane, "alpha", &[]).await;
+    control_plane
+        .wait_for_ready_status("alpha", "True", deadline)
+        .await;
+    wait_for_taints(&control_plane, "alpha", &[]).await;
 
     for network in [Network::Hang, Network::Refuse] {
         switches.change(|state| state.network = network).unwrap();
         assert_eq!(
-            control_plane.turns("alpha", "False", bound).await,
+            control_plane
+                .wait_for_ready_status("alpha", "False", deadline)
+                .await,
             "ClusterNotReachable",
             "{network:?}"
         );
         switches
             .change(|state| state.network = Network::Open)
             .unwrap();
-        control_plane.turns("alpha", "True", bound).await;
+        control_plane
+            .wait_for_ready_status("alpha", "True", deadline)
+            .await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_short_trouble_is_not_published() {
-    let (control_plane, member, _agent) = joined("alpha").await;
+async fn a_failure_shorter_than_the_threshold_leaves_the_cluster_ready() {
+    let (control_plane, member, _agent) = start_with_member("alpha").await;
     let timings = control_plane.timings;
     member.switches().fail(&["informer-sync"]).unwrap();
     eventually(
@@ -215,7 +235,7 @@ async fn a_short_trouble_is_not_published() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_of_the_control_plane_turns_nothing_unknown() {
-    let (mut control_plane, _member, agent) = joined("alpha").await;
+    let (mut control_plane, _member, agent) = start_with_member("alpha").await;
     let revision = |object: &serde_json::Value| {
         object["metadata"]["resourceVersion"]
             .as_str()
@@ -225,7 +245,7 @@ async fn a_restart_of_the_control_plane_turns_nothing_unknown() {
     for _ in 0..2 {
         let before = control_plane.object(path).await.unwrap();
         control_plane.kill();
-        control_plane.start_again().await;
+        control_plane.restart().await;
         let span = control_plane.timings.monitor_grace * 2;
         throughout("Ready stays True", span, async || {
             match control_plane.readiness("alpha").await? {
@@ -234,7 +254,7 @@ async fn a_restart_of_the_control_plane_turns_nothing_unknown() {
             }
         })
         .await;
-        agent.answers(200, JOINS).await;
+        agent.wait_for_readyz(200, JOINS).await;
         let after = control_plane.object(path).await.unwrap();
         assert!(revision(&after) >= revision(&before), "{before} {after}");
         assert_eq!(after["metadata"]["uid"], before["metadata"]["uid"]);
@@ -242,34 +262,34 @@ async fn a_restart_of_the_control_plane_turns_nothing_unknown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_that_loses_the_control_plane_says_so() {
-    let (mut control_plane, _member, agent) = joined("alpha").await;
-    agent.answers(200, JOINS).await;
+async fn an_agent_that_loses_the_control_plane_fails_its_readiness_check() {
+    let (mut control_plane, _member, agent) = start_with_member("alpha").await;
+    agent.wait_for_readyz(200, JOINS).await;
     control_plane.kill();
-    agent.answers(503, JOINS).await;
+    agent.wait_for_readyz(503, JOINS).await;
     let (_, why) = agent.health("/readyz?verbose").await.unwrap();
     assert!(
         why.contains("control plane") || why.contains("control-plane"),
         "{why}"
     );
     assert_eq!(agent.health("/healthz").await.unwrap().0, 200);
-    control_plane.start_again().await;
-    agent.answers(200, JOINS).await;
+    control_plane.restart().await;
+    agent.wait_for_readyz(200, JOINS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_paused_control_plane_charges_its_pause_to_nobody() {
-    let (mut control_plane, _member, _agent) = joined("alpha").await;
+async fn a_pause_of_the_control_plane_does_not_count_as_missed_heartbeats() {
+    let (mut control_plane, _member, _agent) = start_with_member("alpha").await;
     let grace = control_plane.timings.monitor_grace;
     control_plane.process().signal("STOP");
-    let mut deaf = control_plane.anonymous();
-    deaf.deadline = Duration::from_millis(500);
+    let mut impatient = control_plane.anonymous();
+    impatient.deadline = Duration::from_millis(500);
     throughout(
         "the paused process does not respond",
         grace * 2,
-        async || match deaf.once(http::Method::GET, "/healthz", None).await {
+        async || match impatient.once(http::Method::GET, "/healthz", None).await {
             Err(_) => Ok(()),
-            Ok(answer) => Err(format!("it responded with {}", answer.code)),
+            Ok(response) => Err(format!("it responded with {}", response.code)),
         },
     )
     .await;

@@ -60,8 +60,8 @@ async fn status_fields_that_the_server_sets_are_not_owned_by_the_writer() {
         ("binder", json!({"phase": "Available"})),
     ] {
         let path = format!("{VOLUMES}/v/status?fieldManager={manager}");
-        let answer = admin.patch(&path, &json!({"status": status})).await;
-        assert_eq!(answer.unwrap().code, 200);
+        let response = admin.patch(&path, &json!({"status": status})).await;
+        assert_eq!(response.unwrap().code, 200);
     }
     let volume = control_plane.object(&format!("{VOLUMES}/v")).await.unwrap();
     assert_ne!(volume["status"]["lastPhaseTransitionTime"], LONG_AGO);
@@ -101,7 +101,7 @@ async fn replay(arguments: &[&str]) -> usize {
         .arg("--server")
         .arg(format!("https://{}", control_plane.address))
         .arg("--cacert")
-        .arg(file("ca.crt", &control_plane.authority()))
+        .arg(file("ca.crt", &control_plane.ca_pem()))
         .arg("--cert")
         .arg(file("admin.crt", &admin.certificate))
         .arg("--key")

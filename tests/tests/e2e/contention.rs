@@ -1,7 +1,7 @@
 //! Scheduling among other workloads: priority when capacity is short, overflow, and workload affinity.
 
 use evenkeel_tests::{
-    harness::{Agent, ControlPlane, Limits, Target, Witness, eventually},
+    harness::{Agent, ControlPlane, InvariantChecker, Limits, Target, eventually},
     member::population::Population,
 };
 use http::Method;
@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 
 use crate::e2e::{
     ARRIVES, JOINS,
-    placement::{placed, policies, policy},
+    placement::{policies_path, policy, wait_for_placement},
     propagation::{create, deployment, deployments_path},
 };
 
 /// Starts a member with one node of 1.9 CPUs, which fits one replica. It is always simulated, because a test cannot control
 /// the capacity of a real cluster.
-async fn narrow(name: &str) -> Target {
+async fn small_member(name: &str) -> Target {
     let population = Population {
         nodes: 1,
         regions: vec!["eu-west-1".into()],
@@ -25,50 +25,53 @@ async fn narrow(name: &str) -> Target {
     Target::populated(name, population).await
 }
 
-struct Yard {
+struct Fixture {
     // Agents are dropped first, or they would recreate the objects that their members clean up.
     _agents: Vec<Agent>,
     control_plane: ControlPlane,
     namespace: String,
     _members: Vec<Target>,
     /// Watches the workloads in all members for the whole test.
-    witness: Witness,
+    invariants: InvariantChecker,
 }
 
 /// Returns the limits that each workload must stay within.
 fn limits() -> Limits {
-    Limits::most(3)
+    Limits::at_most(3)
 }
 
-impl Yard {
-    async fn open(members: Vec<Target>) -> Self {
+impl Fixture {
+    async fn start(members: Vec<Target>) -> Self {
         let control_plane = ControlPlane::start().await;
         let join = |member| Agent::join(&control_plane, member);
         let agents = members.iter().map(join).collect();
         for member in &members {
-            control_plane.reported(&member.name, JOINS).await;
+            control_plane
+                .wait_for_full_status(&member.name, JOINS)
+                .await;
         }
         let namespace = members[0].namespace.clone();
         let body =
             json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
         create(&control_plane, "/api/v1/namespaces", &body).await;
-        let witness = Witness::over(&control_plane, &members, &namespace, limits());
+        let invariants =
+            InvariantChecker::for_namespace(&control_plane, &members, &namespace, limits());
         Self {
             control_plane,
             namespace,
             _members: members,
             _agents: agents,
-            witness,
+            invariants,
         }
     }
 
     /// Calls `create_workload` with one replica, which fills a small member.
-    async fn place(&self, name: &str, labels: &Value, placement: &Value, more: &Value) {
-        self.place_many(name, 1, labels, placement, more).await;
+    async fn create_single(&self, name: &str, labels: &Value, placement: &Value, more: &Value) {
+        self.create_workload(name, 1, labels, placement, more).await;
     }
 
     /// Creates a PropagationPolicy and its Deployment. `more` holds further fields of the policy's spec.
-    async fn place_many(
+    async fn create_workload(
         &self,
         name: &str,
         replicas: u32,
@@ -80,7 +83,12 @@ impl Yard {
         for (field, value) in more.as_object().into_iter().flatten() {
             policy["spec"][field] = value.clone();
         }
-        create(&self.control_plane, &policies(&self.namespace), &policy).await;
+        create(
+            &self.control_plane,
+            &policies_path(&self.namespace),
+            &policy,
+        )
+        .await;
         let mut workload = deployment(&self.namespace, name, replicas);
         for (key, value) in labels.as_object().into_iter().flatten() {
             workload["metadata"]["labels"][key] = value.clone();
@@ -120,27 +128,33 @@ impl Yard {
     }
 }
 
-fn together() -> Value {
+fn aggregated() -> Value {
     json!({"replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Aggregated"}})
 }
 
 /// Capacity reports lag behind scheduling (Karmada issues 4708 and 1385), which must not overcommit a cluster.
 #[tokio::test(flavor = "multi_thread")]
-async fn room_is_given_once_and_first_to_the_highest_priority() {
-    let yard = Yard::open(vec![narrow("alpha").await, narrow("beta").await]).await;
+async fn capacity_is_not_overcommitted_and_goes_to_the_highest_priority_first() {
+    let fixture = Fixture::start(vec![
+        small_member("alpha").await,
+        small_member("beta").await,
+    ])
+    .await;
     let class = json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
         "metadata": {"name": "gold"}, "value": 1000});
     let classes = "/apis/scheduling.k8s.io/v1/priorityclasses";
-    create(&yard.control_plane, classes, &class).await;
+    create(&fixture.control_plane, classes, &class).await;
     let nothing = json!({});
     for name in ["one", "two", "three"] {
-        yard.place(name, &nothing, &together(), &nothing).await;
+        fixture
+            .create_single(name, &nothing, &aggregated(), &nothing)
+            .await;
     }
     let gold = json!({"schedulePriority": {"priorityClassSource": "KubePriorityClass", "priorityClassName": "gold"}});
     let placed = eventually("two of three are scheduled", ARRIVES, async || {
         let mut clusters = Vec::new();
         for name in ["one", "two", "three"] {
-            clusters.push((name, yard.clusters(name).await?));
+            clusters.push((name, fixture.clusters(name).await?));
         }
         clusters.sort_by(|a, b| a.1.cmp(&b.1));
         let found: Vec<_> = clusters
@@ -155,95 +169,121 @@ async fn room_is_given_once_and_first_to_the_highest_priority() {
         }
     })
     .await;
-    yard.place("golden", &nothing, &together(), &gold).await;
+    fixture
+        .create_single("golden", &nothing, &aggregated(), &gold)
+        .await;
     eventually("golden is unschedulable", ARRIVES, async || {
-        match yard.clusters("golden").await? {
+        match fixture.clusters("golden").await? {
             None => Ok(()),
             some => Err(format!("{some:?}")),
         }
     })
     .await;
-    let binding = yard.binding("golden").await.unwrap();
+    let binding = fixture.binding("golden").await.unwrap();
     assert_eq!(binding["spec"]["schedulePriority"]["priority"], 1000);
 
-    let (waits, leaves) = (placed[0].0, placed[1].0);
-    let path = format!("{}/{leaves}", deployments_path(&yard.namespace));
-    yard.witness.allow(limits().ending());
-    let endpoint = yard.control_plane.admin_endpoint();
-    let answer = endpoint.once(Method::DELETE, &path, None).await.unwrap();
-    assert!(answer.code.is_success(), "{}", answer.text());
+    let (pending, deleted) = (placed[0].0, placed[1].0);
+    let path = format!("{}/{deleted}", deployments_path(&fixture.namespace));
+    fixture.invariants.allow(limits().allow_deletion());
+    let endpoint = fixture.control_plane.admin_endpoint();
+    let response = endpoint.once(Method::DELETE, &path, None).await.unwrap();
+    assert!(response.code.is_success(), "{}", response.text());
     eventually(
         "golden gets the freed capacity",
         ARRIVES,
-        async || match yard.clusters("golden").await? {
+        async || match fixture.clusters("golden").await? {
             Some(clusters) if clusters == ["alpha"] => Ok(()),
             other => Err(format!("{other:?}")),
         },
     )
     .await;
-    assert_eq!(yard.clusters(waits).await, Ok(None));
-    yard.witness.agrees().await;
+    assert_eq!(fixture.clusters(pending).await, Ok(None));
+    fixture.invariants.assert_holds().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_does_not_fit_overflows_to_the_next_choice() {
-    let yard = Yard::open(vec![narrow("alpha").await, narrow("beta").await]).await;
-    let mut placement = together();
+async fn replicas_that_do_not_fit_go_to_the_overflow_affinity() {
+    let fixture = Fixture::start(vec![
+        small_member("alpha").await,
+        small_member("beta").await,
+    ])
+    .await;
+    let mut placement = aggregated();
     placement["clusterAffinities"] = json!([{"affinityName": "own", "clusterNames": ["beta"],
         "overflowAffinities": [{"affinityName": "rented", "clusterNames": ["alpha"]}]}]);
     let nothing = json!({});
-    yard.place_many("web", 2, &nothing, &placement, &nothing)
+    fixture
+        .create_workload("web", 2, &nothing, &placement, &nothing)
         .await;
     let expected = [("alpha", 1), ("beta", 1)];
-    placed(&yard.control_plane, &yard.namespace, "web", &expected).await;
-    yard.witness.agrees().await;
+    wait_for_placement(&fixture.control_plane, &fixture.namespace, "web", &expected).await;
+    fixture.invariants.assert_holds().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn workloads_are_near_those_of_their_group_or_apart_from_them() {
+async fn workload_affinity_colocates_a_group_and_anti_affinity_separates_it() {
     let alpha = Target::start("alpha").await;
-    let yard = Yard::open(vec![alpha, narrow("beta").await, narrow("gamma").await]).await;
+    let fixture = Fixture::start(vec![
+        alpha,
+        small_member("beta").await,
+        small_member("gamma").await,
+    ])
+    .await;
     let (nothing, of) = (json!({}), |group: &str| json!({ "group": group }));
     let near = |names: &[&str]| {
         json!({"clusterAffinity": {"clusterNames": names},
             "workloadAffinity": {"affinity": {"groupByLabelKey": "group"}}})
     };
-    yard.place("cache", &of("shop"), &near(&["beta"]), &nothing)
+    fixture
+        .create_single("cache", &of("shop"), &near(&["beta"]), &nothing)
         .await;
-    placed(
-        &yard.control_plane,
-        &yard.namespace,
+    wait_for_placement(
+        &fixture.control_plane,
+        &fixture.namespace,
         "cache",
         &[("beta", 1)],
     )
     .await;
     let all = ["alpha", "beta", "gamma"];
-    yard.place("front", &of("shop"), &near(&all), &nothing)
+    fixture
+        .create_single("front", &of("shop"), &near(&all), &nothing)
         .await;
-    placed(
-        &yard.control_plane,
-        &yard.namespace,
+    wait_for_placement(
+        &fixture.control_plane,
+        &fixture.namespace,
         "front",
         &[("beta", 1)],
     )
     .await;
     // The label defines the group, not the policy.
-    yard.place("other", &of("desk"), &near(&all), &nothing)
+    fixture
+        .create_single("other", &of("desk"), &near(&all), &nothing)
         .await;
     let everywhere = all.map(|name| (name, 1));
-    placed(&yard.control_plane, &yard.namespace, "other", &everywhere).await;
+    wait_for_placement(
+        &fixture.control_plane,
+        &fixture.namespace,
+        "other",
+        &everywhere,
+    )
+    .await;
 
     let apart = json!({"workloadAffinity": {"antiAffinity": {"groupByLabelKey": "group"}},
         "spreadConstraints": [{"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1}]});
     let mut taken = Vec::new();
     for name in ["first", "second", "third"] {
-        yard.place(name, &of("replica"), &apart, &nothing).await;
+        fixture
+            .create_single(name, &of("replica"), &apart, &nothing)
+            .await;
         let clusters = eventually("it is scheduled", ARRIVES, async || {
-            yard.clusters(name).await?.ok_or("unschedulable".to_owned())
+            fixture
+                .clusters(name)
+                .await?
+                .ok_or("unschedulable".to_owned())
         });
         taken.extend(clusters.await);
     }
     taken.sort_unstable();
     assert_eq!(taken, all, "each has a cluster of its own");
-    yard.witness.agrees().await;
+    fixture.invariants.assert_holds().await;
 }

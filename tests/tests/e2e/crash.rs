@@ -44,16 +44,16 @@ async fn write(endpoint: Endpoint, name: String, acknowledged: Acknowledged) {
         // Each object is written eight times, so the load mixes creates and updates.
         let name = format!("{name}-{}", number / 8);
         let body = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"number": number.to_string()}});
-        let answer = if number % 8 == 0 {
+        let response = if number % 8 == 0 {
             connection.post(CONFIG_MAPS, &body).await
         } else {
             connection
                 .put(&format!("{CONFIG_MAPS}/{name}"), &body)
                 .await
         };
-        let Ok(answer) = answer else { return };
-        assert!(answer.code.is_success(), "{name}: {}", answer.text());
-        let Ok(object) = answer.json() else { return };
+        let Ok(response) = response else { return };
+        assert!(response.code.is_success(), "{name}: {}", response.text());
+        let Ok(object) = response.json() else { return };
         acknowledged
             .lock()
             .insert(name, (number, revision(&object)));
@@ -62,45 +62,45 @@ async fn write(endpoint: Endpoint, name: String, acknowledged: Acknowledged) {
 
 /// The cache of a client that lists once and then resumes its watch after every restart.
 #[derive(Default)]
-struct Follower {
+struct Informer {
     objects: BTreeMap<String, u64>,
-    at: Option<u64>,
+    resume_version: Option<u64>,
     lists: usize,
-    wrong: Option<String>,
+    violation: Option<String>,
 }
 
-impl Follower {
-    fn take(&mut self, event: &Value) {
+impl Informer {
+    fn apply_event(&mut self, event: &Value) {
         let version = revision(&event["object"]);
         let name = event["object"]["metadata"]["name"]
             .as_str()
             .unwrap_or_default()
             .to_owned();
         match event["type"].as_str() {
-            Some("ERROR") => self.at = None,
-            Some("BOOKMARK") => self.at = self.at.max(Some(version)),
+            Some("ERROR") => self.resume_version = None,
+            Some("BOOKMARK") => self.resume_version = self.resume_version.max(Some(version)),
             Some(type_) => {
-                if self.at.is_some_and(|at| version <= at) {
-                    self.wrong = Some(format!(
+                if self.resume_version.is_some_and(|at| version <= at) {
+                    self.violation = Some(format!(
                         "{type_} of {name} at {version} behind {:?}",
-                        self.at
+                        self.resume_version
                     ));
                 }
-                self.at = Some(version);
+                self.resume_version = Some(version);
                 if type_ == "DELETED" {
                     self.objects.remove(&name);
                 } else {
                     self.objects.insert(name, version);
                 }
             }
-            None => self.wrong = Some(format!("not an event: {event}")),
+            None => self.violation = Some(format!("not an event: {event}")),
         }
     }
 }
 
-async fn follow(endpoint: Endpoint, follower: Arc<Mutex<Follower>>, stop: CancellationToken) {
+async fn run_informer(endpoint: Endpoint, informer: Arc<Mutex<Informer>>, stop: CancellationToken) {
     while !stop.is_cancelled() {
-        let session = session(&endpoint, &follower);
+        let session = list_and_watch(&endpoint, &informer);
         tokio::select! {
             () = stop.cancelled() => {}
             // The connection broke. The next one resumes from the last resourceVersion.
@@ -109,19 +109,19 @@ async fn follow(endpoint: Endpoint, follower: Arc<Mutex<Follower>>, stop: Cancel
     }
 }
 
-async fn session(
+async fn list_and_watch(
     endpoint: &Endpoint,
-    follower: &Mutex<Follower>,
+    informer: &Mutex<Informer>,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let mut connection = endpoint.connect().await?;
-    let at = follower.lock().at;
+    let at = informer.lock().resume_version;
     let at = if let Some(at) = at {
         at
     } else {
         let list = connection.get(CONFIG_MAPS).await?.json()?;
-        let mut follower = follower.lock();
+        let mut informer = informer.lock();
         let items = list["items"].as_array().into_iter().flatten();
-        follower.objects = items
+        informer.objects = items
             .map(|item| {
                 (
                     item["metadata"]["name"]
@@ -132,8 +132,8 @@ async fn session(
                 )
             })
             .collect();
-        follower.at = Some(revision(&list));
-        follower.lists += 1;
+        informer.resume_version = Some(revision(&list));
+        informer.lists += 1;
         revision(&list)
     };
     let path = format!("{CONFIG_MAPS}?watch=true&allowWatchBookmarks=true&resourceVersion={at}");
@@ -141,7 +141,7 @@ async fn session(
         .open(Method::GET, &path, "", Bytes::new())
         .await?;
     if response.status() == http::StatusCode::GONE {
-        follower.lock().at = None;
+        informer.lock().resume_version = None;
         return Ok(());
     }
     let mut body = response.into_body();
@@ -153,7 +153,7 @@ async fn session(
         pending.extend_from_slice(&data);
         while let Some(end) = pending.iter().position(|byte| *byte == b'\n') {
             let line = pending.drain(..=end).collect::<Vec<_>>();
-            follower.lock().take(&serde_json::from_slice(&line)?);
+            informer.lock().apply_event(&serde_json::from_slice(&line)?);
         }
     }
     Ok(())
@@ -164,9 +164,13 @@ async fn what_was_acknowledged_survives_every_kill() {
     let mut control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
     let endpoint = control_plane.admin_endpoint();
     let acknowledged = Acknowledged::default();
-    let follower = Arc::new(Mutex::new(Follower::default()));
+    let informer = Arc::new(Mutex::new(Informer::default()));
     let stop = CancellationToken::new();
-    let following = tokio::spawn(follow(endpoint.clone(), follower.clone(), stop.clone()));
+    let informer_task = tokio::spawn(run_informer(
+        endpoint.clone(),
+        informer.clone(),
+        stop.clone(),
+    ));
     let mut highest = 0;
     for round in 0..rounds() {
         let before = acknowledged.lock().len();
@@ -199,10 +203,10 @@ async fn what_was_acknowledged_survives_every_kill() {
         for writer in writers {
             writer.await.unwrap();
         }
-        control_plane.start_again().await;
+        control_plane.restart().await;
 
         let list = control_plane.object(CONFIG_MAPS).await.unwrap();
-        let there = list["items"]
+        let stored = list["items"]
             .as_array()
             .unwrap()
             .iter()
@@ -214,7 +218,7 @@ async fn what_was_acknowledged_survives_every_kill() {
             })
             .collect::<BTreeMap<_, _>>();
         for (name, (number, version)) in acknowledged.lock().iter() {
-            let object = there
+            let object = stored
                 .get(name)
                 .unwrap_or_else(|| panic!("round {round}: {name} is lost"));
             let found = object["data"]["number"]
@@ -246,7 +250,7 @@ async fn what_was_acknowledged_survives_every_kill() {
         );
         highest = now;
 
-        let expected = there
+        let expected = stored
             .iter()
             .map(|(name, object)| (name.clone(), revision(object)))
             .collect::<BTreeMap<_, _>>();
@@ -254,13 +258,13 @@ async fn what_was_acknowledged_survives_every_kill() {
             "the watch has caught up",
             Duration::from_secs(20),
             async || {
-                let follower = follower.lock();
-                if let Some(wrong) = &follower.wrong {
-                    panic!("round {round}: {wrong}");
+                let informer = informer.lock();
+                if let Some(violation) = &informer.violation {
+                    panic!("round {round}: {violation}");
                 }
                 // The server's controllers may have written newer versions in the meantime.
                 let missing = expected.iter().find(|(name, version)| {
-                    follower
+                    informer
                         .objects
                         .get(*name)
                         .is_none_or(|seen| seen < version)
@@ -271,22 +275,22 @@ async fn what_was_acknowledged_survives_every_kill() {
         .await;
     }
     stop.cancel();
-    following.await.unwrap();
-    assert_eq!(follower.lock().lists, 1, "a watch could not resume");
+    informer_task.await.unwrap();
+    assert_eq!(informer.lock().lists, 1, "a watch could not resume");
     let log = control_plane.process().log();
     assert!(!log.contains("panicked"), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_clean_stop_is_quick_and_loses_nothing() {
+async fn a_graceful_shutdown_is_quick_and_loses_nothing() {
     let mut control_plane = ControlPlane::start().await;
     let endpoint = control_plane.admin_endpoint();
     let body = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "last"}});
-    let answer = endpoint
+    let response = endpoint
         .once(Method::POST, CONFIG_MAPS, Some(&body))
         .await
         .unwrap();
-    assert!(answer.code.is_success(), "{}", answer.text());
+    assert!(response.code.is_success(), "{}", response.text());
     // An open watch must not delay the shutdown.
     let mut watching = endpoint.connect().await.unwrap();
     let watch = watching
@@ -304,7 +308,7 @@ async fn a_clean_stop_is_quick_and_loses_nothing() {
         .await;
     assert!(status.success(), "{status}");
     drop(watch);
-    control_plane.start_again().await;
+    control_plane.restart().await;
     control_plane
         .object(&format!("{CONFIG_MAPS}/last"))
         .await
@@ -313,43 +317,45 @@ async fn a_clean_stop_is_quick_and_loses_nothing() {
 
 /// A commit that fails on a full disk must not block later writes until the process is restarted.
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_go_on_once_a_full_disk_has_room_again() {
+async fn writes_resume_once_a_full_disk_has_free_space() {
     Disk::require_mount();
     let mut control_plane = ControlPlane::start().await;
     control_plane
         .process()
         .terminate(Duration::from_secs(15))
         .await;
-    let disk = Disk::over(&control_plane.data_dir());
-    control_plane.start_again().await;
+    let disk = Disk::mount_over(&control_plane.data_dir());
+    control_plane.restart().await;
     let endpoint = control_plane.admin_endpoint();
     let write = async |name: &str| {
         let text = "x".repeat(500_000);
         let body = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"text": text}});
-        let answer = endpoint.once(Method::POST, CONFIG_MAPS, Some(&body)).await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        let code = answer.code;
-        code.is_success().then_some(()).ok_or_else(|| answer.text())
+        let response = endpoint.once(Method::POST, CONFIG_MAPS, Some(&body)).await;
+        let response = response.map_err(|error| error.to_string())?;
+        let code = response.code;
+        code.is_success()
+            .then_some(())
+            .ok_or_else(|| response.text())
     };
     let mut acknowledged = Vec::new();
     for round in 0..2 {
         disk.fill();
-        let mut refused = None;
+        let mut rejection = None;
         for number in 0..100 {
             let name = format!("r{round}-{number}");
             match write(&name).await {
                 Ok(()) => acknowledged.push(name),
                 Err(why) => {
-                    refused = Some(why);
+                    rejection = Some(why);
                     break;
                 }
             }
         }
-        let refused = refused.expect("a write fails on the full disk");
-        assert!(refused.contains("No space left"), "{refused}");
+        let rejection = rejection.expect("a write fails on the full disk");
+        assert!(rejection.contains("No space left"), "{rejection}");
         // Reads still work.
         control_plane.object(CONFIG_MAPS).await.unwrap();
-        disk.relieve();
+        disk.restore_capacity();
         let name = format!("r{round}-after");
         eventually("writes succeed", Duration::from_secs(30), async || {
             write(&name).await
@@ -358,10 +364,10 @@ async fn writes_go_on_once_a_full_disk_has_room_again() {
         acknowledged.push(name);
         control_plane.ready().await;
     }
-    assert!(control_plane.process().ended().is_none());
+    assert!(control_plane.process().exit_status().is_none());
 
     control_plane.kill();
-    control_plane.start_again().await;
+    control_plane.restart().await;
     for name in &acknowledged {
         let path = format!("{CONFIG_MAPS}/{name}");
         control_plane.object(&path).await.unwrap();

@@ -2,7 +2,7 @@
 
 use evenkeel_tests::harness::{ControlPlane, Timings};
 
-const DEFINITION: &str = r"
+const CRD: &str = r"
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: crons.example.org}
@@ -43,10 +43,10 @@ fn cron(spec: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_defines_a_kind_and_uses_it_like_any_other() {
+async fn a_custom_resource_works_like_a_built_in_one() {
     let control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
     let kubectl = control_plane.kubectl();
-    kubectl.ok_with(&["apply", "-f", "-"], DEFINITION).await;
+    kubectl.ok_with(&["apply", "-f", "-"], CRD).await;
     let wait = [
         "wait",
         "--for=condition=Established",
@@ -57,14 +57,14 @@ async fn a_user_defines_a_kind_and_uses_it_like_any_other() {
 
     let explained = kubectl.ok(&["explain", "crons.spec.cronSpec"]).await;
     assert!(explained.contains("When it runs."), "{explained}");
-    let sound = cron("{cronSpec: '* * * * *'}");
-    kubectl.ok_with(&["apply", "-f", "-"], &sound).await;
+    let valid = cron("{cronSpec: '* * * * *'}");
+    kubectl.ok_with(&["apply", "-f", "-"], &valid).await;
     let table = kubectl.ok(&["get", "cr", "c", "--no-headers"]).await;
     let cells = table.split_whitespace().collect::<Vec<_>>();
     assert_eq!(cells[..7], ["c", "*", "*", "*", "*", "*", "1"], "{table}");
 
     // An invalid object is rejected, and the error names the field or the rule.
-    for (spec, want) in [
+    for (spec, expected) in [
         (
             "{cronSpec: x, replica: 2}",
             "unknown field \"spec.replica\"",
@@ -77,7 +77,11 @@ async fn a_user_defines_a_kind_and_uses_it_like_any_other() {
     ] {
         let command = kubectl.run_with(&["apply", "-f", "-"], &cron(spec)).await;
         assert_ne!(command.code, Some(0), "{spec}");
-        assert!(command.stderr.contains(want), "{spec}: {}", command.stderr);
+        assert!(
+            command.stderr.contains(expected),
+            "{spec}: {}",
+            command.stderr
+        );
     }
     let changed = cron("{cronSpec: '@daily'}");
     let shown = kubectl.run_with(&["diff", "-f", "-"], &changed).await;
@@ -102,10 +106,10 @@ async fn a_user_defines_a_kind_and_uses_it_like_any_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kinds_of_kubernetes_and_of_the_fleet_explain_themselves() {
+async fn kubectl_explains_kubernetes_and_karmada_kinds() {
     let control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
     let kubectl = control_plane.kubectl();
-    for (path, want) in [
+    for (path, expected) in [
         ("deployment.spec.replicas", "Number of desired pods"),
         ("cronjob.spec.schedule", "The schedule in Cron format"),
         ("crd.spec.names.kind", "kind"),
@@ -114,14 +118,14 @@ async fn kinds_of_kubernetes_and_of_the_fleet_explain_themselves() {
         ("work.spec.workload", "manifests"),
     ] {
         let explained = kubectl.ok(&["explain", path]).await;
-        assert!(explained.contains(want), "{path}: {explained}");
+        assert!(explained.contains(expected), "{path}: {explained}");
     }
     let deployment = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: d}\nspec: {replica: 1, \
         selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}}\n";
-    let refused = kubectl.run_with(&["apply", "-f", "-"], deployment).await;
+    let rejected = kubectl.run_with(&["apply", "-f", "-"], deployment).await;
     assert!(
-        refused.stderr.contains("unknown field \"spec.replica\""),
+        rejected.stderr.contains("unknown field \"spec.replica\""),
         "{}",
-        refused.stderr
+        rejected.stderr
     );
 }

@@ -9,24 +9,24 @@ use serde_json::Value;
 use tokio::process::Command;
 
 /// The timeout of the script, which starts three etcd members and three replicas on a possibly busy machine.
-const SCRIPT: Duration = Duration::from_mins(4);
+const SCRIPT_TIMEOUT: Duration = Duration::from_mins(4);
 
-fn file(name: &str) -> PathBuf {
+fn deploy_file(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
         .join("../deploy")
         .join(name)
 }
 
-fn texts(value: &Value) -> Vec<&str> {
+fn strings(value: &Value) -> Vec<&str> {
     let values = value.as_array().into_iter().flatten();
     values.filter_map(Value::as_str).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_manifests_of_the_control_plane_hold_together() {
+async fn the_control_plane_manifests_are_consistent() {
     let control_plane = ControlPlane::start_with(Timings::SHORT, &[]).await;
     let kubectl = control_plane.kubectl();
-    let manifests = file("control-plane.yaml").display().to_string();
+    let manifests = deploy_file("control-plane.yaml").display().to_string();
     kubectl
         .ok(&["apply", "--validate=strict", "-f", &manifests])
         .await;
@@ -61,7 +61,7 @@ async fn the_manifests_of_the_control_plane_hold_together() {
 
     // The binary accepts the container's arguments, binds the container's port, and serves the probes' paths.
     let container = &template["spec"]["containers"][0];
-    let arguments = texts(&container["args"]);
+    let arguments = strings(&container["args"]);
     let cli = Cli::try_parse_from(["evenkeel-control-plane"].iter().chain(&arguments));
     let flags = cli.unwrap_or_else(|error| panic!("{error}")).serve;
     let port = flags.bind.map(|address| address.port());
@@ -79,11 +79,11 @@ async fn the_manifests_of_the_control_plane_hold_together() {
         let path = container[probe]["httpGet"]["path"]
             .as_str()
             .expect("a path");
-        let answer = control_plane
+        let response = control_plane
             .anonymous()
             .once(http::Method::GET, path, None)
             .await;
-        assert_eq!(answer.expect("a response").text(), "ok", "{probe}");
+        assert_eq!(response.expect("a response").text(), "ok", "{probe}");
     }
     // The etcd certificates are read at startup from the Secret's mount path.
     let missing = Settings::resolve(flags)
@@ -96,7 +96,7 @@ async fn the_manifests_of_the_control_plane_hold_together() {
     assert_eq!(template["spec"]["securityContext"]["runAsNonRoot"], true);
     assert_eq!(container["securityContext"]["readOnlyRootFilesystem"], true);
     assert_eq!(
-        texts(&container["securityContext"]["capabilities"]["drop"]),
+        strings(&container["securityContext"]["capabilities"]["drop"]),
         ["ALL"]
     );
     let text = std::fs::read_to_string(&manifests).expect("the manifests");
@@ -104,21 +104,17 @@ async fn the_manifests_of_the_control_plane_hold_together() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_replicas_on_one_machine_go_on_without_the_one_that_leads() {
-    let is_etcd_there = std::process::Command::new("etcd").arg("--version").output();
-    if is_etcd_there.is_err() {
-        eprintln!("!!! no etcd here: deploy/replicas.sh is NOT TESTED");
-        return;
-    }
+async fn three_replicas_on_one_machine_survive_the_loss_of_the_leader() {
+    evenkeel_tests::harness::skip::require_program("etcd");
     let programs = program("evenkeel-control-plane");
-    let mut command = Command::new(file("replicas.sh"));
+    let mut command = Command::new(deploy_file("replicas.sh"));
     command
         .arg("--once")
         .arg("--bin-dir")
         .arg(programs.parent().expect("a folder"))
         .stdin(Stdio::null())
         .kill_on_drop(true);
-    let output = tokio::time::timeout(SCRIPT, command.output()).await;
+    let output = tokio::time::timeout(SCRIPT_TIMEOUT, command.output()).await;
     let output = output.expect("no timeout").expect("it starts");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     assert!(

@@ -2,7 +2,7 @@
 
 use evenkeel_tests::{
     fleet::objects::CLUSTERS,
-    harness::{Agent, ControlPlane, Limits, Target, Witness, eventually},
+    harness::{Agent, ControlPlane, InvariantChecker, Limits, Target, eventually},
     watch::Watch,
 };
 use serde_json::{Value, json};
@@ -13,29 +13,33 @@ use crate::e2e::{
 };
 
 /// Waits for the first watch event whose object satisfies `predicate`, and returns it.
-pub async fn hears(watch: &mut Watch, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
-    let heard = async {
+pub async fn wait_for_watch_event(
+    watch: &mut Watch,
+    what: &str,
+    predicate: impl Fn(&Value) -> bool,
+) -> Value {
+    let matching = async {
         loop {
             let event = watch.next().await.unwrap().expect("the watch stays open");
-            if holds(&event["object"]) {
+            if predicate(&event["object"]) {
                 return event;
             }
         }
     };
-    let heard = tokio::time::timeout(ARRIVES, heard).await;
-    heard.unwrap_or_else(|_| panic!("no watch event shows that {what}"))
+    let matching = tokio::time::timeout(ARRIVES, matching).await;
+    matching.unwrap_or_else(|_| panic!("no watch event shows that {what}"))
 }
 
-struct Shop {
+struct Fixture {
     control_plane: ControlPlane,
     namespace: String,
     _agents: Vec<Agent>,
     _members: Vec<Target>,
-    witness: Witness,
+    invariants: InvariantChecker,
 }
 
 /// Starts three members in two regions, and spreads a Deployment over the members of one region.
-async fn shop() -> Shop {
+async fn start_fixture() -> Fixture {
     let control_plane = ControlPlane::start().await;
     let members = vec![
         Target::start("alpha").await,
@@ -48,12 +52,15 @@ async fn shop() -> Shop {
     let agents = members.iter().zip(regions).map(join).collect();
     for member in &members {
         // A cluster reports its API enablements shortly after it turns Ready, and scheduling depends on them.
-        control_plane.reported(&member.name, JOINS).await;
+        control_plane
+            .wait_for_full_status(&member.name, JOINS)
+            .await;
     }
     let namespace = members[0].namespace.clone();
     let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
     create(&control_plane, "/api/v1/namespaces", &body).await;
-    let witness = Witness::over(&control_plane, &members, &namespace, Limits::most(4));
+    let invariants =
+        InvariantChecker::for_namespace(&control_plane, &members, &namespace, Limits::at_most(4));
     let policy = json!({
         "apiVersion": "policy.karmada.io/v1alpha1", "kind": "PropagationPolicy", "metadata": {"name": "web"},
         "spec": {
@@ -71,20 +78,20 @@ async fn shop() -> Shop {
     create(&control_plane, &path, &policy).await;
     let body = deployment(&namespace, "web", 4);
     create(&control_plane, &deployments_path(&namespace), &body).await;
-    Shop {
+    Fixture {
         control_plane,
         namespace,
         _agents: agents,
         _members: members,
-        witness,
+        invariants,
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_person_sees_why_a_workload_is_where_it_is() {
-    let shop = shop().await;
-    let namespace = shop.namespace.as_str();
-    let kubectl = shop.control_plane.kubectl();
+async fn an_explanation_shows_why_clusters_were_chosen() {
+    let fixture = start_fixture().await;
+    let namespace = fixture.namespace.as_str();
+    let kubectl = fixture.control_plane.kubectl();
     let get = [
         "get",
         "placementexplanation",
@@ -180,30 +187,35 @@ async fn a_person_sees_why_a_workload_is_where_it_is() {
         .lines()
         .filter(|line| line.contains("ScheduleBindingSucceed"))
         .collect();
-    let said = "4 replicas placed in 2 clusters: alpha (2), beta (2). Not chosen: 1 cluster(s) did not match the placement cluster affinity constraint.";
+    let message = "4 replicas placed in 2 clusters: alpha (2), beta (2). Not chosen: 1 cluster(s) did not match the placement cluster affinity constraint.";
     assert_eq!(events.len(), 1, "{described}");
-    assert!(events[0].ends_with(said), "{described}");
+    assert!(events[0].ends_with(message), "{described}");
 
     // A watch reports a changed explanation even if the binding is unchanged.
     let path = format!(
         "/apis/placement.evenkeel.io/v1alpha1/namespaces/{namespace}/placementexplanations"
     );
-    let list = shop.control_plane.object(&path).await.unwrap();
+    let list = fixture.control_plane.object(&path).await.unwrap();
     let from = &list["metadata"]["resourceVersion"].as_str().unwrap();
-    let mut connection = shop.control_plane.admin_endpoint().connect().await.unwrap();
+    let mut connection = fixture
+        .control_plane
+        .admin_endpoint()
+        .connect()
+        .await
+        .unwrap();
     let from = format!("{path}?resourceVersion={from}");
     let mut watch = Watch::open(&mut connection, &from).await.unwrap();
-    let joins = json!({"apiVersion": "cluster.karmada.io/v1alpha1", "kind": "Cluster", "metadata": {"name": "delta"},
+    let new_cluster = json!({"apiVersion": "cluster.karmada.io/v1alpha1", "kind": "Cluster", "metadata": {"name": "delta"},
         "spec": {"id": "d", "syncMode": "Pull", "region": "us-east-1"}});
-    create(&shop.control_plane, CLUSTERS, &joins).await;
-    let event = hears(&mut watch, "a cluster joined", |explained| {
+    create(&fixture.control_plane, CLUSTERS, &new_cluster).await;
+    let event = wait_for_watch_event(&mut watch, "a cluster joined", |explained| {
         explained["status"]["fleet"] == 4
     })
     .await;
     assert_eq!(event["type"], "MODIFIED");
     assert_eq!(event["object"]["status"]["others"][0]["count"], 2);
 
-    let refused = kubectl
+    let error = kubectl
         .fails(&[
             "delete",
             "placementexplanation",
@@ -212,15 +224,15 @@ async fn a_person_sees_why_a_workload_is_where_it_is() {
             namespace,
         ])
         .await;
-    assert!(refused.contains("MethodNotAllowed"), "{refused}");
-    shop.witness.agrees().await;
+    assert!(error.contains("MethodNotAllowed"), "{error}");
+    fixture.invariants.assert_holds().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_tools_read_clusters_and_decisions_in_their_own_shapes() {
-    let shop = shop().await;
-    let namespace = shop.namespace.as_str();
-    let control_plane = &shop.control_plane;
+async fn cluster_profiles_and_placement_decisions_are_served() {
+    let fixture = start_fixture().await;
+    let namespace = fixture.namespace.as_str();
+    let control_plane = &fixture.control_plane;
     let inventory = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {
         "name": "inventory", "labels": {"multicluster.x-k8s.io/clusterset": "all"}}});
     create(control_plane, "/api/v1/namespaces", &inventory).await;
@@ -237,8 +249,8 @@ async fn other_tools_read_clusters_and_decisions_in_their_own_shapes() {
                     profile["apiVersion"],
                     format!("multicluster.x-k8s.io/{version}")
                 );
-                let way = &profile["status"]["accessProviders"][0]["cluster"];
-                assert!(way["server"].is_string(), "{profile}");
+                let access = &profile["status"]["accessProviders"][0]["cluster"];
+                assert!(access["server"].is_string(), "{profile}");
                 Ok(())
             } else {
                 Err(profile.to_string())
@@ -266,9 +278,9 @@ async fn other_tools_read_clusters_and_decisions_in_their_own_shapes() {
     let mut watch = Watch::open(&mut connection, &decisions).await.unwrap();
     let mut other = control_plane.admin_endpoint().connect().await.unwrap();
     let label = json!({"metadata": {"labels": {"multicluster.x-k8s.io/clusterset": null}}});
-    let answer = other.patch("/api/v1/namespaces/inventory", &label).await;
-    assert!(answer.unwrap().code.is_success());
-    let event = hears(&mut watch, "the inventory is removed", |decision| {
+    let response = other.patch("/api/v1/namespaces/inventory", &label).await;
+    assert!(response.unwrap().code.is_success());
+    let event = wait_for_watch_event(&mut watch, "the inventory is removed", |decision| {
         decision["decisions"][0]["clusterProfileRef"] == json!({"name": "alpha"})
     })
     .await;
@@ -284,5 +296,5 @@ async fn other_tools_read_clusters_and_decisions_in_their_own_shapes() {
         .iter();
     let names = decisions.map(|decision| decision["clusterName"].as_str().unwrap());
     assert!(names.eq(["alpha", "beta"]), "{list}");
-    shop.witness.agrees().await;
+    fixture.invariants.assert_holds().await;
 }

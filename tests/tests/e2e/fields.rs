@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use evenkeel_tests::harness::{
-    Agent, ControlPlane, Limits, Target, Witness, eventually, throughout,
+    Agent, ControlPlane, InvariantChecker, Limits, Target, eventually, throughout,
 };
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::api::Api;
@@ -11,24 +11,24 @@ use serde_json::{Value, json};
 
 use crate::e2e::{
     ARRIVES, JOINS,
-    placement::{placed, policies, policy},
-    propagation::{arrives, create, deployment, deployments_path, gone},
+    placement::{policies_path, policy, wait_for_placement},
+    propagation::{create, deployment, deployments_path, wait_for_deletion, wait_for_deployment},
 };
 
 /// Three members. `alpha` and `beta` share the region `east` and a provider; `gamma` is in `west` with another provider.
 /// `beta` and `gamma` share a zone. `beta` is tainted and silver; the others are gold. `alpha` may be a real cluster.
-struct House {
+struct Fixture {
     // Agents are dropped first, or they would recreate the objects that their members clean up.
     _agents: Vec<Agent>,
     control_plane: ControlPlane,
     members: Vec<Target>,
     namespace: String,
     /// Watches the workloads in all members for the whole test.
-    witness: Witness,
+    invariants: InvariantChecker,
 }
 
-impl House {
-    async fn open() -> Self {
+impl Fixture {
+    async fn start() -> Self {
         let control_plane = ControlPlane::start().await;
         let mut members = Vec::new();
         let mut agents = Vec::new();
@@ -41,7 +41,7 @@ impl House {
                 "alpha" => Target::start(name).await,
                 _ => Target::simulated(name, region).await,
             };
-            let place = [
+            let location_flags = [
                 "--cluster-region",
                 region,
                 "--cluster-provider",
@@ -49,43 +49,50 @@ impl House {
                 "--cluster-zones",
                 zone,
             ];
-            agents.push(Agent::join_with(&control_plane, &member, &place));
+            agents.push(Agent::join_with(&control_plane, &member, &location_flags));
             members.push(member);
         }
         let namespace = members[0].namespace.clone();
         for member in &mut members {
-            control_plane.reported(&member.name, JOINS).await;
+            control_plane
+                .wait_for_full_status(&member.name, JOINS)
+                .await;
             member.namespace.clone_from(&namespace);
         }
         let body =
             json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
         create(&control_plane, "/api/v1/namespaces", &body).await;
-        let witness = Witness::over(&control_plane, &members, &namespace, Limits::most(4));
-        let house = Self {
+        let invariants = InvariantChecker::for_namespace(
+            &control_plane,
+            &members,
+            &namespace,
+            Limits::at_most(4),
+        );
+        let fixture = Self {
             control_plane,
             members,
             _agents: agents,
             namespace,
-            witness,
+            invariants,
         };
         for (name, tier) in [("alpha", "gold"), ("beta", "silver"), ("gamma", "gold")] {
             let path = format!("/apis/cluster.karmada.io/v1alpha1/clusters/{name}");
-            house
+            fixture
                 .patch(&path, &json!({"metadata": {"labels": {"tier": tier}}}))
                 .await;
         }
         let taints = json!({"spec": {"taints": [{"key": "night", "effect": "NoSchedule"}]}});
-        house
+        fixture
             .patch("/apis/cluster.karmada.io/v1alpha1/clusters/beta", &taints)
             .await;
-        house
+        fixture
     }
 
     async fn patch(&self, path: &str, change: &Value) {
         let endpoint = self.control_plane.admin_endpoint();
         let mut connection = endpoint.connect().await.unwrap();
-        let answer = connection.patch(path, change).await.unwrap();
-        assert!(answer.code.is_success(), "{}", answer.text());
+        let response = connection.patch(path, change).await.unwrap();
+        assert!(response.code.is_success(), "{}", response.text());
     }
 
     async fn create(&self, path: &str, object: &Value) {
@@ -93,25 +100,25 @@ impl House {
     }
 
     /// Creates a Deployment and a PropagationPolicy with this spec.
-    async fn place(&self, name: &str, replicas: u32, spec: &Value) {
+    async fn create_workload(&self, name: &str, replicas: u32, spec: &Value) {
         let body = deployment(&self.namespace, name, replicas);
         self.create(&deployments_path(&self.namespace), &body).await;
         let mut policy = policy(name, &json!({}));
         for (field, value) in spec.as_object().into_iter().flatten() {
             policy["spec"][field] = value.clone();
         }
-        self.create(&policies(&self.namespace), &policy).await;
+        self.create(&policies_path(&self.namespace), &policy).await;
     }
 }
 
 /// A workload's name, replicas and placement, and the expected replicas per cluster.
-type Placed = (&'static str, u32, Value, &'static [(&'static str, i64)]);
+type PlacementCase = (&'static str, u32, Value, &'static [(&'static str, i64)]);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_placement_goes_where_each_of_its_fields_says() {
-    let house = House::open().await;
+async fn every_placement_field_takes_effect() {
+    let fixture = Fixture::start().await;
     let tolerates = json!([{"key": "night", "operator": "Exists"}]);
-    let table: &[Placed] = &[
+    let table: &[PlacementCase] = &[
         ("untolerated", 1, json!({}), &[("alpha", 1), ("gamma", 1)]),
         (
             "tolerated",
@@ -194,39 +201,39 @@ async fn a_placement_goes_where_each_of_its_fields_says() {
         ),
     ];
     for (name, replicas, placement, _) in table {
-        house
-            .place(name, *replicas, &json!({"placement": placement}))
+        fixture
+            .create_workload(name, *replicas, &json!({"placement": placement}))
             .await;
     }
     for (name, _, _, expected) in table {
-        placed(&house.control_plane, &house.namespace, name, expected).await;
+        wait_for_placement(&fixture.control_plane, &fixture.namespace, name, expected).await;
     }
-    house.witness.agrees().await;
+    fixture.invariants.assert_holds().await;
 }
 
 /// A workload does not return to its first affinity term on its own. A WorkloadRebalancer has to request that.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_workload_goes_back_to_its_first_choice_when_it_is_asked_for() {
-    let house = House::open().await;
+async fn a_rebalancer_returns_a_workload_to_its_first_affinity_term() {
+    let fixture = Fixture::start().await;
     let taint = |taints: Value| json!({"spec": {"taints": taints}});
     let alpha = "/apis/cluster.karmada.io/v1alpha1/clusters/alpha";
     let closed = taint(json!([{"key": "closed", "effect": "NoSchedule"}]));
-    house.patch(alpha, &closed).await;
+    fixture.patch(alpha, &closed).await;
     let terms = json!({"placement": {"clusterAffinities": [
         {"affinityName": "first", "clusterNames": ["alpha"]},
         {"affinityName": "second", "clusterNames": ["gamma"]}]}});
-    house.place("web", 1, &terms).await;
-    let (control_plane, namespace) = (&house.control_plane, &house.namespace);
-    placed(control_plane, namespace, "web", &[("gamma", 1)]).await;
-    house.patch(alpha, &taint(Value::Null)).await;
+    fixture.create_workload("web", 1, &terms).await;
+    let (control_plane, namespace) = (&fixture.control_plane, &fixture.namespace);
+    wait_for_placement(control_plane, namespace, "web", &[("gamma", 1)]).await;
+    fixture.patch(alpha, &taint(Value::Null)).await;
     let workload = |name: &str| json!({"apiVersion": "apps/v1", "kind": "Deployment", "namespace": namespace, "name": name});
     let request = json!({
         "apiVersion": "apps.karmada.io/v1alpha1", "kind": "WorkloadRebalancer", "metadata": {"name": "back"},
         "spec": {"workloads": [workload("web"), workload("none")]},
     });
     let path = "/apis/apps.karmada.io/v1alpha1/workloadrebalancers";
-    house.create(path, &request).await;
-    placed(control_plane, namespace, "web", &[("alpha", 1)]).await;
+    fixture.create(path, &request).await;
+    wait_for_placement(control_plane, namespace, "web", &[("alpha", 1)]).await;
     let path = format!("{path}/back");
     eventually("the results are recorded", ARRIVES, async || {
         let request = control_plane.object(&path).await?;
@@ -239,46 +246,48 @@ async fn a_workload_goes_back_to_its_first_choice_when_it_is_asked_for() {
         }
     })
     .await;
-    house.witness.agrees().await;
+    fixture.invariants.assert_holds().await;
 }
 
 /// A policy can inherit the spread constraints of the pod template, or name an external scheduler.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_can_leave_the_choice_to_others() {
-    let house = House::open().await;
-    let mut workload = deployment(&house.namespace, "inherits", 4);
+async fn a_policy_can_inherit_constraints_or_name_an_external_scheduler() {
+    let fixture = Fixture::start().await;
+    let mut workload = deployment(&fixture.namespace, "inherits", 4);
     workload["spec"]["template"]["spec"]["topologySpreadConstraints"] = json!([
         {"maxSkew": 1, "topologyKey": "topology.kubernetes.io/region", "whenUnsatisfiable": "DoNotSchedule",
             "labelSelector": {"matchLabels": {"app": "inherits"}}}]);
-    let deployments = deployments_path(&house.namespace);
-    house.create(&deployments, &workload).await;
+    let deployments = deployments_path(&fixture.namespace);
+    fixture.create(&deployments, &workload).await;
     // The nodes of these two have known regions, whereas alpha may be a real cluster.
     let inherits = policy(
         "inherits",
         &json!({"inheritTopologySpreadConstraints": true, "clusterAffinity": {"clusterNames": ["beta", "gamma"]},
             "clusterTolerations": [{"key": "night", "operator": "Exists"}]}),
     );
-    house.create(&policies(&house.namespace), &inherits).await;
+    fixture
+        .create(&policies_path(&fixture.namespace), &inherits)
+        .await;
     let expected = [("beta", 2), ("gamma", 2)];
-    placed(
-        &house.control_plane,
-        &house.namespace,
+    wait_for_placement(
+        &fixture.control_plane,
+        &fixture.namespace,
         "inherits",
         &expected,
     )
     .await;
 
-    house
-        .place("left", 1, &json!({"schedulerName": "mine"}))
+    fixture
+        .create_workload("left", 1, &json!({"schedulerName": "mine"}))
         .await;
     let binding = format!(
         "/apis/work.karmada.io/v1alpha2/namespaces/{}/resourcebindings/left-deployment",
-        house.namespace
+        fixture.namespace
     );
     eventually("it waits for the scheduler", ARRIVES, async || {
-        let binding = house.control_plane.object(&binding).await?;
-        let said = binding["status"]["conditions"].to_string();
-        if said.contains("left to") && binding["spec"]["clusters"].is_null() {
+        let binding = fixture.control_plane.object(&binding).await?;
+        let conditions = binding["status"]["conditions"].to_string();
+        if conditions.contains("left to") && binding["spec"]["clusters"].is_null() {
             Ok(())
         } else {
             Err(binding.to_string())
@@ -286,14 +295,14 @@ async fn a_policy_can_leave_the_choice_to_others() {
     })
     .await;
     let decision = json!({"spec": {"clusters": [{"name": "gamma", "replicas": 1}]}});
-    house.patch(&binding, &decision).await;
-    arrives(&house.members[2], "left", 1).await;
-    house.witness.agrees().await;
+    fixture.patch(&binding, &decision).await;
+    wait_for_deployment(&fixture.members[2], "left", 1).await;
+    fixture.invariants.assert_holds().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_taint_policy_keeps_work_out_while_its_conditions_hold() {
-    let house = House::open().await;
+async fn a_taint_policy_taints_a_cluster_while_its_conditions_match() {
+    let fixture = Fixture::start().await;
     let taints = json!({
         "apiVersion": "policy.karmada.io/v1alpha1", "kind": "ClusterTaintPolicy", "metadata": {"name": "quarantine"},
         "spec": {
@@ -304,12 +313,12 @@ async fn a_taint_policy_keeps_work_out_while_its_conditions_hold() {
         },
     });
     let path = "/apis/policy.karmada.io/v1alpha1/clustertaintpolicies";
-    house.create(path, &taints).await;
+    fixture.create(path, &taints).await;
     let gamma = "/apis/cluster.karmada.io/v1alpha1/clusters/gamma";
     for (status, tainted) in [("False", true), ("True", false)] {
         // Set the condition as an external controller would, retrying on a conflict with the agent's writes.
         eventually("the condition is written", ARRIVES, async || {
-            let mut cluster = house.control_plane.object(gamma).await?;
+            let mut cluster = fixture.control_plane.object(gamma).await?;
             let conditions = cluster["status"]["conditions"].as_array_mut();
             let conditions = conditions.ok_or("no conditions")?;
             conditions.retain(|one| one["type"] != "Audited");
@@ -317,21 +326,21 @@ async fn a_taint_policy_keeps_work_out_while_its_conditions_hold() {
                 json!({"type": "Audited", "status": status, "reason": "Audit", "message": "",
                 "lastTransitionTime": "2026-01-02T03:04:05Z"}),
             );
-            let endpoint = house.control_plane.admin_endpoint();
+            let endpoint = fixture.control_plane.admin_endpoint();
             let path = format!("{gamma}/status");
-            let answer = endpoint
+            let response = endpoint
                 .once(http::Method::PUT, &path, Some(&cluster))
                 .await;
-            let answer = answer.map_err(|error| error.to_string())?;
-            if answer.code.is_success() {
+            let response = response.map_err(|error| error.to_string())?;
+            if response.code.is_success() {
                 Ok(())
             } else {
-                Err(answer.text())
+                Err(response.text())
             }
         })
         .await;
         eventually("the taints are updated", ARRIVES, async || {
-            let cluster = house.control_plane.object(gamma).await?;
+            let cluster = fixture.control_plane.object(gamma).await?;
             let taints = cluster["spec"]["taints"].to_string();
             if taints.contains("quarantine") == tainted {
                 Ok(())
@@ -341,10 +350,10 @@ async fn a_taint_policy_keeps_work_out_while_its_conditions_hold() {
         })
         .await;
         if tainted {
-            house.place("kept-out", 1, &json!({})).await;
-            placed(
-                &house.control_plane,
-                &house.namespace,
+            fixture.create_workload("kept-out", 1, &json!({})).await;
+            wait_for_placement(
+                &fixture.control_plane,
+                &fixture.namespace,
                 "kept-out",
                 &[("alpha", 1)],
             )
@@ -352,41 +361,41 @@ async fn a_taint_policy_keeps_work_out_while_its_conditions_hold() {
         }
     }
     let everywhere = [("alpha", 1), ("gamma", 1)];
-    placed(
-        &house.control_plane,
-        &house.namespace,
+    wait_for_placement(
+        &fixture.control_plane,
+        &fixture.namespace,
         "kept-out",
         &everywhere,
     )
     .await;
-    house.witness.agrees().await;
+    fixture.invariants.assert_holds().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_holds_back_and_leaves_behind_what_it_says() {
-    let house = House::open().await;
-    let member = &house.members[0];
+async fn a_policy_suspends_dispatching_and_preserves_resources_on_deletion() {
+    let fixture = Fixture::start().await;
+    let member = &fixture.members[0];
     let only = json!({"clusterAffinity": {"clusterNames": ["alpha"]}});
     let held = json!({"placement": only, "suspension": {"dispatching": true}});
-    house.place("held", 1, &held).await;
+    fixture.create_workload("held", 1, &held).await;
     let held = json!({"placement": {"clusterAffinity": {"clusterNames": ["alpha", "gamma"]}},
         "suspension": {"dispatchingOnClusters": {"clusterNames": ["alpha"]}}});
-    house.place("held-here", 1, &held).await;
+    fixture.create_workload("held-here", 1, &held).await;
     let kept = json!({"placement": only, "preserveResourcesOnDeletion": true});
-    house.place("kept", 1, &kept).await;
-    arrives(member, "kept", 1).await;
-    arrives(&house.members[2], "held-here", 1).await;
+    fixture.create_workload("kept", 1, &kept).await;
+    wait_for_deployment(member, "kept", 1).await;
+    wait_for_deployment(&fixture.members[2], "held-here", 1).await;
     let api = Api::<k8s_openapi::api::apps::v1::Deployment>::namespaced(
         member.client.clone(),
-        &house.namespace,
+        &fixture.namespace,
     );
     throughout(
         "nothing is dispatched",
         Duration::from_secs(1),
         async || {
             for name in ["held", "held-here"] {
-                let copy = api.get_opt(name).await.map_err(|error| error.to_string())?;
-                if copy.is_some() {
+                let workload = api.get_opt(name).await.map_err(|error| error.to_string())?;
+                if workload.is_some() {
                     return Err(format!("{name} was dispatched"));
                 }
             }
@@ -394,36 +403,36 @@ async fn a_policy_holds_back_and_leaves_behind_what_it_says() {
         },
     )
     .await;
-    let path = policies(&house.namespace);
-    house
+    let path = policies_path(&fixture.namespace);
+    fixture
         .patch(
             &format!("{path}/held"),
             &json!({"spec": {"suspension": null}}),
         )
         .await;
-    arrives(member, "held", 1).await;
+    wait_for_deployment(member, "held", 1).await;
 
     // Rescheduling does not preserve the workload in the old cluster, so that it can return. Deleting the template does.
     for (here, there) in [(2, 0), (0, 2)] {
-        let (here, there) = (&house.members[here], &house.members[there]);
+        let (here, there) = (&fixture.members[here], &fixture.members[there]);
         let moved =
             json!({"spec": {"placement": {"clusterAffinity": {"clusterNames": [here.name]}}}});
-        house.patch(&format!("{path}/kept"), &moved).await;
-        arrives(here, "kept", 1).await;
-        gone(there, "kept").await;
+        fixture.patch(&format!("{path}/kept"), &moved).await;
+        wait_for_deployment(here, "kept", 1).await;
+        wait_for_deletion(there, "kept").await;
     }
-    let path = format!("{}/kept", deployments_path(&house.namespace));
-    let endpoint = house.control_plane.admin_endpoint();
-    let answer = endpoint
+    let path = format!("{}/kept", deployments_path(&fixture.namespace));
+    let endpoint = fixture.control_plane.admin_endpoint();
+    let response = endpoint
         .once(http::Method::DELETE, &path, None)
         .await
         .unwrap();
-    assert!(answer.code.is_success(), "{}", answer.text());
+    assert!(response.code.is_success(), "{}", response.text());
     eventually("it is released", ARRIVES, async || {
-        let copy = api.get("kept").await.map_err(|error| error.to_string())?;
-        let labels = copy.metadata.labels.unwrap_or_default();
-        let notes = copy.metadata.annotations.unwrap_or_default();
-        let marks = labels.keys().chain(notes.keys());
+        let workload = api.get("kept").await.map_err(|error| error.to_string())?;
+        let labels = workload.metadata.labels.unwrap_or_default();
+        let annotations = workload.metadata.annotations.unwrap_or_default();
+        let marks = labels.keys().chain(annotations.keys());
         let left: Vec<_> = marks.filter(|mark| mark.contains("karmada.io")).collect();
         if left.is_empty() {
             Ok(())
@@ -432,18 +441,18 @@ async fn a_policy_holds_back_and_leaves_behind_what_it_says() {
         }
     })
     .await;
-    house.witness.agrees().await;
+    fixture.invariants.assert_holds().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_differ_by_every_overrider() {
-    let house = House::open().await;
+async fn every_overrider_takes_effect() {
+    let fixture = Fixture::start().await;
     let wide = json!({
         "apiVersion": "policy.karmada.io/v1alpha1", "kind": "ClusterOverridePolicy", "metadata": {"name": "wide"},
-        "spec": {"resourceSelectors": [{"apiVersion": "apps/v1", "kind": "Deployment", "namespace": house.namespace, "name": "web"}],
+        "spec": {"resourceSelectors": [{"apiVersion": "apps/v1", "kind": "Deployment", "namespace": fixture.namespace, "name": "web"}],
             "overrideRules": [{"overriders": {"labelsOverrider": [{"operator": "add", "value": {"from": "wide", "wide": "yes"}}]}}]},
     });
-    house
+    fixture
         .create(
             "/apis/policy.karmada.io/v1alpha1/clusteroverridepolicies",
             &wide,
@@ -465,23 +474,23 @@ async fn copies_differ_by_every_overrider() {
     });
     let overrides = format!(
         "/apis/policy.karmada.io/v1alpha1/namespaces/{}/overridepolicies",
-        house.namespace
+        fixture.namespace
     );
-    house.create(&overrides, &own).await;
+    fixture.create(&overrides, &own).await;
     let both = json!({"placement": {"clusterAffinity": {"clusterNames": ["alpha", "gamma"]}}});
-    house.place("web", 1, &both).await;
+    fixture.create_workload("web", 1, &both).await;
     let found = async |at: usize| {
-        let copy = arrives(&house.members[at], "web", 1).await;
-        let copy = serde_json::to_value(copy).unwrap();
-        let main = &copy["spec"]["template"]["spec"]["containers"][0];
+        let workload = wait_for_deployment(&fixture.members[at], "web", 1).await;
+        let workload = serde_json::to_value(workload).unwrap();
+        let main = &workload["spec"]["template"]["spec"]["containers"][0];
         json!([
             main["image"].as_str().unwrap().split('/').next(),
             main["command"],
             main["args"],
-            copy["metadata"]["labels"]["from"],
-            copy["metadata"]["labels"]["wide"],
-            copy["metadata"]["annotations"]["side"],
-            copy["spec"]["minReadySeconds"]
+            workload["metadata"]["labels"]["from"],
+            workload["metadata"]["labels"]["wide"],
+            workload["metadata"]["annotations"]["side"],
+            workload["spec"]["minReadySeconds"]
         ])
     };
     let east = found(0).await;
@@ -511,14 +520,16 @@ async fn copies_differ_by_every_overrider() {
                 "json": [{"subPath": "/side", "operator": "replace", "value": "west"}]}]}}],
         },
     });
-    house.create(&overrides, &inner).await;
-    let configs = format!("/api/v1/namespaces/{}/configmaps", house.namespace);
-    house.create(&configs, &config).await;
+    fixture.create(&overrides, &inner).await;
+    let configs = format!("/api/v1/namespaces/{}/configmaps", fixture.namespace);
+    fixture.create(&configs, &config).await;
     let mut policy = policy("settings", &json!({}));
     policy["spec"]["resourceSelectors"] =
         json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "settings"}]);
-    house.create(&policies(&house.namespace), &policy).await;
-    let api = Api::<ConfigMap>::namespaced(house.members[2].client.clone(), &house.namespace);
+    fixture
+        .create(&policies_path(&fixture.namespace), &policy)
+        .await;
+    let api = Api::<ConfigMap>::namespaced(fixture.members[2].client.clone(), &fixture.namespace);
     eventually("the embedded document is overridden", ARRIVES, async || {
         let config = api
             .get("settings")
@@ -533,33 +544,33 @@ async fn copies_differ_by_every_overrider() {
         }
     })
     .await;
-    house.witness.agrees().await;
+    fixture.invariants.assert_holds().await;
 }
 
 /// An override policy without selectors may not apply cleanly to a Namespace. That must not block the Namespace or the objects
 /// in it, and must be reported once instead of for every namespace, cluster and reconcile.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_override_policy_for_everything_keeps_no_namespace_away() {
-    let house = House::open().await;
+async fn an_override_policy_without_selectors_does_not_block_namespaces() {
+    let fixture = Fixture::start().await;
     let later = json!({"path": "/spec/minReadySeconds", "operator": "add", "value": 1});
     let wide = json!({
         "apiVersion": "policy.karmada.io/v1alpha1", "kind": "ClusterOverridePolicy", "metadata": {"name": "wide"},
         "spec": {"overrideRules": [{"overriders": {"plaintext": [later]}}]},
     });
     let path = "/apis/policy.karmada.io/v1alpha1/clusteroverridepolicies";
-    house.create(path, &wide).await;
+    fixture.create(path, &wide).await;
     for name in ["web", "api"] {
-        house.place(name, 1, &json!({})).await;
+        fixture.create_workload(name, 1, &json!({})).await;
         for at in [0, 2] {
-            let copy = arrives(&house.members[at], name, 1).await;
-            let waits = copy.spec.and_then(|spec| spec.min_ready_seconds);
-            assert_eq!(waits, Some(1), "{name}");
+            let workload = wait_for_deployment(&fixture.members[at], name, 1).await;
+            let min_ready_seconds = workload.spec.and_then(|spec| spec.min_ready_seconds);
+            assert_eq!(min_ready_seconds, Some(1), "{name}");
         }
     }
     let events = "/api/v1/namespaces/default/events";
-    let events = house.control_plane.object(events).await.unwrap();
+    let events = fixture.control_plane.object(events).await.unwrap();
     let events = events["items"].as_array().into_iter().flatten();
-    let told: Vec<_> = events
+    let recorded: Vec<_> = events
         .filter(|event| event["involvedObject"]["kind"] == "ClusterOverridePolicy")
         .map(|event| {
             (
@@ -569,19 +580,19 @@ async fn an_override_policy_for_everything_keeps_no_namespace_away() {
             )
         })
         .collect();
-    let [(reason, count, message)] = told.as_slice() else {
-        panic!("{told:?}");
+    let [(reason, count, message)] = recorded.as_slice() else {
+        panic!("{recorded:?}");
     };
     assert_eq!((*reason, *count), (&json!("DoesNotFit"), &json!(1)));
     assert!(message.contains("without this policy"), "{message}");
-    house.witness.agrees().await;
+    fixture.invariants.assert_holds().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_brings_an_empty_namespace_to_the_clusters_that_it_names() {
-    let house = House::open().await;
+async fn a_policy_propagates_an_empty_namespace_to_the_selected_clusters() {
+    let fixture = Fixture::start().await;
     let empty = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "empty"}});
-    house.create("/api/v1/namespaces", &empty).await;
+    fixture.create("/api/v1/namespaces", &empty).await;
     let silver = json!({"tier": "silver"});
     let policy = json!({
         "apiVersion": "policy.karmada.io/v1alpha1", "kind": "ClusterPropagationPolicy", "metadata": {"name": "empty"},
@@ -590,21 +601,21 @@ async fn a_policy_brings_an_empty_namespace_to_the_clusters_that_it_names() {
             "placement": {"clusterAffinity": {"labelSelector": {"matchLabels": silver}}},
         },
     });
-    house
+    fixture
         .create(
             "/apis/policy.karmada.io/v1alpha1/clusterpropagationpolicies",
             &policy,
         )
         .await;
     let found_in = async |at: usize| {
-        Api::<Namespace>::all(house.members[at].client.clone())
+        Api::<Namespace>::all(fixture.members[at].client.clone())
             .get("empty")
             .await
     };
     eventually("it is in beta", ARRIVES, async || found_in(1).await).await;
     assert!(found_in(2).await.is_err());
     let gamma = "/apis/cluster.karmada.io/v1alpha1/clusters/gamma";
-    house
+    fixture
         .patch(gamma, &json!({"metadata": {"labels": silver}}))
         .await;
     eventually("it is in gamma too", ARRIVES, async || found_in(2).await).await;

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::e2e::ARRIVES;
 
 /// A marker credential that must appear nowhere but in the Secrets.
-const MARK: &str = "m4rked-cr3dential";
+const MARKER: &str = "m4rked-cr3dential";
 const HOSTED: &str = "/apis/hosted.evenkeel.io/v1alpha1/hostedclusters";
 
 /// One cluster in each cloud.
@@ -70,28 +70,28 @@ const TAGS: [(&str, &str, &str); 3] = [
     ("google", "/spec/gkeConfig/labels", "/resourceLabels"),
 ];
 
-struct Sky {
+struct Fixture {
     cloud: Cloud,
     control_plane: ControlPlane,
     kubectl: Kubectl,
     stop: CancellationToken,
 }
 
-impl Drop for Sky {
+impl Drop for Fixture {
     fn drop(&mut self) {
         self.stop.cancel();
     }
 }
 
-impl Sky {
+impl Fixture {
     async fn new() -> Self {
         let second = Duration::from_secs(1);
         let cloud = Cloud::new(Settings {
             cluster: second,
             group: second,
             page: 1,
-            keys: BTreeMap::from([("AKIATESTCLOUD".into(), MARK.into())]),
-            applications: BTreeMap::from([("app".into(), MARK.into())]),
+            keys: BTreeMap::from([("AKIATESTCLOUD".into(), MARKER.into())]),
+            applications: BTreeMap::from([("app".into(), MARKER.into())]),
             clock: Arc::new(now),
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -99,31 +99,33 @@ impl Sky {
         let stop = CancellationToken::new();
         tokio::spawn(cloud.clone().serve(listener, stop.clone()));
         let flags = ["--hosted-refresh-interval=1s", "--log-level=trace"];
-        let control_plane = ControlPlane::start_in(variables, Timings::SHORT, &flags).await;
+        let control_plane = ControlPlane::start_with_env(variables, Timings::SHORT, &flags).await;
         let kubectl = control_plane.kubectl();
         kubectl.ok(&["create", "namespace", "clouds"]).await;
         let google = cloud.google_key("robot@example.com").expect("a key");
-        let sky = Self {
+        let fixture = Self {
             cloud,
             control_plane,
             kubectl,
             stop,
         };
-        let secret = format!("AWS_SECRET_ACCESS_KEY={MARK}");
-        sky.secret("amazon", &["AWS_ACCESS_KEY_ID=AKIATESTCLOUD", &secret])
+        let secret = format!("AWS_SECRET_ACCESS_KEY={MARKER}");
+        fixture
+            .create_secret("amazon", &["AWS_ACCESS_KEY_ID=AKIATESTCLOUD", &secret])
             .await;
-        let secret = format!("AZURE_CLIENT_SECRET={MARK}");
-        sky.secret(
-            "azure",
-            &["AZURE_SUBSCRIPTION_ID=s", "AZURE_CLIENT_ID=app", &secret],
-        )
-        .await;
+        let secret = format!("AZURE_CLIENT_SECRET={MARKER}");
+        fixture
+            .create_secret(
+                "azure",
+                &["AZURE_SUBSCRIPTION_ID=s", "AZURE_CLIENT_ID=app", &secret],
+            )
+            .await;
         let secret = format!("googlecredentialConfig-authEncodedJson={google}");
-        sky.secret("google", &[&secret]).await;
-        sky
+        fixture.create_secret("google", &[&secret]).await;
+        fixture
     }
 
-    async fn secret(&self, name: &str, data: &[&str]) {
+    async fn create_secret(&self, name: &str, data: &[&str]) {
         let data = data.iter().map(|pair| format!("--from-literal={pair}"));
         let data = data.collect::<Vec<_>>();
         let mut words = vec!["-n", "clouds", "create", "secret", "generic", name];
@@ -131,13 +133,18 @@ impl Sky {
         self.kubectl.ok(&words).await;
     }
 
-    async fn until(&self, name: &str, what: &str, is_so: impl Fn(&Value) -> bool) -> Value {
+    async fn wait_until(
+        &self,
+        name: &str,
+        what: &str,
+        predicate: impl Fn(&Value) -> bool,
+    ) -> Value {
         eventually(&format!("{name}: {what}"), ARRIVES, async || {
             let object = self
                 .control_plane
                 .object(&format!("{HOSTED}/{name}"))
                 .await?;
-            if is_so(&object) {
+            if predicate(&object) {
                 Ok(object)
             } else {
                 Err(object.to_string())
@@ -156,7 +163,7 @@ impl Sky {
     }
 
     /// Returns the log, objects, events and metrics that the control plane exposes.
-    async fn shown(&mut self) -> String {
+    async fn visible_output(&mut self) -> String {
         let mut shown = self.control_plane.process().log();
         for words in [
             &["get", "hostedclusters,clusters", "-o", "json"][..],
@@ -172,8 +179,11 @@ impl Sky {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hosted_clusters_in_three_clouds() {
-    let mut sky = Sky::new().await;
-    sky.kubectl.ok_with(&["apply", "-f", "-"], CLUSTERS).await;
+    let mut fixture = Fixture::new().await;
+    fixture
+        .kubectl
+        .ok_with(&["apply", "-f", "-"], CLUSTERS)
+        .await;
     let all = [
         "wait",
         "--for=condition=Synced",
@@ -181,8 +191,8 @@ async fn hosted_clusters_in_three_clouds() {
         "--all",
         "--timeout=50s",
     ];
-    sky.kubectl.ok(&all).await;
-    let table = sky.kubectl.ok(&["get", "hostedclusters"]).await;
+    fixture.kubectl.ok(&all).await;
+    let table = fixture.kubectl.ok(&["get", "hostedclusters"]).await;
     let rows = table
         .lines()
         .map(|line| line.split_whitespace().collect::<Vec<_>>());
@@ -200,7 +210,7 @@ async fn hosted_clusters_in_three_clouds() {
             "AGE"
         ]
     );
-    let want = [
+    let expected = [
         ["amazon", "EKS", "eu-west-1", "1.34", "Active", "True", "0"],
         ["azure", "AKS", "westeurope", "1.34", "Active", "True", "0"],
         [
@@ -213,47 +223,53 @@ async fn hosted_clusters_in_three_clouds() {
             "0",
         ],
     ];
-    for (row, want) in rows[1..].iter().zip(want) {
-        assert_eq!(row[..7], want);
+    for (row, expected) in rows[1..].iter().zip(expected) {
+        assert_eq!(row[..7], expected);
     }
-    clusters_tell_of_their_clouds(&sky).await;
+    check_cluster_columns(&fixture).await;
 
-    for (name, here, there) in TAGS {
+    for (name, spec_pointer, cloud_pointer) in TAGS {
         // An edit in the console is adopted into the spec.
-        sky.edit(name, format!("{there}/console"), "yes", 0);
+        fixture.edit(name, format!("{cloud_pointer}/console"), "yes", 0);
         let both = json!({"team": "a", "console": "yes"});
-        sky.until(name, "adopted", |object| {
-            object.pointer(here) == Some(&both)
-        })
-        .await;
+        fixture
+            .wait_until(name, "adopted", |object| {
+                object.pointer(spec_pointer) == Some(&both)
+            })
+            .await;
 
         // Both sides edit one tag. Nothing is merged while the cloud's operation runs, and then the two values conflict.
-        sky.edit(name, format!("{there}/team"), "theirs", 3_600);
-        let (spec, field) = here
+        fixture.edit(name, format!("{cloud_pointer}/team"), "theirs", 3_600);
+        let (spec, field) = spec_pointer
             .strip_prefix("/spec/")
             .and_then(|path| path.split_once('/'))
             .expect("a path");
         let patch = json!({"spec": {spec: {field: {"team": "ours", "other": "1"}}}});
         let patch = patch.to_string();
-        sky.kubectl
+        fixture
+            .kubectl
             .ok(&["patch", "hostedcluster", name, "--type=merge", "-p", &patch])
             .await;
-        sky.cloud.finish(name).expect("a cluster");
-        let is_held = |object: &Value| object["status"]["conflicts"][0]["upstream"] == "theirs";
-        sky.until(name, "conflict", is_held).await;
-        let is_there = format!("{there}/other");
+        fixture.cloud.finish(name).expect("a cluster");
+        let has_conflict =
+            |object: &Value| object["status"]["conflicts"][0]["upstream"] == "theirs";
+        fixture.wait_until(name, "conflict", has_conflict).await;
+        let other_tag = format!("{cloud_pointer}/other");
         eventually("the other tag is applied", ARRIVES, async || {
-            let state = sky.cloud.state(name).unwrap_or_default();
+            let state = fixture.cloud.state(name).unwrap_or_default();
             let document = if name == "amazon" {
                 &state["cluster"]
             } else {
                 &state
             };
-            let found = document.pointer(&is_there) == Some(&json!("1"));
+            let found = document.pointer(&other_tag) == Some(&json!("1"));
             found.then_some(()).ok_or("the tag is missing")
         })
         .await;
-        let described = sky.kubectl.ok(&["describe", "hostedcluster", name]).await;
+        let described = fixture
+            .kubectl
+            .ok(&["describe", "hostedcluster", name])
+            .await;
         for words in [
             &format!("{field}[team]"),
             "changed in both the spec and the cloud",
@@ -267,7 +283,7 @@ async fn hosted_clusters_in_three_clouds() {
             assert!(described.contains(words), "{words} is not in {described}");
         }
     }
-    let table = sky.kubectl.ok(&["get", "hostedclusters"]).await;
+    let table = fixture.kubectl.ok(&["get", "hostedclusters"]).await;
     assert!(
         table
             .lines()
@@ -276,32 +292,33 @@ async fn hosted_clusters_in_three_clouds() {
         "{table}"
     );
 
-    nothing_of_a_credential_is_seen(&mut sky).await;
+    check_no_credential_leaks(&mut fixture).await;
 
     // Deleting the HostedClusters deletes the clusters in the clouds.
-    sky.kubectl
+    fixture
+        .kubectl
         .ok(&["delete", "hostedclusters", "--all", "--timeout=50s"])
         .await;
     for (name, ..) in TAGS {
-        assert!(sky.cloud.state(name).is_none(), "{name} is deleted");
+        assert!(fixture.cloud.state(name).is_none(), "{name} is deleted");
     }
 }
 
 /// Checks that `kubectl get clusters -o wide` shows the details of the HostedCluster with the same name.
-async fn clusters_tell_of_their_clouds(sky: &Sky) {
-    let want = [
+async fn check_cluster_columns(fixture: &Fixture) {
+    let expected = [
         ("amazon", ["EKS", "1.34", "Active"]),
         ("google", ["GKE", "1.34.7-gke.1200", "Active"]),
         ("house", ["<none>", "<none>", "<none>"]),
     ];
-    for (name, _) in want {
+    for (name, _) in expected {
         let cluster = json!({"apiVersion": "cluster.karmada.io/v1alpha1", "kind": "Cluster", "metadata": {"name": name},
             "spec": {"id": name, "syncMode": "Pull"}});
         let apply = ["apply", "-f", "-"];
-        sky.kubectl.ok_with(&apply, &cluster.to_string()).await;
+        fixture.kubectl.ok_with(&apply, &cluster.to_string()).await;
     }
     eventually("the hosted columns are filled", ARRIVES, async || {
-        let table = sky.kubectl.ok(&["get", "clusters", "-o", "wide"]).await;
+        let table = fixture.kubectl.ok(&["get", "clusters", "-o", "wide"]).await;
         let mut lines = table.lines();
         // Cells may be empty, so each one is read at the offset of its column header.
         let header = lines.next().unwrap_or_default();
@@ -312,67 +329,80 @@ async fn clusters_tell_of_their_clouds(sky: &Sky) {
             let name = line.split_whitespace().next().unwrap_or_default();
             (name, columns.map(|at| cell(at).unwrap_or_default()))
         });
-        if rows.eq(want) { Ok(()) } else { Err(table) }
+        if rows.eq(expected) {
+            Ok(())
+        } else {
+            Err(table)
+        }
     })
     .await;
 }
 
 /// Checks that no credential leaks, even if a cloud echoes it in an error or rejects it.
-async fn nothing_of_a_credential_is_seen(sky: &mut Sky) {
+async fn check_no_credential_leaks(fixture: &mut Fixture) {
     // Google is left out because it receives a different signature each time, not the key.
     for path in ["managedClusters", "/clusters/amazon"] {
-        let fault = json!({"kind": "refused", "method": "GET", "path": path, "status": 400, "code": format!("Bad{MARK}"),
-            "message": format!("what is {MARK}, Bearer {MARK}?")});
-        sky.cloud
+        let fault = json!({"kind": "refused", "method": "GET", "path": path, "status": 400, "code": format!("Bad{MARKER}"),
+            "message": format!("what is {MARKER}, Bearer {MARKER}?")});
+        fixture
+            .cloud
             .fault(serde_json::from_value(fault).expect("a fault"));
     }
     for name in ["azure", "amazon"] {
-        let is_told = |object: &Value| {
+        let is_redacted = |object: &Value| {
             object["status"]["conditions"]
                 .to_string()
                 .contains("[redacted]")
         };
-        sky.until(name, "the error is redacted", is_told).await;
+        fixture
+            .wait_until(name, "the error is redacted", is_redacted)
+            .await;
     }
-    let wrong = format!("another-{MARK}");
+    let wrong = format!("another-{MARKER}");
     for (name, key) in [
         ("azure", "AZURE_CLIENT_SECRET"),
         ("amazon", "AWS_SECRET_ACCESS_KEY"),
     ] {
         let patch = json!({"stringData": {key: wrong}}).to_string();
-        sky.kubectl
+        fixture
+            .kubectl
             .ok(&["-n", "clouds", "patch", "secret", name, "-p", &patch])
             .await;
-        let is_refused = |object: &Value| {
+        let is_rejected = |object: &Value| {
             object["status"]["conditions"]
                 .to_string()
                 .contains("\"Refused\"")
         };
-        sky.until(name, "the key is rejected", is_refused).await;
-        let patch = json!({"stringData": {key: MARK}}).to_string();
-        sky.kubectl
+        fixture
+            .wait_until(name, "the key is rejected", is_rejected)
+            .await;
+        let patch = json!({"stringData": {key: MARKER}}).to_string();
+        fixture
+            .kubectl
             .ok(&["-n", "clouds", "patch", "secret", name, "-p", &patch])
             .await;
-        let is_well = |object: &Value| {
+        let is_accepted = |object: &Value| {
             object["status"]["conditions"]
                 .to_string()
                 .contains("\"Accepted\"")
         };
-        sky.until(name, "the key is accepted", is_well).await;
+        fixture
+            .wait_until(name, "the key is accepted", is_accepted)
+            .await;
     }
-    let shown = sky.shown().await;
+    let output = fixture.visible_output().await;
     for word in [
         "CredentialsRefused",
         "evenkeel_hosted_calls_total",
         "evenkeel_hosted_conflicts",
     ] {
-        assert!(shown.contains(word), "{word} is missing");
+        assert!(output.contains(word), "{word} is missing");
     }
     let base64 = {
         use base64::{Engine as _, prelude::BASE64_STANDARD};
-        BASE64_STANDARD.encode(MARK)
+        BASE64_STANDARD.encode(MARKER)
     };
-    let google = sky
+    let google = fixture
         .kubectl
         .ok(&["-n", "clouds", "get", "secret", "google", "-o", "json"])
         .await;
@@ -381,14 +411,14 @@ async fn nothing_of_a_credential_is_seen(sky: &mut Sky) {
         .as_str()
         .expect("a key");
     for mark in [
-        MARK,
+        MARKER,
         &base64,
         "BEGIN PRIVATE KEY",
         &google[google.len() / 2..],
     ] {
-        let place = shown.find(mark);
-        let around = place.map(|at| {
-            shown[at.saturating_sub(300)..]
+        let position = output.find(mark);
+        let around = position.map(|at| {
+            output[at.saturating_sub(300)..]
                 .chars()
                 .take(600)
                 .collect::<String>()
@@ -396,7 +426,7 @@ async fn nothing_of_a_credential_is_seen(sky: &mut Sky) {
         assert_eq!(around, None, "a credential leaked");
     }
     // As a control, the same search finds the marker in the Secrets.
-    let secrets = sky
+    let secrets = fixture
         .kubectl
         .ok(&["-n", "clouds", "get", "secrets", "-o", "json"])
         .await;

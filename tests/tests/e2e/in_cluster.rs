@@ -13,25 +13,25 @@ use serde_json::{Value, json};
 
 use crate::e2e::{
     ARRIVES, JOINS,
-    propagation::{arrives, create, deployment, deployments_path},
+    propagation::{create, deployment, deployments_path, wait_for_deployment},
 };
 
 const CLUSTER: &str = "/apis/cluster.karmada.io/v1alpha1/clusters/alpha";
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
-const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 /// A member with the manifest applied, and the agent running as in its pod.
-struct Installed {
+struct Installation {
     agent: Agent,
     member: Target,
     objects: Objects,
     /// The namespace that the agent is installed in.
-    home: String,
+    agent_namespace: String,
     control_plane: ControlPlane,
 }
 
-impl Installed {
+impl Installation {
     /// Installs the agent. `change` edits the manifest first, as a user might.
     async fn start(change: impl FnOnce(&str) -> String) -> Self {
         ServiceAccount::require_mount_namespace();
@@ -39,16 +39,16 @@ impl Installed {
         let member = Target::real("alpha", 0).await;
         let objects = Objects(member.client.clone());
         // Use unique names, because a real cluster may already have an agent installed.
-        let home = format!("{}-agent", member.namespace);
-        member.look_after(&home);
+        let agent_namespace = format!("{}-agent", member.namespace);
+        member.delete_namespace_on_drop(&agent_namespace);
         let printed =
             control_plane.command(&["token", "create", "--cluster-name=alpha", "--manifest"]);
-        let mut manifest = change(&printed).replace("evenkeel-system", &home);
+        let mut manifest = change(&printed).replace("evenkeel-system", &agent_namespace);
         for role in ["observe", "deliver"] {
-            let own = format!("{home}-{role}");
+            let own = format!("{agent_namespace}-{role}");
             manifest = manifest.replace(&format!("evenkeel-agent-{role}"), &own);
-            member.take_away(&format!("{ROLES}/{own}"));
-            member.take_away(&format!("{}/{own}", ROLES.replace("roles", "rolebindings")));
+            member.delete_on_drop(&format!("{ROLES}/{own}"));
+            member.delete_on_drop(&format!("{}/{own}", ROLES.replace("roles", "rolebindings")));
         }
         // The test runs the agent itself, so the Deployment must not start a pod.
         assert!(manifest.contains("replicas: 1"), "{manifest}");
@@ -58,7 +58,7 @@ impl Installed {
             .ok_with(&["apply", "-f", "-"], &manifest)
             .await;
 
-        let path = format!("{}/evenkeel-agent", deployments_path(&home));
+        let path = format!("{}/evenkeel-agent", deployments_path(&agent_namespace));
         let template = objects.get(&path).await.unwrap().unwrap()["spec"]["template"].take();
         let arguments = template["spec"]["containers"][0]["args"]
             .as_array()
@@ -67,21 +67,21 @@ impl Installed {
             .iter()
             .filter_map(|argument| Some(argument.as_str()?.to_owned()))
             .collect();
-        pod_is_admitted(&objects, &home, &template).await;
+        assert_pod_is_admitted(&objects, &agent_namespace, &template).await;
         let token = objects
             .get(&format!(
-                "/api/v1/namespaces/{home}/secrets/evenkeel-agent-token"
+                "/api/v1/namespaces/{agent_namespace}/secrets/evenkeel-agent-token"
             ))
             .await;
-        let token = decoded(&token.unwrap().unwrap(), "token").unwrap();
-        let account = ServiceAccount::of(&member, &home, "evenkeel-agent").await;
+        let token = secret_value(&token.unwrap().unwrap(), "token").unwrap();
+        let account = ServiceAccount::of(&member, &agent_namespace, "evenkeel-agent").await;
         let agent = Agent::start_in_pod("alpha", &arguments, &token, account, &control_plane);
-        control_plane.reported("alpha", JOINS).await;
+        control_plane.wait_for_full_status("alpha", JOINS).await;
         Self {
             agent,
             member,
             objects,
-            home,
+            agent_namespace,
             control_plane,
         }
     }
@@ -90,7 +90,7 @@ impl Installed {
     async fn identity(&self) -> Result<String, String> {
         let path = format!(
             "/api/v1/namespaces/{}/secrets/evenkeel-agent-identity",
-            self.home
+            self.agent_namespace
         );
         let secret = self
             .objects
@@ -98,10 +98,10 @@ impl Installed {
             .await
             .map_err(|error| error.to_string())?;
         let secret = secret.ok_or("no Secret")?;
-        decoded(&secret, "client.pem").ok_or_else(|| "an empty Secret".to_owned())
+        secret_value(&secret, "client.pem").ok_or_else(|| "an empty Secret".to_owned())
     }
 
-    async fn is_there(&self, path: &str) -> Value {
+    async fn wait_for_object(&self, path: &str) -> Value {
         eventually(
             &format!("{path} is in the member"),
             ARRIVES,
@@ -115,14 +115,14 @@ impl Installed {
     }
 }
 
-fn decoded(secret: &Value, key: &str) -> Option<String> {
+fn secret_value(secret: &Value, key: &str) -> Option<String> {
     use base64::{Engine, prelude::BASE64_STANDARD};
     let bytes = BASE64_STANDARD.decode(secret["data"][key].as_str()?).ok()?;
     String::from_utf8(bytes).ok()
 }
 
 /// Asserts that the member's admission control accepts the agent's pod.
-async fn pod_is_admitted(objects: &Objects, namespace: &str, template: &Value) {
+async fn assert_pod_is_admitted(objects: &Objects, namespace: &str, template: &Value) {
     let mut pod = template.clone();
     pod["apiVersion"] = "v1".into();
     pod["kind"] = "Pod".into();
@@ -136,7 +136,7 @@ async fn pod_is_admitted(objects: &Objects, namespace: &str, template: &Value) {
     objects.create(&pods, &pod).await.unwrap();
 }
 
-fn definition(group: &str) -> Value {
+fn crd(group: &str) -> Value {
     json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": format!("things.{group}")},
         "spec": {
@@ -148,8 +148,8 @@ fn definition(group: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_with_the_rights_of_its_manifest_delivers_any_kind_and_is_refused_nothing() {
-    let mut installed = Installed::start(str::to_owned).await;
+async fn an_agent_with_the_shipped_role_delivers_any_kind_without_a_denied_request() {
+    let mut installed = Installation::start(str::to_owned).await;
     let control_plane = &installed.control_plane;
     let namespace = installed.member.namespace.clone();
     let group = format!("{namespace}.example.org");
@@ -157,8 +157,8 @@ async fn an_agent_with_the_rights_of_its_manifest_delivers_any_kind_and_is_refus
     let thing = format!("/apis/{group}/v1/namespaces/{namespace}/things");
     installed
         .member
-        .take_away(&format!("{DEFINITIONS}/things.{group}"));
-    installed.member.take_away(&format!("{ROLES}/{role}"));
+        .delete_on_drop(&format!("{CRDS}/things.{group}"));
+    installed.member.delete_on_drop(&format!("{ROLES}/{role}"));
 
     create(
         control_plane,
@@ -172,7 +172,7 @@ async fn an_agent_with_the_rights_of_its_manifest_delivers_any_kind_and_is_refus
         &deployment(&namespace, "web", 2),
     )
     .await;
-    create(control_plane, DEFINITIONS, &definition(&group)).await;
+    create(control_plane, CRDS, &crd(&group)).await;
     let rules = json!([{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get", "list"]}]);
     let reader = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": role}, "rules": rules});
     create(control_plane, ROLES, &reader).await;
@@ -189,7 +189,7 @@ async fn an_agent_with_the_rights_of_its_manifest_delivers_any_kind_and_is_refus
             "spec": {"resourceSelectors": selectors, "placement": {}},
         })
     };
-    let within = selecting(
+    let namespaced_policy = selecting(
         "PropagationPolicy",
         json!([
         {"apiVersion": "apps/v1", "kind": "Deployment"}, {"apiVersion": format!("{group}/v1"), "kind": "Thing"}]),
@@ -197,10 +197,10 @@ async fn an_agent_with_the_rights_of_its_manifest_delivers_any_kind_and_is_refus
     create(
         control_plane,
         &format!("{policies}/namespaces/{namespace}/propagationpolicies"),
-        &within,
+        &namespaced_policy,
     )
     .await;
-    let wide = selecting(
+    let cluster_policy = selecting(
         "ClusterPropagationPolicy",
         json!([
         {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "name": format!("things.{group}")},
@@ -209,20 +209,20 @@ async fn an_agent_with_the_rights_of_its_manifest_delivers_any_kind_and_is_refus
     create(
         control_plane,
         &format!("{policies}/clusterpropagationpolicies"),
-        &wide,
+        &cluster_policy,
     )
     .await;
 
-    arrives(&installed.member, "web", 2).await;
+    wait_for_deployment(&installed.member, "web", 2).await;
     installed
-        .is_there(&format!("{DEFINITIONS}/things.{group}"))
+        .wait_for_object(&format!("{CRDS}/things.{group}"))
         .await;
     assert_eq!(
-        installed.is_there(&format!("{thing}/t")).await["spec"]["size"],
+        installed.wait_for_object(&format!("{thing}/t")).await["spec"]["size"],
         3
     );
     assert_eq!(
-        installed.is_there(&format!("{ROLES}/{role}")).await["rules"],
+        installed.wait_for_object(&format!("{ROLES}/{role}")).await["rules"],
         rules
     );
 
@@ -234,7 +234,7 @@ async fn an_agent_with_the_rights_of_its_manifest_delivers_any_kind_and_is_refus
 }
 
 /// Returns the manifest with the restricted role of deploy/examples/agent-narrow-role.yaml.
-fn for_applications(manifest: &str) -> String {
+fn with_narrow_role(manifest: &str) -> String {
     let role = include_str!("../../../deploy/examples/agent-narrow-role.yaml");
     let (_, rules) = role
         .split_once("name: evenkeel-agent-deliver\n")
@@ -247,8 +247,8 @@ fn for_applications(manifest: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_that_may_bring_applications_only_says_what_it_was_refused() {
-    let installed = Installed::start(for_applications).await;
+async fn an_agent_with_the_narrow_role_reports_denied_requests() {
+    let installed = Installation::start(with_narrow_role).await;
     let control_plane = &installed.control_plane;
     let namespace = installed.member.namespace.clone();
     let role = format!("{namespace}-reader");
@@ -266,15 +266,15 @@ async fn an_agent_that_may_bring_applications_only_says_what_it_was_refused() {
     });
     let policies = "/apis/policy.karmada.io/v1alpha1/clusterpropagationpolicies";
     create(control_plane, policies, &policy).await;
-    arrives(&installed.member, "web", 1).await;
+    wait_for_deployment(&installed.member, "web", 1).await;
     eventually("the Work reports the denial", ARRIVES, async || {
         let works = "/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-alpha/works";
         let works = control_plane.object(works).await?;
         let works = works["items"].as_array().cloned().unwrap_or_default();
-        let of_the_role = works
+        let role_work = works
             .iter()
             .find(|work| work["spec"]["workload"]["manifests"][0]["kind"] == "ClusterRole");
-        let conditions = of_the_role.ok_or("no Work")?["status"]["conditions"].to_string();
+        let conditions = role_work.ok_or("no Work")?["status"]["conditions"].to_string();
         if conditions.contains("clusterroles") && conditions.contains("is forbidden") {
             Ok(())
         } else {
@@ -286,7 +286,7 @@ async fn an_agent_that_may_bring_applications_only_says_what_it_was_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_in_a_pod_keeps_its_identity_in_the_member_and_renews_it_there() {
-    let mut installed = Installed::start(str::to_owned).await;
+    let mut installed = Installation::start(str::to_owned).await;
     let requests = async |control_plane: &ControlPlane| {
         let all = control_plane.object(REQUESTS).await.unwrap();
         all["items"].as_array().map(Vec::len)
@@ -295,8 +295,8 @@ async fn an_agent_in_a_pod_keeps_its_identity_in_the_member_and_renews_it_there(
     let signed = requests(&installed.control_plane).await;
     let identity = installed.identity().await.unwrap();
     installed.agent.kill();
-    installed.agent.start_again();
-    installed.agent.answers(200, JOINS).await;
+    installed.agent.restart();
+    installed.agent.wait_for_readyz(200, JOINS).await;
     let after = installed.control_plane.object(CLUSTER).await.unwrap();
     assert_eq!(after["metadata"]["uid"], before["metadata"]["uid"]);
     assert_eq!(requests(&installed.control_plane).await, signed);
@@ -304,30 +304,30 @@ async fn an_agent_in_a_pod_keeps_its_identity_in_the_member_and_renews_it_there(
 
     // Replace the agent's certificate with one that is past two thirds of its lifetime.
     installed.agent.kill();
-    let left = Duration::from_secs(20);
+    let remaining = Duration::from_secs(20);
     let validity = Validity {
         from: SignedDuration::from_secs(-45),
-        until: SignedDuration::try_from(left).unwrap(),
+        until: SignedDuration::try_from(remaining).unwrap(),
     };
-    let short = installed
+    let short_lived = installed
         .control_plane
-        .signing_authority()
+        .signing_ca()
         .client(
             "system:karmada:agent:alpha",
             &["system:karmada:agents"],
             validity,
         )
         .unwrap();
-    let short = format!("{}{}", short.certificate, short.key);
+    let short_lived = format!("{}{}", short_lived.certificate, short_lived.key);
     let path = format!(
         "/api/v1/namespaces/{}/secrets/evenkeel-agent-identity",
-        installed.home
+        installed.agent_namespace
     );
-    let change = json!({"stringData": {"client.pem": short}});
+    let change = json!({"stringData": {"client.pem": short_lived}});
     installed.objects.merge(&path, &change).await.unwrap();
-    installed.agent.start_again();
-    eventually("the certificate is renewed", left, async || {
-        if installed.identity().await? == short {
+    installed.agent.restart();
+    eventually("the certificate is renewed", remaining, async || {
+        if installed.identity().await? == short_lived {
             Err("the certificate is unchanged".to_owned())
         } else {
             Ok(())
@@ -336,12 +336,12 @@ async fn an_agent_in_a_pod_keeps_its_identity_in_the_member_and_renews_it_there(
     .await;
     throughout(
         "Ready stays True",
-        left + Duration::from_secs(5),
+        remaining + Duration::from_secs(5),
         async || match installed.control_plane.readiness("alpha").await? {
             (status, _) if status == "True" => Ok(()),
             other => Err(format!("{other:?}")),
         },
     )
     .await;
-    installed.agent.answers(200, JOINS).await;
+    installed.agent.wait_for_readyz(200, JOINS).await;
 }

@@ -9,7 +9,11 @@ const WORK: &str = "/apis/work.karmada.io/v1alpha1/namespaces";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/karmada-cluster/leases";
 
 /// Returns a request for each verb on an object: method, path, content type and body.
-fn asks(collection: &str, name: &str, body: &Value) -> Vec<(Method, String, &'static str, String)> {
+fn requests_for(
+    collection: &str,
+    name: &str,
+    body: &Value,
+) -> Vec<(Method, String, &'static str, String)> {
     let one = format!("{collection}/{name}");
     let text = body.to_string();
     let json = "application/json";
@@ -55,7 +59,7 @@ fn asks(collection: &str, name: &str, body: &Value) -> Vec<(Method, String, &'st
     ]
 }
 
-async fn code(
+async fn status_code(
     connection: &mut Connection,
     (method, path, content, body): (Method, String, &'static str, String),
 ) -> StatusCode {
@@ -66,16 +70,16 @@ async fn code(
         .code
 }
 
-async fn populated() -> ControlPlane {
+async fn start_with_two_clusters() -> ControlPlane {
     let control_plane = ControlPlane::start().await;
     for name in ["alpha", "beta"] {
         let mut connection = control_plane.agent_endpoint(name).connect().await.unwrap();
         let cluster = evenkeel_tests::fleet::objects::cluster(name, 0);
-        let answer = connection.post(CLUSTERS, &cluster).await.unwrap();
-        assert_eq!(answer.code, StatusCode::CREATED, "{}", answer.text());
+        let response = connection.post(CLUSTERS, &cluster).await.unwrap();
+        assert_eq!(response.code, StatusCode::CREATED, "{}", response.text());
         let lease = evenkeel_tests::fleet::objects::lease(name, evenkeel_tests::clock::now());
-        let answer = connection.post(LEASES, &lease).await.unwrap();
-        assert_eq!(answer.code, StatusCode::CREATED, "{}", answer.text());
+        let response = connection.post(LEASES, &lease).await.unwrap();
+        assert_eq!(response.code, StatusCode::CREATED, "{}", response.text());
     }
     for namespace in ["karmada-es-alpha", "karmada-es-beta"] {
         evenkeel_tests::harness::eventually(
@@ -89,7 +93,7 @@ async fn populated() -> ControlPlane {
         )
         .await;
         let work = json!({"apiVersion": "work.karmada.io/v1alpha1", "kind": "Work", "metadata": {"name": "w", "namespace": namespace}, "spec": {"workload": {"manifests": []}}});
-        let answer = control_plane
+        let response = control_plane
             .admin_endpoint()
             .once(
                 Method::POST,
@@ -98,14 +102,14 @@ async fn populated() -> ControlPlane {
             )
             .await
             .unwrap();
-        assert_eq!(answer.code, StatusCode::CREATED, "{}", answer.text());
+        assert_eq!(response.code, StatusCode::CREATED, "{}", response.text());
     }
     control_plane
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_can_do_nothing_to_another_cluster() {
-    let control_plane = populated().await;
+async fn an_agent_has_no_access_to_another_cluster() {
+    let control_plane = start_with_two_clusters().await;
     let mut connection = control_plane
         .agent_endpoint("alpha")
         .connect()
@@ -198,13 +202,13 @@ async fn an_agent_can_do_nothing_to_another_cluster() {
         named("ClusterRoleBinding", "rbac.authorization.k8s.io/v1", "x"),
     ));
     for (collection, name, body) in tables {
-        for ask in asks(&collection, name, &body) {
-            let what = format!("{} {}", ask.0, ask.1);
-            let code = code(&mut connection, ask).await;
+        for request in requests_for(&collection, name, &body) {
+            let what = format!("{} {}", request.0, request.1);
+            let code = status_code(&mut connection, request).await;
             // A 404 for a missing status subresource reveals nothing about the other cluster either.
-            let refused = matches!(code, StatusCode::FORBIDDEN)
+            let denied = matches!(code, StatusCode::FORBIDDEN)
                 || (code == StatusCode::NOT_FOUND && what.contains("/status"));
-            assert!(refused, "{what}: {code}");
+            assert!(denied, "{what}: {code}");
         }
     }
     for list in [
@@ -225,8 +229,8 @@ async fn an_agent_can_do_nothing_to_another_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_can_do_what_is_its_own() {
-    let control_plane = populated().await;
+async fn an_agent_has_access_to_its_own_cluster() {
+    let control_plane = start_with_two_clusters().await;
     let mut connection = control_plane
         .agent_endpoint("alpha")
         .connect()
@@ -239,27 +243,27 @@ async fn an_agent_can_do_what_is_its_own() {
         format!("{WORK}/karmada-es-alpha/works"),
         format!("{WORK}/karmada-es-alpha/works/w"),
     ] {
-        let answer = connection.get(&path).await.unwrap();
-        assert_eq!(answer.code, StatusCode::OK, "{path}: {}", answer.text());
+        let response = connection.get(&path).await.unwrap();
+        assert_eq!(response.code, StatusCode::OK, "{path}: {}", response.text());
     }
     let status = evenkeel_tests::fleet::objects::status(evenkeel_tests::clock::now(), 1);
     let status = serde_json::to_value(status).unwrap();
-    let answer = connection
+    let response = connection
         .patch(&format!("{CLUSTERS}/alpha/status"), &status)
         .await
         .unwrap();
-    assert_eq!(answer.code, StatusCode::OK, "{}", answer.text());
+    assert_eq!(response.code, StatusCode::OK, "{}", response.text());
     let renewal = evenkeel_tests::fleet::objects::renewal(evenkeel_tests::clock::now());
-    let answer = connection
+    let response = connection
         .patch(&format!("{LEASES}/alpha"), &renewal)
         .await
         .unwrap();
-    assert_eq!(answer.code, StatusCode::OK, "{}", answer.text());
+    assert_eq!(response.code, StatusCode::OK, "{}", response.text());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_gets_no_certificate_for_another_name() {
-    let control_plane = populated().await;
+    let control_plane = start_with_two_clusters().await;
     let mut connection = control_plane
         .agent_endpoint("alpha")
         .connect()
@@ -283,8 +287,8 @@ async fn an_agent_gets_no_certificate_for_another_name() {
             },
         });
         let path = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
-        let answer = connection.post(path, &body).await.unwrap();
-        if answer.code == StatusCode::FORBIDDEN {
+        let response = connection.post(path, &body).await.unwrap();
+        if response.code == StatusCode::FORBIDDEN {
             continue;
         }
         // A CSR that was accepted must never be signed.

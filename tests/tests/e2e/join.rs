@@ -14,11 +14,13 @@ async fn a_member_joins_by_token_and_reports() {
     let control_plane = ControlPlane::start().await;
     let member = Target::start("alpha").await;
     let agent = Agent::join(&control_plane, &member);
-    let reason = control_plane.turns("alpha", "True", JOINS).await;
+    let reason = control_plane
+        .wait_for_ready_status("alpha", "True", JOINS)
+        .await;
     assert_eq!(reason, "ClusterReady");
-    agent.answers(200, JOINS).await;
+    agent.wait_for_readyz(200, JOINS).await;
 
-    let cluster = control_plane.reported("alpha", JOINS).await;
+    let cluster = control_plane.wait_for_full_status("alpha", JOINS).await;
     assert_eq!(cluster["spec"]["syncMode"], "Pull");
     let enabled = cluster["status"]["apiEnablements"]
         .as_array()
@@ -58,14 +60,14 @@ async fn a_restarted_agent_is_the_same_cluster_with_the_same_certificate() {
     let mut agent = Agent::join(&control_plane, &member);
     let requests = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
     let path = "/apis/cluster.karmada.io/v1alpha1/clusters/alpha";
-    let before = control_plane.reported("alpha", JOINS).await;
+    let before = control_plane.wait_for_full_status("alpha", JOINS).await;
     let signed = control_plane.object(requests).await.unwrap()["items"]
         .as_array()
         .map(Vec::len);
 
     agent.kill();
-    agent.start_again();
-    agent.answers(200, JOINS).await;
+    agent.restart();
+    agent.wait_for_readyz(200, JOINS).await;
     throughout(
         "the cluster stays Ready",
         control_plane.timings.monitor_grace * 2,
@@ -90,7 +92,7 @@ async fn a_restarted_agent_is_the_same_cluster_with_the_same_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_authority_pin_is_refused_and_said() {
+async fn a_wrong_ca_pin_is_rejected_and_logged() {
     let control_plane = ControlPlane::start().await;
     let member = Target::start("alpha").await;
     let mut flags = control_plane.join_flags("alpha");
@@ -122,7 +124,7 @@ async fn a_wrong_authority_pin_is_refused_and_said() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_for_one_cluster_enrols_no_other() {
+async fn a_token_for_one_cluster_cannot_register_another() {
     let control_plane = ControlPlane::start().await;
     let member = Target::start("beta").await;
     let mut flags = control_plane.join_flags("alpha");
@@ -137,10 +139,10 @@ async fn a_token_for_one_cluster_enrols_no_other() {
         Duration::from_secs(20),
         async || {
             let log = agent.process().log();
-            let told = ["forbidden", "Forbidden", "denied", "refused"]
+            let denied = ["forbidden", "Forbidden", "denied", "refused"]
                 .iter()
                 .any(|word| log.contains(word));
-            if told { Ok(()) } else { Err(log) }
+            if denied { Ok(()) } else { Err(log) }
         },
     )
     .await;
@@ -184,20 +186,22 @@ fn join_flags_by_file(control_plane: &ControlPlane, file: &Path) -> Vec<String> 
 /// A restarted agent must not recreate its deleted Cluster with its old certificate, which would give it workloads and Secrets
 /// again.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_cluster_comes_back_by_a_new_token_only() {
+async fn a_removed_cluster_rejoins_only_with_a_new_token() {
     let mut control_plane = ControlPlane::start().await;
     let member = Target::start("alpha").await;
     let mut agent = Agent::join(&control_plane, &member);
-    control_plane.turns("alpha", "True", JOINS).await;
+    control_plane
+        .wait_for_ready_status("alpha", "True", JOINS)
+        .await;
     let before = agent.identity();
     delete_cluster(&control_plane).await;
 
     // The old certificate and token stay invalid across restarts of both programs.
-    control_plane.start_again().await;
-    agent.start_again();
+    control_plane.restart().await;
+    agent.restart();
     let process = agent.process();
     eventually("the agent exits", JOINS, async || {
-        process.ended().ok_or("it is still running")
+        process.exit_status().ok_or("it is still running")
     })
     .await;
     let log = agent.process().log();
@@ -205,37 +209,41 @@ async fn a_removed_cluster_comes_back_by_a_new_token_only() {
     assert!(control_plane.object(CLUSTER).await.is_err());
 
     // The old certificate is still on disk.
-    agent.start_again_with_token(&control_plane);
-    control_plane.turns("alpha", "True", JOINS).await;
+    agent.restart_with_token(&control_plane);
+    control_plane
+        .wait_for_ready_status("alpha", "True", JOINS)
+        .await;
     let now = agent.identity();
     for (identity, code) in [(&before, 403), (&now, 200)] {
         let endpoint = control_plane.endpoint(Some(identity), &["http/1.1"]);
-        let answer = endpoint.once(Method::GET, CLUSTER, None).await.unwrap();
-        assert_eq!(answer.code, code, "{}", answer.text());
+        let response = endpoint.once(Method::GET, CLUSTER, None).await.unwrap();
+        assert_eq!(response.code, code, "{}", response.text());
     }
 }
 
 /// An agent whose Cluster is deleted must rejoin without a restart once its token file has a new token.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_agent_comes_back_by_a_new_token_in_its_file() {
+async fn a_running_agent_rejoins_with_a_new_token_in_its_file() {
     let control_plane = ControlPlane::start().await;
     let member = Target::start("alpha").await;
     let folder = Folder::new();
     let file = folder.path().join("token");
     let flags = join_flags_by_file(&control_plane, &file);
     let mut agent = Agent::start("alpha", &flags, &member.kubeconfig, &control_plane, &[]);
-    control_plane.turns("alpha", "True", JOINS).await;
-    let wanted = format!("put a new token into {}", file.display());
+    control_plane
+        .wait_for_ready_status("alpha", "True", JOINS)
+        .await;
+    let expected = format!("put a new token into {}", file.display());
     // The agent keeps waiting for a token after a restart.
     for restarts in [false, true] {
         if restarts {
-            agent.start_again();
+            agent.restart();
         } else {
             delete_cluster(&control_plane).await;
         }
         eventually("the agent asks for a token", JOINS, async || {
             match agent.health("/readyz?verbose").await? {
-                (503, body) if body.contains(&wanted) => Ok(()),
+                (503, body) if body.contains(&expected) => Ok(()),
                 (code, body) => Err(format!("{code}: {body}")),
             }
         })
@@ -253,8 +261,10 @@ async fn a_running_agent_comes_back_by_a_new_token_in_its_file() {
 
     let process = agent.process().pid();
     join_flags_by_file(&control_plane, &file);
-    control_plane.turns("alpha", "True", JOINS).await;
-    agent.answers(200, JOINS).await;
+    control_plane
+        .wait_for_ready_status("alpha", "True", JOINS)
+        .await;
+    agent.wait_for_readyz(200, JOINS).await;
     assert_eq!(agent.process().pid(), process);
-    assert!(agent.process().ended().is_none());
+    assert!(agent.process().exit_status().is_none());
 }

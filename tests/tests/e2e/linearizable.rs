@@ -15,7 +15,7 @@ use std::{
 use evenkeel_tests::{
     harness::{Ensemble, Fault, Timings, eventually},
     history::{Call, Operation, Outcome, is_linearizable},
-    wire::{Answer, Connection, Endpoint, WireError},
+    wire::{Connection, Endpoint, WireError, WireResponse},
 };
 use http::Method;
 use parking_lot::Mutex;
@@ -28,11 +28,11 @@ const CLIENTS: usize = 8;
 /// The number of objects in use at a time.
 const OBJECTS: usize = 3;
 /// An object is replaced with a new one after this many calls, which keeps the linearizability check fast.
-const CALLS: usize = 120;
+const MAX_CALLS_PER_OBJECT: usize = 120;
 const DEADLINE: Duration = Duration::from_secs(3);
 
 /// Returns how long the clients run: `EVENKEEL_LINEARIZABLE`, or 20 seconds.
-fn span() -> Duration {
+fn test_duration() -> Duration {
     std::env::var("EVENKEEL_LINEARIZABLE").map_or(Duration::from_secs(20), |text| {
         humantime::parse_duration(&text)
             .unwrap_or_else(|error| panic!("EVENKEEL_LINEARIZABLE={text}: {error}"))
@@ -40,14 +40,14 @@ fn span() -> Duration {
 }
 
 /// The history of operations on every object.
-struct Record {
+struct Recorder {
     origin: Instant,
     values: AtomicU64,
     histories: Mutex<BTreeMap<String, Vec<Operation>>>,
     current: Mutex<[usize; OBJECTS]>,
 }
 
-impl Record {
+impl Recorder {
     fn new() -> Self {
         Self {
             origin: Instant::now(),
@@ -61,18 +61,18 @@ impl Record {
         u64::try_from(self.origin.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    fn object(&self) -> String {
+    fn pick_object(&self) -> String {
         let mut current = self.current.lock();
         let at = rand::random_range(0..OBJECTS);
         let name = format!("r{}", current[at]);
-        if self.histories.lock().get(&name).map_or(0, Vec::len) < CALLS {
+        if self.histories.lock().get(&name).map_or(0, Vec::len) < MAX_CALLS_PER_OBJECT {
             return name;
         }
         current[at] += OBJECTS;
         format!("r{}", current[at])
     }
 
-    fn note(&self, object: &str, operation: Operation) {
+    fn add_operation(&self, object: &str, operation: Operation) {
         let mut histories = self.histories.lock();
         histories
             .entry(object.to_owned())
@@ -82,28 +82,28 @@ impl Record {
 }
 
 /// Returns the value and the resourceVersion of the object in a response.
-fn state(answer: &Answer) -> Option<(u64, String)> {
-    let object = answer.json().ok()?;
+fn state(response: &WireResponse) -> Option<(u64, String)> {
+    let object = response.json().ok()?;
     let value = object["data"]["value"].as_str()?.parse().ok()?;
     let version = object["metadata"]["resourceVersion"].as_str()?;
     Some((value, version.to_owned()))
 }
 
 /// Interprets a response. Returns `None` if the call had no effect and observed nothing.
-fn outcome(call: Call, answer: &Result<Answer, WireError>) -> Option<Outcome> {
+fn outcome(call: Call, response: &Result<WireResponse, WireError>) -> Option<Outcome> {
     let is_read = call == Call::Read;
-    let Ok(answer) = answer else {
+    let Ok(response) = response else {
         return (!is_read).then_some(Outcome::Unknown);
     };
-    match (answer.code.as_u16(), call) {
-        (200, Call::Read) => Some(Outcome::Found(state(answer).map(|(value, _)| value))),
+    match (response.code.as_u16(), call) {
+        (200, Call::Read) => Some(Outcome::Found(state(response).map(|(value, _)| value))),
         (404, Call::Read) => Some(Outcome::Found(None)),
         (200 | 201, _) => Some(Outcome::Done),
-        (404, _) | (409, Call::Create(_) | Call::Swap { .. }) => Some(Outcome::Refused),
+        (404, _) | (409, Call::Create(_) | Call::Swap { .. }) => Some(Outcome::Rejected),
         // An unconditional update ran out of retries on conflicts, or the request was throttled.
         (409 | 429, _) => None,
         (503 | 504, _) => (!is_read).then_some(Outcome::Unknown),
-        _ => panic!("{call:?}: {}: {}", answer.code, answer.text()),
+        _ => panic!("{call:?}: {}: {}", response.code, response.text()),
     }
 }
 
@@ -112,7 +112,7 @@ async fn send(
     object: &str,
     call: Call,
     version: Option<&String>,
-) -> Result<Answer, WireError> {
+) -> Result<WireResponse, WireError> {
     let body = |value: u64| {
         let mut metadata = json!({"name": object});
         if let (Call::Swap { .. }, Some(version)) = (call, version) {
@@ -138,11 +138,11 @@ async fn send(
 async fn client(
     number: usize,
     endpoints: Vec<Endpoint>,
-    record: Arc<Record>,
+    recorder: Arc<Recorder>,
     stop: CancellationToken,
 ) {
     let mut connections: Vec<Option<Connection>> = endpoints.iter().map(|_| None).collect();
-    let mut known: HashMap<String, (u64, String)> = HashMap::new();
+    let mut last_seen: HashMap<String, (u64, String)> = HashMap::new();
     while !stop.is_cancelled() {
         let at = rand::random_range(0..endpoints.len());
         if connections[at].is_none() {
@@ -152,9 +152,9 @@ async fn client(
             tokio::time::sleep(Duration::from_millis(20)).await;
             continue;
         };
-        let object = record.object();
-        let seen = known.get(&object).cloned();
-        let value = record.values.fetch_add(1, Ordering::Relaxed);
+        let object = recorder.pick_object();
+        let seen = last_seen.get(&object).cloned();
+        let value = recorder.values.fetch_add(1, Ordering::Relaxed);
         let call = match (rand::random_range(0..100), &seen) {
             (0..35, _) => Call::Read,
             (35..70, Some((from, _))) => Call::Swap {
@@ -165,12 +165,12 @@ async fn client(
             (80..88, _) => Call::Delete,
             _ => Call::Create(value),
         };
-        let begun = record.now();
+        let begun = recorder.now();
         let version = seen.as_ref().map(|(_, version)| version);
-        let answer = send(connection, &object, call, version).await;
-        let ended = record.now();
-        if let Some(outcome) = outcome(call, &answer) {
-            record.note(
+        let response = send(connection, &object, call, version).await;
+        let ended = recorder.now();
+        if let Some(outcome) = outcome(call, &response) {
+            recorder.add_operation(
                 &object,
                 Operation {
                     client: number,
@@ -181,10 +181,10 @@ async fn client(
                 },
             );
         }
-        match answer {
-            Ok(answer) => {
-                if let Some(state) = state(&answer).filter(|_| call != Call::Delete) {
-                    known.insert(object, state);
+        match response {
+            Ok(response) => {
+                if let Some(state) = state(&response).filter(|_| call != Call::Delete) {
+                    last_seen.insert(object, state);
                 }
             }
             Err(_) => connections[at] = None,
@@ -193,7 +193,7 @@ async fn client(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_clients_of_all_replicas_see_has_an_order() {
+async fn operations_through_all_replicas_are_linearizable() {
     let mut ensemble = Ensemble::start(Timings::SHORT).await;
     ensemble.leader(crate::e2e::ARRIVES).await;
     let endpoints: Vec<_> = ensemble
@@ -204,39 +204,39 @@ async fn what_clients_of_all_replicas_see_has_an_order() {
             ..replica.admin_endpoint()
         })
         .collect();
-    let (record, stop) = (Arc::new(Record::new()), CancellationToken::new());
+    let (recorder, stop) = (Arc::new(Recorder::new()), CancellationToken::new());
     let mut clients = JoinSet::new();
     for number in 0..CLIENTS {
-        let (endpoints, record) = (endpoints.clone(), Arc::clone(&record));
-        clients.spawn(client(number, endpoints, record, stop.clone()));
+        let (endpoints, recorder) = (endpoints.clone(), Arc::clone(&recorder));
+        clients.spawn(client(number, endpoints, recorder, stop.clone()));
     }
-    let end = Instant::now() + span();
-    let mut struck = Vec::new();
+    let end = Instant::now() + test_duration();
+    let mut faults = Vec::new();
     while Instant::now() < end {
         let pause = |range| tokio::time::sleep(Duration::from_millis(rand::random_range(range)));
         pause(500..2_000).await;
         let fault = Fault::any();
-        struck.push(fault);
-        ensemble.strike(fault);
+        faults.push(fault);
+        ensemble.inject(fault);
         pause(500..5_000).await;
-        ensemble.mend(fault);
+        ensemble.recover(fault);
     }
     ensemble.ready().await;
     // The random faults may leave little time for writes. The history must also show what the recovered replicas accept.
     let written = || {
-        let histories = record.histories.lock();
+        let histories = recorder.histories.lock();
         let operations = histories.values().flatten();
         operations
             .filter(|operation| operation.outcome == Outcome::Done)
             .count()
     };
-    let wanted = (written() + 20).max(200);
+    let required = (written() + 20).max(200);
     eventually(
         "the recovered replicas accept writes",
         crate::e2e::ARRIVES,
         async || match written() {
-            done if done > wanted => Ok(()),
-            done => Err(format!("{done} of {wanted} writes succeeded")),
+            done if done > required => Ok(()),
+            done => Err(format!("{done} of {required} writes succeeded")),
         },
     )
     .await;
@@ -246,15 +246,15 @@ async fn what_clients_of_all_replicas_see_has_an_order() {
     }
 
     let done = written();
-    let histories = std::mem::take(&mut *record.histories.lock());
+    let histories = std::mem::take(&mut *recorder.histories.lock());
     let objects = histories.len();
-    eprintln!("{done} writes to {objects} objects during {struck:?}");
+    eprintln!("{done} writes to {objects} objects during {faults:?}");
     for (object, mut history) in histories {
         if !is_linearizable(&history) {
             history.sort_by_key(|operation| operation.begun);
             let lines: Vec<_> = history.iter().map(ToString::to_string).collect();
             panic!(
-                "the history of {object} is not linearizable, during {struck:?}:\n{}",
+                "the history of {object} is not linearizable, during {faults:?}:\n{}",
                 lines.join("\n")
             );
         }

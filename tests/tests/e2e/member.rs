@@ -23,7 +23,7 @@ async fn pods(target: &Target) -> Vec<Pod> {
         .items
 }
 
-async fn has_ready(target: &Target, count: usize) {
+async fn wait_for_ready_pods(target: &Target, count: usize) {
     eventually(&format!("{count} pods are ready"), ARRIVES, async || {
         let pods = pods(target).await;
         let ready = pods.iter().filter(|pod| {
@@ -47,7 +47,7 @@ async fn has_ready(target: &Target, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deployments_become_pods_and_go_with_them() {
+async fn a_deployment_creates_scales_updates_and_deletes_its_pods() {
     let target = Target::simulated("alpha", "eu-west-1").await;
     target.create_namespace().await;
     let api = Api::<Deployment>::namespaced(target.client.clone(), &target.namespace);
@@ -62,7 +62,7 @@ async fn deployments_become_pods_and_go_with_them() {
     api.create(&PostParams::default(), &deployment)
         .await
         .unwrap();
-    has_ready(&target, 3).await;
+    wait_for_ready_pods(&target, 3).await;
     let nodes = pods(&target)
         .await
         .into_iter()
@@ -77,7 +77,7 @@ async fn deployments_become_pods_and_go_with_them() {
     )
     .await
     .unwrap();
-    has_ready(&target, 5).await;
+    wait_for_ready_pods(&target, 5).await;
     let image = json!({"spec": {"template": {"spec": {"containers": [{"name": "main", "image": "example/web:2"}]}}}});
     api.patch("web", &PatchParams::default(), &Patch::Merge(image))
         .await
@@ -99,11 +99,11 @@ async fn deployments_become_pods_and_go_with_them() {
     api.delete("web", &DeleteParams::background())
         .await
         .unwrap();
-    has_ready(&target, 0).await;
+    wait_for_ready_pods(&target, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_is_what_kubectl_expects_of_a_cluster() {
+async fn kubectl_works_against_a_simulated_member() {
     let target = Target::simulated("alpha", "eu-west-1").await;
     let kubectl = target.kubectl();
     let nodes = kubectl
@@ -162,7 +162,7 @@ async fn a_member_is_what_kubectl_expects_of_a_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_breaks_as_it_is_told_to() {
+async fn a_member_simulates_the_injected_faults() {
     let target = Target::simulated("alpha", "eu-west-1").await;
     let switches = target.member().switches.clone();
     let ready = async |deadline: Duration| {

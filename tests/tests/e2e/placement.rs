@@ -1,7 +1,7 @@
 //! Placement: replicas are divided and spread as a policy specifies, overrides apply per cluster, dependencies follow their
 //! workload, and an invalid policy is rejected.
 
-use evenkeel_tests::harness::{Agent, ControlPlane, Limits, Target, Witness, eventually};
+use evenkeel_tests::harness::{Agent, ControlPlane, InvariantChecker, Limits, Target, eventually};
 use http::Method;
 use k8s_openapi::api::{apps::v1::Deployment, core::v1::ConfigMap};
 use kube::api::Api;
@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 
 use crate::e2e::{
     ARRIVES, JOINS,
-    propagation::{arrives, create, deployment, deployments_path},
+    propagation::{create, deployment, deployments_path, wait_for_deployment},
 };
 
-pub fn policies(namespace: &str) -> String {
+pub fn policies_path(namespace: &str) -> String {
     format!("/apis/policy.karmada.io/v1alpha1/namespaces/{namespace}/propagationpolicies")
 }
 
@@ -27,7 +27,7 @@ pub fn policy(name: &str, placement: &Value) -> Value {
 }
 
 /// Waits until a Deployment's binding has the expected replicas per cluster.
-pub async fn placed(
+pub async fn wait_for_placement(
     control_plane: &ControlPlane,
     namespace: &str,
     name: &str,
@@ -61,7 +61,7 @@ pub async fn placed(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replicas_are_divided_and_spread_and_copies_differ() {
+async fn replicas_are_divided_spread_and_overridden_per_cluster() {
     let control_plane = ControlPlane::start().await;
     let mut members = [
         Target::start("alpha").await,
@@ -77,21 +77,24 @@ async fn replicas_are_divided_and_spread_and_copies_differ() {
         .collect();
     let namespace = members[0].namespace.clone();
     for member in &mut members {
-        control_plane.turns(&member.name, "True", JOINS).await;
+        control_plane
+            .wait_for_ready_status(&member.name, "True", JOINS)
+            .await;
         member.namespace.clone_from(&namespace);
     }
     let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
     create(&control_plane, "/api/v1/namespaces", &body).await;
-    let witness = Witness::over(&control_plane, &members, &namespace, Limits::most(6));
+    let invariants =
+        InvariantChecker::for_namespace(&control_plane, &members, &namespace, Limits::at_most(6));
 
     let weighted = json!({"clusterAffinity": {"clusterNames": ["alpha", "gamma"]}, "replicaScheduling": {
         "replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted",
         "weightPreference": {"staticWeightList": [
             {"targetCluster": {"clusterNames": ["alpha"]}, "weight": 1},
             {"targetCluster": {"clusterNames": ["gamma"]}, "weight": 2}]}}});
-    let by_override =
+    let overrides_path =
         format!("/apis/policy.karmada.io/v1alpha1/namespaces/{namespace}/overridepolicies");
-    let differ = json!({
+    let override_policy = json!({
         "apiVersion": "policy.karmada.io/v1alpha1", "kind": "OverridePolicy", "metadata": {"name": "weighted"},
         "spec": {
             "resourceSelectors": [{"apiVersion": "apps/v1", "kind": "Deployment", "name": "weighted"}],
@@ -101,7 +104,7 @@ async fn replicas_are_divided_and_spread_and_copies_differ() {
             }],
         },
     });
-    create(&control_plane, &by_override, &differ).await;
+    create(&control_plane, &overrides_path, &override_policy).await;
     let deployments = deployments_path(&namespace);
     create(
         &control_plane,
@@ -111,22 +114,23 @@ async fn replicas_are_divided_and_spread_and_copies_differ() {
     .await;
     create(
         &control_plane,
-        &policies(&namespace),
+        &policies_path(&namespace),
         &policy("weighted", &weighted),
     )
     .await;
-    placed(
+    wait_for_placement(
         &control_plane,
         &namespace,
         "weighted",
         &[("alpha", 2), ("gamma", 4)],
     )
     .await;
-    let own = arrives(&members[0], "weighted", 2).await;
-    let overseas = arrives(&members[2], "weighted", 4).await;
-    let place = |copy: &Deployment| copy.metadata.labels.as_ref()?.get("place").cloned();
+    let own = wait_for_deployment(&members[0], "weighted", 2).await;
+    let overseas = wait_for_deployment(&members[2], "weighted", 4).await;
+    let place_label =
+        |workload: &Deployment| workload.metadata.labels.as_ref()?.get("place").cloned();
     assert_eq!(
-        (place(&own), place(&overseas)),
+        (place_label(&own), place_label(&overseas)),
         (None, Some("overseas".to_owned()))
     );
     eventually("the status is aggregated", ARRIVES, async || {
@@ -151,29 +155,29 @@ async fn replicas_are_divided_and_spread_and_copies_differ() {
     .await;
     create(
         &control_plane,
-        &policies(&namespace),
+        &policies_path(&namespace),
         &policy("spread", &spread),
     )
     .await;
-    placed(
+    wait_for_placement(
         &control_plane,
         &namespace,
         "spread",
         &[("alpha", 1), ("beta", 1), ("gamma", 2)],
     )
     .await;
-    arrives(&members[1], "spread", 1).await;
+    wait_for_deployment(&members[1], "spread", 1).await;
 
     // Scaling up does not move existing replicas.
     let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
     let more = json!({"spec": {"replicas": 6}});
-    let answer = connection
+    let response = connection
         .patch(&format!("{deployments}/spread"), &more)
         .await
         .unwrap();
-    assert!(answer.code.is_success(), "{}", answer.text());
+    assert!(response.code.is_success(), "{}", response.text());
     let elsewhere = Api::<Deployment>::namespaced(members[1].client.clone(), &namespace);
-    placed(
+    wait_for_placement(
         &control_plane,
         &namespace,
         "spread",
@@ -184,19 +188,22 @@ async fn replicas_are_divided_and_spread_and_copies_differ() {
         elsewhere.get_opt("weighted").await.unwrap().is_none(),
         "the policy does not select beta"
     );
-    witness.agrees().await;
+    invariants.assert_holds().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_workload_mentions_goes_along_and_leaves_with_it() {
+async fn dependencies_are_propagated_only_while_propagate_deps_is_set() {
     let control_plane = ControlPlane::start().await;
     let member = Target::start("alpha").await;
     let _agent = Agent::join(&control_plane, &member);
-    control_plane.turns("alpha", "True", JOINS).await;
+    control_plane
+        .wait_for_ready_status("alpha", "True", JOINS)
+        .await;
     let namespace = &member.namespace;
     let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
     create(&control_plane, "/api/v1/namespaces", &body).await;
-    let witness = Witness::over(&control_plane, [&member], namespace, Limits::most(1));
+    let invariants =
+        InvariantChecker::for_namespace(&control_plane, [&member], namespace, Limits::at_most(1));
     let config = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "settings"}, "data": {"a": "1"}});
     let configs = format!("/api/v1/namespaces/{namespace}/configmaps");
     create(&control_plane, &configs, &config).await;
@@ -204,19 +211,19 @@ async fn what_a_workload_mentions_goes_along_and_leaves_with_it() {
     workload["spec"]["template"]["spec"]["containers"][0]["envFrom"] =
         json!([{"configMapRef": {"name": "settings"}}]);
     create(&control_plane, &deployments_path(namespace), &workload).await;
-    let mut along = policy("web", &json!({}));
-    along["spec"]["propagateDeps"] = json!(true);
-    create(&control_plane, &policies(namespace), &along).await;
+    let mut with_deps = policy("web", &json!({}));
+    with_deps["spec"]["propagateDeps"] = json!(true);
+    create(&control_plane, &policies_path(namespace), &with_deps).await;
 
     let api = Api::<ConfigMap>::namespaced(member.client.clone(), namespace);
-    let is_there = async |wanted: bool| {
-        let what = format!("settings in the member: {wanted}");
+    let wait_for_presence = async |expected: bool| {
+        let what = format!("settings in the member: {expected}");
         eventually(&what, ARRIVES, async || {
             let found = api
                 .get_opt("settings")
                 .await
                 .map_err(|error| error.to_string())?;
-            if found.is_some() == wanted {
+            if found.is_some() == expected {
                 Ok(())
             } else {
                 Err(format!("{found:?}"))
@@ -224,19 +231,19 @@ async fn what_a_workload_mentions_goes_along_and_leaves_with_it() {
         })
         .await;
     };
-    is_there(true).await;
-    let path = format!("{}/web", policies(namespace));
+    wait_for_presence(true).await;
+    let path = format!("{}/web", policies_path(namespace));
     let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
-    let alone = json!({"spec": {"propagateDeps": false}});
-    let answer = connection.patch(&path, &alone).await.unwrap();
-    assert!(answer.code.is_success(), "{}", answer.text());
-    is_there(false).await;
-    arrives(&member, "web", 1).await;
-    witness.agrees().await;
+    let without_deps = json!({"spec": {"propagateDeps": false}});
+    let response = connection.patch(&path, &without_deps).await.unwrap();
+    assert!(response.code.is_success(), "{}", response.text());
+    wait_for_presence(false).await;
+    wait_for_deployment(&member, "web", 1).await;
+    invariants.assert_holds().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_that_cannot_be_honoured_is_refused_with_the_path() {
+async fn an_invalid_policy_is_rejected_with_the_field_path() {
     let control_plane = ControlPlane::start().await;
     let table = [
         (
@@ -254,17 +261,17 @@ async fn a_policy_that_cannot_be_honoured_is_refused_with_the_path() {
         ),
     ];
     for (placement, path) in table {
-        let answer = control_plane
+        let response = control_plane
             .admin_endpoint()
             .once(
                 Method::POST,
-                &policies("default"),
+                &policies_path("default"),
                 Some(&policy("bad", &placement)),
             )
             .await
             .unwrap();
-        assert_eq!(answer.code.as_u16(), 422, "{}", answer.text());
-        let status: Value = answer.json().unwrap();
+        assert_eq!(response.code.as_u16(), 422, "{}", response.text());
+        let status: Value = response.json().unwrap();
         let fields: Vec<&Value> = status["details"]["causes"]
             .as_array()
             .into_iter()

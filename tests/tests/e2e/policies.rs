@@ -1,6 +1,6 @@
 //! Which policy claims a workload, and when a policy takes effect.
 
-use evenkeel_tests::harness::{Agent, ControlPlane, Limits, Target, Witness, eventually};
+use evenkeel_tests::harness::{Agent, ControlPlane, InvariantChecker, Limits, Target, eventually};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -10,17 +10,17 @@ use crate::e2e::{
 };
 
 /// Two members, and a Deployment named `web`.
-struct Shop {
+struct Fixture {
     control_plane: ControlPlane,
     namespace: String,
     _agents: Vec<Agent>,
     _members: Vec<Target>,
     /// Watches the workload in all members for the whole test.
-    witness: Witness,
+    invariants: InvariantChecker,
 }
 
-impl Shop {
-    async fn open() -> Self {
+impl Fixture {
+    async fn start() -> Self {
         let control_plane = ControlPlane::start().await;
         let members = vec![
             Target::real("alpha", 0).await,
@@ -31,14 +31,21 @@ impl Shop {
             .map(|member| Agent::join(&control_plane, member))
             .collect();
         for member in &members {
-            control_plane.turns(&member.name, "True", JOINS).await;
+            control_plane
+                .wait_for_ready_status(&member.name, "True", JOINS)
+                .await;
         }
         let namespace = members[0].namespace.clone();
         let body =
             json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
         create(&control_plane, "/api/v1/namespaces", &body).await;
         // The limit allows for one replica in the old cluster and two in the new one during rescheduling.
-        let witness = Witness::over(&control_plane, &members, &namespace, Limits::most(3));
+        let invariants = InvariantChecker::for_namespace(
+            &control_plane,
+            &members,
+            &namespace,
+            Limits::at_most(3),
+        );
         let body = deployment(&namespace, "web", 1);
         create(&control_plane, &deployments_path(&namespace), &body).await;
         Self {
@@ -46,7 +53,7 @@ impl Shop {
             namespace,
             _agents: agents,
             _members: members,
-            witness,
+            invariants,
         }
     }
 
@@ -56,7 +63,7 @@ impl Shop {
     }
 
     /// Creates a policy that places `web` in one cluster. `more` holds further fields of its spec.
-    async fn policy(&self, name: &str, cluster: &str, more: &Value) {
+    async fn create_policy(&self, name: &str, cluster: &str, more: &Value) {
         let mut policy = json!({
             "apiVersion": "policy.karmada.io/v1alpha1", "kind": "PropagationPolicy", "metadata": {"name": name},
             "spec": {
@@ -75,18 +82,18 @@ impl Shop {
         .await;
     }
 
-    async fn end(&self, policy: &str) {
+    async fn delete_policy(&self, policy: &str) {
         let path = format!("{}/{policy}", self.path("propagationpolicies"));
         let endpoint = self.control_plane.admin_endpoint();
-        let answer = endpoint.once(Method::DELETE, &path, None).await.unwrap();
-        assert!(answer.code.is_success(), "{}", answer.text());
+        let response = endpoint.once(Method::DELETE, &path, None).await.unwrap();
+        assert!(response.code.is_success(), "{}", response.text());
     }
 
     async fn patch(&self, path: &str, change: &Value) {
         let endpoint = self.control_plane.admin_endpoint();
         let mut connection = endpoint.connect().await.unwrap();
-        let answer = connection.patch(path, change).await.unwrap();
-        assert!(answer.code.is_success(), "{}", answer.text());
+        let response = connection.patch(path, change).await.unwrap();
+        assert!(response.code.is_success(), "{}", response.text());
     }
 
     async fn binding(&self) -> Result<Value, String> {
@@ -98,10 +105,10 @@ impl Shop {
     }
 
     /// Waits until the binding satisfies `predicate`.
-    async fn until(&self, what: &str, holds: impl Fn(&Value) -> bool) {
+    async fn wait_for_binding(&self, what: &str, predicate: impl Fn(&Value) -> bool) {
         eventually(what, ARRIVES, async || {
             let binding = self.binding().await?;
-            if holds(&binding) {
+            if predicate(&binding) {
                 Ok(())
             } else {
                 Err(binding.to_string())
@@ -110,10 +117,10 @@ impl Shop {
         .await;
     }
 
-    async fn follows(&self, policy: &str, cluster: &str) {
-        self.until(&format!("{policy} places it in {cluster}"), |binding| {
-            let notes = &binding["metadata"]["annotations"];
-            notes["propagationpolicy.karmada.io/name"] == policy
+    async fn wait_for_claim(&self, policy: &str, cluster: &str) {
+        self.wait_for_binding(&format!("{policy} places it in {cluster}"), |binding| {
+            let annotations = &binding["metadata"]["annotations"];
+            annotations["propagationpolicy.karmada.io/name"] == policy
                 && binding["spec"]["clusters"][0]["name"] == cluster
                 && binding["spec"]["clusters"].as_array().map(Vec::len) == Some(1)
         })
@@ -122,52 +129,57 @@ impl Shop {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_keeps_its_workload_until_one_that_preempts_or_its_own_end() {
-    let shop = Shop::open().await;
-    shop.policy("first", "alpha", &json!({})).await;
-    shop.follows("first", "alpha").await;
-    shop.policy("second", "beta", &json!({"priority": 5})).await;
+async fn a_policy_keeps_its_claim_until_it_is_preempted_or_deleted() {
+    let fixture = Fixture::start().await;
+    fixture.create_policy("first", "alpha", &json!({})).await;
+    fixture.wait_for_claim("first", "alpha").await;
+    fixture
+        .create_policy("second", "beta", &json!({"priority": 5}))
+        .await;
     // `second` has a higher priority but does not preempt, so nothing changes until `third` does.
-    shop.policy(
-        "third",
-        "beta",
-        &json!({"priority": 3, "preemption": "Always"}),
-    )
-    .await;
-    shop.follows("third", "beta").await;
+    fixture
+        .create_policy(
+            "third",
+            "beta",
+            &json!({"priority": 3, "preemption": "Always"}),
+        )
+        .await;
+    fixture.wait_for_claim("third", "beta").await;
     // When the claiming policy is deleted, the one with the highest priority takes over, even without preemption.
-    shop.end("third").await;
-    shop.follows("second", "beta").await;
+    fixture.delete_policy("third").await;
+    fixture.wait_for_claim("second", "beta").await;
 
     // When the last policy is deleted, the workload stays in its cluster, and the next policy adopts the binding.
-    let before = shop.binding().await.unwrap();
-    shop.end("first").await;
-    shop.end("second").await;
-    shop.until("no policy claims it", |binding| {
-        binding["metadata"]["annotations"]["propagationpolicy.karmada.io/name"].is_null()
-            && binding["spec"]["clusters"] == before["spec"]["clusters"]
-    })
-    .await;
-    shop.policy("fourth", "beta", &json!({})).await;
-    shop.follows("fourth", "beta").await;
-    let after = shop.binding().await.unwrap();
+    let before = fixture.binding().await.unwrap();
+    fixture.delete_policy("first").await;
+    fixture.delete_policy("second").await;
+    fixture
+        .wait_for_binding("no policy claims it", |binding| {
+            binding["metadata"]["annotations"]["propagationpolicy.karmada.io/name"].is_null()
+                && binding["spec"]["clusters"] == before["spec"]["clusters"]
+        })
+        .await;
+    fixture.create_policy("fourth", "beta", &json!({})).await;
+    fixture.wait_for_claim("fourth", "beta").await;
+    let after = fixture.binding().await.unwrap();
     assert_eq!(after["metadata"]["uid"], before["metadata"]["uid"]);
-    shop.witness.agrees().await;
+    fixture.invariants.assert_holds().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lazy_policy_waits_for_the_template_and_a_dependent_one_for_its_override() {
-    let shop = Shop::open().await;
+    let fixture = Fixture::start().await;
     let more = json!({"activationPreference": "Lazy", "dependentOverrides": ["registry"]});
-    shop.policy("web", "alpha", &more).await;
-    let template = format!("{}/web", deployments_path(&shop.namespace));
+    fixture.create_policy("web", "alpha", &more).await;
+    let template = format!("{}/web", deployments_path(&fixture.namespace));
     let label = json!({"metadata": {"labels": {"seen": "yes"}}});
-    shop.patch(&template, &label).await;
-    shop.until("it waits for its override policy", |binding| {
-        let status = binding["status"]["conditions"].to_string();
-        status.contains("AwaitingOverrides") && binding["spec"]["clusters"].is_null()
-    })
-    .await;
+    fixture.patch(&template, &label).await;
+    fixture
+        .wait_for_binding("it waits for its override policy", |binding| {
+            let status = binding["status"]["conditions"].to_string();
+            status.contains("AwaitingOverrides") && binding["spec"]["clusters"].is_null()
+        })
+        .await;
     // The override policy only has to exist. It need not select the workload.
     let registry = json!({
         "apiVersion": "policy.karmada.io/v1alpha1", "kind": "OverridePolicy", "metadata": {"name": "registry"},
@@ -177,20 +189,21 @@ async fn a_lazy_policy_waits_for_the_template_and_a_dependent_one_for_its_overri
         },
     });
     create(
-        &shop.control_plane,
-        &shop.path("overridepolicies"),
+        &fixture.control_plane,
+        &fixture.path("overridepolicies"),
         &registry,
     )
     .await;
-    shop.follows("web", "alpha").await;
+    fixture.wait_for_claim("web", "alpha").await;
 
-    let path = format!("{}/web", shop.path("propagationpolicies"));
+    let path = format!("{}/web", fixture.path("propagationpolicies"));
     let change = json!({"spec": {"placement": {"clusterAffinity": {"clusterNames": ["beta"]}}}});
-    shop.patch(&path, &change).await;
+    fixture.patch(&path, &change).await;
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-    shop.follows("web", "alpha").await;
-    shop.patch(&template, &json!({"spec": {"replicas": 2}}))
+    fixture.wait_for_claim("web", "alpha").await;
+    fixture
+        .patch(&template, &json!({"spec": {"replicas": 2}}))
         .await;
-    shop.follows("web", "beta").await;
-    shop.witness.agrees().await;
+    fixture.wait_for_claim("web", "beta").await;
+    fixture.invariants.assert_holds().await;
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use evenkeel_tests::harness::{
-    Agent, ControlPlane, Limits, Target, Witness, eventually, throughout,
+    Agent, ControlPlane, InvariantChecker, Limits, Target, eventually, throughout,
 };
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{Api, DeleteParams, Patch, PatchParams};
@@ -45,16 +45,20 @@ pub fn deployments_path(namespace: &str) -> String {
 }
 
 pub async fn create(control_plane: &ControlPlane, path: &str, object: &Value) -> Value {
-    let answer = control_plane
+    let response = control_plane
         .admin_endpoint()
         .once(http::Method::POST, path, Some(object))
         .await
         .unwrap();
-    assert!(answer.code.is_success(), "POST {path}: {}", answer.text());
-    answer.json().unwrap()
+    assert!(
+        response.code.is_success(),
+        "POST {path}: {}",
+        response.text()
+    );
+    response.json().unwrap()
 }
 
-async fn create_both(
+async fn create_workload(
     control_plane: &ControlPlane,
     namespace: &str,
     name: &str,
@@ -75,7 +79,7 @@ async fn create_both(
 }
 
 /// Waits until the member has the Deployment with this number of replicas, and returns it.
-pub async fn arrives(target: &Target, name: &str, replicas: i32) -> Deployment {
+pub async fn wait_for_deployment(target: &Target, name: &str, replicas: i32) -> Deployment {
     let api = Api::<Deployment>::namespaced(target.client.clone(), &target.namespace);
     eventually(
         &format!("{name} arrives in {}", target.name),
@@ -92,7 +96,7 @@ pub async fn arrives(target: &Target, name: &str, replicas: i32) -> Deployment {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deployment_arrives_in_the_member_that_its_policy_names_and_its_status_comes_back() {
+async fn a_deployment_is_propagated_to_the_selected_member_and_reports_its_status() {
     let control_plane = ControlPlane::start().await;
     let member = Target::real("alpha", 0).await;
     let other = Target::simulated("beta", "us-east-1").await;
@@ -100,14 +104,19 @@ async fn a_deployment_arrives_in_the_member_that_its_policy_names_and_its_status
         Agent::join(&control_plane, &member),
         Agent::join(&control_plane, &other),
     ];
-    control_plane.turns("alpha", "True", JOINS).await;
-    control_plane.turns("beta", "True", JOINS).await;
+    control_plane
+        .wait_for_ready_status("alpha", "True", JOINS)
+        .await;
+    control_plane
+        .wait_for_ready_status("beta", "True", JOINS)
+        .await;
     let namespace = member.namespace.clone();
     let both = [&member, &other];
-    let witness = Witness::over(&control_plane, both, &namespace, Limits::most(2));
-    create_both(&control_plane, &namespace, "web", 2, &["alpha"]).await;
+    let invariants =
+        InvariantChecker::for_namespace(&control_plane, both, &namespace, Limits::at_most(2));
+    create_workload(&control_plane, &namespace, "web", 2, &["alpha"]).await;
 
-    let arrived = arrives(&member, "web", 2).await;
+    let arrived = wait_for_deployment(&member, "web", 2).await;
     assert_eq!(
         arrived
             .metadata
@@ -182,11 +191,11 @@ async fn a_deployment_arrives_in_the_member_that_its_policy_names_and_its_status
         elsewhere.items.is_empty(),
         "the policy does not select beta"
     );
-    witness.agrees().await;
+    invariants.assert_holds().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_without_clusters_means_all_and_changes_follow() {
+async fn an_empty_placement_selects_all_clusters_and_updates_are_propagated() {
     let control_plane = ControlPlane::start().await;
     let one = Target::real("alpha", 0).await;
     let mut two = Target::simulated("beta", "us-east-1").await;
@@ -194,37 +203,46 @@ async fn a_policy_without_clusters_means_all_and_changes_follow() {
         Agent::join(&control_plane, &one),
         Agent::join(&control_plane, &two),
     ];
-    control_plane.turns("alpha", "True", JOINS).await;
-    control_plane.turns("beta", "True", JOINS).await;
+    control_plane
+        .wait_for_ready_status("alpha", "True", JOINS)
+        .await;
+    control_plane
+        .wait_for_ready_status("beta", "True", JOINS)
+        .await;
     two.namespace.clone_from(&one.namespace);
     let namespace = one.namespace.clone();
     // The limit allows for three replicas in each cluster.
-    let witness = Witness::over(&control_plane, [&one, &two], &namespace, Limits::most(6));
-    create_both(&control_plane, &namespace, "web", 1, &[]).await;
-    arrives(&one, "web", 1).await;
-    arrives(&two, "web", 1).await;
+    let invariants = InvariantChecker::for_namespace(
+        &control_plane,
+        [&one, &two],
+        &namespace,
+        Limits::at_most(6),
+    );
+    create_workload(&control_plane, &namespace, "web", 1, &[]).await;
+    wait_for_deployment(&one, "web", 1).await;
+    wait_for_deployment(&two, "web", 1).await;
 
     let path = format!("{}/web", deployments_path(&namespace));
     let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
-    let answer = connection
+    let response = connection
         .patch(&path, &json!({"spec": {"replicas": 3}}))
         .await
         .unwrap();
-    assert!(answer.code.is_success(), "{}", answer.text());
-    arrives(&one, "web", 3).await;
-    arrives(&two, "web", 3).await;
+    assert!(response.code.is_success(), "{}", response.text());
+    wait_for_deployment(&one, "web", 3).await;
+    wait_for_deployment(&two, "web", 3).await;
 
     let narrowed = json!({"spec": {"placement": {"clusterAffinity": {"clusterNames": ["beta"]}}}});
     let policy =
         format!("/apis/policy.karmada.io/v1alpha1/namespaces/{namespace}/propagationpolicies/web");
-    let answer = connection.patch(&policy, &narrowed).await.unwrap();
-    assert!(answer.code.is_success(), "{}", answer.text());
-    gone(&one, "web").await;
-    arrives(&two, "web", 3).await;
-    witness.agrees().await;
+    let response = connection.patch(&policy, &narrowed).await.unwrap();
+    assert!(response.code.is_success(), "{}", response.text());
+    wait_for_deletion(&one, "web").await;
+    wait_for_deployment(&two, "web", 3).await;
+    invariants.assert_holds().await;
 }
 
-pub async fn gone(target: &Target, name: &str) {
+pub async fn wait_for_deletion(target: &Target, name: &str) {
     let api = Api::<Deployment>::namespaced(target.client.clone(), &target.namespace);
     eventually(
         &format!("{name} is deleted from {}", target.name),
@@ -239,13 +257,13 @@ pub async fn gone(target: &Target, name: &str) {
 }
 
 /// Waits until the member's Deployment controller has set this revision annotation, which also increments the generation.
-pub async fn rolled_out(api: &Api<Deployment>, name: &str, revision: &str) {
+pub async fn wait_for_revision(api: &Api<Deployment>, name: &str, revision: &str) {
     const REVISION: &str = "deployment.kubernetes.io/revision";
     let what = format!("{name} is rolled out in revision {revision}");
     eventually(&what, ARRIVES, async || {
-        let copy = api.get(name).await.map_err(|error| error.to_string())?;
-        let notes = copy.metadata.annotations.unwrap_or_default();
-        match notes.get(REVISION) {
+        let workload = api.get(name).await.map_err(|error| error.to_string())?;
+        let annotations = workload.metadata.annotations.unwrap_or_default();
+        match annotations.get(REVISION) {
             Some(found) if found == revision => Ok(()),
             found => Err(format!("{found:?}")),
         }
@@ -254,47 +272,49 @@ pub async fn rolled_out(api: &Api<Deployment>, name: &str, revision: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn drift_in_the_member_is_put_back_and_deletion_reaches_it() {
+async fn drift_in_the_member_is_corrected_and_deletion_is_propagated() {
     let control_plane = ControlPlane::start().await;
     let member = Target::real("alpha", 0).await;
     let _agent = Agent::join(&control_plane, &member);
-    control_plane.turns("alpha", "True", JOINS).await;
+    control_plane
+        .wait_for_ready_status("alpha", "True", JOINS)
+        .await;
     let namespace = member.namespace.clone();
     // The test scales the Deployment to five in the member, and then deletes it there.
-    let limits = Limits::most(5).ending();
-    let witness = Witness::over(&control_plane, [&member], &namespace, limits);
-    create_both(&control_plane, &namespace, "web", 2, &["alpha"]).await;
-    arrives(&member, "web", 2).await;
+    let limits = Limits::at_most(5).allow_deletion();
+    let invariants = InvariantChecker::for_namespace(&control_plane, [&member], &namespace, limits);
+    create_workload(&control_plane, &namespace, "web", 2, &["alpha"]).await;
+    wait_for_deployment(&member, "web", 2).await;
 
     let api = Api::<Deployment>::namespaced(member.client.clone(), &namespace);
     let scaled = json!({"spec": {"replicas": 5}});
     api.patch("web", &PatchParams::default(), &Patch::Merge(&scaled))
         .await
         .unwrap();
-    arrives(&member, "web", 2).await;
+    wait_for_deployment(&member, "web", 2).await;
 
     // Wait for the member's controllers first, because their annotations also increment the generation.
     eventually("the member's controllers are done", ARRIVES, async || {
         let now = api.get("web").await.map_err(|error| error.to_string())?;
         let observed = now.status.and_then(|status| status.observed_generation);
-        let notes = now.metadata.annotations.unwrap_or_default();
-        if notes.contains_key("deployment.kubernetes.io/revision")
+        let annotations = now.metadata.annotations.unwrap_or_default();
+        if annotations.contains_key("deployment.kubernetes.io/revision")
             && observed == now.metadata.generation
         {
             Ok(())
         } else {
-            Err(format!("{observed:?}: {notes:?}"))
+            Err(format!("{observed:?}: {annotations:?}"))
         }
     })
     .await;
 
     // An annotation that another client adds in the member stays, and causes no further writes.
-    let note = json!({"metadata": {"annotations": {"example.io/note": "mine"}}});
-    let noted = api
-        .patch("web", &PatchParams::default(), &Patch::Merge(&note))
+    let annotation = json!({"metadata": {"annotations": {"example.io/note": "mine"}}});
+    let annotated = api
+        .patch("web", &PatchParams::default(), &Patch::Merge(&annotation))
         .await
         .unwrap();
-    let generation = noted.metadata.generation;
+    let generation = annotated.metadata.generation;
     throughout(
         "the member's own annotation stays",
         Duration::from_secs(3),
@@ -328,13 +348,13 @@ async fn drift_in_the_member_is_put_back_and_deletion_reaches_it() {
     .await;
 
     let path = format!("{}/web", deployments_path(&namespace));
-    let answer = control_plane
+    let response = control_plane
         .admin_endpoint()
         .once(http::Method::DELETE, &path, None)
         .await
         .unwrap();
-    assert!(answer.code.is_success(), "{}", answer.text());
-    gone(&member, "web").await;
+    assert!(response.code.is_success(), "{}", response.text());
+    wait_for_deletion(&member, "web").await;
     eventually("the binding and the Work are gone", ARRIVES, async || {
         let works = control_plane
             .object("/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-alpha/works")
@@ -356,7 +376,7 @@ async fn drift_in_the_member_is_put_back_and_deletion_reaches_it() {
         }
     })
     .await;
-    witness.agrees().await;
+    invariants.assert_holds().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -364,7 +384,9 @@ async fn a_workload_that_cannot_run_is_reported_unhealthy() {
     let control_plane = ControlPlane::start().await;
     let member = Target::real("alpha", 0).await;
     let _agent = Agent::join(&control_plane, &member);
-    control_plane.turns("alpha", "True", JOINS).await;
+    control_plane
+        .wait_for_ready_status("alpha", "True", JOINS)
+        .await;
     let namespace = member.namespace.clone();
     let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
     create(&control_plane, "/api/v1/namespaces", &body).await;

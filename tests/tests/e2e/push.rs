@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use evenkeel_tests::{
     fleet::objects::CLUSTERS,
-    harness::{ControlPlane, Limits, Target, Witness, eventually},
+    harness::{ControlPlane, InvariantChecker, Limits, Target, eventually},
     member::front::Network,
 };
 use http::{Method, StatusCode};
@@ -11,21 +11,21 @@ use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{Api, DeleteParams};
 use serde_json::{Value, json};
 
-use super::cluster_health::tainted;
+use super::cluster_health::wait_for_taints;
 use crate::e2e::{
     ARRIVES, JOINS,
-    placement::{policies, policy},
-    propagation::{arrives, deployment, deployments_path},
+    placement::{policies_path, policy},
+    propagation::{deployment, deployments_path, wait_for_deployment},
 };
 
 const NAME: &str = "pushed";
 const SECRETS: &str = "/api/v1/namespaces/karmada-cluster/secrets";
 
 fn secret(target: &Target) -> Value {
-    let door = target.door();
+    let access = target.access();
     json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": {"name": NAME, "namespace": "karmada-cluster"},
-        "data": {"token": STANDARD.encode(door.token), "caBundle": STANDARD.encode(door.authority)},
+        "data": {"token": STANDARD.encode(access.token), "caBundle": STANDARD.encode(access.ca_pem)},
     })
 }
 
@@ -34,22 +34,22 @@ fn cluster(target: &Target) -> Value {
         "apiVersion": "cluster.karmada.io/v1alpha1", "kind": "Cluster", "metadata": {"name": NAME},
         "spec": {
             "id": "0b8f6f0e-5d1c-4e43-9d2a-4a5f0a1c7e11", "syncMode": "Push",
-            "apiEndpoint": format!("https://{}", target.door().address),
+            "apiEndpoint": format!("https://{}", target.access().address),
             "secretRef": {"namespace": "karmada-cluster", "name": NAME},
         },
     })
 }
 
 async fn create(control_plane: &ControlPlane, path: &str, object: &Value) {
-    let answer = control_plane
+    let response = control_plane
         .admin_endpoint()
         .once(Method::POST, path, Some(object))
         .await
         .unwrap();
-    assert_eq!(answer.code, StatusCode::CREATED, "{}", answer.text());
+    assert_eq!(response.code, StatusCode::CREATED, "{}", response.text());
 }
 
-async fn says(control_plane: &ControlPlane, text: &str) {
+async fn wait_for_ready_message(control_plane: &ControlPlane, text: &str) {
     eventually(
         &format!("the Ready message contains {text:?}"),
         ARRIVES,
@@ -70,22 +70,20 @@ async fn says(control_plane: &ControlPlane, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_in_push_mode_is_judged_by_the_control_planes_own_probe() {
+async fn the_control_plane_probes_the_health_of_a_push_mode_cluster() {
     let mut control_plane = ControlPlane::start().await;
-    let target = Target::real(NAME, 0).await.with_gate().await;
+    let target = Target::real(NAME, 0).await.with_proxy().await;
     let switches = target.switches();
     let served = target.client.apiserver_version().await.unwrap();
 
     // The cluster cannot be probed without its Secret, and the condition names the missing Secret.
     create(&control_plane, CLUSTERS, &cluster(&target)).await;
-    let reason = control_plane.turns(NAME, "False", JOINS).await;
+    let reason = control_plane
+        .wait_for_ready_status(NAME, "False", JOINS)
+        .await;
     assert_eq!(reason, "ClusterNotReachable");
-    says(
-        &control_plane,
-        "Secret karmada-cluster/pushed not found",
-    )
-    .await;
-    tainted(
+    wait_for_ready_message(&control_plane, "Secret karmada-cluster/pushed not found").await;
+    wait_for_taints(
         &control_plane,
         NAME,
         &["cluster.karmada.io/not-ready:NoSchedule"],
@@ -93,9 +91,11 @@ async fn a_cluster_in_push_mode_is_judged_by_the_control_planes_own_probe() {
     .await;
 
     create(&control_plane, SECRETS, &secret(&target)).await;
-    let reason = control_plane.turns(NAME, "True", JOINS).await;
+    let reason = control_plane
+        .wait_for_ready_status(NAME, "True", JOINS)
+        .await;
     assert_eq!(reason, "ClusterReady");
-    tainted(&control_plane, NAME, &[]).await;
+    wait_for_taints(&control_plane, NAME, &[]).await;
     eventually("its version is reported", ARRIVES, async || {
         let object = control_plane.object(&format!("{CLUSTERS}/{NAME}")).await?;
         match object["status"]["kubernetesVersion"].as_str() {
@@ -106,35 +106,43 @@ async fn a_cluster_in_push_mode_is_judged_by_the_control_planes_own_probe() {
     .await;
 
     switches.fail(&["etcd"]).unwrap();
-    let reason = control_plane.turns(NAME, "False", JOINS).await;
+    let reason = control_plane
+        .wait_for_ready_status(NAME, "False", JOINS)
+        .await;
     assert_eq!(reason, "ClusterNotReady");
-    says(&control_plane, "failing checks: etcd").await;
+    wait_for_ready_message(&control_plane, "failing checks: etcd").await;
     switches.fail(&[]).unwrap();
-    control_plane.turns(NAME, "True", JOINS).await;
+    control_plane
+        .wait_for_ready_status(NAME, "True", JOINS)
+        .await;
 
     switches
         .change(|state| state.network = Network::Hang)
         .unwrap();
-    let reason = control_plane.turns(NAME, "False", JOINS).await;
+    let reason = control_plane
+        .wait_for_ready_status(NAME, "False", JOINS)
+        .await;
     assert_eq!(reason, "ClusterNotReachable");
     switches
         .change(|state| state.network = Network::Open)
         .unwrap();
-    control_plane.turns(NAME, "True", JOINS).await;
+    control_plane
+        .wait_for_ready_status(NAME, "True", JOINS)
+        .await;
 
     let log = control_plane.process().log();
-    assert!(!log.contains(target.door().token), "{log}");
+    assert!(!log.contains(target.access().token), "{log}");
 }
 
 /// The control plane does the agent's job for a push-mode cluster: it reports the topology, applies Works, corrects drift and
 /// collects status. When the Cluster is deleted, its workloads are deleted first.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_in_push_mode_gets_work_like_any_other() {
+async fn workloads_are_propagated_to_a_push_mode_cluster() {
     let control_plane = ControlPlane::start().await;
-    let target = Target::real(NAME, 0).await.with_gate().await;
+    let target = Target::real(NAME, 0).await.with_proxy().await;
     create(&control_plane, SECRETS, &secret(&target)).await;
     create(&control_plane, CLUSTERS, &cluster(&target)).await;
-    control_plane.reported(NAME, JOINS).await;
+    control_plane.wait_for_full_status(NAME, JOINS).await;
     let topology = format!("/apis/topology.evenkeel.io/v1alpha1/clustertopologies/{NAME}");
     eventually("its topology is reported", ARRIVES, async || {
         let topology = control_plane.object(&topology).await?;
@@ -149,14 +157,14 @@ async fn a_cluster_in_push_mode_gets_work_like_any_other() {
     let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
     create(&control_plane, "/api/v1/namespaces", &body).await;
     // The test deletes the Deployment in the member, and later deletes the Cluster.
-    let limits = Limits::most(2).ending();
-    let witness = Witness::over(&control_plane, [&target], namespace, limits);
+    let limits = Limits::at_most(2).allow_deletion();
+    let invariants = InvariantChecker::for_namespace(&control_plane, [&target], namespace, limits);
     let deployments = deployments_path(namespace);
     let workload = deployment(namespace, "web", 2);
     create(&control_plane, &deployments, &workload).await;
     let everywhere = policy("web", &json!({}));
-    create(&control_plane, &policies(namespace), &everywhere).await;
-    arrives(&target, "web", 2).await;
+    create(&control_plane, &policies_path(namespace), &everywhere).await;
+    wait_for_deployment(&target, "web", 2).await;
     let path = format!("{deployments}/web");
     eventually("the status is aggregated", ARRIVES, async || {
         let object = control_plane.object(&path).await?;
@@ -181,16 +189,16 @@ async fn a_cluster_in_push_mode_gets_work_like_any_other() {
 
     let path = format!("{CLUSTERS}/{NAME}");
     let endpoint = control_plane.admin_endpoint();
-    let answer = endpoint.once(Method::DELETE, &path, None).await.unwrap();
-    assert!(answer.code.is_success(), "{}", answer.text());
+    let response = endpoint.once(Method::DELETE, &path, None).await.unwrap();
+    assert!(response.code.is_success(), "{}", response.text());
     eventually("the Cluster is deleted", ARRIVES, async || {
         let found = endpoint.once(Method::GET, &path, None).await;
-        match found.map(|answer| answer.code) {
+        match found.map(|response| response.code) {
             Ok(StatusCode::NOT_FOUND) => Ok(()),
             other => Err(format!("{other:?}")),
         }
     })
     .await;
     assert!(api.get_opt("web").await.unwrap().is_none());
-    witness.agrees().await;
+    invariants.assert_holds().await;
 }

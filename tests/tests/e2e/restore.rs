@@ -8,17 +8,17 @@ use serde_json::{Value, json};
 use crate::e2e::{
     ARRIVES, JOINS,
     fleet::Fleet,
-    propagation::{arrives, create, deployment, deployments_path},
+    propagation::{create, deployment, deployments_path, wait_for_deployment},
 };
 
-fn only(cluster: &str) -> Value {
+fn only_cluster(cluster: &str) -> Value {
     json!({"placement": {"clusterAffinity": {"clusterNames": [cluster]}}})
 }
 
 async fn uid(fleet: &Fleet, name: &str) -> Result<Option<String>, String> {
-    let copy = fleet.copies(&fleet.members[0]).get_opt(name).await;
-    let copy = copy.map_err(|error| error.to_string())?;
-    Ok(copy.and_then(|copy| copy.metadata.uid))
+    let workload = fleet.deployments(&fleet.members[0]).get_opt(name).await;
+    let workload = workload.map_err(|error| error.to_string())?;
+    Ok(workload.and_then(|workload| workload.metadata.uid))
 }
 
 /// Creates a second workload, `late`, and its policy.
@@ -28,7 +28,7 @@ async fn create_late(fleet: &Fleet) {
     let body = deployment(namespace, "late", 1);
     create(control_plane, &deployments_path(namespace), &body).await;
     let mut policy = json!({"apiVersion": "policy.karmada.io/v1alpha1", "kind": "PropagationPolicy",
-        "metadata": {"name": "late"}, "spec": only("alpha")});
+        "metadata": {"name": "late"}, "spec": only_cluster("alpha")});
     policy["spec"]["resourceSelectors"] =
         json!([{"apiVersion": "apps/v1", "kind": "Deployment", "name": "late"}]);
     let policies =
@@ -37,7 +37,7 @@ async fn create_late(fleet: &Fleet) {
 }
 
 /// Waits until the resource template reports all its replicas as ready.
-async fn shows_status(fleet: &Fleet, name: &str) {
+async fn wait_for_status(fleet: &Fleet, name: &str) {
     let path = format!("{}/{name}", deployments_path(&fleet.namespace));
     eventually(&format!("{name} has its status"), ARRIVES, async || {
         let object = fleet.control_plane.object(&path).await?;
@@ -52,40 +52,45 @@ async fn shows_status(fleet: &Fleet, name: &str) {
 }
 
 /// Moves the data directory to `old`, and leaves an empty one in its place.
-fn forget(data: &Path, old: &Path) {
+fn clear_data_dir(data: &Path, old: &Path) {
     fs::rename(data, old).unwrap();
     fs::create_dir(data).unwrap();
 }
 
-fn keep(data: &Path, old: &Path) {
+fn restore_credentials(data: &Path, old: &Path) {
     fs::rename(old.join("pki"), data.join("pki")).unwrap();
     fs::copy(old.join("admin.kubeconfig"), data.join("admin.kubeconfig")).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_from_before_takes_nothing_away_and_what_it_says_is_so_again() {
-    let mut fleet = Fleet::with(2, &only("alpha"), 3).await;
-    arrives(&fleet.members[0], "web", 2).await;
-    shows_status(&fleet, "web").await;
+async fn restoring_an_old_backup_reapplies_it_and_deletes_no_newer_workload() {
+    let mut fleet = Fleet::with_policy(2, &only_cluster("alpha"), 3).await;
+    wait_for_deployment(&fleet.members[0], "web", 2).await;
+    wait_for_status(&fleet, "web").await;
     let folder = fleet.control_plane.folder.path().to_owned();
     let backup = folder.join("backup");
     let backup = backup.to_str().unwrap();
     fleet.control_plane.command(&["backup", "--to", backup]);
     // The backup lacks the following changes.
-    fleet.change(&json!({"spec": {"replicas": 3}})).await;
-    arrives(&fleet.members[0], "web", 3).await;
+    fleet
+        .patch_template(&json!({"spec": {"replicas": 3}}))
+        .await;
+    wait_for_deployment(&fleet.members[0], "web", 3).await;
     create_late(&fleet).await;
-    arrives(&fleet.members[0], "late", 1).await;
+    wait_for_deployment(&fleet.members[0], "late", 1).await;
     let (web, late) = (uid(&fleet, "web").await, uid(&fleet, "late").await);
 
     fleet.control_plane.kill();
     let (data, old) = (fleet.control_plane.data_dir(), folder.join("old"));
-    forget(&data, &old);
+    clear_data_dir(&data, &old);
     fleet.control_plane.command(&["restore", "--from", backup]);
-    keep(&data, &old);
-    fleet.control_plane.start_again().await;
-    fleet.control_plane.turns("alpha", "True", JOINS).await;
-    arrives(&fleet.members[0], "web", 2).await;
+    restore_credentials(&data, &old);
+    fleet.control_plane.restart().await;
+    fleet
+        .control_plane
+        .wait_for_ready_status("alpha", "True", JOINS)
+        .await;
+    wait_for_deployment(&fleet.members[0], "web", 2).await;
     throughout(
         "nothing is deleted",
         Duration::from_secs(3),
@@ -98,25 +103,27 @@ async fn a_backup_from_before_takes_nothing_away_and_what_it_says_is_so_again() 
 
     // The recreated template adopts its Deployment in the member, and later changes are propagated.
     create_late(&fleet).await;
-    shows_status(&fleet, "late").await;
+    wait_for_status(&fleet, "late").await;
     assert_eq!(uid(&fleet, "late").await, late);
-    fleet.change(&json!({"spec": {"replicas": 1}})).await;
-    arrives(&fleet.members[0], "web", 1).await;
-    shows_status(&fleet, "web").await;
-    fleet.witness.agrees().await;
+    fleet
+        .patch_template(&json!({"spec": {"replicas": 1}}))
+        .await;
+    wait_for_deployment(&fleet.members[0], "web", 1).await;
+    wait_for_status(&fleet, "web").await;
+    fleet.invariants.assert_holds().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_control_plane_without_memory_empties_no_member() {
-    let mut fleet = Fleet::with(2, &only("alpha"), 2).await;
-    arrives(&fleet.members[0], "web", 2).await;
+async fn a_control_plane_with_an_empty_store_deletes_nothing_in_members() {
+    let mut fleet = Fleet::with_policy(2, &only_cluster("alpha"), 2).await;
+    wait_for_deployment(&fleet.members[0], "web", 2).await;
     let web = uid(&fleet, "web").await;
     fleet.control_plane.kill();
     let folder = fleet.control_plane.folder.path().to_owned();
     let (data, old) = (fleet.control_plane.data_dir(), folder.join("old"));
-    forget(&data, &old);
-    keep(&data, &old);
-    fleet.control_plane.start_again().await;
+    clear_data_dir(&data, &old);
+    restore_credentials(&data, &old);
+    fleet.control_plane.restart().await;
     throughout(
         "nothing is deleted",
         Duration::from_secs(3),
@@ -127,14 +134,17 @@ async fn a_control_plane_without_memory_empties_no_member() {
     )
     .await;
     // A cluster that the control plane has no record of rejoins automatically.
-    fleet.control_plane.turns("alpha", "True", JOINS).await;
+    fleet
+        .control_plane
+        .wait_for_ready_status("alpha", "True", JOINS)
+        .await;
     let namespace = fleet.namespace.clone();
     let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
     create(&fleet.control_plane, "/api/v1/namespaces", &body).await;
     create_late(&fleet).await;
-    arrives(&fleet.members[0], "late", 1).await;
+    wait_for_deployment(&fleet.members[0], "late", 1).await;
     assert_eq!(uid(&fleet, "web").await, web);
-    fleet.witness.agrees().await;
+    fleet.invariants.assert_holds().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_tests::{
-    ca::{Authority, Validity, client_config},
+    ca::{TestCa, Validity, client_config},
     harness::ControlPlane,
 };
 use http::{Method, StatusCode};
@@ -16,13 +16,13 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 /// A timeout that exceeds all of the server's timeouts for slow clients.
-const PATIENCE: Duration = Duration::from_secs(45);
+const TIMEOUT: Duration = Duration::from_secs(45);
 /// The most that the server's resident memory may grow during a test, in bytes.
-const GROWTH: u64 = 64 << 20;
+const MAX_GROWTH: u64 = 64 << 20;
 
-async fn raw(control_plane: &ControlPlane) -> impl AsyncRead + AsyncWrite + Unpin + use<> {
+async fn connect_tls(control_plane: &ControlPlane) -> impl AsyncRead + AsyncWrite + Unpin + use<> {
     let tls = client_config(
-        &control_plane.authority(),
+        &control_plane.ca_pem(),
         Some(&control_plane.admin()),
         &["http/1.1"],
     )
@@ -37,24 +37,24 @@ async fn raw(control_plane: &ControlPlane) -> impl AsyncRead + AsyncWrite + Unpi
 
 /// Sends raw bytes, and reads until the server closes the connection or the first response's headers are complete.
 async fn exchange(control_plane: &ControlPlane, bytes: &[u8]) -> String {
-    let mut stream = raw(control_plane).await;
-    let mut answer = Vec::new();
+    let mut stream = connect_tls(control_plane).await;
+    let mut response = Vec::new();
     let exchange = async {
         // The server may respond and close the connection before it has read the whole request.
         let _ = stream.write_all(bytes).await;
         let _ = stream.flush().await;
-        let mut piece = [0; 4096];
-        while let Ok(length @ 1..) = stream.read(&mut piece).await {
-            answer.extend_from_slice(&piece[..length]);
-            if answer.windows(4).any(|window| window == b"\r\n\r\n") {
+        let mut chunk = [0; 4096];
+        while let Ok(length @ 1..) = stream.read(&mut chunk).await {
+            response.extend_from_slice(&chunk[..length]);
+            if response.windows(4).any(|window| window == b"\r\n\r\n") {
                 break;
             }
         }
     };
-    tokio::time::timeout(PATIENCE, exchange)
+    tokio::time::timeout(TIMEOUT, exchange)
         .await
         .expect("a response or a closed connection");
-    String::from_utf8_lossy(&answer).into_owned()
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 fn post(headers: &str, body: &[u8]) -> Vec<u8> {
@@ -66,7 +66,7 @@ fn post(headers: &str, body: &[u8]) -> Vec<u8> {
     request
 }
 
-fn sized(body: &[u8]) -> Vec<u8> {
+fn post_with_length(body: &[u8]) -> Vec<u8> {
     post(&format!("Content-Length: {}\r\n", body.len()), body)
 }
 
@@ -79,7 +79,7 @@ async fn malformed_requests_get_an_error_or_a_closed_connection() {
             open.repeat(100_000),
             close.repeat(100_000)
         );
-        sized(body.as_bytes())
+        post_with_length(body.as_bytes())
     };
     let large = vec![b'x'; 32 << 20];
     let cases: Vec<(&str, Vec<u8>, &[&str])> = vec![
@@ -93,14 +93,14 @@ async fn malformed_requests_get_an_error_or_a_closed_connection() {
         ("two lengths", post("Content-Length: 2\r\nContent-Length: 3\r\n", b"{}"), &["", "400"]),
         ("a negative length", post("Content-Length: -1\r\n", b"{}"), &["", "400"]),
         ("a bad chunk", post("Transfer-Encoding: chunked\r\n", b"zz\r\n{}\r\n0\r\n\r\n"), &["", "400"]),
-        ("a body of 32 MB", sized(&large), &["", "413", "400"]),
-        ("invalid JSON", sized(b"{\"a\":"), &["400"]),
-        ("a JSON array", sized(b"[1,2]"), &["400"]),
-        ("invalid UTF-8", sized(b"{\"a\":\"\xff\xfe\"}"), &["400"]),
+        ("a body of 32 MB", post_with_length(&large), &["", "413", "400"]),
+        ("invalid JSON", post_with_length(b"{\"a\":"), &["400"]),
+        ("a JSON array", post_with_length(b"[1,2]"), &["400"]),
+        ("invalid UTF-8", post_with_length(b"{\"a\":\"\xff\xfe\"}"), &["400"]),
         ("deeply nested arrays", deep("[", "]"), &["400", "413"]),
         ("deeply nested objects", deep(r#"{"a":"#, "}"), &["400", "413"]),
-        ("a number out of range", sized(br#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"n","generation":1e999}}"#), &["400"]),
-        ("a name of a megabyte", sized(format!(r#"{{"metadata":{{"name":"{}"}}}}"#, "a".repeat(1 << 20)).as_bytes()), &["400", "413", "422"]),
+        ("a number out of range", post_with_length(br#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"n","generation":1e999}}"#), &["400"]),
+        ("a name of a megabyte", post_with_length(format!(r#"{{"metadata":{{"name":"{}"}}}}"#, "a".repeat(1 << 20)).as_bytes()), &["400", "413", "422"]),
         ("an unknown content type", b"POST /api/v1/namespaces HTTP/1.1\r\nHost: x\r\nContent-Type: image/png\r\nContent-Length: 2\r\n\r\n{}".to_vec(), &["415"]),
         ("bad percent-encoding", b"GET /api/v1/namespaces/%zz%00/configmaps HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(), &["", "400", "404", "200"]),
         ("a bad selector", b"GET /api/v1/pods?labelSelector=a%3D%3D%3D%28 HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(), &["400"]),
@@ -112,43 +112,43 @@ async fn malformed_requests_get_an_error_or_a_closed_connection() {
     let before = control_plane.process().resident();
     for round in 0..3 {
         for (name, bytes, expected) in &cases {
-            let answer = exchange(&control_plane, bytes).await;
-            let code = answer
+            let response = exchange(&control_plane, bytes).await;
+            let code = response
                 .strip_prefix("HTTP/1.1 ")
                 .and_then(|rest| rest.get(..3))
                 .unwrap_or("");
             assert!(
                 expected.contains(&code),
-                "{name} (round {round}): {answer:.300}"
+                "{name} (round {round}): {response:.300}"
             );
         }
     }
-    healthy(&mut control_plane, before).await;
+    assert_healthy(&mut control_plane, before).await;
 }
 
 /// Asserts that the process runs, is ready, has not panicked, and has grown by less than `MAX_GROWTH`.
-async fn healthy(control_plane: &mut ControlPlane, before: u64) {
+async fn assert_healthy(control_plane: &mut ControlPlane, before: u64) {
     assert!(
-        control_plane.process().ended().is_none(),
+        control_plane.process().exit_status().is_none(),
         "the control plane exited"
     );
-    let answer = control_plane
+    let response = control_plane
         .anonymous()
         .once(Method::GET, "/readyz", None)
         .await
         .unwrap();
-    assert_eq!(answer.code, StatusCode::OK, "{}", answer.text());
+    assert_eq!(response.code, StatusCode::OK, "{}", response.text());
     let log = control_plane.process().log();
     assert!(!log.contains("panicked"), "{log}");
     let after = control_plane.process().resident();
     assert!(
-        after < before + GROWTH,
+        after < before + MAX_GROWTH,
         "resident memory went from {before} to {after}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_that_dawdle_are_let_go_and_hold_nobody_up() {
+async fn slow_clients_are_disconnected_and_do_not_block_others() {
     let mut control_plane = ControlPlane::start().await;
     let before = control_plane.process().resident();
     // These clients connect and never start the TLS handshake.
@@ -163,18 +163,18 @@ async fn clients_that_dawdle_are_let_go_and_hold_nobody_up() {
         post("Content-Length: 1000\r\n", b"{\"metadata\":"),
     ] {
         for _ in 0..20 {
-            let mut stream = raw(&control_plane).await;
+            let mut stream = connect_tls(&control_plane).await;
             stream.write_all(&bytes).await.unwrap();
             stream.flush().await.unwrap();
             half.push(stream);
         }
     }
-    let answer = control_plane
+    let response = control_plane
         .anonymous()
         .once(Method::GET, "/readyz", None)
         .await
         .unwrap();
-    assert_eq!(answer.code, StatusCode::OK, "slow clients block others");
+    assert_eq!(response.code, StatusCode::OK, "slow clients block others");
     let closed = async {
         let mut rest = Vec::new();
         for stream in &mut silent {
@@ -184,10 +184,10 @@ async fn clients_that_dawdle_are_let_go_and_hold_nobody_up() {
             let _ = stream.read_to_end(&mut rest).await;
         }
     };
-    tokio::time::timeout(PATIENCE * 2, closed)
+    tokio::time::timeout(TIMEOUT * 2, closed)
         .await
         .expect("the server disconnects every slow client");
-    healthy(&mut control_plane, before).await;
+    assert_healthy(&mut control_plane, before).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -201,22 +201,22 @@ async fn plain_http_and_broken_handshakes_are_closed() {
     ] {
         let mut stream = TcpStream::connect(control_plane.address).await.unwrap();
         let _ = stream.write_all(&bytes).await;
-        let mut answer = Vec::new();
-        let read = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer)).await;
+        let mut response = Vec::new();
+        let read = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut response)).await;
         assert!(read.is_ok(), "still open");
-        assert!(!answer.starts_with(b"HTTP/1.1 200"), "{answer:?}");
+        assert!(!response.starts_with(b"HTTP/1.1 200"), "{response:?}");
     }
-    healthy(&mut control_plane, before).await;
+    assert_healthy(&mut control_plane, before).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bad_certificates_and_tokens_are_refused() {
+async fn bad_certificates_and_tokens_are_rejected() {
     let mut control_plane = ControlPlane::start().await;
     let before = control_plane.process().resident();
     let path = "/api/v1/namespaces/default/configmaps";
     let groups = ["system:masters"];
-    let foreign = Authority::new("somebody else").unwrap();
-    let own = control_plane.signing_authority();
+    let foreign = TestCa::new("somebody else").unwrap();
+    let own = control_plane.signing_ca();
     for (name, identity) in [
         (
             "from another CA",
@@ -224,7 +224,7 @@ async fn bad_certificates_and_tokens_are_refused() {
         ),
         (
             "expired",
-            own.client("admin", &groups, Validity::OVER).unwrap(),
+            own.client("admin", &groups, Validity::EXPIRED).unwrap(),
         ),
     ] {
         match control_plane
@@ -233,11 +233,11 @@ async fn bad_certificates_and_tokens_are_refused() {
             .await
         {
             Err(_) => {}
-            Ok(answer) => assert_eq!(
-                answer.code,
+            Ok(response) => assert_eq!(
+                response.code,
                 StatusCode::UNAUTHORIZED,
                 "a certificate {name}: {}",
-                answer.text()
+                response.text()
             ),
         }
     }
@@ -249,13 +249,13 @@ async fn bad_certificates_and_tokens_are_refused() {
         .await
     {
         Err(_) => {}
-        Ok(answer) => assert!(
+        Ok(response) => assert!(
             matches!(
-                answer.code,
+                response.code,
                 StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN
             ),
             "{}",
-            answer.text()
+            response.text()
         ),
     }
     // Create an expired bootstrap token in the format of `token create`.
@@ -267,7 +267,7 @@ async fn bad_certificates_and_tokens_are_refused() {
             "expiration": "2020-01-01T00:00:00Z",
         },
     });
-    let answer = control_plane
+    let response = control_plane
         .admin_endpoint()
         .once(
             Method::POST,
@@ -276,7 +276,7 @@ async fn bad_certificates_and_tokens_are_refused() {
         )
         .await
         .unwrap();
-    assert!(answer.code.is_success(), "{}", answer.text());
+    assert!(response.code.is_success(), "{}", response.text());
     for (name, token) in [
         ("expired", "abcdef.0123456789abcdef"),
         ("unknown", "zzzzzz.0123456789abcdef"),
@@ -286,32 +286,32 @@ async fn bad_certificates_and_tokens_are_refused() {
     ] {
         let mut endpoint = control_plane.anonymous();
         endpoint.bearer = Some(token.into());
-        let answer = endpoint.once(Method::GET, path, None).await.unwrap();
+        let response = endpoint.once(Method::GET, path, None).await.unwrap();
         // An empty token counts as no token, so the request is anonymous.
-        let refused = if token.is_empty() {
+        let expected_codes = if token.is_empty() {
             [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN]
         } else {
             [StatusCode::UNAUTHORIZED; 2]
         };
         assert!(
-            refused.contains(&answer.code),
+            expected_codes.contains(&response.code),
             "a token {name}: {} {}",
-            answer.code,
-            answer.text()
+            response.code,
+            response.text()
         );
-        assert_eq!(answer.json().unwrap()["kind"], "Status", "a token {name}");
+        assert_eq!(response.json().unwrap()["kind"], "Status", "a token {name}");
         assert!(
-            token.is_empty() || !answer.text().contains(token),
+            token.is_empty() || !response.text().contains(token),
             "the response contains the token"
         );
     }
     let log = control_plane.process().log();
     assert!(!log.contains("0123456789abcdef"), "a secret is in the log");
-    let answer = control_plane
+    let response = control_plane
         .anonymous()
         .once(Method::GET, path, None)
         .await
         .unwrap();
-    assert_eq!(answer.code, StatusCode::FORBIDDEN, "anonymous");
-    healthy(&mut control_plane, before).await;
+    assert_eq!(response.code, StatusCode::FORBIDDEN, "anonymous");
+    assert_healthy(&mut control_plane, before).await;
 }

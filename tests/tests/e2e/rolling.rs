@@ -11,7 +11,7 @@ use std::{
 
 use evenkeel_tests::{
     harness::{Agent, ControlPlane, Target, Timings, etcd::Etcd},
-    wire::{Answer, Connection, Endpoint},
+    wire::{Connection, Endpoint, WireResponse},
 };
 use http::Method;
 use serde_json::{Value, json};
@@ -40,7 +40,12 @@ struct Client {
 }
 
 impl Client {
-    async fn once(&mut self, method: &Method, path: &str, body: &Value) -> Result<Answer, String> {
+    async fn try_send(
+        &mut self,
+        method: &Method,
+        path: &str,
+        body: &Value,
+    ) -> Result<WireResponse, String> {
         if self.connection.is_none() {
             let connected = self.endpoints[self.at].connect().await;
             self.connection = Some(connected.map_err(|error| error.to_string())?);
@@ -51,34 +56,34 @@ impl Client {
         } else {
             body.to_string().into()
         };
-        let answer = connection
+        let response = connection
             .send(method.clone(), path, "application/json", body)
             .await
             .map_err(|error| error.to_string())?;
-        if answer.code.is_success() {
-            Ok(answer)
+        if response.code.is_success() {
+            Ok(response)
         } else {
-            Err(answer.text())
+            Err(response.text())
         }
     }
 
     /// Sends a request, and retries it once on the next replica. Panics if the retry fails too.
     async fn send(&mut self, method: Method, path: &str, body: Value) -> Value {
         self.counts.requests.fetch_add(1, Ordering::Relaxed);
-        let first = match self.once(&method, path, &body).await {
-            Ok(answer) => return answer.json().unwrap_or_default(),
+        let first = match self.try_send(&method, path, &body).await {
+            Ok(response) => return response.json().unwrap_or_default(),
             Err(first) => first,
         };
         self.counts.retries.fetch_add(1, Ordering::Relaxed);
         self.connection = None;
         self.at = (self.at + 1) % self.endpoints.len();
-        match self.once(&method, path, &body).await {
-            Ok(answer) => answer.json().unwrap_or_default(),
+        match self.try_send(&method, path, &body).await {
+            Ok(response) => response.json().unwrap_or_default(),
             Err(second) => panic!("{method} {path} failed twice: {first}; {second}"),
         }
     }
 
-    async fn work(mut self, number: usize, stop: CancellationToken) {
+    async fn run(mut self, number: usize, stop: CancellationToken) {
         for round in 0_u64.. {
             if stop.is_cancelled() {
                 return;
@@ -126,7 +131,9 @@ async fn no_request_fails_beyond_a_retry_while_replicas_restart_one_after_the_ot
         members.push(member);
     }
     for member in &members {
-        replicas[0].turns(&member.name, "True", JOINS).await;
+        replicas[0]
+            .wait_for_ready_status(&member.name, "True", JOINS)
+            .await;
     }
 
     let (counts, stop) = (Arc::new(Counts::default()), CancellationToken::new());
@@ -139,13 +146,13 @@ async fn no_request_fails_beyond_a_retry_while_replicas_restart_one_after_the_ot
             connection: None,
             counts: Arc::clone(&counts),
         };
-        clients.spawn(client.work(number, stop.clone()));
+        clients.spawn(client.run(number, stop.clone()));
     }
     for _ in 0..ROUNDS {
         for replica in &mut replicas {
             let status = replica.process().terminate(ARRIVES).await;
             assert!(status.success(), "{status}");
-            replica.start_again().await;
+            replica.restart().await;
             // Wait until the clients have failed over and made progress before the next restart.
             let before = counts.requests.load(Ordering::Relaxed);
             while counts.requests.load(Ordering::Relaxed) < before + 20 * CLIENTS {
@@ -164,10 +171,10 @@ async fn no_request_fails_beyond_a_retry_while_replicas_restart_one_after_the_ot
     assert!(retries >= REPLICAS, "too few retries to test failover");
 
     let events = replicas[0].object("/api/v1/events").await.expect("events");
-    let blamed = events["items"]
+    let unknown_events = events["items"]
         .as_array()
         .into_iter()
         .flatten()
         .filter(|event| event["reason"] == "ClusterStatusUnknown");
-    assert_eq!(blamed.count(), 0, "a cluster turned Unknown");
+    assert_eq!(unknown_events.count(), 0, "a cluster turned Unknown");
 }

@@ -14,19 +14,19 @@ const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const REVIEWS: &str = "/apis/authentication.k8s.io/v1/tokenreviews";
 const BINDINGS: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings";
 
-async fn made(control_plane: &ControlPlane, path: &str, body: &Value) -> Value {
-    let answer = control_plane
+async fn create(control_plane: &ControlPlane, path: &str, body: &Value) -> Value {
+    let response = control_plane
         .admin_endpoint()
         .once(Method::POST, path, Some(body))
         .await
         .expect("a response");
     assert_eq!(
-        answer.code,
+        response.code,
         StatusCode::CREATED,
         "{path}: {}",
-        answer.text()
+        response.text()
     );
-    answer.json().expect("JSON")
+    response.json().expect("JSON")
 }
 
 fn bearer(control_plane: &ControlPlane, token: &str) -> Endpoint {
@@ -36,15 +36,15 @@ fn bearer(control_plane: &ControlPlane, token: &str) -> Endpoint {
     }
 }
 
-async fn code(endpoint: &Endpoint, path: &str) -> StatusCode {
-    let answer = endpoint.once(Method::GET, path, None).await;
-    answer.expect("a response").code
+async fn status_code(endpoint: &Endpoint, path: &str) -> StatusCode {
+    let response = endpoint.once(Method::GET, path, None).await;
+    response.expect("a response").code
 }
 
 #[tokio::test]
-async fn a_service_account_has_tokens_that_are_good_for_what_rbac_says() {
+async fn service_account_tokens_follow_rbac_audiences_and_the_accounts_uid() {
     let mut control_plane = ControlPlane::start().await;
-    let account = made(
+    let account = create(
         &control_plane,
         ACCOUNTS,
         &json!({"metadata": {"name": "robot"}}),
@@ -55,34 +55,34 @@ async fn a_service_account_has_tokens_that_are_good_for_what_rbac_says() {
         "metadata": {"name": "robot"}, "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "view"},
         "subjects": [{"kind": "ServiceAccount", "name": "robot", "namespace": "default"}],
     });
-    made(&control_plane, BINDINGS, &binding).await;
-    let asked = json!({"spec": {"audiences": ["vault"], "expirationSeconds": 600}});
-    let made_for_vault = made(&control_plane, &format!("{ACCOUNTS}/robot/token"), &asked).await;
-    let for_vault = made_for_vault["status"]["token"].as_str().expect("a token");
+    create(&control_plane, BINDINGS, &binding).await;
+    let request = json!({"spec": {"audiences": ["vault"], "expirationSeconds": 600}});
+    let vault_response = create(&control_plane, &format!("{ACCOUNTS}/robot/token"), &request).await;
+    let for_vault = vault_response["status"]["token"].as_str().expect("a token");
 
-    let asked = json!({"spec": {}});
-    let answer = made(&control_plane, &format!("{ACCOUNTS}/robot/token"), &asked).await;
-    let token = answer["status"]["token"].as_str().expect("a token");
+    let request = json!({"spec": {}});
+    let response = create(&control_plane, &format!("{ACCOUNTS}/robot/token"), &request).await;
+    let token = response["status"]["token"].as_str().expect("a token");
     let robot = bearer(&control_plane, token);
     eventually(
         "the RoleBinding takes effect",
         ARRIVES,
-        async || match code(&robot, MAPS).await {
+        async || match status_code(&robot, MAPS).await {
             StatusCode::OK => Ok(()),
             other => Err(other.to_string()),
         },
     )
     .await;
     assert_eq!(
-        code(&robot, "/api/v1/namespaces/kube-system/configmaps").await,
+        status_code(&robot, "/api/v1/namespaces/kube-system/configmaps").await,
         StatusCode::FORBIDDEN
     );
     assert_eq!(
-        code(&robot, "/api/v1/namespaces/default/secrets").await,
+        status_code(&robot, "/api/v1/namespaces/default/secrets").await,
         StatusCode::FORBIDDEN
     );
     assert_eq!(
-        code(&bearer(&control_plane, for_vault), MAPS).await,
+        status_code(&bearer(&control_plane, for_vault), MAPS).await,
         StatusCode::UNAUTHORIZED
     );
 
@@ -109,7 +109,7 @@ async fn a_service_account_has_tokens_that_are_good_for_what_rbac_says() {
         ),
     ] {
         let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token, "audiences": audiences}});
-        let status = &made(&control_plane, REVIEWS, &review).await["status"];
+        let status = &create(&control_plane, REVIEWS, &review).await["status"];
         for (field, value) in expected.as_object().expect("fields") {
             assert_eq!(status[field], *value, "{audiences}: {status}");
         }
@@ -123,21 +123,22 @@ async fn a_service_account_has_tokens_that_are_good_for_what_rbac_says() {
     }
 
     // The signing keys are in the store, so a token stays valid across a restart.
-    control_plane.start_again().await;
-    assert_eq!(code(&robot, MAPS).await, StatusCode::OK);
+    control_plane.restart().await;
+    assert_eq!(status_code(&robot, MAPS).await, StatusCode::OK);
     // A token is not valid for a recreated service account of the same name.
-    let gone = control_plane.admin_endpoint();
+    let admin = control_plane.admin_endpoint();
     let path = format!("{ACCOUNTS}/robot");
-    gone.once(Method::DELETE, &path, None)
+    admin
+        .once(Method::DELETE, &path, None)
         .await
         .expect("a response");
-    made(
+    create(
         &control_plane,
         ACCOUNTS,
         &json!({"metadata": {"name": "robot"}}),
     )
     .await;
-    assert_eq!(code(&robot, MAPS).await, StatusCode::UNAUTHORIZED);
+    assert_eq!(status_code(&robot, MAPS).await, StatusCode::UNAUTHORIZED);
 }
 
 #[tokio::test]

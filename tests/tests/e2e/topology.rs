@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use evenkeel_tests::{
-    harness::{Agent, ControlPlane, Limits, Target, Timings, Witness, eventually},
+    harness::{Agent, ControlPlane, InvariantChecker, Limits, Target, Timings, eventually},
     member::population::Population,
 };
 use k8s_openapi::api::core::v1::Node;
@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 use crate::e2e::{
     ARRIVES, JOINS,
-    placement::{placed, policies, policy},
-    propagation::{arrives, create, deployment, deployments_path},
+    placement::{policies_path, policy, wait_for_placement},
+    propagation::{create, deployment, deployments_path, wait_for_deployment},
 };
 
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -58,7 +58,7 @@ fn over_zones(change: &Value) -> Value {
 }
 
 /// Creates a Deployment with `pods` merged into its pod spec, and a policy with this placement.
-async fn place(
+async fn create_workload(
     control_plane: &ControlPlane,
     namespace: &str,
     (name, replicas): (&str, u32),
@@ -71,7 +71,7 @@ async fn place(
     }
     create(control_plane, &deployments_path(namespace), &workload).await;
     let policy = policy(name, placement);
-    create(control_plane, &policies(namespace), &policy).await;
+    create(control_plane, &policies_path(namespace), &policy).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,10 +88,13 @@ async fn a_workload_spreads_into_a_zone_that_joins_later() {
     create(&control_plane, "/api/v1/namespaces", &body).await;
 
     // Rebalancing moves one replica at a time, and starts the new replica first.
-    let witness = Witness::over(&control_plane, &members, &namespace, Limits::most(7));
+    let invariants =
+        InvariantChecker::for_namespace(&control_plane, &members, &namespace, Limits::at_most(7));
 
     let _alpha = Agent::join(&control_plane, &members[0]);
-    control_plane.turns("alpha", "True", JOINS).await;
+    control_plane
+        .wait_for_ready_status("alpha", "True", JOINS)
+        .await;
     assert_eq!(
         zones(&control_plane, "alpha").await,
         ["eu-west-1a", "eu-west-1b"]
@@ -101,42 +104,44 @@ async fn a_workload_spreads_into_a_zone_that_joins_later() {
     let mut still = spread.clone();
     still["rebalance"] = json!("Never");
     for (name, placement) in [("web", &spread), ("still", &still)] {
-        place(&control_plane, &namespace, (name, 6), &none, placement).await;
-        placed(&control_plane, &namespace, name, &[("alpha", 6)]).await;
-        arrives(&members[0], name, 6).await;
+        create_workload(&control_plane, &namespace, (name, 6), &none, placement).await;
+        wait_for_placement(&control_plane, &namespace, name, &[("alpha", 6)]).await;
+        wait_for_deployment(&members[0], name, 6).await;
     }
 
     let _beta = Agent::join(&control_plane, &members[1]);
-    control_plane.turns("beta", "True", JOINS).await;
+    control_plane
+        .wait_for_ready_status("beta", "True", JOINS)
+        .await;
     // Each step waits until its replica is healthy, and then for a cooldown, so the steps run in sequence.
-    let moves = Duration::from_mins(1);
+    let timeout = Duration::from_mins(1);
     let path = format!(
         "/apis/work.karmada.io/v1alpha2/namespaces/{namespace}/resourcebindings/web-deployment"
     );
-    let most = eventually("two replicas have moved", moves, async || {
+    let rebalanced = eventually("two replicas have moved", timeout, async || {
         let binding = control_plane.object(&path).await?;
         let clusters = binding["spec"]["clusters"].to_string();
-        let notes = binding["metadata"]["annotations"].to_string();
+        let annotations = binding["metadata"]["annotations"].to_string();
         let is_done = clusters == r#"[{"name":"alpha","replicas":4},{"name":"beta","replicas":2}]"#;
-        if is_done && !notes.contains("moving") {
+        if is_done && !annotations.contains("moving") {
             Ok(binding)
         } else {
-            Err(format!("{clusters} {notes}"))
+            Err(format!("{clusters} {annotations}"))
         }
     })
     .await;
-    assert_eq!(most["spec"]["replicas"], 6);
-    arrives(&members[0], "web", 4).await;
-    arrives(&members[1], "web", 2).await;
+    assert_eq!(rebalanced["spec"]["replicas"], 6);
+    wait_for_deployment(&members[0], "web", 4).await;
+    wait_for_deployment(&members[1], "web", 2).await;
     assert!(control_plane.metric("evenkeel_failover_moves_total").await >= 4.0);
     // The workload with `rebalance: Never` has had as much time, and has not moved.
-    placed(&control_plane, &namespace, "still", &[("alpha", 6)]).await;
-    witness.agrees().await;
+    wait_for_placement(&control_plane, &namespace, "still", &[("alpha", 6)]).await;
+    invariants.assert_holds().await;
 }
 
 /// `alpha` has its own zone, which pods cannot use because of its nodes' taint or because of their node selector.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_fields_of_a_constraint_say_which_zones_and_pods_count() {
+async fn the_fields_of_a_constraint_decide_which_zones_and_pods_count() {
     let control_plane = ControlPlane::start().await;
     let members = [
         member("alpha", "eu-west-1", 1).await,
@@ -159,12 +164,15 @@ async fn the_fields_of_a_constraint_say_which_zones_and_pods_count() {
         .each_ref()
         .map(|member| Agent::join(&control_plane, member));
     for member in &members {
-        control_plane.reported(&member.name, JOINS).await;
+        control_plane
+            .wait_for_full_status(&member.name, JOINS)
+            .await;
         assert_eq!(zones(&control_plane, &member.name).await.len(), 1);
     }
-    let witness = Witness::over(&control_plane, &members, &namespace, Limits::most(3));
+    let invariants =
+        InvariantChecker::for_namespace(&control_plane, &members, &namespace, Limits::at_most(3));
     let none = json!({});
-    let choosy = json!({"nodeSelector": {"topology.kubernetes.io/region": "us-east-1"},
+    let with_selector = json!({"nodeSelector": {"topology.kubernetes.io/region": "us-east-1"},
         "tolerations": [{"key": "gpu", "operator": "Exists"}]});
     // The last column is how many of three replicas beta gets. It gets one if alpha's zone counts and stays empty.
     let table = [
@@ -181,10 +189,10 @@ async fn the_fields_of_a_constraint_say_which_zones_and_pods_count() {
             json!({"nodeTaintsPolicy": "Honor", "minDomains": 2}),
             1,
         ),
-        ("unwanted", &choosy, json!({}), 3),
+        ("unwanted", &with_selector, json!({}), 3),
         (
             "affinity-ignored",
-            &choosy,
+            &with_selector,
             json!({"nodeAffinityPolicy": "Ignore"}),
             1,
         ),
@@ -198,17 +206,17 @@ async fn the_fields_of_a_constraint_say_which_zones_and_pods_count() {
     ];
     for (name, pods, change, _) in &table {
         let spread = over_zones(change);
-        place(&control_plane, &namespace, (*name, 3), pods, &spread).await;
+        create_workload(&control_plane, &namespace, (*name, 3), pods, &spread).await;
     }
     for (name, _, _, replicas) in &table {
-        placed(&control_plane, &namespace, name, &[("beta", *replicas)]).await;
+        wait_for_placement(&control_plane, &namespace, name, &[("beta", *replicas)]).await;
     }
-    witness.agrees().await;
+    invariants.assert_holds().await;
 }
 
 /// An empty node pool counts as a topology domain, although kube-scheduler cannot know of a zone without nodes.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_empty_pool_of_a_hosted_cluster_is_a_place() {
+async fn an_empty_pool_of_a_hosted_cluster_counts_as_a_domain() {
     let control_plane = ControlPlane::start_with(Timings::SHORT, &["--rebalance=false"]).await;
     let hosted = "/apis/hosted.evenkeel.io/v1alpha1/hostedclusters";
     let cluster = json!({
@@ -222,8 +230,8 @@ async fn the_empty_pool_of_a_hosted_cluster_is_a_place() {
         "poolZones": {"main": ["us-east-1a"], "burst": ["us-east-1b"]}}}});
     let path = format!("{hosted}/gamma/status");
     let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
-    let answer = connection.patch(&path, &status).await.unwrap();
-    assert!(answer.code.is_success(), "{}", answer.text());
+    let response = connection.patch(&path, &status).await.unwrap();
+    assert!(response.code.is_success(), "{}", response.text());
 
     let members = [
         member("delta", "eu-west-1", 1).await,
@@ -236,20 +244,23 @@ async fn the_empty_pool_of_a_hosted_cluster_is_a_place() {
         .each_ref()
         .map(|member| Agent::join(&control_plane, member));
     for member in &members {
-        control_plane.turns(&member.name, "True", JOINS).await;
+        control_plane
+            .wait_for_ready_status(&member.name, "True", JOINS)
+            .await;
         assert_eq!(zones(&control_plane, &member.name).await.len(), 1);
     }
     // Each of three zones gets one replica. Without the empty zone, delta would get two and gamma one.
-    let witness = Witness::over(&control_plane, &members, &namespace, Limits::most(3));
+    let invariants =
+        InvariantChecker::for_namespace(&control_plane, &members, &namespace, Limits::at_most(3));
     let none = json!({});
     let spread = over_zones(&none);
-    place(&control_plane, &namespace, ("web", 3), &none, &spread).await;
-    placed(
+    create_workload(&control_plane, &namespace, ("web", 3), &none, &spread).await;
+    wait_for_placement(
         &control_plane,
         &namespace,
         "web",
         &[("delta", 1), ("gamma", 2)],
     )
     .await;
-    witness.agrees().await;
+    invariants.assert_holds().await;
 }

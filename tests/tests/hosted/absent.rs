@@ -2,8 +2,8 @@
 
 use evenkeel_cloud::{aks, eks, gke};
 use evenkeel_hosted::{
-    change::{Path, Step},
-    merge::{Input, Outcome, merge},
+    change::{Path, PathSegment},
+    merge::{MergeInput, MergeOutcome, merge},
     operation::Operation,
     plan::plan,
 };
@@ -14,7 +14,7 @@ use evenkeel_shared::hosted::{
 use serde_json::{Value, json};
 
 /// Returns a config with a value in every field. A different `number` gives different values.
-fn whole(fields: &[Field], number: usize) -> Value {
+fn full_config(fields: &[Field], number: usize) -> Value {
     let members = fields.iter().map(|field| {
         let value = value(field, field.form, number);
         (field.name.to_owned(), value)
@@ -34,9 +34,9 @@ fn value(field: &Field, form: Form, number: usize) -> Value {
         Form::Boolean => (field.usage != Use::Identity && number.is_multiple_of(2)).into(),
         Form::Set(element) => json!([value(field, *element, number)]),
         Form::Map => json!({"k": number.to_string()}),
-        Form::Struct(fields) | Form::Whole(fields) => whole(fields, number),
+        Form::Struct(fields) | Form::Whole(fields) => full_config(fields, number),
         Form::Keyed(key, fields) => {
-            let mut item = whole(fields, number);
+            let mut item = full_config(fields, number);
             item[key] = "blue".into();
             json!([item])
         }
@@ -61,9 +61,9 @@ fn without(config: &Value, path: &Path) -> Value {
     let mut at = &mut config;
     for step in &path.0 {
         at = match step {
-            Step::Field(name) => &mut at[name.as_str()],
+            PathSegment::Field(name) => &mut at[name.as_str()],
             // Lists have one item.
-            Step::Key(_) => &mut at[0],
+            PathSegment::Key(_) => &mut at[0],
         };
     }
     *at = Value::Null;
@@ -71,21 +71,23 @@ fn without(config: &Value, path: &Path) -> Value {
 }
 
 /// Returns whether `leaf` is the omitted field or is nested in it.
-fn is_in(leaf: &Path, left_out: &Path) -> bool {
-    let mut steps = leaf.0.iter().zip(&left_out.0);
-    leaf.0.len() >= left_out.0.len()
+fn is_within(leaf: &Path, omitted: &Path) -> bool {
+    let mut steps = leaf.0.iter().zip(&omitted.0);
+    leaf.0.len() >= omitted.0.len()
         && steps.all(|steps| match steps {
-            (Step::Field(names), Step::Field(name)) => names.split('+').any(|one| one == name),
+            (PathSegment::Field(names), PathSegment::Field(name)) => {
+                names.split('+').any(|one| one == name)
+            }
             (one, other) => one == other,
         })
 }
 
 /// Returns whether the cloud client can build a request for an operation.
-fn can_be_asked(provider: Provider, upstream: &Value, operation: &Operation) -> bool {
+fn can_build_request(provider: Provider, upstream: &Value, operation: &Operation) -> bool {
     let pool = json!({"name": "blue"});
     match provider {
         Provider::Aks => {
-            let from = aks::request::From {
+            let from = aks::request::RequestContext {
                 subscription: "/subscriptions/s",
                 cluster: "/c",
                 upstream,
@@ -94,7 +96,7 @@ fn can_be_asked(provider: Provider, upstream: &Value, operation: &Operation) -> 
             aks::request::call(from, operation).is_ok()
         }
         Provider::Eks => {
-            let from = eks::request::From {
+            let from = eks::request::RequestContext {
                 name: "c",
                 upstream,
                 known: &json!({"arn": "a", "groups": {"blue": "a"}, "templates": {"blue": {"id": "lt-1"}}}),
@@ -103,7 +105,7 @@ fn can_be_asked(provider: Provider, upstream: &Value, operation: &Operation) -> 
             eks::request::calls(from, operation).is_ok()
         }
         Provider::Gke => {
-            let from = gke::request::From {
+            let from = gke::request::RequestContext {
                 parent: "/v1/projects/p/locations/l",
                 name: "c",
                 upstream,
@@ -114,8 +116,8 @@ fn can_be_asked(provider: Provider, upstream: &Value, operation: &Operation) -> 
     }
 }
 
-fn merged(provider: Provider, desired: &Value, upstream: &Value, synced: &Value) -> Outcome {
-    merge(&Input {
+fn merged(provider: Provider, desired: &Value, upstream: &Value, synced: &Value) -> MergeOutcome {
+    merge(&MergeInput {
         provider,
         desired,
         upstream,
@@ -129,36 +131,39 @@ fn merged(provider: Provider, desired: &Value, upstream: &Value, synced: &Value)
 /// Covers the input that broke Rancher's operators: network policy settings without a network policy, node pools without
 /// machine settings, and clusters without a network plugin or a key.
 #[test]
-fn what_is_left_out_breaks_nothing_and_is_not_sent() {
+fn omitted_fields_are_tolerated_and_never_sent() {
     for provider in Provider::ALL {
         let fields = provider.fields();
-        let (upstream, config) = (whole(fields, 3), whole(fields, 4));
-        let mut left_out = Vec::new();
-        paths(fields, &Path::default(), &mut left_out);
-        for path in left_out {
-            let mut asked = 0;
-            let mut ask = |upstream: &Value, outcome: &Outcome| {
+        let (upstream, config) = (full_config(fields, 3), full_config(fields, 4));
+        let mut omitted = Vec::new();
+        paths(fields, &Path::default(), &mut omitted);
+        for path in omitted {
+            let mut requests = 0;
+            let mut count_requests = |upstream: &Value, outcome: &MergeOutcome| {
                 let operations = plan(provider, upstream, outcome).operations;
-                let asked_for = operations
+                let buildable = operations
                     .iter()
-                    .filter(|operation| can_be_asked(provider, upstream, operation));
-                asked += asked_for.count();
+                    .filter(|operation| can_build_request(provider, upstream, operation));
+                requests += buildable.count();
             };
-            let less = without(&config, &path);
+            let partial = without(&config, &path);
             for synced in [&Value::Null, &upstream] {
-                let outcome = merged(provider, &less, &upstream, synced);
+                let outcome = merged(provider, &partial, &upstream, synced);
                 for push in &outcome.pushes {
                     let leaf = &push.change.path;
-                    assert!(!is_in(leaf, &path), "{provider:?}: {leaf} without {path}");
+                    assert!(
+                        !is_within(leaf, &path),
+                        "{provider:?}: {leaf} without {path}"
+                    );
                 }
-                ask(&upstream, &outcome);
+                count_requests(&upstream, &outcome);
             }
             let bare = without(&upstream, &path);
-            ask(&bare, &merged(provider, &config, &bare, &upstream));
-            assert!(asked > 0, "{provider:?}: {path}");
-            let create = Operation::CreateCluster { config: less };
+            count_requests(&bare, &merged(provider, &config, &bare, &upstream));
+            assert!(requests > 0, "{provider:?}: {path}");
+            let create = Operation::CreateCluster { config: partial };
             // The config may lack a required field, so an error is fine. Only a panic fails the test.
-            can_be_asked(provider, &Value::Null, &create);
+            can_build_request(provider, &Value::Null, &create);
         }
     }
 }

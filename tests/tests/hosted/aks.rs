@@ -5,24 +5,24 @@ use std::time::Duration;
 use evenkeel_hosted::{
     change::{Change, Path},
     operation::Operation,
-    provider::{Activity, Class, Found, Progress, Started},
+    provider::{Activity, Class, OperationLookup, Progress, Started},
 };
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
-use super::clouds::{Client, Ground, config, pool};
+use super::clouds::{Client, CloudFixture, config, pool};
 
-fn client(ground: &Ground) -> Client<'_> {
-    ground.client(Provider::Aks, &config(Provider::Aks, "c"))
+fn client(env: &CloudFixture) -> Client<'_> {
+    env.client(Provider::Aks, &config(Provider::Aks, "c"))
 }
 
 /// Returns a fake cloud with a cluster that has two node pools.
-async fn with_cluster() -> Ground {
-    let ground = Ground::new().await;
+async fn with_cluster() -> CloudFixture {
+    let env = CloudFixture::new().await;
     let config = config(Provider::Aks, "c");
     let create = Operation::CreateCluster { config };
-    client(&ground).through(&create).await.unwrap();
-    ground
+    client(&env).run_to_completion(&create).await.unwrap();
+    env
 }
 
 fn cluster(field: &str, to: Value) -> Operation {
@@ -49,9 +49,9 @@ fn blue(field: &str, to: Value) -> Operation {
 }
 
 #[tokio::test]
-async fn every_operation_does_what_it_says() {
-    let ground = with_cluster().await;
-    let run = client(&ground);
+async fn every_operation_has_its_effect() {
+    let env = with_cluster().await;
+    let run = client(&env);
     let monitoring = json!({"monitoring": true, "logAnalyticsWorkspaceGroup": "g", "logAnalyticsWorkspaceName": "w"});
     let group = "logAnalyticsWorkspaceGroup+logAnalyticsWorkspaceName+monitoring";
     let scaling = json!({"enableAutoScaling": true, "minCount": 1, "maxCount": 5});
@@ -146,27 +146,27 @@ async fn every_operation_does_what_it_says() {
     ];
     for (operation, at, want) in table {
         let title = format!("{} {:?}", operation.title(), operation.changes());
-        let done = run.through(&operation).await;
+        let done = run.run_to_completion(&operation).await;
         assert_eq!(done, Ok(Progress::Succeeded), "{title}");
-        let seen = run.seen().await.unwrap();
-        let shown = seen.upstream.pointer(at).cloned().unwrap_or_default();
+        let observed = run.observe().await.unwrap();
+        let shown = observed.upstream.pointer(at).cloned().unwrap_or_default();
         assert_eq!(shown, want, "{title}");
-        assert_eq!(seen.activity, Activity::Idle, "{title}");
+        assert_eq!(observed.activity, Activity::Idle, "{title}");
         let found = run.cloud.find(&operation, "t").await.unwrap();
         assert!(
-            found != Found::Nothing,
+            found != OperationLookup::Nothing,
             "{title}: the operation is not found"
         );
     }
-    let gone = run.through(&Operation::DeleteCluster).await;
+    let gone = run.run_to_completion(&Operation::DeleteCluster).await;
     assert_eq!(gone, Ok(Progress::Succeeded));
-    assert_eq!(run.seen().await, None);
+    assert_eq!(run.observe().await, None);
 }
 
 #[tokio::test]
-async fn what_the_cloud_refuses() {
-    let ground = with_cluster().await;
-    let run = client(&ground);
+async fn invalid_operations_are_rejected() {
+    let env = with_cluster().await;
+    let run = client(&env);
     let version = |version: &str| Operation::Upgrade {
         version: version.into(),
     };
@@ -197,77 +197,80 @@ async fn what_the_cloud_refuses() {
             Class::Invalid,
         ),
     ];
-    let before = run.seen().await.unwrap();
+    let before = run.observe().await.unwrap();
     for (operation, want) in table {
-        let refused = run.start(&operation, "t").await;
-        let error = refused.expect_err(&operation.title());
+        let rejected = run.start(&operation, "t").await;
+        let error = rejected.expect_err(&operation.title());
         assert_eq!(error.class, want, "{} {error}", operation.title());
     }
     // An operation that was planned from a stale observation is rejected.
-    ground.console("c", None, &[("/tags/new", json!("1"))]);
+    env.edit_in_console("c", None, &[("/tags/new", json!("1"))]);
     let late = run
         .cloud
         .start(&cluster("tags", json!({"u": "2"})), Some(&before), "t")
         .await;
     assert_eq!(late.expect_err("the etag is stale").class, Class::Stale);
-    ground.console("c", None, &[("/tags/new", Value::Null)]);
-    let after = run.seen().await.unwrap().upstream;
+    env.edit_in_console("c", None, &[("/tags/new", Value::Null)]);
+    let after = run.observe().await.unwrap().upstream;
     assert_eq!(after, before.upstream, "nothing changed");
 }
 
 #[tokio::test]
-async fn operations_exclude_each_other_and_a_lost_answer_is_found() {
-    let ground = with_cluster().await;
-    let run = client(&ground);
-    ground.fault(json!({"kind": "lost", "method": "PUT", "path": "managedClusters/c"}));
+async fn operations_are_exclusive_and_found_after_a_lost_response() {
+    let env = with_cluster().await;
+    let run = client(&env);
+    env.inject_fault(json!({"kind": "lost", "method": "PUT", "path": "managedClusters/c"}));
     let ranges = cluster("authorizedIpRanges", json!(["10.0.0.0/8"]));
     let lost = run.start(&ranges, "t").await.expect_err("no response");
     assert_eq!(lost.class, Class::Unanswered);
     let found = run.cloud.find(&ranges, "t").await.unwrap();
-    assert!(matches!(found, Found::Running(_)), "{found:?}");
+    assert!(matches!(found, OperationLookup::Running(_)), "{found:?}");
     let busy = run.start(&blue("count", json!(3)), "u").await;
     assert_eq!(busy.expect_err("one at a time").class, Class::Busy);
-    let seen = run.seen().await.unwrap();
+    let observed = run.observe().await.unwrap();
     assert_eq!(
-        seen.activity,
+        observed.activity,
         Activity::Busy("the cluster is Updating".into())
     );
-    ground.clock.pass(Duration::from_mins(11));
+    env.clock.advance(Duration::from_mins(11));
 
-    ground.fault(json!({"kind": "unheard", "method": "PUT", "path": "agentPools"}));
+    env.inject_fault(json!({"kind": "unheard", "method": "PUT", "path": "agentPools"}));
     let count = blue("count", json!(3));
     let lost = run.start(&count, "u").await.expect_err("no response");
     assert_eq!(lost.class, Class::Unanswered);
-    assert_eq!(run.cloud.find(&count, "u").await.unwrap(), Found::Nothing);
+    assert_eq!(
+        run.cloud.find(&count, "u").await.unwrap(),
+        OperationLookup::Nothing
+    );
 
-    ground.fault(json!({"kind": "fails", "path": "agentPools", "code": "QuotaExceeded", "message": "no more cores"}));
-    let progress = run.through(&count).await.unwrap();
+    env.inject_fault(json!({"kind": "fails", "path": "agentPools", "code": "QuotaExceeded", "message": "no more cores"}));
+    let progress = run.run_to_completion(&count).await.unwrap();
     assert_eq!(
         progress,
         Progress::Failed("QuotaExceeded: no more cores".into())
     );
-    let seen = run.seen().await.unwrap();
-    assert_eq!(seen.failed_pools, ["blue"]);
+    let observed = run.observe().await.unwrap();
+    assert_eq!(observed.failed_pools, ["blue"]);
     assert_eq!(
-        seen.problems,
+        observed.problems,
         ["node pool blue is Failed: QuotaExceeded: no more cores"]
     );
     assert_eq!(
-        seen.upstream["nodePools"][0]["count"], 3,
+        observed.upstream["nodePools"][0]["count"], 3,
         "AKS keeps the requested value after a failure"
     );
 }
 
 /// The client renews its access token before the token expires on the fake cloud's clock.
 #[tokio::test]
-async fn a_token_is_renewed_before_its_end() {
-    let ground = with_cluster().await;
-    let run = client(&ground);
+async fn a_token_is_renewed_before_it_expires() {
+    let env = with_cluster().await;
+    let run = client(&env);
     for _ in 0..4 {
-        run.seen().await.unwrap();
-        ground.clock.pass(Duration::from_mins(40));
+        run.observe().await.unwrap();
+        env.clock.advance(Duration::from_mins(40));
     }
-    let log = ground.cloud.log();
+    let log = env.cloud.log();
     assert!(log.iter().all(|one| one.status != 401), "{log:#?}");
     let tokens = log.iter().filter(|one| one.path.ends_with("/token"));
     // One token for the client that created the cluster, and two for this one, at 0 and 80 minutes.

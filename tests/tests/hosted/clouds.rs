@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, sync::OnceLock, time::Duration};
 
-use evenkeel_cloud::{clouds::Providers, env::Surroundings, transport::Trust};
+use evenkeel_cloud::{clouds::Providers, env::EnvVars, transport::TrustStore};
 use evenkeel_hosted::{
     operation::Operation,
     provider::{self, CloudError, Clouds, Observation, Progress, Started, Target},
 };
 use evenkeel_shared::hosted::Provider;
 use evenkeel_tests::{
-    clock::HandClock,
+    clock::ManualClock,
     cloud::{Cloud, Edit, Settings, variables},
 };
 use serde_json::{Value, json};
@@ -17,40 +17,40 @@ use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// The secret in the credentials, which must never appear in any output.
-pub const MARK: &str = "m4rked-secret";
+pub const SECRET: &str = "m4rked-secret";
 /// How long a cluster operation takes in the fake cloud.
-pub const CLUSTER: Duration = Duration::from_secs(30);
+pub const CLUSTER_DELAY: Duration = Duration::from_secs(30);
 /// How long a node pool operation takes in the fake cloud.
-pub const GROUP: Duration = Duration::from_secs(20);
+pub const POOL_DELAY: Duration = Duration::from_secs(20);
 
-pub struct Ground {
+pub struct CloudFixture {
     pub cloud: Cloud,
-    pub clock: HandClock,
+    pub clock: ManualClock,
     variables: Vec<(String, String)>,
-    google: OnceLock<Vec<u8>>,
+    google_key: OnceLock<Vec<u8>>,
     _stop: DropGuard,
 }
 
-impl Ground {
+impl CloudFixture {
     pub async fn new() -> Self {
-        Self::with_pages_of(100).await
+        Self::with_page_size(100).await
     }
 
     /// Starts a fake cloud whose lists return at most `page` items per page.
-    pub async fn with_pages_of(page: usize) -> Self {
-        let clock = HandClock::new("2026-01-02T03:04:05Z".parse().expect("a time"));
+    pub async fn with_page_size(page: usize) -> Self {
+        let clock = ManualClock::new("2026-01-02T03:04:05Z".parse().expect("a time"));
         let cloud = Cloud::new(Settings {
-            cluster: CLUSTER,
-            group: GROUP,
+            cluster: CLUSTER_DELAY,
+            group: POOL_DELAY,
             page,
-            keys: BTreeMap::from([("AKIATESTCLOUD".into(), MARK.into())]),
-            applications: BTreeMap::from([("app".into(), MARK.into())]),
+            keys: BTreeMap::from([("AKIATESTCLOUD".into(), SECRET.into())]),
+            applications: BTreeMap::from([("app".into(), SECRET.into())]),
             clock: clock.shared(),
         });
-        Self::over(cloud, clock).await
+        Self::serve(cloud, clock).await
     }
 
-    async fn over(cloud: Cloud, clock: HandClock) -> Self {
+    async fn serve(cloud: Cloud, clock: ManualClock) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let variables = variables(listener.local_addr().expect("an address"));
         let stop = CancellationToken::new();
@@ -59,16 +59,16 @@ impl Ground {
             cloud,
             clock,
             variables,
-            google: OnceLock::new(),
+            google_key: OnceLock::new(),
             _stop: stop.drop_guard(),
         }
     }
 
     /// Returns an independent copy of the fake cloud in its current state.
-    pub async fn copy(&self) -> Self {
-        let clock = HandClock::new(self.clock.now());
-        let mut copy = Self::over(self.cloud.copy(clock.shared()), clock).await;
-        copy.google.clone_from(&self.google);
+    pub async fn fork(&self) -> Self {
+        let clock = ManualClock::new(self.clock.now());
+        let mut copy = Self::serve(self.cloud.copy(clock.shared()), clock).await;
+        copy.google_key.clone_from(&self.google_key);
         copy
     }
 
@@ -79,10 +79,10 @@ impl Ground {
 
     /// Returns cloud clients with empty caches, as after a restart.
     pub fn clouds(&self) -> Providers {
-        static TRUST: OnceLock<Trust> = OnceLock::new();
-        let trust = TRUST.get_or_init(|| Trust::new(None).expect("roots"));
-        let surroundings = Surroundings::new(self.variables.clone());
-        Providers::new(trust.clone(), surroundings, self.clock.shared()).expect("clients")
+        static TRUST: OnceLock<TrustStore> = OnceLock::new();
+        let trust = TRUST.get_or_init(|| TrustStore::new(None).expect("roots"));
+        let cloud_env = EnvVars::new(self.variables.clone());
+        Providers::new(trust.clone(), cloud_env, self.clock.shared()).expect("clients")
     }
 
     /// Returns the data of a credential Secret that the fake cloud accepts.
@@ -95,18 +95,18 @@ impl Ground {
         let pairs: &[(&str, &[u8])] = match provider {
             Provider::Eks => &[
                 ("AWS_ACCESS_KEY_ID", b"AKIATESTCLOUD"),
-                ("AWS_SECRET_ACCESS_KEY", MARK.as_bytes()),
+                ("AWS_SECRET_ACCESS_KEY", SECRET.as_bytes()),
             ],
             Provider::Aks => &[
                 ("azurecredentialConfig-subscriptionId", b"s"),
                 ("azurecredentialConfig-tenantId", b"t"),
                 ("azurecredentialConfig-clientId", b"app"),
-                ("azurecredentialConfig-clientSecret", MARK.as_bytes()),
+                ("azurecredentialConfig-clientSecret", SECRET.as_bytes()),
             ],
             Provider::Gke => {
                 google = [(
                     "googlecredentialConfig-authEncodedJson",
-                    self.google.get_or_init(key).as_slice(),
+                    self.google_key.get_or_init(key).as_slice(),
                 )];
                 &google
             }
@@ -130,19 +130,19 @@ impl Ground {
     pub fn client(&self, provider: Provider, config: &Value) -> Client<'_> {
         let client = self.clouds().connect(&self.target(provider, config));
         Client {
-            ground: self,
+            env: self,
             cloud: client.expect("a client"),
         }
     }
 
     /// Creates the cluster of [`config`] and its node pools directly in the cloud.
-    pub async fn make(&self, provider: Provider) {
+    pub async fn create_cluster(&self, provider: Provider) {
         let config = config(provider, "c");
         let client = self.client(provider, &config);
         let pools = config[provider.pools_field()].clone();
         let create = Operation::CreateCluster { config };
-        let made = client.through(&create).await;
-        assert_eq!(made, Ok(Progress::Succeeded));
+        let created = client.run_to_completion(&create).await;
+        assert_eq!(created, Ok(Progress::Succeeded));
         // AKS and GKE create the node pools together with the cluster.
         let pools = pools.as_array().filter(|_| provider == Provider::Eks);
         for config in pools.into_iter().flatten() {
@@ -151,13 +151,13 @@ impl Ground {
                 name: name.unwrap_or_default().into(),
                 config: config.clone(),
             };
-            let made = client.through(&create).await;
-            assert_eq!(made, Ok(Progress::Succeeded));
+            let created = client.run_to_completion(&create).await;
+            assert_eq!(created, Ok(Progress::Succeeded));
         }
     }
 
     /// Edits a cluster or node pool directly in the cloud, as a user of the cloud's console would.
-    pub fn console(&self, cluster: &str, pool: Option<&str>, set: &[(&str, Value)]) {
+    pub fn edit_in_console(&self, cluster: &str, pool: Option<&str>, set: &[(&str, Value)]) {
         let set = set
             .iter()
             .map(|(at, value)| ((*at).to_owned(), value.clone()));
@@ -170,7 +170,7 @@ impl Ground {
     }
 
     /// Injects a fault into the next matching requests.
-    pub fn fault(&self, fault: Value) {
+    pub fn inject_fault(&self, fault: Value) {
         let fault = serde_json::from_value(fault);
         self.cloud.fault(fault.expect("a fault"));
     }
@@ -193,7 +193,7 @@ impl Ground {
     }
 
     /// Returns the mutating requests that succeeded, as `METHOD path`.
-    pub fn accepted(&self) -> Vec<String> {
+    pub fn accepted_writes(&self) -> Vec<String> {
         let writes = self.writes().into_iter();
         writes
             .filter_map(|line| {
@@ -206,12 +206,12 @@ impl Ground {
 
 /// A cloud client for one cluster.
 pub struct Client<'a> {
-    ground: &'a Ground,
+    env: &'a CloudFixture,
     pub cloud: Box<dyn provider::Cloud>,
 }
 
 impl Client<'_> {
-    pub async fn seen(&self) -> Option<Observation> {
+    pub async fn observe(&self) -> Option<Observation> {
         self.cloud
             .observe()
             .await
@@ -219,12 +219,12 @@ impl Client<'_> {
     }
 
     pub async fn start(&self, operation: &Operation, token: &str) -> Result<Started, CloudError> {
-        let seen = self.seen().await;
+        let seen = self.observe().await;
         self.cloud.start(operation, seen.as_ref(), token).await
     }
 
     /// Starts an operation, advances the clock until it is over, and returns its result.
-    pub async fn through(&self, operation: &Operation) -> Result<Progress, CloudError> {
+    pub async fn run_to_completion(&self, operation: &Operation) -> Result<Progress, CloudError> {
         let token = uuid::Uuid::new_v4().to_string();
         let Started::Running(id) = self.start(operation, &token).await? else {
             return Ok(Progress::Succeeded);
@@ -234,7 +234,7 @@ impl Client<'_> {
             matches!(progress, Progress::Running(_)),
             "the operation finished before the clock advanced"
         );
-        self.ground.clock.pass(CLUSTER);
+        self.env.clock.advance(CLUSTER_DELAY);
         self.cloud.poll(operation, &id).await
     }
 }

@@ -5,9 +5,9 @@ use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
 use super::{
-    clouds::{Ground, config, pool},
-    fixture::{Desk, Office},
-    lifecycle::{of_pool, there, words},
+    clouds::{CloudFixture, config, pool},
+    fixture::{ApiFixture, HostedFixture},
+    lifecycle::{cloud_state, field_names, pool_mut},
 };
 
 /// A test case: its name, an edit of the spec, and the requests that the cloud must accept once each.
@@ -54,14 +54,14 @@ fn cases(provider: Provider) -> Vec<Case> {
             },
         ),
         ("a tag", |config, provider| {
-            config[words(provider).tags]["b"] = json!("1");
+            config[field_names(provider).tags]["b"] = json!("1");
         }),
         ("add a pool", |config, provider| {
             let pools = config[provider.pools_field()].as_array_mut();
             pools.expect("pools").push(pool(provider, "green"));
         }),
         ("a larger pool", |config, provider| {
-            of_pool(config, provider, "blue")[words(provider).size] = json!(7);
+            pool_mut(config, provider, "blue")[field_names(provider).size] = json!(7);
         }),
         ("remove a pool", |config, provider| {
             let pools = config[provider.pools_field()].as_array_mut();
@@ -75,58 +75,64 @@ fn cases(provider: Provider) -> Vec<Case> {
 }
 
 /// Crashes after `steps` steps, restarts, and reconciles until `is_done` holds. Returns whether the crash happened.
-pub async fn dies(desk: &mut Desk<'_>, steps: usize, is_so: impl Fn(&Value) -> bool) -> bool {
-    desk.steps = Some(steps);
-    let mut died = false;
+pub async fn crash_and_recover(
+    hosted: &mut HostedFixture<'_>,
+    steps: usize,
+    is_done: impl Fn(&Value) -> bool,
+) -> bool {
+    hosted.steps = Some(steps);
+    let mut crashed = false;
     for _ in 0..12 {
-        if !desk.pass().await {
-            died = true;
+        if !hosted.reconcile().await {
+            crashed = true;
             break;
         }
     }
-    desk.steps = None;
-    desk.until("the operation finishes", is_so).await;
-    died
+    hosted.steps = None;
+    hosted
+        .reconcile_until("the operation finishes", is_done)
+        .await;
+    crashed
 }
 
 async fn every_step(provider: Provider) {
-    let (ground, office) = (Ground::new().await, Office::new());
-    let mut desk = Desk::new(&office, &ground, provider, config(provider, "c")).await;
-    desk.settle("created").await;
+    let (env, api) = (CloudFixture::new().await, ApiFixture::new());
+    let mut hosted = HostedFixture::new(&api, &env, provider, config(provider, "c")).await;
+    hosted.sync("created").await;
     for (name, edit, requests) in cases(provider) {
-        let mut deaths = 0;
+        let mut crashes = 0;
         for steps in 0.. {
-            let ground = ground.copy().await;
-            let mut desk = desk.copy(&ground).await;
-            desk.edit(|config| edit(config, provider)).await;
-            let wanted = desk.config().await;
-            let died = dies(&mut desk, steps, super::fixture::is_settled).await;
+            let env = env.fork().await;
+            let mut hosted = hosted.fork(&env).await;
+            hosted.edit(|config| edit(config, provider)).await;
+            let desired = hosted.config().await;
+            let crashed = crash_and_recover(&mut hosted, steps, super::fixture::is_synced).await;
             assert_eq!(
-                ground.accepted(),
+                env.accepted_writes(),
                 requests,
                 "{provider:?}: {name}, crash after {steps}"
             );
-            let told = desk
-                .told
+            let warnings = hosted
+                .events
                 .iter()
-                .filter(|told| told.warning)
+                .filter(|warnings| warnings.warning)
                 .collect::<Vec<_>>();
             assert!(
-                told.is_empty(),
-                "{provider:?}: {name}, crash after {steps}: {told:?}"
+                warnings.is_empty(),
+                "{provider:?}: {name}, crash after {steps}: {warnings:?}"
             );
-            let mut left = desk.config().await;
+            let mut actual = hosted.config().await;
             if name == "add a pool" {
                 // The omitted fields of the new node pool may be filled in from the cloud, so the pools are not compared.
-                left[provider.pools_field()] = wanted[provider.pools_field()].clone();
+                actual[provider.pools_field()] = desired[provider.pools_field()].clone();
             }
-            assert_eq!(left, wanted, "{provider:?}: {name}, crash after {steps}");
-            if !died {
+            assert_eq!(actual, desired, "{provider:?}: {name}, crash after {steps}");
+            if !crashed {
                 break;
             }
-            deaths += 1;
+            crashes += 1;
         }
-        assert!(deaths >= 8, "{provider:?}: {name}: only {deaths} crashes");
+        assert!(crashes >= 8, "{provider:?}: {name}: only {crashes} crashes");
     }
 }
 
@@ -149,7 +155,7 @@ async fn every_step_of_every_operation_in_gke() {
 #[tokio::test]
 async fn every_step_of_creation_and_deletion() {
     for provider in Provider::ALL {
-        let office = Office::new();
+        let api = ApiFixture::new();
         let created: &[&str] = match provider {
             Provider::Eks => &[
                 "POST /clusters",
@@ -169,25 +175,25 @@ async fn every_step_of_creation_and_deletion() {
             Provider::Gke => &["DELETE /europe-west1/clusters/c"],
         };
         for steps in 0.. {
-            let ground = Ground::new().await;
-            let mut desk = Desk::new(&office, &ground, provider, config(provider, "c")).await;
-            let died = dies(&mut desk, steps, super::fixture::is_settled).await;
+            let env = CloudFixture::new().await;
+            let mut hosted = HostedFixture::new(&api, &env, provider, config(provider, "c")).await;
+            let crashed = crash_and_recover(&mut hosted, steps, super::fixture::is_synced).await;
             assert_eq!(
-                ground.accepted(),
+                env.accepted_writes(),
                 created,
                 "{provider:?}: crash after {steps}"
             );
-            let ground = ground.copy().await;
-            let mut desk = desk.copy(&ground).await;
-            desk.delete().await;
-            let died = dies(&mut desk, steps, Value::is_null).await || died;
+            let env = env.fork().await;
+            let mut hosted = hosted.fork(&env).await;
+            hosted.delete().await;
+            let crashed = crash_and_recover(&mut hosted, steps, Value::is_null).await || crashed;
             assert_eq!(
-                ground.accepted(),
+                env.accepted_writes(),
                 deleted,
                 "{provider:?}: crash after {steps}"
             );
-            assert_eq!(there(&ground, provider).await, Value::Null);
-            if !died {
+            assert_eq!(cloud_state(&env, provider).await, Value::Null);
+            if !crashed {
                 break;
             }
         }

@@ -5,37 +5,37 @@ use std::time::Duration;
 use evenkeel_hosted::{
     change::{Change, Path},
     operation::Operation,
-    provider::{Activity, Class, Clouds, Found, Progress, Started},
+    provider::{Activity, Class, Clouds, OperationLookup, Progress, Started},
 };
 use evenkeel_shared::hosted::Provider;
 use evenkeel_tests::cloud::Edit;
 use serde_json::{Value, json};
 
-use super::clouds::{Client, Ground, MARK};
+use super::clouds::{Client, CloudFixture, SECRET};
 
 fn config() -> Value {
     json!({"displayName": "c", "region": "eu-west-1", "imported": false})
 }
 
-fn client(ground: &Ground) -> Client<'_> {
-    ground.client(Provider::Eks, &config())
+fn client(env: &CloudFixture) -> Client<'_> {
+    env.client(Provider::Eks, &config())
 }
 
 /// Returns a fake cloud with a cluster that has two node groups.
-async fn with_cluster() -> Ground {
-    let ground = Ground::with_pages_of(1).await;
+async fn with_cluster() -> CloudFixture {
+    let env = CloudFixture::with_page_size(1).await;
     let config = json!({"subnets": ["subnet-0a", "subnet-0b"], "serviceRole": "role", "loggingTypes": ["api"], "tags": {"t": "1"}});
-    let client = client(&ground);
+    let client = client(&env);
     let create = Operation::CreateCluster { config };
-    client.through(&create).await.unwrap();
+    client.run_to_completion(&create).await.unwrap();
     for name in ["blue", "red"] {
         let config = json!({"subnets": ["subnet-0a"], "nodeRole": "arn:r", "labels": {"l/x": "1"}});
         let name = name.into();
         let create = Operation::CreatePool { name, config };
-        client.through(&create).await.unwrap();
+        client.run_to_completion(&create).await.unwrap();
     }
     drop(client);
-    ground
+    env
 }
 
 fn field(call: &str, name: &str, to: Value) -> Operation {
@@ -56,9 +56,9 @@ fn group(call: &str, path: impl FnOnce(Path) -> Path, to: Option<Value>) -> Oper
 }
 
 #[tokio::test]
-async fn every_operation_does_what_it_says() {
-    let ground = with_cluster().await;
-    let run = client(&ground);
+async fn every_operation_has_its_effect() {
+    let env = with_cluster().await;
+    let run = client(&env);
     let access = json!({"publicAccess": false, "privateAccess": true});
     let table = [
         (
@@ -159,31 +159,31 @@ async fn every_operation_does_what_it_says() {
     for (operation, at, want) in table {
         let title = operation.title();
         assert_eq!(
-            run.through(&operation).await,
+            run.run_to_completion(&operation).await,
             Ok(Progress::Succeeded),
             "{title}"
         );
-        let seen = run.seen().await.unwrap();
+        let observed = run.observe().await.unwrap();
         assert_eq!(
-            seen.upstream.pointer(at).cloned().unwrap_or_default(),
+            observed.upstream.pointer(at).cloned().unwrap_or_default(),
             want,
             "{title}"
         );
-        assert_eq!(seen.activity, Activity::Idle, "{title}");
-        assert_eq!(seen.pool_zones["blue"], ["eu-west-1a"], "{title}");
+        assert_eq!(observed.activity, Activity::Idle, "{title}");
+        assert_eq!(observed.pool_zones["blue"], ["eu-west-1a"], "{title}");
     }
     let name = "blue".into();
-    let gone = run.through(&Operation::DeletePool { name }).await;
+    let gone = run.run_to_completion(&Operation::DeletePool { name }).await;
     assert_eq!(gone, Ok(Progress::Succeeded));
-    let gone = run.through(&Operation::DeleteCluster).await;
+    let gone = run.run_to_completion(&Operation::DeleteCluster).await;
     assert_eq!(gone, Ok(Progress::Succeeded));
-    assert_eq!(run.seen().await, None);
+    assert_eq!(run.observe().await, None);
 }
 
 #[tokio::test]
-async fn what_the_cloud_refuses() {
-    let ground = with_cluster().await;
-    let run = client(&ground);
+async fn invalid_operations_are_rejected() {
+    let env = with_cluster().await;
+    let run = client(&env);
     let config = json!({"subnets": ["subnet-0a", "subnet-0b"], "serviceRole": "arn:r"});
     let pool = json!({"subnets": ["subnet-0a"], "nodeRole": "arn:r"});
     let newer = json!({"subnets": ["subnet-0a"], "nodeRole": "arn:r", "version": "1.36"});
@@ -231,7 +231,7 @@ async fn what_the_cloud_refuses() {
             Class::Invalid,
         ),
     ];
-    let before = run.seen().await.unwrap().upstream;
+    let before = run.observe().await.unwrap().upstream;
     for (operation, want) in table {
         let error = run
             .start(&operation, "t")
@@ -240,16 +240,16 @@ async fn what_the_cloud_refuses() {
         assert_eq!(error.class, want, "{} {error}", operation.title());
     }
     assert_eq!(
-        run.seen().await.unwrap().upstream,
+        run.observe().await.unwrap().upstream,
         before,
         "nothing changed"
     );
 }
 
 #[tokio::test]
-async fn operations_exclude_each_other_and_tokens_repeat() {
-    let ground = with_cluster().await;
-    let run = client(&ground);
+async fn operations_are_exclusive_and_idempotent_by_token() {
+    let env = with_cluster().await;
+    let run = client(&env);
     let logging = field("logging", "loggingTypes", json!(["audit"]));
     let first = run.start(&logging, "one").await.unwrap();
     assert_eq!(
@@ -265,11 +265,11 @@ async fn operations_exclude_each_other_and_tokens_repeat() {
         .await;
     assert_eq!(other.expect_err("one at a time").class, Class::Busy);
     assert!(matches!(
-        run.seen().await.unwrap().activity,
+        run.observe().await.unwrap().activity,
         Activity::Busy(_)
     ));
     assert_eq!(
-        run.seen().await.unwrap().upstream["loggingTypes"],
+        run.observe().await.unwrap().upstream["loggingTypes"],
         json!(["api"]),
         "not yet"
     );
@@ -278,15 +278,15 @@ async fn operations_exclude_each_other_and_tokens_repeat() {
     };
     assert_eq!(
         run.cloud.find(&logging, "one").await.unwrap(),
-        Found::Running(id)
+        OperationLookup::Running(id)
     );
 }
 
 #[tokio::test]
-async fn faults_and_what_the_client_makes_of_them() {
-    let ground = with_cluster().await;
-    let run = client(&ground);
-    let fault = |text: Value| ground.fault(text);
+async fn the_client_classifies_faults() {
+    let env = with_cluster().await;
+    let run = client(&env);
+    let fault = |text: Value| env.inject_fault(text);
     let tags = field("tags", "tags", json!({"lost": "1"}));
     let logging = field("logging", "loggingTypes", json!(["audit"]));
 
@@ -295,15 +295,21 @@ async fn faults_and_what_the_client_makes_of_them() {
     assert_eq!(lost.class, Class::Unanswered);
     assert!(matches!(
         run.cloud.find(&logging, "t1").await.unwrap(),
-        Found::Running(_)
+        OperationLookup::Running(_)
     ));
-    ground.clock.pass(Duration::from_mins(11));
-    assert_eq!(run.cloud.find(&logging, "t1").await.unwrap(), Found::Done);
+    env.clock.advance(Duration::from_mins(11));
+    assert_eq!(
+        run.cloud.find(&logging, "t1").await.unwrap(),
+        OperationLookup::Done
+    );
 
     fault(json!({"kind": "unheard", "method": "POST", "path": "/tags/"}));
     let lost = run.start(&tags, "t2").await.expect_err("no response");
     assert_eq!(lost.class, Class::Unanswered);
-    assert_eq!(run.cloud.find(&tags, "t2").await.unwrap(), Found::Nothing);
+    assert_eq!(
+        run.cloud.find(&tags, "t2").await.unwrap(),
+        OperationLookup::Nothing
+    );
 
     fault(
         json!({"kind": "refused", "method": "POST", "path": "/tags/", "times": 2, "status": 429, "code": "ThrottlingException", "message": "Rate exceeded"}),
@@ -317,8 +323,8 @@ async fn faults_and_what_the_client_makes_of_them() {
     fault(
         json!({"kind": "refused", "path": "/tags/", "status": 403, "code": "AccessDeniedException", "message": "no"}),
     );
-    let refused = run.start(&tags, "t4").await.expect_err("permission denied");
-    assert_eq!(refused.class, Class::Forbidden("eks:TagResource".into()));
+    let rejected = run.start(&tags, "t4").await.expect_err("permission denied");
+    assert_eq!(rejected.class, Class::Forbidden("eks:TagResource".into()));
 
     fault(
         json!({"kind": "refused", "path": "/clusters/c", "times": 1, "status": 503, "code": "ServiceUnavailableException", "message": "down", "seconds": 600}),
@@ -333,7 +339,7 @@ async fn faults_and_what_the_client_makes_of_them() {
         json!({"kind": "fails", "path": "update-config", "code": "InsufficientFreeAddresses", "message": "too few addresses"}),
     );
     let progress = run
-        .through(&field("logging", "loggingTypes", json!([])))
+        .run_to_completion(&field("logging", "loggingTypes", json!([])))
         .await
         .unwrap();
     assert_eq!(
@@ -341,37 +347,37 @@ async fn faults_and_what_the_client_makes_of_them() {
         Progress::Failed("InsufficientFreeAddresses: too few addresses".into())
     );
     assert_eq!(
-        run.seen().await.unwrap().upstream["loggingTypes"],
+        run.observe().await.unwrap().upstream["loggingTypes"],
         json!(["audit"])
     );
 }
 
 #[tokio::test]
-async fn a_wrong_key_is_told_and_does_not_show() {
-    let ground = Ground::new().await;
-    let mut target = ground.target(Provider::Eks, &config());
+async fn a_wrong_key_is_reported_without_leaking_it() {
+    let env = CloudFixture::new().await;
+    let mut target = env.target(Provider::Eks, &config());
     let keys = target.credential.as_mut().unwrap();
-    let wrong = format!("another-{MARK}").into_bytes();
+    let wrong = format!("another-{SECRET}").into_bytes();
     keys.insert("AWS_SECRET_ACCESS_KEY".into(), wrong);
-    let client = ground.clouds().connect(&target).unwrap();
+    let client = env.clouds().connect(&target).unwrap();
     let error = client.observe().await.expect_err("the key is wrong");
     assert_eq!(error.class, Class::Credentials);
-    assert!(!format!("{error} {error:?}").contains(MARK), "{error:?}");
-    assert!(ground.writes().is_empty());
+    assert!(!format!("{error} {error:?}").contains(SECRET), "{error:?}");
+    assert!(env.writes().is_empty());
 }
 
 #[tokio::test]
-async fn the_console_edits_behind_ones_back() {
-    let ground = with_cluster().await;
-    let run = client(&ground);
-    ground.console(
+async fn console_edits_are_observed() {
+    let env = with_cluster().await;
+    let run = client(&env);
+    env.edit_in_console(
         "c",
         None,
         &[("/tags/console", json!("yes")), ("/tags/t", Value::Null)],
     );
-    let seen = run.seen().await.unwrap();
+    let observed = run.observe().await.unwrap();
     assert_eq!(
-        (&seen.upstream["tags"], seen.activity),
+        (&observed.upstream["tags"], observed.activity),
         (&json!({"console": "yes"}), Activity::Idle)
     );
     let set = [("/scalingConfig/maxSize".to_owned(), json!(9))];
@@ -380,20 +386,23 @@ async fn the_console_edits_behind_ones_back() {
         set: set.into(),
         seconds: 60,
     };
-    ground.cloud.edit("c", &slow).unwrap();
-    let seen = run.seen().await.unwrap();
+    env.cloud.edit("c", &slow).unwrap();
+    let observed = run.observe().await.unwrap();
     let busy = "node group red is UPDATING".into();
-    assert_eq!(seen.activity, Activity::Busy(busy));
-    assert_eq!(seen.upstream["nodeGroups"][1]["maxSize"], 2);
-    ground.clock.pass(Duration::from_secs(61));
-    let seen = run.seen().await.unwrap();
+    assert_eq!(observed.activity, Activity::Busy(busy));
+    assert_eq!(observed.upstream["nodeGroups"][1]["maxSize"], 2);
+    env.clock.advance(Duration::from_secs(61));
+    let observed = run.observe().await.unwrap();
     assert_eq!(
-        (&seen.upstream["nodeGroups"][1]["maxSize"], seen.activity),
+        (
+            &observed.upstream["nodeGroups"][1]["maxSize"],
+            observed.activity
+        ),
         (&json!(9), Activity::Idle)
     );
     let nowhere = Edit {
         pool: Some("none".into()),
         ..slow
     };
-    assert!(ground.cloud.edit("c", &nowhere).is_err());
+    assert!(env.cloud.edit("c", &nowhere).is_err());
 }

@@ -9,36 +9,38 @@ use evenkeel_api::{
     kind::{Kind, Registry},
     loopback::{Client, Preconditions},
 };
-use evenkeel_control_plane::controllers::hosted::writer::ApiLedger;
+use evenkeel_control_plane::controllers::hosted::writer::ApiWriter;
 use evenkeel_hosted::{
     operation::Operation,
-    provider::{Access, Cloud, CloudError, Clouds, Found, Observation, Progress, Started},
-    reconcile::{Ledger, Part, Told, WriteError, turn},
+    provider::{
+        Cloud, CloudError, Clouds, ClusterAccess, Observation, OperationLookup, Progress, Started,
+    },
+    reconcile::{HostedEvent, ObjectPart, ObjectWriter, WriteError, reconcile},
 };
 use evenkeel_shared::hosted::Provider;
 use evenkeel_store::{Resource, Store, StoreOptions};
-use evenkeel_tests::clock::HandClock;
+use evenkeel_tests::clock::ManualClock;
 use futures::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::clouds::Ground;
+use super::clouds::CloudFixture;
 
 /// The refresh interval, used when a reconcile requests no earlier requeue.
 pub const INTERVAL: Duration = Duration::from_mins(5);
 /// The maximum number of reconciles that a test waits for a condition.
-const PASSES: usize = 60;
+const MAX_RECONCILES: usize = 60;
 
 /// An in-memory API server that serves HostedClusters.
 #[derive(Clone)]
-pub struct Office {
+pub struct ApiFixture {
     client: Client,
     kind: Arc<Kind>,
 }
 
-impl Office {
+impl ApiFixture {
     pub fn new() -> Self {
         let store = Store::in_memory(StoreOptions::new(evenkeel_kinds::attributes()));
         let registry = Registry::new(evenkeel_kinds::kubernetes());
@@ -63,18 +65,18 @@ impl Office {
     /// Creates an object, or returns the server's error message.
     pub async fn create(&self, object: Value) -> Result<Value, String> {
         let created = self.client.create(&self.kind, None, object).await;
-        created.map_err(|failure| failure.message)
+        created.map_err(|error| error.message)
     }
 }
 
 /// Counts down the steps until a simulated crash. A step is a cloud request, a cloud response or a write to the API server.
 #[derive(Clone, Default)]
-struct Life {
+struct CrashPoint {
     steps: Arc<Mutex<Option<usize>>>,
-    dead: CancellationToken,
+    crashed: CancellationToken,
 }
 
-impl Life {
+impl CrashPoint {
     /// Takes one step. If none is left, signals the crash and never returns.
     async fn step(&self) {
         let is_over = {
@@ -89,7 +91,7 @@ impl Life {
             }
         };
         if is_over {
-            self.dead.cancel();
+            self.crashed.cancel();
             std::future::pending::<()>().await;
         }
     }
@@ -99,89 +101,89 @@ impl Life {
 pub type Connect<'a> = Box<dyn Fn(&Value) -> Result<Box<dyn Cloud>, CloudError> + 'a>;
 
 /// One HostedCluster under test.
-pub struct Desk<'a> {
-    office: Office,
+pub struct HostedFixture<'a> {
+    api: ApiFixture,
     name: String,
     pub provider: Provider,
-    clock: HandClock,
+    clock: ManualClock,
     connect: Connect<'a>,
     /// The steps left until the simulated crash, or `None` for no crash.
     pub steps: Option<usize>,
     /// All events recorded so far.
-    pub told: Vec<Told>,
+    pub events: Vec<HostedEvent>,
     /// The requeue delay that the last reconcile requested.
-    again: Option<Duration>,
+    requeue_after: Option<Duration>,
 }
 
-impl<'a> Desk<'a> {
+impl<'a> HostedFixture<'a> {
     /// Creates a HostedCluster backed by the fake cloud. Each reconcile gets new clients, as after a restart.
     pub async fn new(
-        office: &Office,
-        ground: &'a Ground,
+        api: &ApiFixture,
+        env: &'a CloudFixture,
         provider: Provider,
         config: Value,
     ) -> Self {
         let spec = json!({provider.config_field(): config});
-        Self::with(office, ground, provider, spec).await
+        Self::with_spec(api, env, provider, spec).await
     }
 
     /// Creates a HostedCluster from a whole spec.
-    pub async fn with(
-        office: &Office,
-        ground: &'a Ground,
+    pub async fn with_spec(
+        api: &ApiFixture,
+        env: &'a CloudFixture,
         provider: Provider,
         spec: Value,
     ) -> Self {
         let connect: Connect<'a> =
-            Box::new(move |config| ground.clouds().connect(&ground.target(provider, config)));
-        Self::over(office, ground.clock.clone(), provider, spec, connect).await
+            Box::new(move |config| env.clouds().connect(&env.target(provider, config)));
+        Self::with_clients(api, env.clock.clone(), provider, spec, connect).await
     }
 
     /// Creates a HostedCluster whose cloud clients come from `connect`.
-    pub async fn over(
-        office: &Office,
-        clock: HandClock,
+    pub async fn with_clients(
+        api: &ApiFixture,
+        clock: ManualClock,
         provider: Provider,
         spec: Value,
         connect: Connect<'a>,
     ) -> Self {
         let name = format!("c-{}", Uuid::new_v4());
         let object = json!({"metadata": {"name": name}, "spec": spec});
-        let created = office.create(object).await;
-        created.unwrap_or_else(|words| panic!("{words}"));
+        let created = api.create(object).await;
+        created.unwrap_or_else(|message| panic!("{message}"));
         Self {
-            office: office.clone(),
+            api: api.clone(),
             name,
             provider,
             clock,
             connect,
             steps: None,
-            told: Vec::new(),
-            again: Some(Duration::ZERO),
+            events: Vec::new(),
+            requeue_after: Some(Duration::ZERO),
         }
     }
 
     /// Returns the HostedCluster, or null if it has been deleted.
     pub async fn object(&self) -> Value {
-        let got = self.office.client.get(&self.office.kind, None, &self.name);
+        let got = self.api.client.get(&self.api.kind, None, &self.name);
         got.await.unwrap_or_default()
     }
 
     /// Returns a copy of the HostedCluster in its current state, backed by another fake cloud.
-    pub async fn copy<'b>(&self, ground: &'b Ground) -> Desk<'b> {
+    pub async fn fork<'b>(&self, env: &'b CloudFixture) -> HostedFixture<'b> {
         let object = self.object().await;
         let mut copy =
-            Desk::with(&self.office, ground, self.provider, object["spec"].clone()).await;
+            HostedFixture::with_spec(&self.api, env, self.provider, object["spec"].clone()).await;
         let mut fresh = copy.object().await;
         fresh["status"] = object["status"].clone();
         fresh["metadata"]["finalizers"] = object["metadata"]["finalizers"].clone();
-        let kind = &copy.office.kind;
-        let held = copy.office.client.update(kind, None, fresh.clone()).await;
-        let held = held.unwrap_or_else(|failure| panic!("{}", failure.message));
-        fresh["metadata"] = held["metadata"].clone();
-        let written = copy.office.client.update_status(kind, None, fresh).await;
-        written.unwrap_or_else(|failure| panic!("{}", failure.message));
-        copy.again = Some(Duration::ZERO);
+        let kind = &copy.api.kind;
+        let updated = copy.api.client.update(kind, None, fresh.clone()).await;
+        let updated = updated.unwrap_or_else(|error| panic!("{}", error.message));
+        fresh["metadata"] = updated["metadata"].clone();
+        let written = copy.api.client.update_status(kind, None, fresh).await;
+        written.unwrap_or_else(|error| panic!("{}", error.message));
+        copy.requeue_after = Some(Duration::ZERO);
         copy
     }
 
@@ -189,98 +191,98 @@ impl<'a> Desk<'a> {
     pub async fn try_edit(&mut self, edit: impl FnOnce(&mut Value)) -> Result<(), String> {
         let mut object = self.object().await;
         edit(&mut object["spec"][self.provider.config_field()]);
-        self.again = Some(Duration::ZERO);
-        let kind = &self.office.kind;
-        let written = self.office.client.update(kind, None, object).await;
-        written.map(drop).map_err(|failure| failure.message)
+        self.requeue_after = Some(Duration::ZERO);
+        let kind = &self.api.kind;
+        let written = self.api.client.update(kind, None, object).await;
+        written.map(drop).map_err(|error| error.message)
     }
 
     pub async fn edit(&mut self, edit: impl FnOnce(&mut Value)) {
         let edited = self.try_edit(edit).await;
-        edited.unwrap_or_else(|words| panic!("{words}"));
+        edited.unwrap_or_else(|message| panic!("{message}"));
     }
 
     /// Applies a merge patch to the whole object.
     pub async fn patch(&mut self, patch: &Value) {
-        let (client, kind) = (&self.office.client, &self.office.kind);
+        let (client, kind) = (&self.api.client, &self.api.kind);
         let patched = client.patch_merge(kind, None, &self.name, None, patch, "test");
         let patched = patched.await;
-        patched.unwrap_or_else(|failure| panic!("{}", failure.message));
-        self.again = Some(Duration::ZERO);
+        patched.unwrap_or_else(|error| panic!("{}", error.message));
+        self.requeue_after = Some(Duration::ZERO);
     }
 
     pub async fn delete(&mut self) {
         let any = Preconditions::default();
-        let kind = &self.office.kind;
-        let deleted = self.office.client.delete(kind, None, &self.name, &any);
+        let kind = &self.api.kind;
+        let deleted = self.api.client.delete(kind, None, &self.name, &any);
         let deleted = deleted.await;
-        deleted.unwrap_or_else(|failure| panic!("{}", failure.message));
-        self.again = Some(Duration::ZERO);
+        deleted.unwrap_or_else(|error| panic!("{}", error.message));
+        self.requeue_after = Some(Duration::ZERO);
     }
 
     /// Advances the clock to the next requeue or refresh, and reconciles once. Returns false if the simulated crash happened.
-    pub async fn pass(&mut self) -> bool {
+    pub async fn reconcile(&mut self) -> bool {
         self.clock
-            .pass(self.again.take().unwrap_or(INTERVAL).min(INTERVAL));
+            .advance(self.requeue_after.take().unwrap_or(INTERVAL).min(INTERVAL));
         let object = self.object().await;
         if object.is_null() {
             return true;
         }
-        let life = Life {
+        let crash_point = CrashPoint {
             steps: Arc::new(Mutex::new(self.steps)),
-            dead: CancellationToken::new(),
+            crashed: CancellationToken::new(),
         };
         let config = &object["spec"][self.provider.config_field()];
         let cloud = (self.connect)(config).map(|inner| -> Box<dyn Cloud> {
-            Box::new(Mortal {
+            Box::new(Crashable {
                 inner,
-                life: life.clone(),
+                crash_point: crash_point.clone(),
             })
         });
-        let mut ledger = Mortal {
-            inner: ApiLedger {
-                client: self.office.client.clone(),
-                kind: Arc::clone(&self.office.kind),
-                left: None,
+        let mut writer = Crashable {
+            inner: ApiWriter {
+                client: self.api.client.clone(),
+                kind: Arc::clone(&self.api.kind),
+                last_written: None,
             },
-            life: life.clone(),
+            crash_point: crash_point.clone(),
         };
         let token = Uuid::new_v4().to_string();
         let now = self.clock.now();
         let (pass, ended) = tokio::select! {
-            done = turn(object, cloud, &mut ledger, &token, now) => done,
-            () = life.dead.cancelled() => {
-                self.again = Some(Duration::ZERO);
+            done = reconcile(object, cloud, &mut writer, &token, now) => done,
+            () = crash_point.crashed.cancelled() => {
+                self.requeue_after = Some(Duration::ZERO);
                 return false;
             }
         };
-        self.steps = *life.steps.lock();
-        self.told.extend(pass.told);
-        self.again = pass.again.map(|again| again.max(Duration::from_secs(1)));
+        self.steps = *crash_point.steps.lock();
+        self.events.extend(pass.told);
+        self.requeue_after = pass.again.map(|again| again.max(Duration::from_secs(1)));
         match ended {
             Ok(()) => {}
-            Err(WriteError::Overtaken) => self.again = Some(Duration::ZERO),
-            Err(WriteError::Failed(words)) => panic!("{words}"),
+            Err(WriteError::Overtaken) => self.requeue_after = Some(Duration::ZERO),
+            Err(WriteError::Failed(message)) => panic!("{message}"),
         }
         true
     }
 
     /// Reconciles until `is_done` holds for the object, and returns the object.
-    pub async fn until(&mut self, what: &str, is_so: impl Fn(&Value) -> bool) -> Value {
-        for _ in 0..PASSES {
-            assert!(self.pass().await, "{what}: unexpected crash");
+    pub async fn reconcile_until(&mut self, what: &str, is_done: impl Fn(&Value) -> bool) -> Value {
+        for _ in 0..MAX_RECONCILES {
+            assert!(self.reconcile().await, "{what}: unexpected crash");
             let object = self.object().await;
-            if is_so(&object) {
+            if is_done(&object) {
                 return object;
             }
         }
         let status = &self.object().await["status"];
-        panic!("{what}: not within {PASSES} reconciles: {status:#}");
+        panic!("{what}: not within {MAX_RECONCILES} reconciles: {status:#}");
     }
 
     /// Reconciles until the spec and the cloud are in sync.
-    pub async fn settle(&mut self, what: &str) -> Value {
-        self.until(what, is_settled).await
+    pub async fn sync(&mut self, what: &str) -> Value {
+        self.reconcile_until(what, is_synced).await
     }
 
     pub async fn config(&self) -> Value {
@@ -288,7 +290,7 @@ impl<'a> Desk<'a> {
     }
 }
 
-pub fn is_settled(object: &Value) -> bool {
+pub fn is_synced(object: &Value) -> bool {
     let status = &object["status"];
     let none = |field: &str| status[field].as_array().is_none_or(Vec::is_empty);
     status["phase"] == "Active"
@@ -306,22 +308,22 @@ pub fn condition(object: &Value, type_: &str) -> Value {
 }
 
 /// Wraps a cloud client or a writer, so that the simulated crash can interrupt any of its calls.
-struct Mortal<T> {
+struct Crashable<T> {
     inner: T,
-    life: Life,
+    crash_point: CrashPoint,
 }
 
-impl<T> Mortal<T> {
+impl<T> Crashable<T> {
     /// Runs a call with two crash points: before the request, and before the response is returned.
     async fn call<A>(&self, call: impl Future<Output = A>) -> A {
-        self.life.step().await;
-        let answer = call.await;
-        self.life.step().await;
-        answer
+        self.crash_point.step().await;
+        let response = call.await;
+        self.crash_point.step().await;
+        response
     }
 }
 
-impl Cloud for Mortal<Box<dyn Cloud>> {
+impl Cloud for Crashable<Box<dyn Cloud>> {
     fn observe(&self) -> BoxFuture<'_, Result<Option<Observation>, CloudError>> {
         self.call(self.inner.observe()).boxed()
     }
@@ -347,7 +349,7 @@ impl Cloud for Mortal<Box<dyn Cloud>> {
         &'a self,
         operation: &'a Operation,
         token: &'a str,
-    ) -> BoxFuture<'a, Result<Found, CloudError>> {
+    ) -> BoxFuture<'a, Result<OperationLookup, CloudError>> {
         self.call(self.inner.find(operation, token)).boxed()
     }
 
@@ -355,19 +357,19 @@ impl Cloud for Mortal<Box<dyn Cloud>> {
         self.call(self.inner.account()).boxed()
     }
 
-    fn access(&self) -> BoxFuture<'_, Result<Access, CloudError>> {
+    fn access(&self) -> BoxFuture<'_, Result<ClusterAccess, CloudError>> {
         self.call(self.inner.access()).boxed()
     }
 }
 
-impl Ledger for Mortal<ApiLedger> {
+impl ObjectWriter for Crashable<ApiWriter> {
     fn save<'a>(
         &'a mut self,
         object: &'a Value,
-        part: Part,
+        part: ObjectPart,
     ) -> BoxFuture<'a, Result<Value, WriteError>> {
         async move {
-            self.life.step().await;
+            self.crash_point.step().await;
             self.inner.save(object, part).await
         }
         .boxed()

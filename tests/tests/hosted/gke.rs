@@ -5,24 +5,24 @@ use std::time::Duration;
 use evenkeel_hosted::{
     change::{Change, Path},
     operation::Operation,
-    provider::{Activity, Class, Clouds, Found, Progress},
+    provider::{Activity, Class, Clouds, OperationLookup, Progress},
 };
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
-use super::clouds::{Client, Ground, MARK, config, pool};
+use super::clouds::{Client, CloudFixture, SECRET, config, pool};
 
-fn client(ground: &Ground) -> Client<'_> {
-    ground.client(Provider::Gke, &config(Provider::Gke, "c"))
+fn client(env: &CloudFixture) -> Client<'_> {
+    env.client(Provider::Gke, &config(Provider::Gke, "c"))
 }
 
 /// Returns a fake cloud with a cluster that has two node pools.
-async fn with_cluster() -> Ground {
-    let ground = Ground::new().await;
+async fn with_cluster() -> CloudFixture {
+    let env = CloudFixture::new().await;
     let config = config(Provider::Gke, "c");
     let create = Operation::CreateCluster { config };
-    client(&ground).through(&create).await.unwrap();
-    ground
+    client(&env).run_to_completion(&create).await.unwrap();
+    env
 }
 
 fn path(text: &str) -> Path {
@@ -55,9 +55,9 @@ fn blue(call: &str, at: &str, to: Value) -> Operation {
 }
 
 #[tokio::test]
-async fn every_operation_does_what_it_says() {
-    let ground = with_cluster().await;
-    let run = client(&ground);
+async fn every_operation_has_its_effect() {
+    let env = with_cluster().await;
+    let run = client(&env);
     let services = json!({"loggingService": "none", "monitoringService": "none"});
     let blocks = json!([{"cidrBlock": "10.0.0.0/8", "displayName": "office"}]);
     let scaling = json!({"enabled": true, "minNodeCount": 1, "maxNodeCount": 5});
@@ -184,27 +184,27 @@ async fn every_operation_does_what_it_says() {
     ];
     for (operation, at, want) in table {
         let title = format!("{} {:?}", operation.title(), operation.changes());
-        let done = run.through(&operation).await;
+        let done = run.run_to_completion(&operation).await;
         assert_eq!(done, Ok(Progress::Succeeded), "{title}");
-        let seen = run.seen().await.unwrap();
-        let shown = seen.upstream.pointer(at).cloned().unwrap_or_default();
+        let observed = run.observe().await.unwrap();
+        let shown = observed.upstream.pointer(at).cloned().unwrap_or_default();
         assert_eq!(shown, want, "{title}");
-        assert_eq!(seen.activity, Activity::Idle, "{title}");
+        assert_eq!(observed.activity, Activity::Idle, "{title}");
         assert_eq!(
             run.cloud.find(&operation, "t").await,
-            Ok(Found::Done),
+            Ok(OperationLookup::Done),
             "{title}"
         );
     }
-    let gone = run.through(&Operation::DeleteCluster).await;
+    let gone = run.run_to_completion(&Operation::DeleteCluster).await;
     assert_eq!(gone, Ok(Progress::Succeeded));
-    assert_eq!(run.seen().await, None);
+    assert_eq!(run.observe().await, None);
 }
 
 #[tokio::test]
-async fn what_the_cloud_refuses() {
-    let ground = with_cluster().await;
-    let run = client(&ground);
+async fn invalid_operations_are_rejected() {
+    let env = with_cluster().await;
+    let run = client(&env);
     let version = |version: &str| Operation::Upgrade {
         version: version.into(),
     };
@@ -241,14 +241,14 @@ async fn what_the_cloud_refuses() {
             Class::NotFound,
         ),
     ];
-    let before = run.seen().await.unwrap();
+    let before = run.observe().await.unwrap();
     for (operation, want) in table {
-        let refused = run.start(&operation, "t").await;
-        let error = refused.expect_err(&operation.title());
+        let rejected = run.start(&operation, "t").await;
+        let error = rejected.expect_err(&operation.title());
         assert_eq!(error.class, want, "{} {error}", operation.title());
     }
     // Operations that were planned from a stale observation are rejected, by the etag and by the label fingerprint.
-    ground.console("c", None, &[("/resourceLabels/new", json!("1"))]);
+    env.edit_in_console("c", None, &[("/resourceLabels/new", json!("1"))]);
     for operation in [&version("1.34"), &labels] {
         let late = run.cloud.start(operation, Some(&before), "t").await;
         assert_eq!(
@@ -257,16 +257,16 @@ async fn what_the_cloud_refuses() {
             "{operation:?}"
         );
     }
-    ground.console("c", None, &[("/resourceLabels/new", Value::Null)]);
-    let after = run.seen().await.unwrap().upstream;
+    env.edit_in_console("c", None, &[("/resourceLabels/new", Value::Null)]);
+    let after = run.observe().await.unwrap().upstream;
     assert_eq!(after, before.upstream, "nothing changed");
 }
 
 #[tokio::test]
-async fn operations_exclude_each_other_and_a_lost_answer_is_found() {
-    let ground = with_cluster().await;
-    let run = client(&ground);
-    ground.fault(json!({"kind": "lost", "method": "POST", "path": "nodePools"}));
+async fn operations_are_exclusive_and_found_after_a_lost_response() {
+    let env = with_cluster().await;
+    let run = client(&env);
+    env.inject_fault(json!({"kind": "lost", "method": "POST", "path": "nodePools"}));
     let create = Operation::CreatePool {
         name: "green".into(),
         config: pool(Provider::Gke, "green"),
@@ -274,44 +274,47 @@ async fn operations_exclude_each_other_and_a_lost_answer_is_found() {
     let lost = run.start(&create, "t").await.expect_err("no response");
     assert_eq!(lost.class, Class::Unanswered);
     let found = run.cloud.find(&create, "t").await.unwrap();
-    assert!(matches!(found, Found::Running(_)), "{found:?}");
+    assert!(matches!(found, OperationLookup::Running(_)), "{found:?}");
     let busy = run
         .start(&blue("poolSize", "initialNodeCount", json!(3)), "u")
         .await;
     assert_eq!(busy.expect_err("one at a time").class, Class::Busy);
-    ground.clock.pass(Duration::from_mins(11));
-    assert_eq!(run.cloud.find(&create, "t").await, Ok(Found::Done));
-
-    ground.fault(json!({"kind": "fails", "path": "setSize", "code": "RESOURCE_EXHAUSTED", "message": "no more cores"}));
-    let size = blue("poolSize", "initialNodeCount", json!(3));
-    let progress = run.through(&size).await.unwrap();
-    assert_eq!(progress, Progress::Failed("no more cores".into()));
-    let seen = run.seen().await.unwrap();
+    env.clock.advance(Duration::from_mins(11));
     assert_eq!(
-        seen.problems,
+        run.cloud.find(&create, "t").await,
+        Ok(OperationLookup::Done)
+    );
+
+    env.inject_fault(json!({"kind": "fails", "path": "setSize", "code": "RESOURCE_EXHAUSTED", "message": "no more cores"}));
+    let size = blue("poolSize", "initialNodeCount", json!(3));
+    let progress = run.run_to_completion(&size).await.unwrap();
+    assert_eq!(progress, Progress::Failed("no more cores".into()));
+    let observed = run.observe().await.unwrap();
+    assert_eq!(
+        observed.problems,
         ["node pool blue: RESOURCE_EXHAUSTED: no more cores"]
     );
 }
 
 /// A service account key whose private key belongs to another account is rejected as a credential error.
 #[tokio::test]
-async fn a_wrong_key_is_told_and_does_not_show() {
+async fn a_wrong_key_is_reported_without_leaking_it() {
     const FIELD: &str = "googlecredentialConfig-authEncodedJson";
-    let ground = Ground::new().await;
-    let mut target = ground.target(Provider::Gke, &config(Provider::Gke, "c"));
-    let data = ground.credential(Provider::Gke);
+    let env = CloudFixture::new().await;
+    let mut target = env.target(Provider::Gke, &config(Provider::Gke, "c"));
+    let data = env.credential(Provider::Gke);
     let mut key = serde_json::from_slice::<Value>(&data[FIELD]).unwrap();
     target.credential = Some(data);
-    let client = ground.clouds().connect(&target).unwrap();
+    let client = env.clouds().connect(&target).unwrap();
     assert_eq!(client.observe().await.unwrap(), None, "the key is good");
-    let other = ground.cloud.google_key("other@example.com").unwrap();
+    let other = env.cloud.google_key("other@example.com").unwrap();
     key["private_key"] = other["private_key"].clone();
     target.credential = Some([(FIELD.to_owned(), key.to_string().into_bytes())].into());
-    let client = ground.clouds().connect(&target).unwrap();
+    let client = env.clouds().connect(&target).unwrap();
     let error = client.observe().await.expect_err("the key is wrong");
     assert_eq!(
         (error.class, error.message.as_str()),
         (Class::Credentials, "Invalid JWT Signature.")
     );
-    assert!(ground.writes().is_empty() && !error.code.contains(MARK));
+    assert!(env.writes().is_empty() && !error.code.contains(SECRET));
 }

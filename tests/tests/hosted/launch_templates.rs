@@ -5,20 +5,20 @@ use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
 use super::{
-    clouds::{Ground, config, pool},
-    fixture::{Desk, Office, condition, is_settled},
-    lifecycle::{of_pool, there},
+    clouds::{CloudFixture, config, pool},
+    fixture::{ApiFixture, HostedFixture, condition, is_synced},
+    lifecycle::{cloud_state, pool_mut},
 };
-use crate::hosted::crash::dies;
+use crate::hosted::crash::crash_and_recover;
 
 const EKS: Provider = Provider::Eks;
-const OURS: &str = "evenkeel-managed-lt-c";
+const MANAGED_TEMPLATE: &str = "evenkeel-managed-lt-c";
 const SCRIPT: &str = "MIME-Version: 1.0\nContent-Type: multipart/mixed; boundary=\"b\"\n\n--b--\n";
 
 /// Returns a config in which the node group `blue` has launch template settings and `red` has none.
-fn wanted() -> Value {
+fn desired_config() -> Value {
     let mut config = config(EKS, "c");
-    let blue = of_pool(&mut config, EKS, "blue");
+    let blue = pool_mut(&mut config, EKS, "blue");
     blue["diskSize"] = json!(50);
     blue["instanceType"] = json!("m5.large");
     blue["resourceTags"] = json!({"a": "1"});
@@ -26,9 +26,9 @@ fn wanted() -> Value {
 }
 
 /// Reconciles until the cloud rejects a change, and returns the message of the Synced condition.
-async fn refusal(desk: &mut Desk<'_>) -> String {
-    let object = desk
-        .until("the rejection is reported", |object| {
+async fn wait_for_push_failure(hosted: &mut HostedFixture<'_>) -> String {
+    let object = hosted
+        .reconcile_until("the rejection is reported", |object| {
             condition(object, "Synced")["reason"] == "PushFailed"
         })
         .await;
@@ -36,44 +36,44 @@ async fn refusal(desk: &mut Desk<'_>) -> String {
     synced["message"].as_str().unwrap_or_default().to_owned()
 }
 
-async fn made<'a>(ground: &'a Ground, office: &Office) -> Desk<'a> {
-    let mut desk = Desk::new(office, ground, EKS, wanted()).await;
-    desk.settle("created").await;
-    desk
+async fn create_synced<'a>(env: &'a CloudFixture, api: &ApiFixture) -> HostedFixture<'a> {
+    let mut hosted = HostedFixture::new(api, env, EKS, desired_config()).await;
+    hosted.sync("created").await;
+    hosted
 }
 
 /// Returns the action of each launch template request so far.
-fn asked(ground: &Ground) -> Vec<String> {
-    let log = ground.cloud.log().into_iter().map(|one| one.action);
+fn template_requests(env: &CloudFixture) -> Vec<String> {
+    let log = env.cloud.log().into_iter().map(|one| one.action);
     log.filter(|action| action.contains("LaunchTemplate"))
         .collect()
 }
 
 /// Returns the version numbers of a launch template.
-fn versions(ground: &Ground, name: &str) -> Vec<String> {
-    let versions = ground.cloud.template(name);
+fn versions(env: &CloudFixture, name: &str) -> Vec<String> {
+    let versions = env.cloud.template(name);
     let versions = versions.as_object().into_iter().flatten();
     versions.map(|(number, _)| number.clone()).collect()
 }
 
 /// Returns the launch template version that a node group uses.
-fn version_of(ground: &Ground, group: &str) -> Value {
-    let state = ground.cloud.state("c").expect("the cluster");
+fn version_of(env: &CloudFixture, group: &str) -> Value {
+    let state = env.cloud.state("c").expect("the cluster");
     state["nodegroups"][group]["launchTemplate"]["version"].clone()
 }
 
 #[tokio::test]
-async fn machines_are_changed_from_both_sides() {
-    let (ground, office) = (Ground::new().await, Office::new());
-    let mut desk = made(&ground, &office).await;
+async fn launch_settings_sync_in_both_directions() {
+    let (env, api) = (CloudFixture::new().await, ApiFixture::new());
+    let mut hosted = create_synced(&env, &api).await;
     assert_eq!(
-        versions(&ground, OURS),
+        versions(&env, MANAGED_TEMPLATE),
         ["1", "2"],
         "one version is added for one group"
     );
-    assert_eq!(version_of(&ground, "red"), Value::Null);
-    let mut cloud = there(&ground, EKS).await;
-    let blue = of_pool(&mut cloud, EKS, "blue");
+    assert_eq!(version_of(&env, "red"), Value::Null);
+    let mut cloud = cloud_state(&env, EKS).await;
+    let blue = pool_mut(&mut cloud, EKS, "blue");
     let shown = (
         &blue["launchTemplate"],
         &blue["diskSize"],
@@ -83,149 +83,159 @@ async fn machines_are_changed_from_both_sides() {
     assert_eq!(shown, want, "a managed template appears as fields");
 
     // Several settings change in one edit.
-    desk.edit(|config| {
-        let blue = of_pool(config, EKS, "blue");
-        blue["diskSize"] = json!(60);
-        blue["ec2SshKey"] = json!("key");
-        blue["userData"] = json!(SCRIPT);
-        blue["resourceTags"] = json!({"b": "2"});
-    })
-    .await;
-    desk.settle("spec edit pushed").await;
-    assert_eq!(version_of(&ground, "blue"), "3");
-    assert_eq!(versions(&ground, OURS), ["1", "3"], "version 2 is deleted");
-    let data = ground.cloud.template(OURS)["3"].clone();
+    hosted
+        .edit(|config| {
+            let blue = pool_mut(config, EKS, "blue");
+            blue["diskSize"] = json!(60);
+            blue["ec2SshKey"] = json!("key");
+            blue["userData"] = json!(SCRIPT);
+            blue["resourceTags"] = json!({"b": "2"});
+        })
+        .await;
+    hosted.sync("spec edit pushed").await;
+    assert_eq!(version_of(&env, "blue"), "3");
+    assert_eq!(
+        versions(&env, MANAGED_TEMPLATE),
+        ["1", "3"],
+        "version 2 is deleted"
+    );
+    let data = env.cloud.template(MANAGED_TEMPLATE)["3"].clone();
     let tag = "TagSpecification.1.Tag.1.Key";
-    let told = (
+    let actual = (
         &data["InstanceType"],
         &data["BlockDeviceMapping.1.Ebs.VolumeSize"],
         &data[tag],
     );
-    assert_eq!(told, (&json!("m5.large"), &json!("60"), &json!("b")));
+    assert_eq!(actual, (&json!("m5.large"), &json!("60"), &json!("b")));
 
     // A console user creates a version and moves the group to it. It is adopted, and its unmodelled settings are preserved.
     let edit = [
         ("InstanceType", "m6i.large"),
         ("MetadataOptions.HttpTokens", "required"),
     ];
-    let (_, version) = ground.cloud.edit_template(OURS, &edit);
-    ground.console(
+    let (_, version) = env.cloud.edit_template(MANAGED_TEMPLATE, &edit);
+    env.edit_in_console(
         "c",
         Some("blue"),
         &[("/launchTemplate/version", json!(version))],
     );
-    let sent = ground.accepted().len();
-    desk.settle("cloud edit adopted").await;
-    let mut here = desk.config().await;
-    let blue = of_pool(&mut here, EKS, "blue");
+    let sent = env.accepted_writes().len();
+    hosted.sync("cloud edit adopted").await;
+    let mut spec = hosted.config().await;
+    let blue = pool_mut(&mut spec, EKS, "blue");
     assert_eq!(
         (&blue["instanceType"], &blue["diskSize"]),
         (&json!("m6i.large"), &json!(60))
     );
-    assert_eq!(ground.accepted().len(), sent, "adoption sends nothing");
-    desk.edit(|config| of_pool(config, EKS, "blue")["diskSize"] = json!(70))
+    assert_eq!(env.accepted_writes().len(), sent, "adoption sends nothing");
+    hosted
+        .edit(|config| pool_mut(config, EKS, "blue")["diskSize"] = json!(70))
         .await;
-    desk.settle("second spec edit pushed").await;
-    let data = ground.cloud.template(OURS)["5"].clone();
-    let told = (&data["InstanceType"], &data["MetadataOptions.HttpTokens"]);
-    assert_eq!(told, (&json!("m6i.large"), &json!("required")));
-    assert_eq!(version_of(&ground, "blue"), "5");
+    hosted.sync("second spec edit pushed").await;
+    let data = env.cloud.template(MANAGED_TEMPLATE)["5"].clone();
+    let actual = (&data["InstanceType"], &data["MetadataOptions.HttpTokens"]);
+    assert_eq!(actual, (&json!("m6i.large"), &json!("required")));
+    assert_eq!(version_of(&env, "blue"), "5");
 
-    desk.delete().await;
-    desk.until("gone", Value::is_null).await;
+    hosted.delete().await;
+    hosted.reconcile_until("gone", Value::is_null).await;
     assert_eq!(
-        ground.cloud.template(OURS),
+        env.cloud.template(MANAGED_TEMPLATE),
         Value::Null,
         "the template is deleted with the cluster"
     );
 }
 
 #[tokio::test]
-async fn a_cluster_without_such_groups_costs_no_request() {
-    let (ground, office) = (Ground::new().await, Office::new());
-    let mut desk = Desk::new(&office, &ground, EKS, config(EKS, "c")).await;
-    desk.settle("created").await;
-    ground.console("c", None, &[("/tags/console", json!("yes"))]);
-    desk.settle("read again").await;
-    assert_eq!(asked(&ground), Vec::<String>::new());
+async fn no_template_requests_without_launch_settings() {
+    let (env, api) = (CloudFixture::new().await, ApiFixture::new());
+    let mut hosted = HostedFixture::new(&api, &env, EKS, config(EKS, "c")).await;
+    hosted.sync("created").await;
+    env.edit_in_console("c", None, &[("/tags/console", json!("yes"))]);
+    hosted.sync("read again").await;
+    assert_eq!(template_requests(&env), Vec::<String>::new());
 }
 
 #[tokio::test]
 async fn versions_are_read_once() {
-    let (ground, office) = (Ground::with_pages_of(1).await, Office::new());
-    made(&ground, &office).await;
-    let clouds = ground.clouds();
-    ground.cloud.take_log();
+    let (env, api) = (CloudFixture::with_page_size(1).await, ApiFixture::new());
+    create_synced(&env, &api).await;
+    let clouds = env.clouds();
+    env.cloud.take_log();
     for _ in 0..3 {
-        let client = clouds.connect(&ground.target(EKS, &config(EKS, "c")));
+        let client = clouds.connect(&env.target(EKS, &config(EKS, "c")));
         let seen = client.unwrap().observe().await.unwrap().unwrap();
         assert_eq!(seen.upstream["nodeGroups"][0]["diskSize"], 50);
     }
     // Two pages.
-    assert_eq!(asked(&ground), ["DescribeLaunchTemplateVersions"; 2]);
+    assert_eq!(
+        template_requests(&env),
+        ["DescribeLaunchTemplateVersions"; 2]
+    );
 }
 
 /// Without permission to read the launch template, the other fields still sync and no false drift appears.
 #[tokio::test]
-async fn a_template_that_cannot_be_read() {
-    let (ground, office) = (Ground::new().await, Office::new());
-    let mut desk = made(&ground, &office).await;
-    let before = desk.config().await;
-    ground.fault(json!({
+async fn an_unreadable_template_causes_no_drift() {
+    let (env, api) = (CloudFixture::new().await, ApiFixture::new());
+    let mut hosted = create_synced(&env, &api).await;
+    let before = hosted.config().await;
+    env.inject_fault(json!({
         "kind": "refused", "path": "DescribeLaunchTemplateVersions", "times": 1000, "status": 403,
         "code": "UnauthorizedOperation", "message": "You are not authorized to perform this operation.",
     }));
-    let sent = ground.accepted().len();
-    desk.settle("read").await;
-    assert_eq!(desk.config().await, before);
-    assert_eq!(ground.accepted().len(), sent);
-    desk.edit(|config| of_pool(config, EKS, "blue")["diskSize"] = json!(60))
+    let sent = env.accepted_writes().len();
+    hosted.sync("read").await;
+    assert_eq!(hosted.config().await, before);
+    assert_eq!(env.accepted_writes().len(), sent);
+    hosted
+        .edit(|config| pool_mut(config, EKS, "blue")["diskSize"] = json!(60))
         .await;
-    let told = refusal(&mut desk).await;
+    let actual = wait_for_push_failure(&mut hosted).await;
     assert!(
-        told.contains("ec2:DescribeLaunchTemplateVersions"),
-        "{told}"
+        actual.contains("ec2:DescribeLaunchTemplateVersions"),
+        "{actual}"
     );
-    ground.cloud.forgive();
-    desk.settle("changed").await;
+    env.cloud.clear_faults();
+    hosted.sync("changed").await;
 }
 
 #[tokio::test]
-async fn somebody_elses_template_is_never_changed() {
-    let (ground, office) = (Ground::new().await, Office::new());
-    let (id, _) = ground.cloud.edit_template("theirs", &[("KeyName", "k")]);
-    let mut wanted = config(EKS, "c");
-    of_pool(&mut wanted, EKS, "blue")["launchTemplate"] = json!({"id": id, "version": 1});
-    let mut desk = Desk::new(&office, &ground, EKS, wanted).await;
-    desk.settle("created").await;
-    let mut here = desk.config().await;
-    let its = &of_pool(&mut here, EKS, "blue")["launchTemplate"];
+async fn an_unmanaged_template_is_never_changed() {
+    let (env, api) = (CloudFixture::new().await, ApiFixture::new());
+    let (id, _) = env.cloud.edit_template("theirs", &[("KeyName", "k")]);
+    let mut desired_config = config(EKS, "c");
+    pool_mut(&mut desired_config, EKS, "blue")["launchTemplate"] = json!({"id": id, "version": 1});
+    let mut hosted = HostedFixture::new(&api, &env, EKS, desired_config).await;
+    hosted.sync("created").await;
+    let mut spec = hosted.config().await;
+    let its = &pool_mut(&mut spec, EKS, "blue")["launchTemplate"];
     assert_eq!((&its["id"], &its["version"]), (&json!(id), &json!(1)));
     for (group, why) in [
         ("blue", "Evenkeel does not manage"),
         ("red", "create a new node group"),
     ] {
-        desk.edit(|config| of_pool(config, EKS, group)["ec2SshKey"] = json!("mine"))
+        hosted
+            .edit(|config| pool_mut(config, EKS, group)["ec2SshKey"] = json!("mine"))
             .await;
-        let is_told = |object: &Value| {
-            let told = condition(object, "Synced")["message"].clone();
-            told.as_str().is_some_and(|told| {
-                told.contains(&format!("nodeGroups[{group}].ec2SshKey")) && told.contains(why)
+        let is_reported = |object: &Value| {
+            let actual = condition(object, "Synced")["message"].clone();
+            actual.as_str().is_some_and(|actual| {
+                actual.contains(&format!("nodeGroups[{group}].ec2SshKey")) && actual.contains(why)
             })
         };
-        desk.until(why, is_told).await;
+        hosted.reconcile_until(why, is_reported).await;
     }
-    assert_eq!(asked(&ground), Vec::<String>::new());
-    assert_eq!(versions(&ground, "theirs"), ["1"]);
+    assert_eq!(template_requests(&env), Vec::<String>::new());
+    assert_eq!(versions(&env, "theirs"), ["1"]);
 }
 
 /// The node groups of a cluster that Rancher created keep Rancher's launch template, and Rancher's versions are never deleted.
 #[tokio::test]
-async fn ranchers_template_is_gone_on_with() {
+async fn a_rancher_template_stays_in_use() {
     let rancher = "rancher-managed-lt-c";
-    let (ground, office) = (Ground::new().await, Office::new());
-    ground
-        .cloud
+    let (env, api) = (CloudFixture::new().await, ApiFixture::new());
+    env.cloud
         .edit_template(rancher, &[("UserData", "cGxhY2Vob2xkZXIK")]);
     let machines = [
         ("UserData", ""),
@@ -233,106 +243,108 @@ async fn ranchers_template_is_gone_on_with() {
         ("BlockDeviceMapping.1.DeviceName", "/dev/xvda"),
         ("BlockDeviceMapping.1.Ebs.VolumeSize", "20"),
     ];
-    let (id, version) = ground.cloud.edit_template(rancher, &machines);
+    let (id, version) = env.cloud.edit_template(rancher, &machines);
     let mut theirs = config(EKS, "c");
     let version = version.parse::<i64>().expect("a number");
-    of_pool(&mut theirs, EKS, "blue")["launchTemplate"] = json!({"id": id, "version": version});
-    let console = ground.client(EKS, &theirs);
+    pool_mut(&mut theirs, EKS, "blue")["launchTemplate"] = json!({"id": id, "version": version});
+    let console = env.client(EKS, &theirs);
     let group = Operation::CreatePool {
         name: "blue".into(),
-        config: of_pool(&mut theirs, EKS, "blue").clone(),
+        config: pool_mut(&mut theirs, EKS, "blue").clone(),
     };
     for create in [Operation::CreateCluster { config: theirs }, group] {
-        console.through(&create).await.expect("created");
+        console.run_to_completion(&create).await.expect("created");
     }
 
     let mut imported = json!({"displayName": "c", "region": "eu-west-1", "imported": true});
-    let mut desk = Desk::new(&office, &ground, EKS, imported.clone()).await;
-    let object = desk.settle("imported").await;
+    let mut hosted = HostedFixture::new(&api, &env, EKS, imported.clone()).await;
+    let object = hosted.sync("imported").await;
     let shown = object["status"]["effectiveSpec"]["nodeGroups"][0].clone();
     assert_eq!(
         (&shown["diskSize"], &shown["instanceType"]),
         (&json!(20), &json!("t3.large"))
     );
     imported["nodeGroups"] = json!([{"nodegroupName": "blue", "diskSize": 30}]);
-    desk.edit(|config| *config = imported).await;
-    desk.settle("a larger disk").await;
-    assert_eq!(version_of(&ground, "blue"), "3");
-    assert_eq!(
-        ground.cloud.template(rancher)["3"]["InstanceType"],
-        "t3.large"
-    );
-    assert_eq!(versions(&ground, rancher), ["1", "2", "3"]);
-    desk.edit(|config| config["nodeGroups"][0]["diskSize"] = json!(40))
+    hosted.edit(|config| *config = imported).await;
+    hosted.sync("a larger disk").await;
+    assert_eq!(version_of(&env, "blue"), "3");
+    assert_eq!(env.cloud.template(rancher)["3"]["InstanceType"], "t3.large");
+    assert_eq!(versions(&env, rancher), ["1", "2", "3"]);
+    hosted
+        .edit(|config| config["nodeGroups"][0]["diskSize"] = json!(40))
         .await;
-    desk.settle("a still larger disk").await;
-    assert_eq!(versions(&ground, rancher), ["1", "2", "4"], "3 is deleted");
-    desk.delete().await;
-    desk.until("deleted", Value::is_null).await;
-    assert_eq!(versions(&ground, rancher), ["1", "2", "4"]);
+    hosted.sync("a still larger disk").await;
+    assert_eq!(versions(&env, rancher), ["1", "2", "4"], "3 is deleted");
+    hosted.delete().await;
+    hosted.reconcile_until("deleted", Value::is_null).await;
+    assert_eq!(versions(&env, rancher), ["1", "2", "4"]);
 }
 
 /// New launch template settings do not upgrade a group that lags its control plane. The root device name comes from the image.
 #[tokio::test]
-async fn nothing_else_happens_to_the_group() {
-    let (ground, office) = (Ground::new().await, Office::new());
-    let mut desk = made(&ground, &office).await;
-    desk.edit(|config| config["kubernetesVersion"] = json!("1.34"))
+async fn launch_settings_have_no_side_effects() {
+    let (env, api) = (CloudFixture::new().await, ApiFixture::new());
+    let mut hosted = create_synced(&env, &api).await;
+    hosted
+        .edit(|config| config["kubernetesVersion"] = json!("1.34"))
         .await;
-    desk.settle("upgraded").await;
-    desk.edit(|config| {
-        of_pool(config, EKS, "blue")["diskSize"] = json!(60);
-        let mut green = pool(EKS, "green");
-        green["imageId"] = json!("ami-u");
-        green["diskSize"] = json!(30);
-        let groups = config["nodeGroups"].as_array_mut();
-        groups.expect("groups").push(green);
-    })
-    .await;
-    desk.settle("changed").await;
-    let mut cloud = there(&ground, EKS).await;
-    assert_eq!(of_pool(&mut cloud, EKS, "blue")["version"], "1.33");
-    assert_eq!(of_pool(&mut cloud, EKS, "green")["diskSize"], 30);
-    let version = version_of(&ground, "green");
-    let data = ground.cloud.template(OURS)[version.as_str().expect("a version")].clone();
+    hosted.sync("upgraded").await;
+    hosted
+        .edit(|config| {
+            pool_mut(config, EKS, "blue")["diskSize"] = json!(60);
+            let mut green = pool(EKS, "green");
+            green["imageId"] = json!("ami-u");
+            green["diskSize"] = json!(30);
+            let groups = config["nodeGroups"].as_array_mut();
+            groups.expect("groups").push(green);
+        })
+        .await;
+    hosted.sync("changed").await;
+    let mut cloud = cloud_state(&env, EKS).await;
+    assert_eq!(pool_mut(&mut cloud, EKS, "blue")["version"], "1.33");
+    assert_eq!(pool_mut(&mut cloud, EKS, "green")["diskSize"], 30);
+    let version = version_of(&env, "green");
+    let data = env.cloud.template(MANAGED_TEMPLATE)[version.as_str().expect("a version")].clone();
     assert_eq!(data["BlockDeviceMapping.1.DeviceName"], "/dev/sda1");
 }
 
 /// A rejected change leaves no launch template version behind, and a lost request or response takes effect exactly once.
 #[tokio::test]
-async fn refusals_and_losses_leave_nothing_behind() {
-    let office = Office::new();
-    let ground = Ground::new().await;
-    let mut desk = made(&ground, &office).await;
-    desk.edit(|config| of_pool(config, EKS, "blue")["userData"] = json!("#!/bin/sh"))
+async fn rejected_and_lost_requests_leak_no_versions() {
+    let api = ApiFixture::new();
+    let env = CloudFixture::new().await;
+    let mut hosted = create_synced(&env, &api).await;
+    hosted
+        .edit(|config| pool_mut(config, EKS, "blue")["userData"] = json!("#!/bin/sh"))
         .await;
-    let told = refusal(&mut desk).await;
-    assert!(told.contains("MIME"), "{told}");
-    assert_eq!(versions(&ground, OURS), ["1", "2"]);
-    desk.edit(|config| of_pool(config, EKS, "blue")["userData"] = json!(""))
+    let actual = wait_for_push_failure(&mut hosted).await;
+    assert!(actual.contains("MIME"), "{actual}");
+    assert_eq!(versions(&env, MANAGED_TEMPLATE), ["1", "2"]);
+    hosted
+        .edit(|config| pool_mut(config, EKS, "blue")["userData"] = json!(""))
         .await;
-    desk.settle("reverted").await;
+    hosted.sync("reverted").await;
 
     let cases: [(&str, Edit, &str, usize); 4] = [
         ("CreateLaunchTemplateVersion", larger_disk, "blue", 2),
         ("/update-version", larger_disk, "blue", 2),
-        ("CreateLaunchTemplateVersion", one_more, "green", 3),
-        ("/node-groups", one_more, "green", 3),
+        ("CreateLaunchTemplateVersion", add_group, "green", 3),
+        ("/node-groups", add_group, "green", 3),
     ];
     for (path, edit, group, left) in cases {
         for kind in ["unheard", "lost"] {
-            let ground = ground.copy().await;
-            let mut desk = desk.copy(&ground).await;
-            ground.fault(json!({"kind": kind, "method": "POST", "path": path}));
-            desk.edit(edit).await;
-            desk.settle("changed").await;
+            let env = env.fork().await;
+            let mut hosted = hosted.fork(&env).await;
+            env.inject_fault(json!({"kind": kind, "method": "POST", "path": path}));
+            hosted.edit(edit).await;
+            hosted.sync("changed").await;
             let case = format!("{group}: {path} is {kind}");
-            let state = ground.cloud.state("c").expect("the cluster");
+            let state = env.cloud.state("c").expect("the cluster");
             let updates = state["updates"].as_array().map(Vec::len);
             assert_eq!(updates, Some(usize::from(group == "blue")), "{case}");
-            assert_eq!(versions(&ground, OURS).len(), left, "{case}");
-            let mut cloud = there(&ground, EKS).await;
-            assert_eq!(of_pool(&mut cloud, EKS, group)["diskSize"], 60, "{case}");
+            assert_eq!(versions(&env, MANAGED_TEMPLATE).len(), left, "{case}");
+            let mut cloud = cloud_state(&env, EKS).await;
+            assert_eq!(pool_mut(&mut cloud, EKS, group)["diskSize"], 60, "{case}");
         }
     }
 }
@@ -340,42 +352,42 @@ async fn refusals_and_losses_leave_nothing_behind() {
 type Edit = fn(&mut Value);
 
 fn larger_disk(config: &mut Value) {
-    of_pool(config, EKS, "blue")["diskSize"] = json!(60);
+    pool_mut(config, EKS, "blue")["diskSize"] = json!(60);
 }
 
-fn one_more(config: &mut Value) {
+fn add_group(config: &mut Value) {
     let mut green = pool(EKS, "green");
     green["diskSize"] = json!(60);
     let groups = config["nodeGroups"].as_array_mut();
     groups.expect("groups").push(green);
 }
 
-fn one_less(config: &mut Value) {
+fn remove_group(config: &mut Value) {
     let groups = config["nodeGroups"].as_array_mut();
     drop(groups.expect("groups").remove(0));
 }
 
 /// Crashes the controller at every step of each launch template operation.
 #[tokio::test]
-async fn every_step() {
-    let (ground, office) = (Ground::new().await, Office::new());
-    let desk = made(&ground, &office).await;
+async fn template_operations_survive_a_crash_at_every_step() {
+    let (env, api) = (CloudFixture::new().await, ApiFixture::new());
+    let hosted = create_synced(&env, &api).await;
     let groups = "/clusters/c/node-groups";
     let cases: [(Edit, String, usize); 3] = [
         (larger_disk, format!("POST {groups}/blue/update-version"), 2),
-        (one_more, format!("POST {groups}"), 3),
-        (one_less, format!("DELETE {groups}/blue"), 1),
+        (add_group, format!("POST {groups}"), 3),
+        (remove_group, format!("DELETE {groups}/blue"), 1),
     ];
     for (edit, request, left) in cases {
         for steps in 0.. {
-            let ground = ground.copy().await;
-            let mut desk = desk.copy(&ground).await;
-            desk.edit(edit).await;
-            let died = dies(&mut desk, steps, is_settled).await;
+            let env = env.fork().await;
+            let mut hosted = hosted.fork(&env).await;
+            hosted.edit(edit).await;
+            let crashed = crash_and_recover(&mut hosted, steps, is_synced).await;
             let case = format!("{request}, crash after {steps}");
-            assert_eq!(ground.accepted(), [request.as_str()], "{case}");
-            assert_eq!(versions(&ground, OURS).len(), left, "{case}");
-            if !died {
+            assert_eq!(env.accepted_writes(), [request.as_str()], "{case}");
+            assert_eq!(versions(&env, MANAGED_TEMPLATE).len(), left, "{case}");
+            if !crashed {
                 assert!(steps >= 8, "{case}");
                 break;
             }

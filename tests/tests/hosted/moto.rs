@@ -7,25 +7,25 @@ use std::{process::Stdio, time::Duration};
 use bytes::Bytes;
 use evenkeel_cloud::{
     clouds::Providers,
-    env::Surroundings,
-    transport::{Http, Limits, Trust},
+    env::EnvVars,
+    transport::{HttpClient, Limits, TrustStore},
 };
 use evenkeel_hosted::provider::{Clouds, Target};
 use evenkeel_shared::hosted::Provider;
-use evenkeel_tests::clock::{HandClock, now};
+use evenkeel_tests::clock::{ManualClock, now};
 use http::{Method, Request};
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
-use super::fixture::{Connect, Desk, Office, condition};
+use super::fixture::{ApiFixture, Connect, HostedFixture, condition};
 
 /// The timeout for moto to start.
-const START: Duration = Duration::from_mins(1);
+const START_TIMEOUT: Duration = Duration::from_mins(1);
 
 struct Moto {
     _child: Child,
     url: String,
-    http: Http,
+    http: HttpClient,
 }
 
 impl Moto {
@@ -45,23 +45,23 @@ impl Moto {
         let moto = Self {
             _child: child,
             url: format!("http://127.0.0.1:{port}"),
-            http: Http::new(&Trust::new(None).unwrap(), None, Limits::default()),
+            http: HttpClient::new(&TrustStore::new(None).unwrap(), None, Limits::default()),
         };
-        let there = async {
-            while !moto.answers().await {
+        let ready = async {
+            while !moto.is_ready().await {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         };
-        tokio::time::timeout(START, there)
+        tokio::time::timeout(START_TIMEOUT, ready)
             .await
             .expect("moto did not start");
         moto
     }
 
-    async fn answers(&self) -> bool {
+    async fn is_ready(&self) -> bool {
         let request = Request::get(format!("{}/moto-api/", self.url));
-        let answer = self.http.send(request.body(Bytes::new()).unwrap()).await;
-        answer.is_ok_and(|answer| answer.status.is_success())
+        let response = self.http.send(request.body(Bytes::new()).unwrap()).await;
+        response.is_ok_and(|response| response.status.is_success())
     }
 
     /// Sends an EKS request without our client, as the AWS console would.
@@ -80,9 +80,9 @@ impl Moto {
             .header("content-type", "application/json")
             .body(Bytes::from(body))
             .unwrap();
-        let answer = self.http.send(request).await.unwrap();
-        let document = serde_json::from_slice(&answer.body).unwrap_or_default();
-        (answer.status.as_u16(), document)
+        let response = self.http.send(request).await.unwrap();
+        let document = serde_json::from_slice(&response.body).unwrap_or_default();
+        (response.status.as_u16(), document)
     }
 
     /// Sends an EC2 request without our client, and returns the raw response body.
@@ -93,8 +93,8 @@ impl Moto {
             .header("content-type", "application/x-www-form-urlencoded")
             .body(Bytes::from(format!("Version=2016-11-15&{form}")))
             .unwrap();
-        let answer = self.http.send(request).await.unwrap();
-        String::from_utf8(answer.body.to_vec()).unwrap()
+        let response = self.http.send(request).await.unwrap();
+        String::from_utf8(response.body.to_vec()).unwrap()
     }
 
     async fn get(&self, path: &str) -> (u16, Value) {
@@ -103,10 +103,10 @@ impl Moto {
 }
 
 /// Returns cloud clients that connect to moto.
-fn clouds(moto: &Moto, clock: &HandClock) -> Providers {
-    let trust = Trust::new(None).unwrap();
+fn clouds(moto: &Moto, clock: &ManualClock) -> Providers {
+    let trust = TrustStore::new(None).unwrap();
     let variables = [("AWS_ENDPOINT_URL".to_owned(), moto.url.clone())];
-    Providers::new(trust, Surroundings::new(variables), clock.shared()).unwrap()
+    Providers::new(trust, EnvVars::new(variables), clock.shared()).unwrap()
 }
 
 fn group(name: &str, subnets: &Value) -> Value {
@@ -119,7 +119,7 @@ fn group(name: &str, subnets: &Value) -> Value {
 
 #[tokio::test]
 #[ignore = "needs moto: tests/run.sh moto"]
-async fn a_cluster_lives_and_dies_in_moto() {
+async fn cluster_lifecycle_in_moto() {
     let moto = Moto::start().await;
     let subnets = json!(["subnet-0a", "subnet-0b"]);
     let config = json!({
@@ -127,7 +127,7 @@ async fn a_cluster_lives_and_dies_in_moto() {
         "kubernetesVersion": "1.31", "subnets": subnets, "serviceRole": "eksrole", "tags": {"a": "b"},
         "publicAccess": true, "privateAccess": true, "nodeGroups": [group("ng1", &subnets)],
     });
-    let clock = HandClock::new(now());
+    let clock = ManualClock::new(now());
     let clouds = clouds(&moto, &clock);
     let connect: Connect<'_> = Box::new(|config| {
         let data = [
@@ -142,9 +142,16 @@ async fn a_cluster_lives_and_dies_in_moto() {
         })
     });
     let spec = json!({"eksConfig": config});
-    let mut run = Desk::over(&Office::new(), clock.clone(), Provider::Eks, spec, connect).await;
+    let mut run = HostedFixture::with_clients(
+        &ApiFixture::new(),
+        clock.clone(),
+        Provider::Eks,
+        spec,
+        connect,
+    )
+    .await;
 
-    run.settle("created").await;
+    run.sync("created").await;
     let (code, document) = moto.get("/clusters/c1").await;
     let cluster = &document["cluster"];
     assert_eq!(
@@ -156,26 +163,26 @@ async fn a_cluster_lives_and_dies_in_moto() {
         "the role's name became its ARN"
     );
     let (code, document) = moto.get("/clusters/c1/node-groups/ng1").await;
-    let made = &document["nodegroup"];
+    let created = &document["nodegroup"];
     assert_eq!(
-        (code, &made["scalingConfig"]["desiredSize"]),
+        (code, &created["scalingConfig"]["desiredSize"]),
         (200, &json!(2))
     );
-    assert_eq!(made["labels"], json!({"team": "red"}));
-    let template = &made["launchTemplate"];
+    assert_eq!(created["labels"], json!({"team": "red"}));
+    let template = &created["launchTemplate"];
     assert_eq!(
         (&template["name"], &template["version"]),
         (&json!("evenkeel-managed-lt-c1"), &json!("2"))
     );
     let versions =
         "Action=DescribeLaunchTemplateVersions&LaunchTemplateName=evenkeel-managed-lt-c1";
-    let told = moto.ec2(versions).await;
+    let xml = moto.ec2(versions).await;
     for part in [
         "<deviceName>/dev/xvda</deviceName><ebs><volumeSize>50</volumeSize></ebs>",
         "<instanceType>m5.large</instanceType>",
         "<resourceType>volume</resourceType><tagSet><item><key>paid by</key><value>red &amp; blue</value></item></tagSet>",
     ] {
-        assert!(told.contains(part), "{part} is not in {told}");
+        assert!(xml.contains(part), "{part} is not in {xml}");
     }
 
     // An edit in the cloud is adopted into the spec.
@@ -194,12 +201,12 @@ async fn a_cluster_lives_and_dies_in_moto() {
         )
         .await;
     assert_eq!(code, 200);
-    run.settle("adopted").await;
-    let here = run.config().await;
-    assert_eq!(here["tags"], json!({"a": "b", "console": "yes"}));
-    assert_eq!(here["nodeGroups"][0]["maxSize"], 9);
+    run.sync("adopted").await;
+    let synced_config = run.config().await;
+    assert_eq!(synced_config["tags"], json!({"a": "b", "console": "yes"}));
+    assert_eq!(synced_config["nodeGroups"][0]["maxSize"], 9);
     assert_eq!(
-        here["nodeGroups"][0]["labels"],
+        synced_config["nodeGroups"][0]["labels"],
         json!({"team": "red", "by": "console"})
     );
 
@@ -214,7 +221,7 @@ async fn a_cluster_lives_and_dies_in_moto() {
         groups.push(group("ng2", &subnets));
     })
     .await;
-    run.settle("pushed").await;
+    run.sync("pushed").await;
     let (_, document) = moto.get("/clusters/c1").await;
     assert_eq!(
         document["cluster"]["logging"]["clusterLogging"][0]["types"],
@@ -238,17 +245,17 @@ async fn a_cluster_lives_and_dies_in_moto() {
     // moto accepts a new launch template version, but cannot move a node group to it.
     run.edit(|config| config["nodeGroups"][0]["diskSize"] = json!(60))
         .await;
-    let is_refused = |object: &Value| condition(object, "Synced")["reason"] == "PushFailed";
-    run.until("a larger disk", is_refused).await;
-    let told = moto.ec2(versions).await;
-    assert!(told.contains("<volumeSize>60</volumeSize>"), "{told}");
+    let is_rejected = |object: &Value| condition(object, "Synced")["reason"] == "PushFailed";
+    run.reconcile_until("a larger disk", is_rejected).await;
+    let xml = moto.ec2(versions).await;
+    assert!(xml.contains("<volumeSize>60</volumeSize>"), "{xml}");
     run.edit(|config| config["nodeGroups"][0]["diskSize"] = json!(50))
         .await;
 
     // A node group that is removed from the spec is deleted in the cloud.
     run.edit(|config| drop(config["nodeGroups"].as_array_mut().unwrap().pop()))
         .await;
-    run.settle("a group is removed").await;
+    run.sync("a group is removed").await;
     assert_eq!(moto.get("/clusters/c1/node-groups/ng2").await.0, 404);
     assert_eq!(moto.get("/clusters/c1/node-groups/ng1").await.0, 200);
 
@@ -261,9 +268,9 @@ async fn a_cluster_lives_and_dies_in_moto() {
         200
     );
     run.delete().await;
-    run.until("deleted", Value::is_null).await;
+    run.reconcile_until("deleted", Value::is_null).await;
     assert_eq!(moto.get("/clusters/c1").await.0, 404);
-    let told = moto.ec2(versions).await;
+    let xml = moto.ec2(versions).await;
     let gone = "InvalidLaunchTemplateName.NotFoundException";
-    assert!(told.contains(gone), "{told}");
+    assert!(xml.contains(gone), "{xml}");
 }

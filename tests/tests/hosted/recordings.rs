@@ -5,12 +5,12 @@ use std::{path::PathBuf, time::Duration};
 use bytes::Bytes;
 use evenkeel_cloud::{
     aks, gke,
-    transport::{Answer, Http, Limits, Trust},
+    transport::{HttpClient, HttpResponse, Limits, TrustStore},
 };
 use http::Request;
 use serde_json::{Value, json};
 
-use super::clouds::{CLUSTER, Ground};
+use super::clouds::{CLUSTER_DELAY, CloudFixture};
 
 fn recorded(name: &str) -> Value {
     let data = std::env::var_os("EVENKEEL_TEST_DATA")
@@ -22,28 +22,28 @@ fn recorded(name: &str) -> Value {
 }
 
 /// A plain HTTP client with an access token, independent of our cloud clients.
-struct Somebody {
-    http: Http,
+struct RawClient {
+    http: HttpClient,
     url: String,
     token: String,
 }
 
-impl Somebody {
+impl RawClient {
     /// Fetches a token from the fake cloud's metadata endpoint at `token_path`.
-    async fn new(ground: &Ground, place: &str, header: (&str, &str)) -> Self {
-        let http = Http::new(&Trust::new(None).unwrap(), None, Limits::default());
-        let url = ground.url();
-        let request = Request::get(format!("{url}{place}")).header(header.0, header.1);
-        let answer = http
+    async fn new(env: &CloudFixture, token_path: &str, header: (&str, &str)) -> Self {
+        let http = HttpClient::new(&TrustStore::new(None).unwrap(), None, Limits::default());
+        let url = env.url();
+        let request = Request::get(format!("{url}{token_path}")).header(header.0, header.1);
+        let response = http
             .send(request.body(Bytes::new()).unwrap())
             .await
             .unwrap();
-        let document = serde_json::from_slice::<Value>(&answer.body).unwrap();
+        let document = serde_json::from_slice::<Value>(&response.body).unwrap();
         let token = document["access_token"].as_str().unwrap().to_owned();
         Self { http, url, token }
     }
 
-    async fn send(&self, method: &str, path: &str, body: &Value) -> (Answer, Value) {
+    async fn send(&self, method: &str, path: &str, body: &Value) -> (HttpResponse, Value) {
         let body = if body.is_null() {
             String::new()
         } else {
@@ -54,9 +54,9 @@ impl Somebody {
             .uri(format!("{}{path}", self.url))
             .header("authorization", format!("Bearer {}", self.token))
             .body(Bytes::from(body));
-        let answer = self.http.send(request.unwrap()).await.unwrap();
-        let document = serde_json::from_slice(&answer.body).unwrap_or_default();
-        (answer, document)
+        let response = self.http.send(request.unwrap()).await.unwrap();
+        let document = serde_json::from_slice(&response.body).unwrap_or_default();
+        (response, document)
     }
 }
 
@@ -74,24 +74,24 @@ fn shape(url: &str) -> (Vec<String>, Vec<String>) {
 }
 
 #[tokio::test]
-async fn aks_makes_a_cluster_as_recorded() {
+async fn aks_creates_a_cluster_as_recorded() {
     let exchange = &recorded("aks/aso__ManagedCluster_2026-05-01_create_abridged")[0];
-    let ground = Ground::new().await;
-    let place = "/metadata/identity/oauth2/token?api-version=2018-02-01&resource=https%3A%2F%2Fmanagement.azure.com";
-    let somebody = Somebody::new(&ground, place, ("metadata", "true")).await;
+    let env = CloudFixture::new().await;
+    let token_path = "/metadata/identity/oauth2/token?api-version=2018-02-01&resource=https%3A%2F%2Fmanagement.azure.com";
+    let client = RawClient::new(&env, token_path, ("metadata", "true")).await;
     let url = exchange["url"].as_str().unwrap();
     let path = url.strip_prefix("https://management.azure.com").unwrap();
-    let (missing, refusal) = somebody.send("PUT", path, &exchange["request"]).await;
+    let (missing, rejection) = client.send("PUT", path, &exchange["request"]).await;
     assert_eq!(
-        (missing.status.as_u16(), &refusal["error"]["code"]),
+        (missing.status.as_u16(), &rejection["error"]["code"]),
         (404, &json!("ResourceGroupNotFound"))
     );
-    let home = "/subscriptions/00000000-0000-0000-0000-000000000000/resourcegroups/asotest-rg-tpmqcm?api-version=2021-04-01";
-    somebody
-        .send("PUT", home, &json!({"location": "westus3"}))
+    let resource_group = "/subscriptions/00000000-0000-0000-0000-000000000000/resourcegroups/asotest-rg-tpmqcm?api-version=2021-04-01";
+    client
+        .send("PUT", resource_group, &json!({"location": "westus3"}))
         .await;
-    let (answer, made) = somebody.send("PUT", path, &exchange["request"]).await;
-    assert_eq!(answer.status, 201);
+    let (response, created) = client.send("PUT", path, &exchange["request"]).await;
+    assert_eq!(response.status, 201);
     let want = &exchange["response"];
     let read = |document: &Value| {
         let mut read = aks::decode::cluster(&json!({}), document);
@@ -101,24 +101,24 @@ async fn aks_makes_a_cluster_as_recorded() {
         }
         read
     };
-    assert_eq!(read(&made), read(want));
+    assert_eq!(read(&created), read(want));
     assert_eq!(
-        made["properties"]["provisioningState"],
+        created["properties"]["provisioningState"],
         want["properties"]["provisioningState"]
     );
     let header = exchange["headers"]["Azure-AsyncOperation"]
         .as_str()
         .unwrap();
-    let operation = answer.header("azure-asyncoperation").to_owned();
+    let operation = response.header("azure-asyncoperation").to_owned();
     assert_eq!(shape(&operation), shape(header));
 
     // The recorded update sets few fields, and the omitted ones keep their values.
     let update = &recorded("aks/aso__ManagedCluster_2024-09-01_put_poll");
     let (at, polled) = (
-        operation.strip_prefix(&somebody.url).unwrap(),
+        operation.strip_prefix(&client.url).unwrap(),
         &update[2]["response"],
     );
-    let (_, running) = somebody.send("GET", at, &Value::Null).await;
+    let (_, running) = client.send("GET", at, &Value::Null).await;
     let names = |document: &Value| {
         document
             .as_object()
@@ -131,18 +131,18 @@ async fn aks_makes_a_cluster_as_recorded() {
         (&running["status"], names(&running)),
         (&polled["status"], names(polled))
     );
-    let (_, error) = somebody.send("PUT", path, &update[1]["request"]).await;
+    let (_, error) = client.send("PUT", path, &update[1]["request"]).await;
     let busy = &recorded("aks/errors_from_issues")["operation_not_allowed_409"]["body"];
     let message = busy["message"]
         .as_str()
         .unwrap()
         .replace("nodepool1 - Updating", "asotest-mc-iixflw - Creating");
     assert_eq!(error, json!({"code": busy["code"], "message": message}));
-    ground.clock.pass(CLUSTER);
-    let (_, before) = somebody.send("GET", path, &Value::Null).await;
-    let (answer, changed) = somebody.send("PUT", path, &update[1]["request"]).await;
+    env.clock.advance(CLUSTER_DELAY);
+    let (_, before) = client.send("GET", path, &Value::Null).await;
+    let (response, changed) = client.send("PUT", path, &update[1]["request"]).await;
     assert_eq!(
-        u64::from(answer.status.as_u16()),
+        u64::from(response.status.as_u16()),
         update[1]["status"].as_u64().unwrap()
     );
     for (before, after) in [
@@ -159,28 +159,28 @@ async fn aks_makes_a_cluster_as_recorded() {
     }
 
     // A node pool cannot be added by a PUT of the cluster.
-    ground.clock.pass(CLUSTER);
+    env.clock.advance(CLUSTER_DELAY);
     let mut more = update[1]["request"].clone();
     more["properties"]["agentPoolProfiles"][0]["name"] = json!("ap2");
-    let (answer, error) = somebody.send("PUT", path, &more).await;
-    let refusal = &recorded("aks/errors_from_issues")["add_pool_via_cluster_put_400"];
+    let (response, error) = client.send("PUT", path, &more).await;
+    let rejection = &recorded("aks/errors_from_issues")["add_pool_via_cluster_put_400"];
     assert_eq!(
-        u64::from(answer.status.as_u16()),
-        refusal["status"].as_u64().unwrap()
+        u64::from(response.status.as_u16()),
+        rejection["status"].as_u64().unwrap()
     );
     assert_eq!(
         (&error["code"], &error["message"]),
-        (&refusal["body"]["code"], &refusal["body"]["message"])
+        (&rejection["body"]["code"], &rejection["body"]["message"])
     );
 }
 
 /// Replays a whole recording in which a cluster and a node pool are created, updated and deleted. It uses an older API version,
 /// which has the same paths.
 #[tokio::test]
-async fn gke_answers_a_whole_conversation_as_recorded() {
-    let ground = Ground::new().await;
-    let place = "/computeMetadata/v1/instance/service-accounts/default/token";
-    let somebody = Somebody::new(&ground, place, ("metadata-flavor", "Google")).await;
+async fn gke_replays_a_whole_recording() {
+    let env = CloudFixture::new().await;
+    let token_path = "/computeMetadata/v1/instance/service-accounts/default/token";
+    let client = RawClient::new(&env, token_path, ("metadata-flavor", "Google")).await;
     let mut operation = String::new();
     let mut compared = 0;
     for exchange in recorded("gke/kcc__nodepool").as_array().unwrap() {
@@ -197,9 +197,9 @@ async fn gke_answers_a_whole_conversation_as_recorded() {
         let method = exchange["method"].as_str().unwrap();
         if path.contains("/operations/") {
             // The recorded client polled only after the operation had finished.
-            ground.clock.pass(CLUSTER);
+            env.clock.advance(CLUSTER_DELAY);
         }
-        let (answer, got) = somebody.send(method, &path, &request).await;
+        let (response, got) = client.send(method, &path, &request).await;
         let status = exchange["status"]
             .as_str()
             .unwrap()
@@ -207,7 +207,7 @@ async fn gke_answers_a_whole_conversation_as_recorded() {
             .next()
             .unwrap();
         let title = format!("{method} {path}: {got}");
-        assert_eq!(answer.status.as_str(), status, "{title}");
+        assert_eq!(response.status.as_str(), status, "{title}");
         let want = &exchange["response"];
         if want["targetLink"].is_string() {
             assert_eq!(got["status"], want["status"], "{title}");
@@ -249,33 +249,33 @@ async fn gke_answers_a_whole_conversation_as_recorded() {
 }
 
 #[tokio::test]
-async fn gke_refuses_an_old_fingerprint_as_recorded() {
-    let ground = Ground::new().await;
-    let place = "/computeMetadata/v1/instance/service-accounts/default/token";
-    let somebody = Somebody::new(&ground, place, ("metadata-flavor", "Google")).await;
+async fn gke_rejects_a_stale_fingerprint_as_recorded() {
+    let env = CloudFixture::new().await;
+    let token_path = "/computeMetadata/v1/instance/service-accounts/default/token";
+    let client = RawClient::new(&env, token_path, ("metadata-flavor", "Google")).await;
     let parent = "/v1/projects/example-project/locations/us-central1/clusters";
     let cluster = json!({"cluster": {"name": "c", "nodePools": [{"name": "p"}], "resourceLabels": {"a": "1"}}});
-    somebody.send("POST", parent, &cluster).await;
-    ground.clock.pass(CLUSTER + Duration::from_secs(1));
-    let (_, made) = somebody
+    client.send("POST", parent, &cluster).await;
+    env.clock.advance(CLUSTER_DELAY + Duration::from_secs(1));
+    let (_, created) = client
         .send("GET", &format!("{parent}/c"), &Value::Null)
         .await;
     let old = json!({"resourceLabels": {}, "labelFingerprint": "dbf4ff9a"});
-    let (answer, refusal) = somebody
+    let (response, rejection) = client
         .send("POST", &format!("{parent}/c:setResourceLabels"), &old)
         .await;
     let want = recorded(
         "gke/c7n__gke-cluster-set-label__post-us-central1-clusters-standard-cluster-1-setResourceLabels_2",
     );
     assert_eq!(
-        answer.status.as_str(),
+        response.status.as_str(),
         want["headers"]["status"].as_str().unwrap()
     );
     let want = &want["body"]["error"];
     let message = want["message"].as_str().unwrap();
-    let message = message.replace("f086de8f", made["labelFingerprint"].as_str().unwrap());
+    let message = message.replace("f086de8f", created["labelFingerprint"].as_str().unwrap());
     assert_eq!(
-        refusal["error"],
+        rejection["error"],
         json!({"code": want["code"], "status": want["status"], "message": message})
     );
 }

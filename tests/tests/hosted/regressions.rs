@@ -6,40 +6,43 @@ use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
 use super::{
-    clouds::{CLUSTER, Ground, config, pool},
-    fixture::{Desk, Office, condition, is_settled},
-    lifecycle::{of_pool, there, words},
+    clouds::{CLUSTER_DELAY, CloudFixture, config, pool},
+    fixture::{ApiFixture, HostedFixture, condition, is_synced},
+    lifecycle::{cloud_state, field_names, pool_mut},
 };
 
-async fn in_step(ground: &Ground, provider: Provider, config: Value) -> Desk<'_> {
-    let mut desk = Desk::new(&Office::new(), ground, provider, config).await;
-    desk.settle("created").await;
-    desk
+async fn create_synced(env: &CloudFixture, provider: Provider, config: Value) -> HostedFixture<'_> {
+    let mut hosted = HostedFixture::new(&ApiFixture::new(), env, provider, config).await;
+    hosted.sync("created").await;
+    hosted
 }
 
 /// rancher#28967, #31896, eks-operator#276, gke-operator#702: a deletion or upgrade in the console is not reverted.
 #[tokio::test]
-async fn what_the_console_does_is_not_undone() {
+async fn console_changes_are_not_reverted() {
     for provider in Provider::ALL {
-        let ground = Ground::new().await;
-        let mut desk = in_step(&ground, provider, config(provider, "c")).await;
-        let console = ground.client(provider, &config(provider, "c"));
+        let env = CloudFixture::new().await;
+        let mut hosted = create_synced(&env, provider, config(provider, "c")).await;
+        let console = env.client(provider, &config(provider, "c"));
         let gone = Operation::DeletePool { name: "red".into() };
-        console.through(&gone).await.expect("deleted");
+        console.run_to_completion(&gone).await.expect("deleted");
         let version = "1.34".into();
         let upgrade = Operation::Upgrade { version };
-        console.through(&upgrade).await.expect("it is upgraded");
-        let sent = ground.writes().len();
-        desk.settle("adopted").await;
-        let here = desk.config().await;
+        console
+            .run_to_completion(&upgrade)
+            .await
+            .expect("it is upgraded");
+        let sent = env.writes().len();
+        hosted.sync("adopted").await;
+        let spec = hosted.config().await;
         assert_eq!(
-            here[provider.pools_field()].as_array().map(Vec::len),
+            spec[provider.pools_field()].as_array().map(Vec::len),
             Some(1),
             "{provider:?}"
         );
-        let version = here["kubernetesVersion"].as_str().unwrap_or_default();
+        let version = spec["kubernetesVersion"].as_str().unwrap_or_default();
         assert!(version.starts_with("1.34"), "{provider:?}: {version}");
-        assert_eq!(ground.writes().len(), sent, "{provider:?}: nothing is sent");
+        assert_eq!(env.writes().len(), sent, "{provider:?}: nothing is sent");
     }
 }
 
@@ -47,41 +50,41 @@ async fn what_the_console_does_is_not_undone() {
 #[tokio::test]
 async fn a_launch_template_is_not_rolled_back() {
     let provider = Provider::Eks;
-    let ground = Ground::new().await;
-    let client = ground.client(provider, &config(provider, "c"));
+    let env = CloudFixture::new().await;
+    let client = env.client(provider, &config(provider, "c"));
     let mut whole = config(provider, "c");
     let create = Operation::CreateCluster {
         config: whole.clone(),
     };
-    client.through(&create).await.expect("created");
+    client.run_to_completion(&create).await.expect("created");
     let mut group = pool(provider, "blue");
-    let (template, _) = ground.cloud.edit_template("theirs", &[("KeyName", "k")]);
+    let (template, _) = env.cloud.edit_template("theirs", &[("KeyName", "k")]);
     group["launchTemplate"] = json!({"id": template, "version": 1});
     let name = "blue".into();
     let create = Operation::CreatePool {
         name,
         config: group,
     };
-    client.through(&create).await.expect("created");
+    client.run_to_completion(&create).await.expect("created");
     let fields = whole.as_object_mut().expect("fields");
     fields.retain(|name, _| ["displayName", "region", "imported"].contains(&name.as_str()));
     whole["imported"] = json!(true);
     whole["nodeGroups"] = json!([{"nodegroupName": "blue", "maxSize": 5}]);
-    let mut desk = in_step(&ground, provider, whole).await;
-    ground.console(
+    let mut hosted = create_synced(&env, provider, whole).await;
+    env.edit_in_console(
         "c",
         Some("blue"),
         &[("/launchTemplate/version", json!("2"))],
     );
-    desk.edit(|config| config["nodeGroups"][0]["maxSize"] = json!(6))
+    hosted
+        .edit(|config| config["nodeGroups"][0]["maxSize"] = json!(6))
         .await;
-    desk.settle("edited").await;
-    let cloud = there(&ground, provider).await;
+    hosted.sync("edited").await;
+    let cloud = cloud_state(&env, provider).await;
     assert_eq!(cloud["nodeGroups"][0]["launchTemplate"]["version"], 2);
     assert_eq!(cloud["nodeGroups"][0]["maxSize"], 6);
     assert!(
-        !ground
-            .accepted()
+        !env.accepted_writes()
             .iter()
             .any(|line| line.contains("update-version"))
     );
@@ -91,85 +94,89 @@ async fn a_launch_template_is_not_rolled_back() {
 #[tokio::test]
 async fn an_old_config_breaks_nothing() {
     for provider in Provider::ALL {
-        let ground = Ground::new().await;
-        ground.make(provider).await;
-        let before = there(&ground, provider).await;
-        let sent = ground.writes().len();
+        let env = CloudFixture::new().await;
+        env.create_cluster(provider).await;
+        let before = cloud_state(&env, provider).await;
+        let sent = env.writes().len();
         let mut old = config(provider, "c");
         old["imported"] = json!(true);
         old["kubernetesVersion"] = json!("1.30");
         old[provider.pools_field()] = json!([]);
-        let mut desk = Desk::new(&Office::new(), &ground, provider, old).await;
-        let is_told = |object: &Value| {
+        let mut hosted = HostedFixture::new(&ApiFixture::new(), &env, provider, old).await;
+        let is_reported = |object: &Value| {
             let message = condition(object, "Conflicted")["message"].to_string();
             message.contains("kubernetesVersion: the version cannot be downgraded")
         };
-        desk.until("it is reported", is_told).await;
+        hosted.reconcile_until("it is reported", is_reported).await;
         for _ in 0..5 {
-            desk.pass().await;
+            hosted.reconcile().await;
         }
-        assert_eq!(there(&ground, provider).await, before, "{provider:?}");
-        assert_eq!(ground.writes().len(), sent, "{provider:?}");
+        assert_eq!(cloud_state(&env, provider).await, before, "{provider:?}");
+        assert_eq!(env.writes().len(), sent, "{provider:?}");
     }
 }
 
 /// autoscaler#7943, rancher#33446, CAPG#1134, KCC#833: the cloud owns the size of an autoscaled node pool, and an edit of the
 /// size is reported as a conflict. One bound can change without the other.
 #[tokio::test]
-async fn the_autoscaler_has_its_way() {
+async fn the_autoscaler_owns_the_pool_size() {
     for provider in [Provider::Aks, Provider::Gke] {
-        let words = words(provider);
-        let ground = Ground::new().await;
-        let bounds = |least: i64, most: i64| match provider {
+        let names = field_names(provider);
+        let env = CloudFixture::new().await;
+        let bounds = |min: i64, max: i64| match provider {
             Provider::Gke => {
-                json!({"autoscaling": {"enabled": true, "minNodeCount": least, "maxNodeCount": most}})
+                json!({"autoscaling": {"enabled": true, "minNodeCount": min, "maxNodeCount": max}})
             }
-            _ => json!({"enableAutoScaling": true, "minCount": least, "maxCount": most}),
+            _ => json!({"enableAutoScaling": true, "minCount": min, "maxCount": max}),
         };
-        let lay = |pool: &mut Value, over: Value| {
+        let overlay = |pool: &mut Value, over: Value| {
             for (name, value) in over.as_object().expect("fields") {
                 pool[name] = value.clone();
             }
         };
-        let mut desk = in_step(&ground, provider, config(provider, "c")).await;
-        desk.edit(|config| lay(of_pool(config, provider, "blue"), bounds(1, 5)))
+        let mut hosted = create_synced(&env, provider, config(provider, "c")).await;
+        hosted
+            .edit(|config| overlay(pool_mut(config, provider, "blue"), bounds(1, 5)))
             .await;
-        desk.settle("autoscaling is enabled").await;
-        words.size_there(&ground, "blue", 4);
-        desk.edit(|config| config[words.tags]["b"] = json!("1"))
+        hosted.sync("autoscaling is enabled").await;
+        names.size_in_cloud(&env, "blue", 4);
+        hosted
+            .edit(|config| config[names.tags]["b"] = json!("1"))
             .await;
-        desk.edit(|config| lay(of_pool(config, provider, "blue"), bounds(1, 9)))
+        hosted
+            .edit(|config| overlay(pool_mut(config, provider, "blue"), bounds(1, 9)))
             .await;
-        desk.settle("edited").await;
-        let mut cloud = there(&ground, provider).await;
-        let blue = of_pool(&mut cloud, provider, "blue");
-        assert_eq!(blue[words.size], 4, "{provider:?}");
+        hosted.sync("edited").await;
+        let mut cloud = cloud_state(&env, provider).await;
+        let blue = pool_mut(&mut cloud, provider, "blue");
+        assert_eq!(blue[names.size], 4, "{provider:?}");
         for (name, value) in bounds(1, 9).as_object().expect("fields") {
             assert_eq!(blue[name], *value, "{provider:?}: {name}");
         }
-        let sent = ground.writes().len();
-        desk.edit(|config| of_pool(config, provider, "blue")[words.size] = json!(8))
+        let sent = env.writes().len();
+        hosted
+            .edit(|config| pool_mut(config, provider, "blue")[names.size] = json!(8))
             .await;
-        let object = desk
-            .until("reported", |object| {
+        let object = hosted
+            .reconcile_until("reported", |object| {
                 condition(object, "Conflicted")["status"] == "True"
             })
             .await;
         let message = condition(&object, "Conflicted")["message"].to_string();
         assert!(message.contains("the cloud sets it while"), "{message}");
-        assert_eq!(ground.writes().len(), sent, "{provider:?}");
+        assert_eq!(env.writes().len(), sent, "{provider:?}");
     }
 }
 
 /// rancher#28408, eks-operator#547, ACK#1192, gke-operator#509, retina#1212, kaito#2075: a busy cloud is waited for, without a
 /// warning. The running operation is named (eks-operator#672) until the cloud reports that it has finished (rancher#28149).
 #[tokio::test]
-async fn busy_is_no_failure() {
+async fn a_busy_cloud_is_not_a_failure() {
     for provider in Provider::ALL {
-        let words = words(provider);
-        let ground = Ground::new().await;
-        let mut desk = in_step(&ground, provider, config(provider, "c")).await;
-        let refusals = match provider {
+        let names = field_names(provider);
+        let env = CloudFixture::new().await;
+        let mut hosted = create_synced(&env, provider, config(provider, "c")).await;
+        let rejections = match provider {
             Provider::Eks => vec![("POST", "/tags/", 409, "ResourceInUseException")],
             Provider::Aks => vec![
                 ("PATCH", "managedClusters", 409, "OperationNotAllowed"),
@@ -181,20 +188,21 @@ async fn busy_is_no_failure() {
                 ("POST", "setResourceLabels", 409, "ABORTED"),
             ],
         };
-        for (round, (method, path, status, code)) in refusals.into_iter().enumerate() {
-            ground.fault(json!({"kind": "refused", "method": method, "path": path, "status": status, "code": code, "message": "scary"}));
-            desk.edit(|config| config[words.tags]["round"] = json!(round.to_string()))
+        for (round, (method, path, status, code)) in rejections.into_iter().enumerate() {
+            env.inject_fault(json!({"kind": "refused", "method": method, "path": path, "status": status, "code": code, "message": "scary"}));
+            hosted
+                .edit(|config| config[names.tags]["round"] = json!(round.to_string()))
                 .await;
-            desk.settle("done").await;
+            hosted.sync("done").await;
             assert_eq!(
-                there(&ground, provider).await[words.tags]["round"],
+                cloud_state(&env, provider).await[names.tags]["round"],
                 round.to_string()
             );
         }
-        let warnings = desk
-            .told
+        let warnings = hosted
+            .events
             .iter()
-            .filter(|told| told.warning)
+            .filter(|event| event.warning)
             .collect::<Vec<_>>();
         assert!(warnings.is_empty(), "{provider:?}: {warnings:?}");
 
@@ -204,82 +212,85 @@ async fn busy_is_no_failure() {
             seconds: 3_600,
             ..Default::default()
         };
-        ground.cloud.edit("c", &edit).expect("a cluster");
-        let sent = ground.writes().len();
-        desk.edit(|config| config[words.tags]["b"] = json!("1"))
+        env.cloud.edit("c", &edit).expect("a cluster");
+        let sent = env.writes().len();
+        hosted
+            .edit(|config| config[names.tags]["b"] = json!("1"))
             .await;
-        let object = desk
-            .until("seen", |object| {
+        let object = hosted
+            .reconcile_until("seen", |object| {
                 condition(object, "Updating")["status"] == "True"
             })
             .await;
         let running = condition(&object, "Updating")["message"].to_string();
         assert!(running.len() > 10, "{provider:?}: it is named: {running}");
         for _ in 0..5 {
-            desk.pass().await;
+            hosted.reconcile().await;
         }
         assert_eq!(
-            ground.writes().len(),
+            env.writes().len(),
             sent,
             "{provider:?}: nothing is written meanwhile"
         );
-        ground.cloud.finish("c").expect("a cluster");
-        desk.settle("done").await;
-        assert_eq!(there(&ground, provider).await[words.tags]["b"], "1");
+        env.cloud.finish("c").expect("a cluster");
+        hosted.sync("done").await;
+        assert_eq!(cloud_state(&env, provider).await[names.tags]["b"], "1");
     }
 }
 
 /// rancher#33049, #37650, #32707, gke-operator#492: a failed operation is retried with backoff, blocks no other operation, and
 /// is cleared from the status when it succeeds.
 #[tokio::test]
-async fn one_failure_keeps_nothing_else_waiting() {
+async fn a_failed_operation_blocks_no_other() {
     for provider in Provider::ALL {
-        let words = words(provider);
-        let ground = Ground::new().await;
-        let mut desk = in_step(&ground, provider, config(provider, "c")).await;
+        let names = field_names(provider);
+        let env = CloudFixture::new().await;
+        let mut hosted = create_synced(&env, provider, config(provider, "c")).await;
         let path = match provider {
             Provider::Eks => "node-groups/blue/update-config",
             Provider::Aks => "agentPools/blue",
             Provider::Gke => "nodePools/blue:setSize",
         };
-        ground.fault(json!({"kind": "fails", "path": path, "times": 1_000, "code": "Quota", "message": "no more cores"}));
-        desk.edit(|config| {
-            of_pool(config, provider, "blue")[words.size] = json!(8);
-            of_pool(config, provider, "red")[words.size] = json!(2);
-        })
-        .await;
-        let is_told = |object: &Value| {
+        env.inject_fault(json!({"kind": "fails", "path": path, "times": 1_000, "code": "Quota", "message": "no more cores"}));
+        hosted
+            .edit(|config| {
+                pool_mut(config, provider, "blue")[names.size] = json!(8);
+                pool_mut(config, provider, "red")[names.size] = json!(2);
+            })
+            .await;
+        let is_reported = |object: &Value| {
             let message = condition(object, "Synced")["message"].to_string();
             message.contains("blue") && message.contains("no more cores")
         };
         let is_done = |object: &Value| {
             let cloud = &object["status"][provider.status_field()]["upstreamSpec"];
-            of_pool(&mut cloud.clone(), provider, "red")[words.size] == 2
+            pool_mut(&mut cloud.clone(), provider, "red")[names.size] == 2
         };
-        desk.until("the other pool is resized", |object| {
-            is_told(object) && is_done(object)
-        })
-        .await;
+        hosted
+            .reconcile_until("the other pool is resized", |object| {
+                is_reported(object) && is_done(object)
+            })
+            .await;
         // Over a day, the backoff grows to an hour.
-        let (before, since) = (ground.writes().len(), ground.clock.now());
-        while ground.clock.now().duration_since(since).as_hours() < 24 {
-            desk.pass().await;
+        let (before, since) = (env.writes().len(), env.clock.now());
+        while env.clock.now().duration_since(since).as_hours() < 24 {
+            hosted.reconcile().await;
         }
-        let tries = ground.writes().len() - before;
+        let tries = env.writes().len() - before;
         assert!(
             (20..40).contains(&tries),
             "{provider:?}: {tries} attempts in a day"
         );
-        let healed = ground.copy().await;
-        healed.cloud.forgive();
-        let mut desk = desk.copy(&healed).await;
-        let object = desk.settle("the retry succeeds").await;
+        let healed = env.fork().await;
+        healed.cloud.clear_faults();
+        let mut hosted = hosted.fork(&healed).await;
+        let object = hosted.sync("the retry succeeds").await;
         assert_eq!(
-            of_pool(&mut there(&healed, provider).await, provider, "blue")[words.size],
+            pool_mut(&mut cloud_state(&healed, provider).await, provider, "blue")[names.size],
             8
         );
         assert!(
-            is_settled(&object) && object["status"]["failedOperations"].is_null(),
+            is_synced(&object) && object["status"]["failedOperations"].is_null(),
             "{object:#}"
         );
         assert!(
@@ -295,21 +306,22 @@ async fn one_failure_keeps_nothing_else_waiting() {
 #[tokio::test]
 async fn a_failed_cluster_is_healed() {
     let provider = Provider::Aks;
-    let ground = Ground::new().await;
-    let mut desk = in_step(&ground, provider, config(provider, "c")).await;
-    ground.fault(json!({"kind": "fails", "method": "PUT", "path": "managedClusters/c", "code": "Internal", "message": "once"}));
-    desk.edit(|config| config["authorizedIpRanges"] = json!(["10.0.0.0/8"]))
+    let env = CloudFixture::new().await;
+    let mut hosted = create_synced(&env, provider, config(provider, "c")).await;
+    env.inject_fault(json!({"kind": "fails", "method": "PUT", "path": "managedClusters/c", "code": "Internal", "message": "once"}));
+    hosted
+        .edit(|config| config["authorizedIpRanges"] = json!(["10.0.0.0/8"]))
         .await;
-    let is_ill = |object: &Value| object["status"]["phase"] == "Failed";
-    let object = desk.until("it is reported", is_ill).await;
+    let is_failed = |object: &Value| object["status"]["phase"] == "Failed";
+    let object = hosted.reconcile_until("it is reported", is_failed).await;
     assert!(
         condition(&object, "Synced")["message"]
             .to_string()
             .contains("Internal: once")
     );
-    desk.settle("the request is resent").await;
-    let puts = ground
-        .accepted()
+    hosted.sync("the request is resent").await;
+    let puts = env
+        .accepted_writes()
         .into_iter()
         .filter(|line| line == "PUT /c");
     assert_eq!(puts.count(), 3, "create, update and retry");
@@ -318,20 +330,15 @@ async fn a_failed_cluster_is_healed() {
 /// rancher#32734, #38007, #33237, terraform-provider-rancher2#757: an unset field loses nothing, an IP range can be removed, and
 /// a spec that spells out the defaults changes nothing.
 #[tokio::test]
-async fn what_is_written_as_it_is_changes_nothing() {
+async fn a_spec_equal_to_the_cloud_sends_nothing() {
     for provider in Provider::ALL {
-        let ground = Ground::new().await;
-        ground.make(provider).await;
-        let mut whole = there(&ground, provider).await;
+        let env = CloudFixture::new().await;
+        env.create_cluster(provider).await;
+        let mut whole = cloud_state(&env, provider).await;
         whole["imported"] = json!(true);
-        let sent = ground.writes().len();
-        let mut desk = in_step(&ground, provider, whole).await;
-        assert_eq!(
-            ground.writes().len(),
-            sent,
-            "{provider:?}: {:?}",
-            ground.writes()
-        );
+        let sent = env.writes().len();
+        let mut hosted = create_synced(&env, provider, whole).await;
+        assert_eq!(env.writes().len(), sent, "{provider:?}: {:?}", env.writes());
         let field = match provider {
             Provider::Eks => "publicAccessSources",
             Provider::Aks => "authorizedIpRanges",
@@ -339,9 +346,13 @@ async fn what_is_written_as_it_is_changes_nothing() {
             Provider::Gke => "locations",
         };
         for set in [json!(["10.0.0.0/8", "10.1.0.0/16"]), json!(["10.0.0.0/8"])] {
-            desk.edit(|config| config[field] = set.clone()).await;
-            desk.settle("set").await;
-            assert_eq!(there(&ground, provider).await[field], set, "{provider:?}");
+            hosted.edit(|config| config[field] = set.clone()).await;
+            hosted.sync("set").await;
+            assert_eq!(
+                cloud_state(&env, provider).await[field],
+                set,
+                "{provider:?}"
+            );
         }
     }
 }
@@ -349,27 +360,27 @@ async fn what_is_written_as_it_is_changes_nothing() {
 /// One edit changes several node pools, and a pool's unmodelled settings survive it (pulumi-azure-native#2719). Deleting the
 /// cluster also deletes the pools that were created in the console.
 #[tokio::test]
-async fn nothing_is_forgotten() {
+async fn edits_and_deletion_cover_every_pool() {
     for provider in Provider::ALL {
-        let words = words(provider);
-        let ground = Ground::new().await;
-        let mut desk = in_step(&ground, provider, config(provider, "c")).await;
-        ground.console("c", Some("blue"), &[("/nobodyModels", json!({"this": 1}))]);
-        desk.edit(|config| {
-            for (name, size) in [("blue", 5), ("red", 6)] {
-                of_pool(config, provider, name)[words.size] = json!(size);
-            }
-            config[words.tags]["b"] = json!("1");
-        })
-        .await;
-        desk.settle("edited").await;
-        let mut cloud = there(&ground, provider).await;
+        let names = field_names(provider);
+        let env = CloudFixture::new().await;
+        let mut hosted = create_synced(&env, provider, config(provider, "c")).await;
+        env.edit_in_console("c", Some("blue"), &[("/nobodyModels", json!({"this": 1}))]);
+        hosted
+            .edit(|config| {
+                for (name, size) in [("blue", 5), ("red", 6)] {
+                    pool_mut(config, provider, name)[names.size] = json!(size);
+                }
+                config[names.tags]["b"] = json!("1");
+            })
+            .await;
+        hosted.sync("edited").await;
+        let mut cloud = cloud_state(&env, provider).await;
         let sizes =
-            ["blue", "red"].map(|name| of_pool(&mut cloud, provider, name)[words.size].clone());
+            ["blue", "red"].map(|name| pool_mut(&mut cloud, provider, name)[names.size].clone());
         assert_eq!(sizes, [json!(5), json!(6)], "{provider:?}");
         assert!(
-            ground
-                .cloud
+            env.cloud
                 .state("c")
                 .expect("it")
                 .to_string()
@@ -381,11 +392,11 @@ async fn nothing_is_forgotten() {
             name: "theirs".into(),
             config: pool(provider, "theirs"),
         };
-        let console = ground.client(provider, &config(provider, "c"));
-        console.through(&create).await.expect("created");
-        desk.delete().await;
-        desk.until("gone", Value::is_null).await;
-        assert!(ground.cloud.state("c").is_none(), "{provider:?}");
+        let console = env.client(provider, &config(provider, "c"));
+        console.run_to_completion(&create).await.expect("created");
+        hosted.delete().await;
+        hosted.reconcile_until("gone", Value::is_null).await;
+        assert!(env.cloud.state("c").is_none(), "{provider:?}");
     }
 }
 
@@ -396,27 +407,28 @@ async fn a_channel_owns_the_version() {
         (Provider::Aks, "upgradeChannel", "stable"),
         (Provider::Gke, "releaseChannel", "REGULAR"),
     ] {
-        let ground = Ground::new().await;
-        let mut wanted = config(provider, "c");
-        wanted[field] = json!(on);
-        let mut desk = in_step(&ground, provider, wanted).await;
+        let env = CloudFixture::new().await;
+        let mut desired = config(provider, "c");
+        desired[field] = json!(on);
+        let mut hosted = create_synced(&env, provider, desired).await;
         let at = if provider == Provider::Aks {
             "/properties/kubernetesVersion"
         } else {
             "/currentMasterVersion"
         };
-        ground.console("c", None, &[(at, json!("1.34.2"))]);
-        let sent = ground.writes().len();
-        desk.settle("adopted").await;
+        env.edit_in_console("c", None, &[(at, json!("1.34.2"))]);
+        let sent = env.writes().len();
+        hosted.sync("adopted").await;
         assert_eq!(
-            desk.config().await["kubernetesVersion"],
+            hosted.config().await["kubernetesVersion"],
             "1.34.2",
             "{provider:?}"
         );
-        desk.edit(|config| config["kubernetesVersion"] = json!("1.35"))
+        hosted
+            .edit(|config| config["kubernetesVersion"] = json!("1.35"))
             .await;
-        let object = desk
-            .until("reported", |object| {
+        let object = hosted
+            .reconcile_until("reported", |object| {
                 condition(object, "Conflicted")["status"] == "True"
             })
             .await;
@@ -425,27 +437,27 @@ async fn a_channel_owns_the_version() {
             message.contains(&format!("while {field} is on")),
             "{message}"
         );
-        assert_eq!(ground.writes().len(), sent, "{provider:?}");
+        assert_eq!(env.writes().len(), sent, "{provider:?}");
     }
 }
 
 /// rancher#52555: cluster credentials are read on demand, so a rotation of the cluster's CA locks no client out.
 #[tokio::test]
-async fn another_authority_strands_nobody() {
+async fn a_rotated_cluster_ca_is_picked_up() {
     let provider = Provider::Gke;
-    let ground = Ground::new().await;
-    let client = ground.client(provider, &config(provider, "c"));
+    let env = CloudFixture::new().await;
+    let client = env.client(provider, &config(provider, "c"));
     let create = Operation::CreateCluster {
         config: config(provider, "c"),
     };
-    client.through(&create).await.expect("created");
+    client.run_to_completion(&create).await.expect("created");
     let before = client.cloud.access().await.expect("credentials");
-    ground.console(
+    env.edit_in_console(
         "c",
         None,
         &[("/masterAuth/clusterCaCertificate", json!("bmV3"))],
     );
-    ground.clock.pass(CLUSTER);
+    env.clock.advance(CLUSTER_DELAY);
     let after = client.cloud.access().await.expect("credentials");
     assert_ne!(before.ca, after.ca);
     assert_eq!(after.ca, b"new");

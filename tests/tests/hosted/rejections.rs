@@ -5,26 +5,38 @@ use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
 use super::{
-    clouds::{Ground, config, pool},
-    fixture::{Connect, Desk, Office, condition},
-    lifecycle::{of_pool, there, words},
+    clouds::{CloudFixture, config, pool},
+    fixture::{ApiFixture, Connect, HostedFixture, condition},
+    lifecycle::{cloud_state, field_names, pool_mut},
 };
 
 /// Creates a hosted cluster and reconciles until it is in sync.
-async fn in_step<'a>(office: &Office, ground: &'a Ground, provider: Provider) -> Desk<'a> {
-    let mut desk = Desk::new(office, ground, provider, config(provider, "c")).await;
-    desk.settle("created").await;
-    desk
+async fn create_synced<'a>(
+    api: &ApiFixture,
+    env: &'a CloudFixture,
+    provider: Provider,
+) -> HostedFixture<'a> {
+    let mut hosted = HostedFixture::new(api, env, provider, config(provider, "c")).await;
+    hosted.sync("created").await;
+    hosted
 }
 
 /// Reconciles until a condition is False and its message contains all of `words`.
-async fn told(desk: &mut Desk<'_>, type_: &str, words: &[&str]) -> Value {
-    let is_told = |object: &Value| {
+async fn wait_for_false_condition(
+    hosted: &mut HostedFixture<'_>,
+    type_: &str,
+    words: &[&str],
+) -> Value {
+    let is_reported = |object: &Value| {
         let found = condition(object, type_);
         let message = found["message"].as_str().unwrap_or_default();
         found["status"] == "False" && words.iter().all(|word| message.contains(word))
     };
-    desk.until(&format!("{type_} is False and mentions {words:?}"), is_told)
+    hosted
+        .reconcile_until(
+            &format!("{type_} is False and mentions {words:?}"),
+            is_reported,
+        )
         .await
 }
 
@@ -36,7 +48,7 @@ type Case = (
 );
 
 #[tokio::test]
-async fn what_cannot_be_is_told_with_its_field_and_changes_nothing() {
+async fn an_invalid_edit_is_reported_and_changes_nothing() {
     let cases: [Case; 5] = [
         (
             "an unknown version",
@@ -61,7 +73,7 @@ async fn what_cannot_be_is_told_with_its_field_and_changes_nothing() {
         (
             "a pool ahead of its control plane",
             |config, provider| {
-                of_pool(config, provider, "blue")[words(provider).version] = json!("1.34");
+                pool_mut(config, provider, "blue")[field_names(provider).version] = json!("1.34");
             },
             |provider| match provider {
                 Provider::Eks => vec!["nodeGroups[blue].version", "the control plane is at 1.33"],
@@ -78,28 +90,28 @@ async fn what_cannot_be_is_told_with_its_field_and_changes_nothing() {
             |_| vec!["[blue]", "hosted.evenkeel.io/allow-deleting-last-pool"],
         ),
     ];
-    let office = Office::new();
+    let api = ApiFixture::new();
     for provider in Provider::ALL {
-        let ground = Ground::new().await;
-        let desk = in_step(&office, &ground, provider).await;
-        let before = there(&ground, provider).await;
+        let env = CloudFixture::new().await;
+        let hosted = create_synced(&api, &env, provider).await;
+        let before = cloud_state(&env, provider).await;
         for (name, edit, want) in cases {
-            let ground = ground.copy().await;
-            let mut desk = desk.copy(&ground).await;
-            desk.edit(|config| edit(config, provider)).await;
-            told(&mut desk, "Synced", &want(provider)).await;
+            let env = env.fork().await;
+            let mut hosted = hosted.fork(&env).await;
+            hosted.edit(|config| edit(config, provider)).await;
+            wait_for_false_condition(&mut hosted, "Synced", &want(provider)).await;
             for _ in 0..5 {
-                desk.pass().await;
+                hosted.reconcile().await;
             }
             assert_eq!(
-                there(&ground, provider).await,
+                cloud_state(&env, provider).await,
                 before,
                 "{provider:?}: {name}"
             );
             assert!(
-                ground.accepted().is_empty(),
+                env.accepted_writes().is_empty(),
                 "{provider:?}: {name}: {:?}",
-                ground.accepted()
+                env.accepted_writes()
             );
         }
     }
@@ -107,8 +119,8 @@ async fn what_cannot_be_is_told_with_its_field_and_changes_nothing() {
 
 /// terraform-provider-rancher2#1294: the API server rejects an invalid spec before the cloud sees it.
 #[tokio::test]
-async fn what_the_server_refuses_already() {
-    let office = Office::new();
+async fn the_api_server_rejects_an_invalid_spec() {
+    let api = ApiFixture::new();
     for provider in Provider::ALL {
         let field = format!("spec.{}", provider.config_field());
         let pools = format!("{field}.{}", provider.pools_field());
@@ -144,19 +156,22 @@ async fn what_the_server_refuses_already() {
             config[at] = value;
             let object =
                 json!({"metadata": {"name": "refused"}, "spec": {provider.config_field(): config}});
-            let refused = office.create(object).await.expect_err(name);
-            assert!(refused.contains(&want), "{provider:?}: {name}: {refused}");
+            let rejection = api.create(object).await.expect_err(name);
+            assert!(
+                rejection.contains(&want),
+                "{provider:?}: {name}: {rejection}"
+            );
         }
     }
 }
 
 /// Covers a missing permission (rancher-docs#903), a revoked key, and an import from the wrong region.
 #[tokio::test]
-async fn what_the_cloud_does_not_let_happen() {
-    let office = Office::new();
+async fn permission_credential_and_region_errors_are_reported() {
+    let api = ApiFixture::new();
     for provider in Provider::ALL {
-        let ground = Ground::new().await;
-        let mut desk = in_step(&office, &ground, provider).await;
+        let env = CloudFixture::new().await;
+        let mut hosted = create_synced(&api, &env, provider).await;
         let secret = format!(
             "spec.{}.{}",
             provider.config_field(),
@@ -176,27 +191,28 @@ async fn what_the_cloud_does_not_let_happen() {
         } else {
             "POST"
         };
-        ground.fault(
+        env.inject_fault(
             json!({"kind": "refused", "method": method, "path": match provider {
             Provider::Eks => "/tags/",
             Provider::Aks => "managedClusters",
             Provider::Gke => "setResourceLabels",
         }, "status": 403, "code": code, "message": "no"}),
         );
-        let field = words(provider).tags;
-        let before = there(&ground, provider).await;
-        desk.edit(|config| config[field]["b"] = json!("1")).await;
-        told(&mut desk, "Synced", &[&format!("{field}[b]"), permission]).await;
-        assert_eq!(there(&ground, provider).await, before, "{provider:?}");
-        desk.settle("synced once it is permitted").await;
+        let field = field_names(provider).tags;
+        let before = cloud_state(&env, provider).await;
+        hosted.edit(|config| config[field]["b"] = json!("1")).await;
+        wait_for_false_condition(&mut hosted, "Synced", &[&format!("{field}[b]"), permission])
+            .await;
+        assert_eq!(cloud_state(&env, provider).await, before, "{provider:?}");
+        hosted.sync("synced once it is permitted").await;
 
         // The controller restarts with a key that has been revoked.
-        let accepted = ground.accepted().len();
-        let object = desk.object().await;
+        let accepted = env.accepted_writes().len();
+        let object = hosted.object().await;
         let spec = object["spec"].clone();
         let connect: Connect<'_> = Box::new(|config| {
-            let mut target = ground.target(provider, config);
-            let data = target.credential.insert(ground.credential(provider));
+            let mut target = env.target(provider, config);
+            let data = target.credential.insert(env.credential(provider));
             for (name, value) in data.iter_mut() {
                 match name.as_str() {
                     "AWS_SECRET_ACCESS_KEY" | "azurecredentialConfig-clientSecret" => {
@@ -210,25 +226,26 @@ async fn what_the_cloud_does_not_let_happen() {
                     _ => {}
                 }
             }
-            ground.clouds().connect(&target)
+            env.clouds().connect(&target)
         });
-        let mut desk = Desk::over(&office, ground.clock.clone(), provider, spec, connect).await;
-        desk.edit(|config| config[field]["b"] = json!("2")).await;
-        told(&mut desk, "CredentialsValid", &[&secret]).await;
-        assert_eq!(ground.accepted().len(), accepted);
+        let mut hosted =
+            HostedFixture::with_clients(&api, env.clock.clone(), provider, spec, connect).await;
+        hosted.edit(|config| config[field]["b"] = json!("2")).await;
+        wait_for_false_condition(&mut hosted, "CredentialsValid", &[&secret]).await;
+        assert_eq!(env.accepted_writes().len(), accepted);
 
         // The imported cluster does not exist in this region.
         let mut elsewhere = config(provider, "c");
-        let (place, field) = match provider {
+        let (location_field, field) = match provider {
             Provider::Eks => ("region", "spec.eksConfig.displayName"),
             Provider::Aks => ("resourceLocation", "resourceLocation"),
             Provider::Gke => ("region", "spec.gkeConfig.clusterName"),
         };
-        elsewhere[place] = json!("us-east1");
+        elsewhere[location_field] = json!("us-east1");
         elsewhere["imported"] = json!(true);
-        let mut desk = Desk::new(&office, &ground, provider, elsewhere).await;
-        told(
-            &mut desk,
+        let mut hosted = HostedFixture::new(&api, &env, provider, elsewhere).await;
+        wait_for_false_condition(
+            &mut hosted,
             "Synced",
             &[
                 field,
@@ -240,31 +257,34 @@ async fn what_the_cloud_does_not_let_happen() {
             ],
         )
         .await;
-        assert_eq!(ground.accepted().len(), accepted);
+        assert_eq!(env.accepted_writes().len(), accepted);
     }
 }
 
 /// An access token may be revoked before it expires. The client must fetch a new one instead of treating the credential as
 /// invalid, which would stop all requests until its Secret changes.
 #[tokio::test]
-async fn a_token_may_be_taken_back() {
+async fn a_revoked_token_is_replaced() {
     for (provider, code) in [
         (Provider::Aks, "ExpiredAuthenticationToken"),
         (Provider::Gke, "UNAUTHENTICATED"),
     ] {
-        let ground = Ground::new().await;
-        ground.make(provider).await;
-        let client = ground.client(provider, &config(provider, "c"));
-        assert!(client.seen().await.is_some());
-        let refuse = |times: u32| {
-            ground.fault(
+        let env = CloudFixture::new().await;
+        env.create_cluster(provider).await;
+        let client = env.client(provider, &config(provider, "c"));
+        assert!(client.observe().await.is_some());
+        let reject = |times: u32| {
+            env.inject_fault(
                 json!({"kind": "refused", "method": "GET", "path": "lusters/c", "times": times,
                 "status": 401, "code": code, "message": "no"}),
             );
         };
-        refuse(1);
-        assert!(client.seen().await.is_some(), "{provider:?}: another token");
-        refuse(2);
+        reject(1);
+        assert!(
+            client.observe().await.is_some(),
+            "{provider:?}: another token"
+        );
+        reject(2);
         let error = client.cloud.observe().await.expect_err("rejected");
         assert_eq!(error.class, Class::Credentials, "{provider:?}");
     }

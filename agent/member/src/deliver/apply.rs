@@ -10,21 +10,21 @@ use super::{
     autoscaler,
     conflict::{Conflict, conflict},
     duplicate_keys, job, managed_fields,
-    manifest::{ObjectKey, digest, unmarked},
+    manifest::{ObjectKey, digest, without_tracking_metadata},
     member,
-    member::{Served, scoped},
-    ownership::{Claim, belongs_to, claim, placed_by},
-    reconcile::{Pass, Placed, Reconciler},
-    redact::discreet,
+    member::{RestMapping, with_effective_namespace},
+    ownership::{Ownership, belongs_to, classify_ownership, owning_work},
+    reconcile::{AppliedObject, ReconcileOutcome, Reconciler},
+    redact::redact_secret_error,
     reflect::reflect,
     retention,
-    status::Fate,
+    status::ApplyOutcome,
     tombstone,
 };
-use crate::client::Failure;
+use crate::client::RequestError;
 
 /// The maximum number of attempts at a write that is conditional on a resourceVersion, which any status update invalidates.
-const ATTEMPTS: usize = 5;
+const MAX_ATTEMPTS: usize = 5;
 
 impl Reconciler {
     /// Applies a manifest. On failure, returns the outcome to report in the Work's status.
@@ -32,91 +32,103 @@ impl Reconciler {
         &self,
         work: &Work,
         key: &ObjectKey,
-        served: &Served,
+        mapping: &RestMapping,
         desired: &Value,
-        pass: &mut Pass,
-    ) -> Result<Placed, Fate> {
-        let mut attempts = ATTEMPTS;
+        reconciled: &mut ReconcileOutcome,
+    ) -> Result<AppliedObject, ApplyOutcome> {
+        let mut attempts = MAX_ATTEMPTS;
         loop {
-            let live = member::read(&self.member, served, key).await;
+            let live = member::read(&self.member, mapping, key).await;
             let live = live.map_err(|failure| {
-                pass.catalogue_missed |= failure.is_not_found();
+                reconciled.needs_discovery |= failure.is_not_found();
                 if is_unavailable(&failure) {
-                    Fate::Unasked(failure.to_string())
+                    ApplyOutcome::Unavailable(failure.to_string())
                 } else {
-                    Fate::Failed(failure.to_string())
+                    ApplyOutcome::Failed(failure.to_string())
                 }
             })?;
             let live = live.as_ref();
-            if let Some(fate) = job::not_recreated(work, key, live, pass.objects.get(key)) {
-                return Err(fate);
+            if let Some(outcome) = job::not_recreated(work, key, live, reconciled.objects.get(key))
+            {
+                return Err(outcome);
             }
-            let claim = self.check_claim(work, key, live, desired, pass).await?;
-            let shared = claim == Claim::Share;
+            let claim = self
+                .check_ownership(work, key, live, desired, reconciled)
+                .await?;
+            let shared = claim == Ownership::Shared;
             let mut manifest = desired.clone();
             if shared {
-                manifest = unmarked(manifest);
+                manifest = without_tracking_metadata(manifest);
             }
-            let path = served.path(key);
+            let path = mapping.path(key);
             attempts -= 1;
             match self.write(work, key, &path, &manifest, live, &claim).await {
                 Ok(applied) => {
-                    return Ok(Placed {
-                        desired: digest(desired),
+                    return Ok(AppliedObject {
+                        manifest_hash: digest(desired),
                         shared,
-                        ..Placed::seen(served.clone(), &manifest, &applied)
+                        ..AppliedObject::from_live(mapping.clone(), &manifest, &applied)
                     });
                 }
                 Err(failure)
                     if attempts > 0 && failure.is_conflict() && conflict(&failure).is_none() => {}
                 Err(failure) => {
                     let own = live.filter(|live| belongs_to(live, work.namespace(), work.name()));
-                    let is_known = pass.objects.contains_key(key);
-                    return Err(failed(&discreet(key, failure), own, is_known));
+                    let is_known = reconciled.objects.contains_key(key);
+                    return Err(failure_outcome(
+                        &redact_secret_error(key, failure),
+                        own,
+                        is_known,
+                    ));
                 }
             }
         }
     }
 
     /// Returns the Work's ownership of an object if it allows a write.
-    async fn check_claim(
+    async fn check_ownership(
         &self,
         work: &Work,
         key: &ObjectKey,
         live: Option<&Value>,
         desired: &Value,
-        pass: &mut Pass,
-    ) -> Result<Claim, Fate> {
-        let claim = claim(live, desired);
-        let holder = live.and_then(|live| placed_by(live, work.namespace()));
+        reconciled: &mut ReconcileOutcome,
+    ) -> Result<Ownership, ApplyOutcome> {
+        let claim = classify_ownership(live, desired);
+        let holder = live.and_then(|live| owning_work(live, work.namespace()));
         let why = match (&claim, holder.filter(|name| *name != work.name())) {
-            (Claim::Going, _) => {
+            (Ownership::Terminating, _) => {
                 "the object is being deleted in the member cluster and will be recreated when the deletion completes"
                     .to_owned()
             }
-            (Claim::Refused, _) => {
+            (Ownership::Unmanaged, _) => {
                 "the object already exists in the member cluster and is not managed by Evenkeel; to adopt it, \
                  set conflictResolution: Overwrite in the propagation policy"
                     .to_owned()
             }
-            (_, Some(holder)) if self.still_places(work, holder, key).await? => {
+            (_, Some(holder)) if self.still_manages(work, holder, key).await? => {
                 format!("the object belongs to the Work {holder}, and only one Work can manage an object")
             }
             _ => return Ok(claim),
         };
-        pass.objects.remove(key);
-        Err(Fate::Failed(why))
+        reconciled.objects.remove(key);
+        Err(ApplyOutcome::Failed(why))
     }
 
     /// Returns whether the Work `holder` exists, is not being deleted, and still has a manifest for the object.
-    async fn still_places(&self, work: &Work, holder: &str, key: &ObjectKey) -> Result<bool, Fate> {
+    async fn still_manages(
+        &self,
+        work: &Work,
+        holder: &str,
+        key: &ObjectKey,
+    ) -> Result<bool, ApplyOutcome> {
         let holder = self.find_work(work.namespace(), holder).await;
-        let holder = holder.map_err(|failure| Fate::Unasked(failure.to_string()))?;
+        let holder = holder.map_err(|failure| ApplyOutcome::Unavailable(failure.to_string()))?;
         Ok(holder.is_some_and(|holder| {
             let manifests = holder.spec.workload.manifests.iter();
             let mut named = manifests.filter_map(|manifest| ObjectKey::of(manifest).ok());
             holder.metadata.deletion_timestamp.is_none()
-                && named.any(|named| scoped(&self.catalogue, named).is_same(key))
+                && named.any(|named| with_effective_namespace(&self.catalogue, named).is_same(key))
         }))
     }
 
@@ -128,36 +140,38 @@ impl Reconciler {
         path: &str,
         manifest: &Value,
         live: Option<&Value>,
-        claim: &Claim,
-    ) -> Result<Value, Failure> {
-        if *claim == Claim::Share {
+        claim: &Ownership,
+    ) -> Result<Value, RequestError> {
+        if *claim == Ownership::Shared {
             return self.member.apply(path, manifest, false).await;
         }
         let resolution = &manifest["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION];
         let overwrite = resolution == CONFLICT_OVERWRITE;
         let mut sent = manifest.clone();
-        tombstone::mark(&mut sent, work, live);
+        tombstone::annotate(&mut sent, work, live);
         let mut live = live.cloned();
         if let Some(found) = live.take() {
             // An object of karmada-agent has the managed label, and is adopted without Overwrite.
-            let takeover = *claim == Claim::TakeOver || !managed_fields::was_applied(&found);
+            let takeover = *claim == Ownership::Adopt || !managed_fields::was_applied(&found);
             let entries = managed_fields::inherit(&found, &sent, takeover);
             let inherited = member::set_managed_fields(&self.member, path, found, entries).await?;
             // Retention depends on who owns the replicas now: the apply removes an inherited field that it does not name.
             self.retain(key, &mut sent, &inherited).await?;
             live = Some(inherited);
         }
-        let mut stored = self.store(path, &sent, live.as_ref(), overwrite).await;
+        let mut stored = self
+            .apply_or_patch(path, &sent, live.as_ref(), overwrite)
+            .await;
         if let Err(failure) = &stored
-            && lacks_namespace(failure, &key.namespace)
+            && is_namespace_missing(failure, &key.namespace)
         {
-            member::make_namespace(&self.member, &key.namespace).await?;
-            stored = self.store(path, &sent, None, overwrite).await;
+            member::create_namespace(&self.member, &key.namespace).await?;
+            stored = self.apply_or_patch(path, &sent, None, overwrite).await;
         }
         if let Err(failure) = &stored
             && conflict(failure) == Some(Conflict::Changed)
         {
-            stored = self.store(path, &sent, live.as_ref(), true).await;
+            stored = self.apply_or_patch(path, &sent, live.as_ref(), true).await;
         }
         let stored = stored?;
         let entries = managed_fields::inherit(&stored, &sent, false);
@@ -167,14 +181,19 @@ impl Reconciler {
     }
 
     /// Adjusts a manifest so that applying it preserves the fields that the member controls.
-    async fn retain(&self, key: &ObjectKey, sent: &mut Value, live: &Value) -> Result<(), Failure> {
+    async fn retain(
+        &self,
+        key: &ObjectKey,
+        sent: &mut Value,
+        live: &Value,
+    ) -> Result<(), RequestError> {
         retention::retain_job_selector(sent, live);
         let replicas = |object: &Value| object["spec"]["replicas"].as_i64();
         if let Some((template, current)) = replicas(sent).zip(replicas(live))
             && retention::was_autoscaled(sent, live)
         {
             let overridden = match autoscaler::find(&self.member, key).await {
-                Ok(Some(autoscaler)) => autoscaler.overridden(template, current),
+                Ok(Some(autoscaler)) => autoscaler.replica_override(template, current),
                 Ok(None) => Some(template),
                 Err(failure) if failure.is_passing() => return Err(failure),
                 // An agent that may not list autoscalers assumes that one exists.
@@ -190,35 +209,35 @@ impl Reconciler {
     }
 
     /// Stores a manifest by server-side apply, or as [`duplicate_keys`] describes where the member rejects that.
-    async fn store(
+    async fn apply_or_patch(
         &self,
         path: &str,
         sent: &Value,
         live: Option<&Value>,
         force: bool,
-    ) -> Result<Value, Failure> {
+    ) -> Result<Value, RequestError> {
         match self.member.apply(path, sent, force).await {
-            Err(failure) if duplicate_keys::caused(&failure) => {}
+            Err(failure) if duplicate_keys::is_duplicate_key_error(&failure) => {}
             applied => return applied,
         }
         let Some(live) = live else {
             return member::create(&self.member, path, sent).await;
         };
         let unique = duplicate_keys::deduplicated(sent);
-        let mut wanted: Value = self.member.dry_run_apply(path, &unique, force).await?;
-        duplicate_keys::restore(&mut wanted, sent);
+        let mut merged: Value = self.member.dry_run_apply(path, &unique, force).await?;
+        duplicate_keys::restore(&mut merged, sent);
         for field in ["managedFields", "generation"] {
-            wanted["metadata"][field] = live["metadata"][field].clone();
+            merged["metadata"][field] = live["metadata"][field].clone();
         }
-        let mut patch = duplicate_keys::merge_patch(live, &wanted);
+        let mut patch = duplicate_keys::merge_patch(live, &merged);
         patch["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone();
         self.member.merge(path, &patch).await
     }
 }
 
 /// Returns whether a request failed because its namespace does not exist.
-fn lacks_namespace(failure: &Failure, namespace: &str) -> bool {
-    matches!(failure, Failure::Refused(status)
+fn is_namespace_missing(failure: &RequestError, namespace: &str) -> bool {
+    matches!(failure, RequestError::Refused(status)
         if status.code == 404
             && !namespace.is_empty()
             && status
@@ -229,13 +248,13 @@ fn lacks_namespace(failure: &Failure, namespace: &str) -> bool {
 
 /// Returns whether the member did not handle a request at all. A 500 does not count: kube-apiserver sends it for a manifest
 /// that does not fit the schema, and for a webhook that is down.
-fn is_unavailable(failure: &Failure) -> bool {
+fn is_unavailable(failure: &RequestError) -> bool {
     failure.is_passing() && failure.code() != Some(500)
 }
 
 /// Returns the outcome of a failed write. `own` is the live object if this Work created it, and `is_known` says whether this
 /// process has applied it before. Only the first write after an agent restart may have been unnecessary.
-fn failed(failure: &Failure, own: Option<&Value>, is_known: bool) -> Fate {
+fn failure_outcome(failure: &RequestError, own: Option<&Value>, is_known: bool) -> ApplyOutcome {
     let why = match conflict(failure) {
         Some(Conflict::Applied(fields)) => format!(
             "{fields}; to take ownership, set conflictResolution: Overwrite in the propagation policy"
@@ -243,11 +262,11 @@ fn failed(failure: &Failure, own: Option<&Value>, is_known: bool) -> Fate {
         _ => failure.to_string(),
     };
     match own {
-        Some(_) if is_unavailable(failure) && !is_known => Fate::Unasked(why),
-        Some(live) => Fate::Rejected {
+        Some(_) if is_unavailable(failure) && !is_known => ApplyOutcome::Unavailable(why),
+        Some(live) => ApplyOutcome::Rejected {
             why,
             status: reflect(live).ok().flatten(),
         },
-        None => Fate::Failed(why),
+        None => ApplyOutcome::Failed(why),
     }
 }

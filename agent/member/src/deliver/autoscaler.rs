@@ -7,8 +7,8 @@ use tokio::sync::mpsc;
 
 use super::manifest::ObjectKey;
 use crate::{
-    client::{Caller, Failure},
-    watcher::{Event, Sink, Target, escape},
+    client::{ApiClient, RequestError},
+    watcher::{Event, Sink, WatchTarget, escape},
 };
 
 /// The fields of a HorizontalPodAutoscaler that retention needs.
@@ -68,7 +68,7 @@ impl Autoscaler {
     /// 1. An autoscaler neither scales a workload up from zero nor stops it, so the template decides both.
     /// 2. An autoscaler without metrics only enforces its bounds. The template may then raise the count within them. It never
     ///    lowers the count, because a short outage of the metrics would shrink a busy workload.
-    pub fn overridden(&self, template: i64, live: i64) -> Option<i64> {
+    pub fn replica_override(&self, template: i64, live: i64) -> Option<i64> {
         if template == 0 || (live == 0 && self.spec.min_replicas != Some(0)) {
             return Some(template);
         }
@@ -81,7 +81,7 @@ impl Autoscaler {
 }
 
 /// Returns the autoscaler that targets a workload.
-pub async fn find(member: &Caller, key: &ObjectKey) -> Result<Option<Autoscaler>, Failure> {
+pub async fn find(member: &ApiClient, key: &ObjectKey) -> Result<Option<Autoscaler>, RequestError> {
     #[derive(Deserialize)]
     struct List {
         items: Option<Vec<Autoscaler>>,
@@ -94,8 +94,8 @@ pub async fn find(member: &Caller, key: &ObjectKey) -> Result<Option<Autoscaler>
 }
 
 /// Returns the watch target for all HorizontalPodAutoscalers of the member.
-pub fn target() -> Target {
-    Target {
+pub fn target() -> WatchTarget {
+    WatchTarget {
         path: "/apis/autoscaling/v2/horizontalpodautoscalers".to_owned(),
         selector: String::new(),
     }
@@ -140,7 +140,7 @@ impl Sink<Autoscaler> for AutoscalerSink {
         let _ = self.changes.send(namespace).await;
     }
 
-    fn trouble(&mut self, failure: &Failure) {
+    fn trouble(&mut self, failure: &RequestError) {
         tracing::debug!(error = %failure, "failed to watch HorizontalPodAutoscalers");
     }
 }
@@ -163,7 +163,11 @@ mod tests {
             let autoscaler: Autoscaler = serde_json::from_value(json!({"spec": {"maxReplicas": 5},
                 "status": {"conditions": [{"type": "ScalingActive", "status": active}]}}))
             .unwrap();
-            assert_eq!(autoscaler.overridden(template, live), expected, "{name}");
+            assert_eq!(
+                autoscaler.replica_override(template, live),
+                expected,
+                "{name}"
+            );
         }
     }
 }

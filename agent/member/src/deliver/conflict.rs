@@ -2,10 +2,10 @@
 
 use kube::core::Status;
 
-use crate::client::Failure;
+use crate::client::RequestError;
 
 /// The reason of a Status cause that names a field and its manager.
-const FIELD_HELD: &str = "FieldManagerConflict";
+const FIELD_MANAGER_CONFLICT: &str = "FieldManagerConflict";
 
 /// The kind of a server-side apply conflict.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,22 +18,22 @@ pub enum Conflict {
 }
 
 /// Returns whether a conflict message names a manager that uses server-side apply. Only updates are listed with an API version.
-fn applies(message: &str) -> bool {
+fn is_apply_manager(message: &str) -> bool {
     !message.contains("\" using ") && !message.contains("\" with subresource ")
 }
 
 /// Returns the field manager conflict that caused a request to fail, if any.
-pub fn conflict(failure: &Failure) -> Option<Conflict> {
-    let Failure::Refused(status) = failure else {
+pub fn conflict(failure: &RequestError) -> Option<Conflict> {
+    let RequestError::Refused(status) = failure else {
         return None;
     };
-    let held = held(status);
+    let held = conflicting_fields(status);
     if held.is_empty() {
         return None;
     }
     let applied: Vec<_> = held
         .iter()
-        .filter(|(_, message)| applies(message))
+        .filter(|(_, message)| is_apply_manager(message))
         .map(|(field, message)| format!("{field} ({message})"))
         .collect();
     Some(if applied.is_empty() {
@@ -44,12 +44,12 @@ pub fn conflict(failure: &Failure) -> Option<Conflict> {
 }
 
 /// Returns each conflicting field with the message that names its manager.
-fn held(status: &Status) -> Vec<(&str, &str)> {
+fn conflicting_fields(status: &Status) -> Vec<(&str, &str)> {
     let causes = status.details.as_ref().map(|details| &details.causes);
     causes
         .into_iter()
         .flatten()
-        .filter(|cause| status.code == 409 && cause.reason == FIELD_HELD)
+        .filter(|cause| status.code == 409 && cause.reason == FIELD_MANAGER_CONFLICT)
         .map(|cause| (cause.field.as_str(), cause.message.as_str()))
         .collect()
 }
@@ -61,15 +61,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_writes_is_set_right_and_who_applies_is_named() {
+    fn updates_are_drift_and_apply_managers_are_reported() {
         let failure = |messages: &[&str]| {
             let causes: Vec<_> = messages
                 .iter()
-                .map(|message| json!({"reason": FIELD_HELD, "field": ".spec.replicas", "message": message}))
+                .map(|message| json!({"reason": FIELD_MANAGER_CONFLICT, "field": ".spec.replicas", "message": message}))
                 .collect();
             let status = json!({"code": 409, "reason": "Conflict", "message": "Apply failed with conflicts",
                 "details": {"causes": causes}});
-            Failure::Refused(serde_json::from_value(status).unwrap())
+            RequestError::Refused(serde_json::from_value(status).unwrap())
         };
         let edited = "conflict with \"kubectl-edit\" using apps/v1 at 2026-01-02T03:04:05Z";
         let scaled = "conflict with \"kubectl\" with subresource \"scale\" using apps/v1";
@@ -87,6 +87,6 @@ mod tests {
         ] {
             assert_eq!(conflict(&failure(&messages)), expected, "{name}");
         }
-        assert_eq!(conflict(&Failure::Silent("x".into())), None);
+        assert_eq!(conflict(&RequestError::Silent("x".into())), None);
     }
 }

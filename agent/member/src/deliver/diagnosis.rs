@@ -7,16 +7,16 @@
 use evenkeel_shared::{job::final_condition, work::Health};
 use serde_json::Value;
 
-use super::{job, manifest::ObjectKey, member, reconcile::Placed};
+use super::{job, manifest::ObjectKey, member, reconcile::AppliedObject};
 use crate::{
-    client::{Caller, Failure},
+    client::{ApiClient, RequestError},
     watcher::escape,
 };
 
 /// The number of pods that are read in each phase.
-const SAMPLE: usize = 20;
+const POD_SAMPLE_SIZE: usize = 20;
 /// A container passes through these states on its way to running.
-const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+const STARTING_REASONS: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
 /// The reason why pods are not running.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,9 +38,9 @@ impl Cause {
 }
 
 /// Returns whether an object has pods that may not be running.
-pub fn is_suspect(key: &ObjectKey, placed: &Placed) -> bool {
+pub fn needs_diagnosis(key: &ObjectKey, applied: &AppliedObject) -> bool {
     if job::is_job(key) {
-        let status = placed.status.as_ref().unwrap_or(&Value::Null);
+        let status = applied.status.as_ref().unwrap_or(&Value::Null);
         return final_condition(status).is_none() && !job::is_suspended(status);
     }
     let has_pods = matches!(
@@ -50,20 +50,20 @@ pub fn is_suspect(key: &ObjectKey, placed: &Placed) -> bool {
             "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet"
         ) | ("v1", "Pod" | "ReplicationController")
     );
-    has_pods && placed.health != Health::Healthy
+    has_pods && applied.health != Health::Healthy
 }
 
 /// Queries the member for the reason why an object's pods are not running. Returns `None` if the member reports none.
 pub async fn diagnose(
-    member: &Caller,
+    member: &ApiClient,
     key: &ObjectKey,
-    placed: &Placed,
-) -> Result<Option<Cause>, Failure> {
-    let Some(live) = member::read(member, &placed.served, key).await? else {
+    applied: &AppliedObject,
+) -> Result<Option<Cause>, RequestError> {
+    let Some(live) = member::read(member, &applied.mapping, key).await? else {
         return Ok(None);
     };
     if key.kind == "Pod" {
-        return Ok(of_pod(&live));
+        return Ok(diagnose_pod(&live));
     }
     if let Some(failure) = condition(&live, "ReplicaFailure", "True") {
         return Ok(Some(Cause::of(failure, "")));
@@ -72,11 +72,11 @@ pub async fn diagnose(
     if let Some(selector) = pod_selector(&live) {
         for phase in ["Pending", "Running"] {
             let path = format!(
-                "{namespace}/pods?limit={SAMPLE}&labelSelector={}&fieldSelector=status.phase%3D{phase}",
+                "{namespace}/pods?limit={POD_SAMPLE_SIZE}&labelSelector={}&fieldSelector=status.phase%3D{phase}",
                 escape(&selector)
             );
             let pods: Value = member.get(&path).await?;
-            if let Some(cause) = items(&pods["items"]).find_map(of_pod) {
+            if let Some(cause) = items(&pods["items"]).find_map(diagnose_pod) {
                 return Ok(Some(cause));
             }
         }
@@ -102,7 +102,7 @@ fn condition<'a>(object: &'a Value, type_: &str, status: &str) -> Option<&'a Val
         .find(|one| one["type"] == type_ && one["status"] == status)
 }
 
-fn of_pod(pod: &Value) -> Option<Cause> {
+fn diagnose_pod(pod: &Value) -> Option<Cause> {
     if !pod["metadata"]["deletionTimestamp"].is_null() {
         return None;
     }
@@ -113,7 +113,7 @@ fn of_pod(pod: &Value) -> Option<Cause> {
         .map(|container| &container["state"]["waiting"])
         .find(|waiting| {
             let reason = waiting["reason"].as_str();
-            reason.is_some_and(|reason| !STARTING.contains(&reason))
+            reason.is_some_and(|reason| !STARTING_REASONS.contains(&reason))
         });
     let report = condition(pod, "PodScheduled", "False").or(waiting)?;
     Some(Cause::of(report, &subject))

@@ -6,10 +6,10 @@
 
 use serde_json::{Map, Value};
 
-use crate::client::Failure;
+use crate::client::RequestError;
 
 /// The keyed lists of built-in kinds whose validation allows duplicates, with the fields of their keys.
-const LISTS: [(&str, &[&str]); 5] = [
+const KEYED_LISTS: [(&str, &[&str]); 5] = [
     ("env", &["name"]),
     ("ports", &["containerPort", "port", "protocol"]),
     ("imagePullSecrets", &["name"]),
@@ -18,13 +18,13 @@ const LISTS: [(&str, &[&str]); 5] = [
 ];
 
 /// Returns whether an apply failed because of a duplicate key. kube-apiserver says so only in the message of a 500.
-pub fn caused(failure: &Failure) -> bool {
-    matches!(failure, Failure::Refused(status) if status.message.contains("duplicate entries for key"))
+pub fn is_duplicate_key_error(failure: &RequestError) -> bool {
+    matches!(failure, RequestError::Refused(status) if status.message.contains("duplicate entries for key"))
 }
 
 /// Returns a list without the items whose key appears again later, if it has such items.
 fn unique(field: &str, list: &Value) -> Option<Vec<Value>> {
-    let (_, keys) = LISTS.iter().find(|(name, _)| *name == field)?;
+    let (_, keys) = KEYED_LISTS.iter().find(|(name, _)| *name == field)?;
     let items = list.as_array()?;
     let mut seen = std::collections::HashSet::new();
     let is_last = |item: &&Value| {
@@ -58,20 +58,20 @@ pub fn deduplicated(manifest: &Value) -> Value {
 pub fn restore(applied: &mut Value, manifest: &Value) {
     match (applied, manifest) {
         (Value::Object(applied), Value::Object(manifest)) => {
-            for (name, wanted) in manifest {
-                if unique(name, wanted).is_some() {
-                    applied.insert(name.clone(), wanted.clone());
+            for (name, desired) in manifest {
+                if unique(name, desired).is_some() {
+                    applied.insert(name.clone(), desired.clone());
                 } else if let Some(value) = applied.get_mut(name) {
-                    restore(value, wanted);
+                    restore(value, desired);
                 }
             }
         }
         // Containers are the only lists whose items hold keyed lists.
         (Value::Array(applied), Value::Array(manifest)) => {
-            for wanted in manifest.iter().filter(|item| item["name"].is_string()) {
+            for desired in manifest.iter().filter(|item| item["name"].is_string()) {
                 let mut items = applied.iter_mut();
-                if let Some(item) = items.find(|item| item["name"] == wanted["name"]) {
-                    restore(item, wanted);
+                if let Some(item) = items.find(|item| item["name"] == desired["name"]) {
+                    restore(item, desired);
                 }
             }
         }

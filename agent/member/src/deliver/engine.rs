@@ -19,52 +19,52 @@ use tokio::{
 
 use super::{
     autoscaler::{self, AutoscalerSink},
-    entries::{Meaning, Observation, State, meaning, work_version},
+    entries::{ControllerState, Effect, Observation, observation_effect, work_version},
     manifest::ObjectKey,
-    member::Served,
-    reconcile::{Pass, Reconciler},
+    member::RestMapping,
+    reconcile::{ReconcileOutcome, Reconciler},
 };
 use crate::{
-    client::{Caller, Failure},
+    client::{ApiClient, RequestError},
     metrics,
     metrics::Metrics,
-    status::{apis::Catalogue, pod_locations::Asked, watchers},
-    watcher::{Event, Sink, Target, follow},
+    status::{apis::DiscoveredApis, pod_locations::PodLocationIndex, watchers},
+    watcher::{Event, Sink, WatchTarget, list_and_watch},
 };
 
 /// The maximum number of Works that are reconciled concurrently.
-const AT_ONCE: usize = 8;
-const QUEUE: usize = 256;
+const MAX_CONCURRENT_RECONCILES: usize = 8;
+const CHANNEL_CAPACITY: usize = 256;
 /// Drift that recurs within this time indicates a competing controller, so further corrections back off.
-const FIGHT: Duration = Duration::from_secs(10);
+const DRIFT_LOOP_WINDOW: Duration = Duration::from_secs(10);
 
 /// The controller that applies one cluster's Works to the member.
-pub struct Engine {
+pub struct WorkController {
     pub cluster: String,
-    pub control: Caller,
-    pub member: Caller,
-    pub served: watch::Receiver<watchers::Served>,
+    pub control: ApiClient,
+    pub member: ApiClient,
+    pub served: watch::Receiver<watchers::DiscoveryState>,
     /// Triggers a refresh of API discovery.
     pub discover: Arc<Notify>,
     pub ready: watch::Receiver<bool>,
     /// The index of Works that request pod locations. It receives every Work event.
-    pub asked: Arc<Asked>,
+    pub asked: Arc<PodLocationIndex>,
     pub metrics: Metrics,
 }
 
 /// Returns the API path of a cluster's Works.
-pub fn works_of(cluster: &str) -> String {
+pub fn works_path(cluster: &str) -> String {
     let namespace = execution_namespace(cluster);
     format!("/apis/work.karmada.io/v1alpha1/namespaces/{namespace}/works")
 }
 
 /// A watch event for a Work or for an object in the member.
-enum News {
+enum ControllerEvent {
     Work(Event<Box<Work>>),
-    Object(Served, Event<Value>),
+    Object(RestMapping, Event<Value>),
 }
 
-struct WorkSink(mpsc::Sender<News>, Arc<Asked>);
+struct WorkSink(mpsc::Sender<ControllerEvent>, Arc<PodLocationIndex>);
 
 impl Sink<Work> for WorkSink {
     async fn take(&mut self, event: Event<Work>) {
@@ -77,65 +77,69 @@ impl Sink<Work> for WorkSink {
             Event::Deleted(work) => Event::Deleted(Box::new(work)),
         };
         // The receiver is dropped only at shutdown.
-        let _ = self.0.send(News::Work(event)).await;
+        let _ = self.0.send(ControllerEvent::Work(event)).await;
     }
 
-    fn trouble(&mut self, failure: &Failure) {
+    fn trouble(&mut self, failure: &RequestError) {
         tracing::debug!(error = %failure, "failed to watch Works, using the cached ones");
     }
 }
 
-struct ObjectSink(Served, mpsc::Sender<News>);
+struct ObjectSink(RestMapping, mpsc::Sender<ControllerEvent>);
 
 impl Sink<Value> for ObjectSink {
     const RELISTS_AFTER_INTERRUPTION: bool = true;
 
     async fn take(&mut self, event: Event<Value>) {
-        let _ = self.1.send(News::Object(self.0.clone(), event)).await;
+        let _ = self
+            .1
+            .send(ControllerEvent::Object(self.0.clone(), event))
+            .await;
     }
 
-    fn trouble(&mut self, failure: &Failure) {
+    fn trouble(&mut self, failure: &RequestError) {
         tracing::debug!(kind = self.0.kind, error = %failure, "failed to watch managed objects");
     }
 }
 
-impl Engine {
+impl WorkController {
     /// Runs the controller until its task is aborted.
     pub async fn run(mut self) {
-        let (sender, mut news) = mpsc::channel(QUEUE);
-        let mut followers = JoinSet::new();
-        followers.spawn(follow(
+        let (sender, mut events) = mpsc::channel(CHANNEL_CAPACITY);
+        let mut watchers = JoinSet::new();
+        watchers.spawn(list_and_watch(
             self.control.client().clone(),
-            Target {
-                path: works_of(&self.cluster),
+            WatchTarget {
+                path: works_path(&self.cluster),
                 selector: String::new(),
             },
             self.metrics.clone(),
             WorkSink(sender.clone(), Arc::clone(&self.asked)),
         ));
-        let (autoscaler_sender, mut autoscaler_changes) = mpsc::channel::<Option<String>>(QUEUE);
-        let mut passes: JoinSet<(Arc<Work>, Pass)> = JoinSet::new();
-        let mut state = State::default();
+        let (autoscaler_sender, mut autoscaler_changes) =
+            mpsc::channel::<Option<String>>(CHANNEL_CAPACITY);
+        let mut reconciles: JoinSet<(Arc<Work>, ReconcileOutcome)> = JoinSet::new();
+        let mut state = ControllerState::default();
         loop {
-            state.fire(Instant::now());
-            self.start(&mut state, &mut passes);
+            state.enqueue_expired(Instant::now());
+            self.start_reconciles(&mut state, &mut reconciles);
             let timer = state.timers.first().map(|(due, _)| *due);
             tokio::select! {
-                news = news.recv() => match news {
-                    Some(News::Work(event)) => state.work(event),
-                    Some(News::Object(served, event)) => {
-                        if let Some((key, uid)) = self.object(&mut state, &served, event) {
-                            followers.spawn(self.reconciler(&state, false).remove_restored(key, uid));
+                event = events.recv() => match event {
+                    Some(ControllerEvent::Work(event)) => state.handle_work_event(event),
+                    Some(ControllerEvent::Object(served, event)) => {
+                        if let Some((key, uid)) = self.handle_object_event(&mut state, &served, event) {
+                            watchers.spawn(self.reconciler(&state, false).remove_restored(key, uid));
                         }
                     }
                     None => return,
                 },
                 Some(namespace) = autoscaler_changes.recv() => self.autoscalers_changed(&mut state, namespace.as_ref()),
-                Some(done) = passes.join_next() => match done {
+                Some(done) = reconciles.join_next() => match done {
                     Ok((work, pass)) => {
-                        self.finished(&mut state, &work, pass);
-                        self.watch_placed(&mut state, &mut followers, &sender);
-                        self.watch_autoscalers(&mut state, &mut followers, &autoscaler_sender);
+                        self.finish_reconcile(&mut state, &work, pass);
+                        self.sync_object_watches(&mut state, &mut watchers, &sender);
+                        self.watch_autoscalers(&mut state, &mut watchers, &autoscaler_sender);
                     }
                     Err(error) => tracing::error!(%error, "Work reconcile task failed"),
                 },
@@ -151,20 +155,24 @@ impl Engine {
         }
     }
 
-    fn reconciler(&self, state: &State, diagnose: bool) -> Reconciler {
+    fn reconciler(&self, state: &ControllerState, diagnose: bool) -> Reconciler {
         Reconciler {
             control: self.control.clone(),
             member: self.member.clone(),
-            catalogue: Arc::<Catalogue>::clone(&self.served.borrow().catalogue),
+            catalogue: Arc::<DiscoveredApis>::clone(&self.served.borrow().catalogue),
             may_remove: state.is_synced(),
             diagnose,
         }
     }
 
-    fn start(&self, state: &mut State, passes: &mut JoinSet<(Arc<Work>, Pass)>) {
+    fn start_reconciles(
+        &self,
+        state: &mut ControllerState,
+        reconciles: &mut JoinSet<(Arc<Work>, ReconcileOutcome)>,
+    ) {
         // Request paths are unknown until the first API discovery has succeeded.
         let is_discovered = self.served.borrow().known;
-        while is_discovered && passes.len() < AT_ONCE {
+        while is_discovered && reconciles.len() < MAX_CONCURRENT_RECONCILES {
             let Some((_, name)) = state.queue.pop_first() else {
                 return;
             };
@@ -172,21 +180,27 @@ impl Engine {
                 continue;
             };
             if entry.running {
-                entry.again = true;
+                entry.requeue = true;
                 continue;
             }
             entry.running = true;
-            let diagnose = entry.diagnosis.take_if(|due| *due <= Instant::now());
+            let diagnose = entry.next_diagnosis.take_if(|due| *due <= Instant::now());
             let (work, objects) = (Arc::clone(&entry.work), entry.objects.clone());
             let reconciler = self.reconciler(state, diagnose.is_some());
-            passes.spawn(async move { (Arc::clone(&work), reconciler.run(work, objects).await) });
+            reconciles
+                .spawn(async move { (Arc::clone(&work), reconciler.run(work, objects).await) });
         }
     }
 
-    fn finished(&self, state: &mut State, work: &Work, pass: Pass) {
+    fn finish_reconcile(
+        &self,
+        state: &mut ControllerState,
+        work: &Work,
+        reconciled: ReconcileOutcome,
+    ) {
         let name = work.name();
         let works = &self.metrics.works;
-        let outcome = match &pass.unfinished {
+        let outcome = match &reconciled.error {
             None => metrics::OK,
             Some(why) => {
                 tracing::info!(
@@ -198,10 +212,10 @@ impl Engine {
             }
         };
         works.get_or_create(&outcome).inc();
-        if pass.catalogue_missed {
+        if reconciled.needs_discovery {
             self.discover.notify_one();
         }
-        for (served, uid) in pass.deleted {
+        for (served, uid) in reconciled.deleted {
             state.remember_deletion(served, uid);
         }
         let entry = state.entries.get(name);
@@ -209,37 +223,37 @@ impl Engine {
             // The Work was deleted and recreated under the same name during the reconcile.
             return;
         }
-        if pass.retired {
+        if reconciled.finalized {
             state.forget(name);
         } else if let Some(entry) = state.entries.get_mut(name) {
             entry.running = false;
-            let added = pass
+            let added = reconciled
                 .objects
                 .keys()
                 .filter(|key| !entry.objects.contains_key(key));
             let added: Vec<ObjectKey> = added.cloned().collect();
-            entry.objects = pass.objects;
-            if let Some(newer) = pass.work
+            entry.objects = reconciled.objects;
+            if let Some(newer) = reconciled.work
                 && work_version(&newer) >= work_version(&entry.work)
             {
                 entry.work = Arc::new(newer);
             }
-            let again = std::mem::take(&mut entry.again);
-            let retry = pass.unfinished.is_some().then(|| entry.backoff.wait());
+            let again = std::mem::take(&mut entry.requeue);
+            let retry = reconciled.error.is_some().then(|| entry.backoff.wait());
             if retry.is_none() {
                 entry.backoff.reset();
             }
             let now = Instant::now();
-            if !pass.suspect {
-                entry.diagnosis = None;
-                entry.diagnoses.reset();
-            } else if entry.diagnosis.is_none() {
-                entry.diagnosis = Some(now + entry.diagnoses.wait());
+            if !reconciled.needs_diagnosis {
+                entry.next_diagnosis = None;
+                entry.diagnosis_backoff.reset();
+            } else if entry.next_diagnosis.is_none() {
+                entry.next_diagnosis = Some(now + entry.diagnosis_backoff.wait());
             }
             let due = retry.map(|wait| now + wait).into_iter();
-            let due = due.chain(entry.diagnosis).min();
-            for (key, observation) in std::mem::take(&mut entry.waiting) {
-                self.note(state, name, &key, observation);
+            let due = due.chain(entry.next_diagnosis).min();
+            for (key, observation) in std::mem::take(&mut entry.deferred) {
+                self.handle_observation(state, name, &key, observation);
             }
             match due {
                 _ if again => state.enqueue(name),
@@ -250,10 +264,10 @@ impl Engine {
                 self.settle_ownership(state, key);
             }
         }
-        if pass.held {
-            state.hold(name);
+        if reconciled.removal_deferred {
+            state.enqueue_after_sync(name);
         }
-        if pass.opened {
+        if reconciled.unblocks_others {
             state.retry_all();
         }
         let placed: usize = state
@@ -266,11 +280,11 @@ impl Engine {
     }
 
     /// Re-reads an object that several Works created concurrently. All Works but its owner then fail.
-    fn settle_ownership(&self, state: &mut State, key: &ObjectKey) {
-        let holders = state.placed(|other, _| other == key);
-        if holders.len() > 1 {
-            for (name, key) in holders {
-                self.note(state, &name, &key, Observation::Doubted);
+    fn settle_ownership(&self, state: &mut ControllerState, key: &ObjectKey) {
+        let owners = state.applied_objects(|other, _| other == key);
+        if owners.len() > 1 {
+            for (name, key) in owners {
+                self.handle_observation(state, &name, &key, Observation::Recheck);
             }
         }
     }
@@ -278,14 +292,14 @@ impl Engine {
     /// Watches the member's autoscalers while one of them controls the replicas of an applied workload.
     fn watch_autoscalers(
         &self,
-        state: &mut State,
-        followers: &mut JoinSet<()>,
+        state: &mut ControllerState,
+        watchers: &mut JoinSet<()>,
         changes: &mpsc::Sender<Option<String>>,
     ) {
         let mut placed = state.entries.values().flat_map(|one| one.objects.values());
         if placed.any(|placed| placed.autoscaled) {
             state.autoscaler_watch.get_or_insert_with(|| {
-                followers.spawn(follow(
+                watchers.spawn(list_and_watch(
                     self.member.client().clone(),
                     autoscaler::target(),
                     self.metrics.clone(),
@@ -298,44 +312,44 @@ impl Engine {
     }
 
     /// Reapplies the autoscaled workloads of a namespace, or of all namespaces, because their autoscaler may have been deleted.
-    fn autoscalers_changed(&self, state: &mut State, namespace: Option<&String>) {
-        let affected = state.placed(|key, placed| {
+    fn autoscalers_changed(&self, state: &mut ControllerState, namespace: Option<&String>) {
+        let affected = state.applied_objects(|key, placed| {
             placed.autoscaled && namespace.is_none_or(|namespace| key.namespace == *namespace)
         });
         for (name, key) in affected {
-            self.note(state, &name, &key, Observation::Doubted);
+            self.handle_observation(state, &name, &key, Observation::Recheck);
         }
     }
 
     /// Watches exactly the kinds of which the agent has applied or deleted an object.
-    fn watch_placed(
+    fn sync_object_watches(
         &self,
-        state: &mut State,
-        followers: &mut JoinSet<()>,
-        sender: &mpsc::Sender<News>,
+        state: &mut ControllerState,
+        watchers: &mut JoinSet<()>,
+        sender: &mpsc::Sender<ControllerEvent>,
     ) {
-        while followers.try_join_next().is_some() {}
+        while watchers.try_join_next().is_some() {}
         let catalogue = Arc::clone(&self.served.borrow().catalogue);
         let kinds = &mut state.deleted_kinds;
         kinds.retain(|served| catalogue.find(&served.api_version, &served.kind).is_some());
-        let placed: HashSet<&Served> = state
+        let placed: HashSet<&RestMapping> = state
             .entries
             .values()
             .flat_map(|entry| entry.objects.values())
-            .map(|placed| &placed.served)
+            .map(|placed| &placed.mapping)
             .chain(&state.deleted_kinds)
             .collect();
         state.watches.retain(|served, watch| {
-            let wanted = placed.contains(served);
-            if !wanted {
+            let needed = placed.contains(served);
+            if !needed {
                 watch.abort();
                 state.seen.remove(served);
             }
-            wanted
+            needed
         });
         for served in placed {
             if !state.watches.contains_key(served) {
-                let watch = followers.spawn(follow(
+                let watch = watchers.spawn(list_and_watch(
                     self.member.client().clone(),
                     served.target(),
                     self.metrics.clone(),
@@ -347,10 +361,10 @@ impl Engine {
     }
 
     /// Handles a watch event of the member. Returns the key and uid of an object that the agent deleted and that has reappeared.
-    fn object(
+    fn handle_object_event(
         &self,
-        state: &mut State,
-        served: &Served,
+        state: &mut ControllerState,
+        served: &RestMapping,
         event: Event<Value>,
     ) -> Option<(ObjectKey, String)> {
         if !state.watches.contains_key(served) {
@@ -368,13 +382,13 @@ impl Engine {
                 let seen = state.seen.remove(served)?;
                 // A shared namespace lacks the managed label, so the list never includes it.
                 for (shared, observation) in
-                    [(false, Observation::Missing), (true, Observation::Doubted)]
+                    [(false, Observation::Missing), (true, Observation::Recheck)]
                 {
-                    let unlisted = state.placed(|key, placed| {
-                        placed.served == *served && placed.shared == shared && !seen.contains(key)
+                    let unlisted = state.applied_objects(|key, placed| {
+                        placed.mapping == *served && placed.shared == shared && !seen.contains(key)
                     });
                     for (name, key) in unlisted {
-                        self.note(state, &name, &key, observation.clone());
+                        self.handle_observation(state, &name, &key, observation.clone());
                     }
                 }
             }
@@ -384,23 +398,23 @@ impl Engine {
                 if !state.entries.contains_key(&name) && state.was_deleted(uid) {
                     return Some((key, uid.to_owned()));
                 }
-                self.note(state, &name, &key, Observation::Listed(object));
+                self.handle_observation(state, &name, &key, Observation::Listed(object));
                 state.seen.get_mut(served)?.insert(key);
             }
             Event::Changed(mut object) => {
                 let (name, key) = self.identify(served, &mut object)?;
-                self.note(state, &name, &key, Observation::Changed(object));
+                self.handle_observation(state, &name, &key, Observation::Changed(object));
             }
             Event::Deleted(mut object) => {
                 let (name, key) = self.identify(served, &mut object)?;
-                self.note(state, &name, &key, Observation::Deleted(object));
+                self.handle_observation(state, &name, &key, Observation::Deleted(object));
             }
         }
         None
     }
 
     /// Returns the name of this cluster's Work that owns an object, and the object's key.
-    fn identify(&self, served: &Served, object: &mut Value) -> Option<(String, ObjectKey)> {
+    fn identify(&self, served: &RestMapping, object: &mut Value) -> Option<(String, ObjectKey)> {
         // List items have no apiVersion or kind.
         let fields = object.as_object_mut()?;
         fields.insert("apiVersion".to_owned(), json!(served.api_version));
@@ -414,38 +428,44 @@ impl Engine {
     }
 
     /// Acts on an observation of an object of the Work `name`.
-    fn note(&self, state: &mut State, name: &str, key: &ObjectKey, observation: Observation) {
+    fn handle_observation(
+        &self,
+        state: &mut ControllerState,
+        name: &str,
+        key: &ObjectKey,
+        observation: Observation,
+    ) {
         let Some(entry) = state.entries.get_mut(name) else {
             return;
         };
         if entry.running {
-            entry.postpone(key, observation);
+            entry.defer_observation(key, observation);
             return;
         }
-        match meaning(entry, key, &observation) {
-            Meaning::Stale => state.enqueue(name),
-            Meaning::Nothing => {}
-            Meaning::Report => {
+        match observation_effect(entry, key, &observation) {
+            Effect::Stale => state.enqueue(name),
+            Effect::Unchanged => {}
+            Effect::StatusChanged => {
                 if key.rank() == 1 {
                     // A CRD may have become Established, which makes its kind available for scheduling.
                     self.discover.notify_one();
                 }
                 state.enqueue(name);
             }
-            Meaning::Drift => {
+            Effect::Drift => {
                 self.metrics.drift_corrections.inc();
                 let gone = matches!(observation, Observation::Deleted(_) | Observation::Missing);
                 tracing::info!(work = name, object = %key, gone, "drift detected in the member cluster, reapplying object");
                 let now = Instant::now();
-                let fight = entry
-                    .corrected
+                let is_drift_loop = entry
+                    .last_drift
                     .replace(now)
-                    .is_some_and(|last| now - last < FIGHT);
-                if fight {
-                    let due = now + entry.fights.wait();
+                    .is_some_and(|last| now - last < DRIFT_LOOP_WINDOW);
+                if is_drift_loop {
+                    let due = now + entry.drift_backoff.wait();
                     state.schedule(name, due);
                 } else {
-                    entry.fights.reset();
+                    entry.drift_backoff.reset();
                     state.enqueue(name);
                 }
             }

@@ -12,16 +12,16 @@ use serde_json::Value;
 use tokio::{task::AbortHandle, time::Instant};
 
 use super::{
-    manifest::{ObjectKey, stamped},
-    member::Served,
-    reconcile::{Objects, Placed, version},
+    manifest::{ObjectKey, with_tracking_metadata},
+    member::RestMapping,
+    reconcile::{AppliedObject, AppliedObjects, version},
 };
-use crate::{backoff::Backoff, status::pod_locations::is_only_told, watcher::Event};
+use crate::{backoff::Backoff, status::pod_locations::only_cells_changed, watcher::Event};
 
-const RETRY_FIRST: Duration = Duration::from_millis(500);
-const RETRY_MOST: Duration = Duration::from_secs(30);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// An unhealthy workload is first diagnosed after this time, which an ordinary pod needs to be scheduled.
-const DIAGNOSIS_FIRST: Duration = Duration::from_secs(2);
+const INITIAL_DIAGNOSIS_DELAY: Duration = Duration::from_secs(2);
 /// The number of deleted objects that are remembered in case a restore of the member brings them back.
 const REMEMBERED_DELETIONS: usize = 4096;
 
@@ -36,58 +36,58 @@ pub enum Observation {
     /// A complete list lacks the object.
     Missing,
     /// The watch reported no change, but the last apply may be outdated.
-    Doubted,
+    Recheck,
 }
 
 /// A cached Work with its applied objects and retry state.
-pub struct Entry {
+pub struct WorkEntry {
     pub work: Arc<Work>,
-    pub objects: Objects,
+    pub objects: AppliedObjects,
     pub running: bool,
     /// Whether the Work is requeued when the running reconcile ends.
-    pub again: bool,
+    pub requeue: bool,
     pub backoff: Backoff,
     due: Option<Instant>,
     /// The observations that arrived during the running reconcile.
-    pub waiting: HashMap<ObjectKey, Observation>,
+    pub deferred: HashMap<ObjectKey, Observation>,
     /// The time of the next diagnosis of pods that are not running.
-    pub diagnosis: Option<Instant>,
-    pub diagnoses: Backoff,
-    pub corrected: Option<Instant>,
-    pub fights: Backoff,
+    pub next_diagnosis: Option<Instant>,
+    pub diagnosis_backoff: Backoff,
+    pub last_drift: Option<Instant>,
+    pub drift_backoff: Backoff,
 }
 
-impl Entry {
+impl WorkEntry {
     fn new(work: Arc<Work>) -> Self {
         Self {
             work,
-            objects: Objects::new(),
+            objects: AppliedObjects::new(),
             running: false,
-            again: false,
-            backoff: Backoff::new(RETRY_FIRST, RETRY_MOST),
+            requeue: false,
+            backoff: Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF),
             due: None,
-            waiting: HashMap::new(),
-            diagnosis: None,
-            diagnoses: Backoff::new(DIAGNOSIS_FIRST, RETRY_MOST),
-            corrected: None,
-            fights: Backoff::new(Duration::from_secs(1), RETRY_MOST),
+            deferred: HashMap::new(),
+            next_diagnosis: None,
+            diagnosis_backoff: Backoff::new(INITIAL_DIAGNOSIS_DELAY, MAX_BACKOFF),
+            last_drift: None,
+            drift_backoff: Backoff::new(Duration::from_secs(1), MAX_BACKOFF),
         }
     }
 
     /// Defers an observation until the running reconcile ends. A later change never hides an earlier list, recheck or deletion.
-    pub fn postpone(&mut self, key: &ObjectKey, observation: Observation) {
-        let observation = match (self.waiting.remove(key), observation) {
+    pub fn defer_observation(&mut self, key: &ObjectKey, observation: Observation) {
+        let observation = match (self.deferred.remove(key), observation) {
             (Some(Observation::Listed(_)), Observation::Changed(live)) => Observation::Listed(live),
-            (Some(Observation::Doubted), Observation::Changed(_) | Observation::Listed(_)) => {
-                Observation::Doubted
+            (Some(Observation::Recheck), Observation::Changed(_) | Observation::Listed(_)) => {
+                Observation::Recheck
             }
             (
                 Some(deleted @ Observation::Deleted(_)),
-                Observation::Missing | Observation::Doubted,
+                Observation::Missing | Observation::Recheck,
             ) => deleted,
             (_, observation) => observation,
         };
-        self.waiting.insert(key.clone(), observation);
+        self.deferred.insert(key.clone(), observation);
     }
 
     fn rank(&self) -> u8 {
@@ -110,16 +110,16 @@ impl Entry {
                     && (other.namespace == key.namespace || other.namespace.is_empty())
             })
         });
-        found.map(|manifest| stamped(manifest, &self.work))
+        found.map(|manifest| with_tracking_metadata(manifest, &self.work))
     }
 }
 
 /// The effect of an observation on the object's Work.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Meaning {
-    Nothing,
+pub enum Effect {
+    Unchanged,
     /// The object's status or health differs from the reported one.
-    Report,
+    StatusChanged,
     /// The object was changed or deleted since it was applied.
     Drift,
     /// The object must be read and applied again.
@@ -128,68 +128,72 @@ pub enum Meaning {
 
 /// All Works of the cluster, with their queue and watches.
 #[derive(Default)]
-pub struct State {
-    pub entries: HashMap<String, Entry>,
+pub struct ControllerState {
+    pub entries: HashMap<String, WorkEntry>,
     /// The Works that are ready to be reconciled, ordered by apply rank and then by name.
     pub queue: BTreeSet<(u8, String)>,
     pub timers: BTreeSet<(Instant, String)>,
     /// The names of the Works seen so far by the list in progress.
     listing: Option<HashSet<String>>,
     /// The Works whose removals are deferred until the list of Works is complete.
-    held: BTreeSet<String>,
+    awaiting_sync: BTreeSet<String>,
     /// The objects seen so far by each list in progress.
-    pub seen: HashMap<Served, HashSet<ObjectKey>>,
-    pub watches: HashMap<Served, AbortHandle>,
+    pub seen: HashMap<RestMapping, HashSet<ObjectKey>>,
+    pub watches: HashMap<RestMapping, AbortHandle>,
     pub autoscaler_watch: Option<AbortHandle>,
     /// The uids of the objects that were deleted last, oldest first.
     deleted: VecDeque<String>,
     /// The kinds of those objects, which stay watched.
-    pub deleted_kinds: HashSet<Served>,
+    pub deleted_kinds: HashSet<RestMapping>,
 }
 
 /// Records an observation in the cached state of an object, and returns its effect.
-pub fn meaning(entry: &mut Entry, key: &ObjectKey, observation: &Observation) -> Meaning {
+pub fn observation_effect(
+    entry: &mut WorkEntry,
+    key: &ObjectKey,
+    observation: &Observation,
+) -> Effect {
     let desired = entry.desired(key);
     let (Some(placed), Some(desired)) = (entry.objects.get_mut(key), desired) else {
-        return Meaning::Nothing;
+        return Effect::Unchanged;
     };
-    let invalidate = |placed: &mut Placed, meaning: Meaning| {
+    let invalidate = |placed: &mut AppliedObject, observation_effect: Effect| {
         placed.version = 0;
         placed
             .projection
             .take()
-            .map_or(Meaning::Nothing, |_| meaning)
+            .map_or(Effect::Unchanged, |_| observation_effect)
     };
     let live = match observation {
         Observation::Deleted(last) => {
-            placed.status = Placed::seen(placed.served.clone(), &desired, last).status;
+            placed.status = AppliedObject::from_live(placed.mapping.clone(), &desired, last).status;
             placed.deletion_observed = true;
-            return invalidate(placed, Meaning::Drift);
+            return invalidate(placed, Effect::Drift);
         }
-        Observation::Missing => return invalidate(placed, Meaning::Drift),
-        Observation::Doubted => return invalidate(placed, Meaning::Stale),
+        Observation::Missing => return invalidate(placed, Effect::Drift),
+        Observation::Recheck => return invalidate(placed, Effect::Stale),
         Observation::Listed(live) if version(live) < placed.version => {
-            return invalidate(placed, Meaning::Stale);
+            return invalidate(placed, Effect::Stale);
         }
         // The event is older than the response to the last apply.
-        Observation::Changed(live) if version(live) < placed.version => return Meaning::Nothing,
+        Observation::Changed(live) if version(live) < placed.version => return Effect::Unchanged,
         Observation::Listed(live) | Observation::Changed(live) => live,
     };
-    let seen = Placed::seen(placed.served.clone(), &desired, live);
+    let seen = AppliedObject::from_live(placed.mapping.clone(), &desired, live);
     placed.version = seen.version;
     if placed.projection.is_none() {
-        return Meaning::Nothing;
+        return Effect::Unchanged;
     }
     if placed.projection != seen.projection {
         placed.projection = None;
-        return Meaning::Drift;
+        return Effect::Drift;
     }
     if placed.status != seen.status || placed.health != seen.health {
         placed.status = seen.status;
         placed.health = seen.health;
-        return Meaning::Report;
+        return Effect::StatusChanged;
     }
-    Meaning::Nothing
+    Effect::Unchanged
 }
 
 pub fn work_version(work: &Work) -> u64 {
@@ -199,31 +203,31 @@ pub fn work_version(work: &Work) -> u64 {
         .unwrap_or_default()
 }
 
-impl State {
+impl ControllerState {
     /// Returns whether the list of Works is complete. Until then, an object that one Work dropped may belong to an unseen Work.
     pub fn is_synced(&self) -> bool {
         self.listing.is_none()
     }
 
     /// Requeues a Work with deferred removals as soon as the list of Works is complete.
-    pub fn hold(&mut self, name: &str) {
+    pub fn enqueue_after_sync(&mut self, name: &str) {
         if self.is_synced() {
             self.enqueue(name);
         } else {
-            self.held.insert(name.to_owned());
+            self.awaiting_sync.insert(name.to_owned());
         }
     }
 
-    pub fn work(&mut self, event: Event<Box<Work>>) {
+    pub fn handle_work_event(&mut self, event: Event<Box<Work>>) {
         match event {
             Event::Restart => self.listing = Some(HashSet::new()),
             Event::Listed(work) => {
                 if let Some(listing) = &mut self.listing {
                     listing.insert(work.name().to_owned());
                 }
-                self.put(*work, true);
+                self.upsert(*work, true);
             }
-            Event::Changed(work) => self.put(*work, false),
+            Event::Changed(work) => self.upsert(*work, false),
             Event::Synced => {
                 let Some(listing) = self.listing.take() else {
                     return;
@@ -243,7 +247,7 @@ impl State {
                     );
                     self.forget(&name);
                 }
-                for name in std::mem::take(&mut self.held) {
+                for name in std::mem::take(&mut self.awaiting_sync) {
                     self.enqueue(&name);
                 }
             }
@@ -253,10 +257,10 @@ impl State {
 
     /// Caches a Work and enqueues it if needed. A Work from a list (`listed`) replaces even a newer cached one, because the
     /// control plane may have been restored from a backup.
-    fn put(&mut self, work: Work, listed: bool) {
+    fn upsert(&mut self, work: Work, listed: bool) {
         let name = work.name().to_owned();
-        let known = self.entries.get(&name);
-        if known.is_some_and(|entry| entry.work.metadata.uid != work.metadata.uid) {
+        let cached = self.entries.get(&name);
+        if cached.is_some_and(|entry| entry.work.metadata.uid != work.metadata.uid) {
             self.forget(&name);
         }
         match self.entries.get_mut(&name) {
@@ -269,9 +273,12 @@ impl State {
                     || entry.work.metadata.deletion_timestamp != work.metadata.deletion_timestamp
                 {
                     entry.backoff.reset();
-                    entry.diagnoses.reset();
-                    entry.diagnosis = None;
-                } else if entry.due.is_some() || entry.running || is_only_told(&entry.work, &work) {
+                    entry.diagnosis_backoff.reset();
+                    entry.next_diagnosis = None;
+                } else if entry.due.is_some()
+                    || entry.running
+                    || only_cells_changed(&entry.work, &work)
+                {
                     // Only the status or labels changed, usually by the running reconcile. A reconcile depends on neither,
                     // and a pending retry keeps its schedule.
                     entry.work = Arc::new(work);
@@ -281,7 +288,7 @@ impl State {
             }
             None => {
                 self.entries
-                    .insert(name.clone(), Entry::new(Arc::new(work)));
+                    .insert(name.clone(), WorkEntry::new(Arc::new(work)));
             }
         }
         self.enqueue(&name);
@@ -304,7 +311,7 @@ impl State {
             self.timers.remove(&(due, name.to_owned()));
         }
         if entry.running {
-            entry.again = true;
+            entry.requeue = true;
         } else {
             self.queue.insert((entry.rank(), name.to_owned()));
         }
@@ -326,7 +333,7 @@ impl State {
     }
 
     /// Enqueues the Works whose timers have expired.
-    pub fn fire(&mut self, now: Instant) {
+    pub fn enqueue_expired(&mut self, now: Instant) {
         while let Some((due, _)) = self.timers.first()
             && *due <= now
             && let Some((_, name)) = self.timers.pop_first()
@@ -350,7 +357,10 @@ impl State {
     }
 
     /// Returns the applied objects that match a filter, each with the name of its Work.
-    pub fn placed(&self, filter: impl Fn(&ObjectKey, &Placed) -> bool) -> Vec<(String, ObjectKey)> {
+    pub fn applied_objects(
+        &self,
+        filter: impl Fn(&ObjectKey, &AppliedObject) -> bool,
+    ) -> Vec<(String, ObjectKey)> {
         let mut found = Vec::new();
         for (name, entry) in &self.entries {
             let objects = entry.objects.iter();
@@ -360,7 +370,7 @@ impl State {
         found
     }
 
-    pub fn remember_deletion(&mut self, served: Served, uid: String) {
+    pub fn remember_deletion(&mut self, served: RestMapping, uid: String) {
         if self.deleted.len() == REMEMBERED_DELETIONS {
             self.deleted.pop_front();
         }

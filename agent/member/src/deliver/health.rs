@@ -24,14 +24,14 @@ fn has_address(object: &Value) -> bool {
         .pointer("/status/loadBalancer/ingress")
         .and_then(Value::as_array);
     entries.into_iter().flatten().any(|entry| {
-        let given = |name: &str| entry[name].as_str().is_some_and(|text| !text.is_empty());
-        given("ip") || given("hostname")
+        let is_set = |name: &str| entry[name].as_str().is_some_and(|text| !text.is_empty());
+        is_set("ip") || is_set("hostname")
     })
 }
 
-fn rule(object: &Value) -> Option<bool> {
+fn builtin_health(object: &Value) -> Option<bool> {
     let updated = || number(object, "/status/updatedReplicas");
-    let wanted = || number(object, "/spec/replicas");
+    let desired_replicas = || number(object, "/spec/replicas");
     let available = || number(object, "/status/availableReplicas");
     let phase = || object.pointer("/status/phase").and_then(Value::as_str);
     let on_delete = || object["spec"]["updateStrategy"]["type"] == "OnDelete";
@@ -40,19 +40,19 @@ fn rule(object: &Value) -> Option<bool> {
             // The rules of workloads follow `kubectl rollout status`.
             ("apps/v1", "Deployment") => {
                 is_observed(object)
-                    && updated() >= wanted()
+                    && updated() >= desired_replicas()
                     && number(object, "/status/replicas") <= updated()
                     && available() >= updated()
-                    && status_of(object, "Progressing") != Some("False")
+                    && condition_status(object, "Progressing") != Some("False")
             }
             ("apps/v1", "StatefulSet") => {
                 let partition = number(object, "/spec/updateStrategy/rollingUpdate/partition");
                 is_observed(object)
-                    && (on_delete() || updated() >= wanted() - partition)
-                    && available() >= wanted().max(updated())
+                    && (on_delete() || updated() >= desired_replicas() - partition)
+                    && available() >= desired_replicas().max(updated())
             }
             ("apps/v1", "ReplicaSet") | ("v1", "ReplicationController") => {
-                is_observed(object) && available() >= wanted()
+                is_observed(object) && available() >= desired_replicas()
             }
             ("apps/v1", "DaemonSet") => {
                 let updated = number(object, "/status/updatedNumberScheduled");
@@ -69,12 +69,12 @@ fn rule(object: &Value) -> Option<bool> {
             ("v1", "PersistentVolumeClaim") => phase() == Some("Bound"),
             ("v1", "Pod") => match phase() {
                 Some("Succeeded") => true,
-                Some("Running") => status_of(object, "Ready") == Some("True"),
+                Some("Running") => condition_status(object, "Ready") == Some("True"),
                 _ => false,
             },
-            ("batch/v1", "Job") => status_of(object, "Failed") != Some("True"),
+            ("batch/v1", "Job") => condition_status(object, "Failed") != Some("True"),
             ("apiextensions.k8s.io/v1", "CustomResourceDefinition") => {
-                status_of(object, "Established") == Some("True")
+                condition_status(object, "Established") == Some("True")
             }
             ("v1", "Namespace") => phase() != Some("Terminating"),
             ("policy/v1", "PodDisruptionBudget") => {
@@ -86,7 +86,7 @@ fn rule(object: &Value) -> Option<bool> {
 }
 
 /// Returns the status of the condition of this type.
-fn status_of<'a>(object: &'a Value, type_: &str) -> Option<&'a str> {
+fn condition_status<'a>(object: &'a Value, type_: &str) -> Option<&'a str> {
     let conditions = object.pointer("/status/conditions")?.as_array()?;
     let condition = conditions
         .iter()
@@ -95,14 +95,15 @@ fn status_of<'a>(object: &'a Value, type_: &str) -> Option<&'a str> {
 }
 
 /// Assesses an object of a kind without a built-in rule by its conditions.
-fn told(object: &Value) -> Health {
-    let said = status_of(object, "Ready").or_else(|| status_of(object, "Available"));
-    let Some(said) = said else {
+fn health_from_conditions(object: &Value) -> Health {
+    let status =
+        condition_status(object, "Ready").or_else(|| condition_status(object, "Available"));
+    let Some(status) = status else {
         return Health::Healthy;
     };
     // A condition for an older generation does not describe the current one.
     let observed = object.pointer("/status/observedGeneration");
-    match said {
+    match status {
         _ if observed.is_some() && !is_observed(object) => Health::Unhealthy,
         "True" => Health::Healthy,
         "False" => Health::Unhealthy,
@@ -112,10 +113,10 @@ fn told(object: &Value) -> Health {
 
 /// Returns the health of an object.
 pub fn health(object: &Value) -> Health {
-    match rule(object) {
+    match builtin_health(object) {
         Some(false) => Health::Unhealthy,
         Some(true) => Health::Healthy,
-        None => told(object),
+        None => health_from_conditions(object),
     }
 }
 
@@ -126,36 +127,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kinds_without_a_rule_say_it_themselves() {
+    fn kinds_without_a_rule_are_assessed_by_conditions() {
         let object = |generation: i64, status: Value| {
             json!({"apiVersion": "x.io/v1", "kind": "Database",
             "metadata": {"generation": generation}, "status": status})
         };
-        let says =
+        let with_condition =
             |type_: &str, status: &str| json!({"conditions": [{"type": type_, "status": status}]});
-        let mut behind = says("Ready", "True");
+        let mut behind = with_condition("Ready", "True");
         behind["observedGeneration"] = json!(1);
         for (name, object, expected) in [
             ("nothing", object(1, json!(null)), Health::Healthy),
             (
                 "another condition",
-                object(1, says("Synced", "False")),
+                object(1, with_condition("Synced", "False")),
                 Health::Healthy,
             ),
-            ("ready", object(1, says("Ready", "True")), Health::Healthy),
+            (
+                "ready",
+                object(1, with_condition("Ready", "True")),
+                Health::Healthy,
+            ),
             (
                 "not ready",
-                object(1, says("Ready", "False")),
+                object(1, with_condition("Ready", "False")),
                 Health::Unhealthy,
             ),
             (
                 "not known",
-                object(1, says("Ready", "Unknown")),
+                object(1, with_condition("Ready", "Unknown")),
                 Health::Unknown,
             ),
             (
                 "not available",
-                object(1, says("Available", "False")),
+                object(1, with_condition("Available", "False")),
                 Health::Unhealthy,
             ),
             (
@@ -174,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_is_well_until_it_failed() {
+    fn a_job_is_healthy_until_it_fails() {
         let job = |type_: &str| {
             json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {},
             "status": {"conditions": [{"type": type_, "status": "True"}]}})

@@ -9,12 +9,12 @@ use serde_json::Value;
 
 use super::{
     manifest::ObjectKey,
-    reconcile::Placed,
+    reconcile::AppliedObject,
     reflect::reflect,
-    status::{Fate, key_of},
+    status::{ApplyOutcome, key_of},
 };
 
-const VANISHED: &str = "the Job disappeared from the member while the agent was not watching, so it may have finished and \
+const VANISHED_MESSAGE: &str = "the Job disappeared from the member while the agent was not watching, so it may have finished and \
                         is not started again; delete and recreate its template to run it";
 
 pub fn is_job(key: &ObjectKey) -> bool {
@@ -27,13 +27,13 @@ pub fn is_suspended(status: &Value) -> bool {
 }
 
 /// Returns the outcome for a Job with this status if the Job has finished.
-pub fn finished(status: &Value) -> Option<Fate> {
+pub fn finished(status: &Value) -> Option<ApplyOutcome> {
     let health = if final_condition(status)?["type"] == "Complete" {
         Health::Healthy
     } else {
         Health::Unhealthy
     };
-    Some(Fate::Placed {
+    Some(ApplyOutcome::Applied {
         status: Some(status.clone()),
         health,
     })
@@ -45,8 +45,8 @@ pub fn not_recreated(
     work: &Work,
     key: &ObjectKey,
     live: Option<&Value>,
-    known: Option<&Placed>,
-) -> Option<Fate> {
+    cached: Option<&AppliedObject>,
+) -> Option<ApplyOutcome> {
     if !is_job(key) || live.is_some_and(|live| live["metadata"]["deletionTimestamp"].is_null()) {
         return None;
     }
@@ -59,23 +59,23 @@ pub fn not_recreated(
     let reported = reports.find(|report| key_of(&report.identifier).is_same(key));
     let statuses = [
         live.and_then(|live| reflect(live).ok().flatten()),
-        known.and_then(|known| known.status.clone()),
+        cached.and_then(|cached| cached.status.clone()),
         reported.and_then(|report| report.status.clone()),
     ];
-    if let Some(fate) = statuses.iter().flatten().find_map(finished) {
-        return Some(fate);
+    if let Some(outcome) = statuses.iter().flatten().find_map(finished) {
+        return Some(outcome);
     }
-    let was_placed = known.is_some() || reported.is_some();
-    let saw_the_end = live.is_some() || known.is_some_and(|known| known.deletion_observed);
+    let was_applied = cached.is_some() || reported.is_some();
+    let deletion_seen = live.is_some() || cached.is_some_and(|cached| cached.deletion_observed);
     let mut last = statuses.into_iter().flatten().next();
-    if !was_placed || saw_the_end || last.as_ref().is_some_and(is_suspended) {
+    if !was_applied || deletion_seen || last.as_ref().is_some_and(is_suspended) {
         return None;
     }
     if let Some(status) = last.as_mut().and_then(Value::as_object_mut) {
         status.remove("active");
     }
-    Some(Fate::Rejected {
-        why: VANISHED.to_owned(),
+    Some(ApplyOutcome::Rejected {
+        why: VANISHED_MESSAGE.to_owned(),
         status: last,
     })
 }

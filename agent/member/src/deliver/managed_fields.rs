@@ -46,7 +46,7 @@ pub fn inherit(live: &Value, manifest: &Value, takeover: bool) -> Option<Vec<Val
         let is_system = SYSTEM_MANAGERS.iter().any(|name| entry["manager"] == *name);
         takeover && is_main_resource(entry) && !is_system
     };
-    let overlaps = |entry: &Value| names_a_field(&entry["fieldsV1"], manifest);
+    let overlaps = |entry: &Value| overlaps_fields(&entry["fieldsV1"], manifest);
     let candidates = || entries(live).iter().filter(|entry| is_candidate(entry));
     let first = candidates().min_by_key(|entry| entry["time"].as_str());
     let first = first.filter(|_| !candidates().any(overlaps));
@@ -76,7 +76,7 @@ pub fn inherit(live: &Value, manifest: &Value, takeover: bool) -> Option<Vec<Val
         if let Some(metadata) = fields.get_mut("f:metadata").and_then(Value::as_object_mut) {
             metadata.retain(|name, _| !NOT_INHERITED.contains(&name.as_str()));
         }
-        unite(&mut own["fieldsV1"], &fields);
+        union_fields(&mut own["fieldsV1"], &fields);
     }
     rewritten.push(own);
     Some(rewritten)
@@ -107,11 +107,11 @@ pub fn disown_others(applied: &Value, overwrite: bool) -> Option<Vec<Value>> {
 }
 
 /// Returns whether `value` has one of the leaves of a field set.
-fn names_a_field(fields: &Value, value: &Value) -> bool {
+fn overlaps_fields(fields: &Value, value: &Value) -> bool {
     let mut children = fields.as_object().into_iter().flatten();
     children.any(|(step, below)| {
         let is_leaf = below.as_object().is_some_and(Map::is_empty);
-        child(value, step).is_some_and(|child| is_leaf || names_a_field(below, child))
+        child(value, step).is_some_and(|child| is_leaf || overlaps_fields(below, child))
     })
 }
 
@@ -121,23 +121,23 @@ fn child<'a>(value: &'a Value, step: &str) -> Option<&'a Value> {
     if form == "f" {
         return value.get(text);
     }
-    let wanted: Value = serde_json::from_str(text).ok()?;
-    let matches = |item: &&Value| match (form, wanted.as_object()) {
+    let expected: Value = serde_json::from_str(text).ok()?;
+    let matches = |item: &&Value| match (form, expected.as_object()) {
         // A key that the manifest omits has its default, as the protocol of a port does.
         ("k", Some(keys)) => keys
             .iter()
             .all(|(name, key)| item.get(name).is_none_or(|found| found == key)),
-        _ => **item == wanted,
+        _ => **item == expected,
     };
     value.as_array()?.iter().find(matches)
 }
 
-fn unite(fields: &mut Value, more: &Value) {
+fn union_fields(fields: &mut Value, more: &Value) {
     let (Some(fields), Some(more)) = (fields.as_object_mut(), more.as_object()) else {
         return;
     };
     for (step, below) in more {
-        unite(fields.entry(step).or_insert_with(|| json!({})), below);
+        union_fields(fields.entry(step).or_insert_with(|| json!({})), below);
     }
 }
 

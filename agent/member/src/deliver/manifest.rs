@@ -78,7 +78,7 @@ impl std::fmt::Display for ObjectKey {
 }
 
 /// The metadata fields that the API server sets. They are never applied.
-const SERVERS_OWN: [&str; 8] = [
+const SERVER_SET_FIELDS: [&str; 8] = [
     "creationTimestamp",
     "deletionTimestamp",
     "deletionGracePeriodSeconds",
@@ -99,13 +99,13 @@ fn child<'a>(object: &'a mut Value, name: &str) -> Option<&'a mut Map<String, Va
 }
 
 /// Returns the manifest to apply: without status and server-set fields, and with the tracking metadata of its Work.
-pub fn stamped(manifest: &Value, work: &Work) -> Value {
+pub fn with_tracking_metadata(manifest: &Value, work: &Work) -> Value {
     let mut object = manifest.clone();
     if let Some(fields) = object.as_object_mut() {
         fields.remove("status");
     }
     if let Some(metadata) = child(&mut object, "metadata") {
-        for field in SERVERS_OWN {
+        for field in SERVER_SET_FIELDS {
             metadata.remove(field);
         }
         let mut metadata = Value::Object(std::mem::take(metadata));
@@ -135,14 +135,14 @@ pub fn stamped(manifest: &Value, work: &Work) -> Value {
 }
 
 /// The labels that only record where an object comes from.
-pub const MARK_LABELS: [&str; 4] = [
+pub const TRACKING_LABELS: [&str; 4] = [
     MANAGED_LABEL,
     BINDING_ID_LABEL,
     CLUSTER_BINDING_ID_LABEL,
     WORK_ID_LABEL,
 ];
 /// The annotations that only record where an object comes from.
-pub const MARK_ANNOTATIONS: [&str; 11] = [
+pub const TRACKING_ANNOTATIONS: [&str; 11] = [
     WORK_NAMESPACE_ANNOTATION,
     WORK_NAME_ANNOTATION,
     PLACED_BY_ANNOTATION,
@@ -157,12 +157,14 @@ pub const MARK_ANNOTATIONS: [&str; 11] = [
 ];
 
 /// Removes the tracking labels and annotations, for a pre-existing object that outlives its Work.
-pub fn unmarked(mut object: Value) -> Value {
-    let marks: [(&str, &[&str]); 2] =
-        [("labels", &MARK_LABELS), ("annotations", &MARK_ANNOTATIONS)];
-    for (field, marks) in marks {
+pub fn without_tracking_metadata(mut object: Value) -> Value {
+    let tracking_keys: [(&str, &[&str]); 2] = [
+        ("labels", &TRACKING_LABELS),
+        ("annotations", &TRACKING_ANNOTATIONS),
+    ];
+    for (field, tracking_keys) in tracking_keys {
         if let Some(map) = object["metadata"][field].as_object_mut() {
-            map.retain(|name, _| !marks.contains(&name.as_str()));
+            map.retain(|name, _| !tracking_keys.contains(&name.as_str()));
         }
     }
     object
@@ -195,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_say_where_it_comes_from_and_the_servers_fields_go() {
+    fn tracking_metadata_is_added_and_server_fields_are_removed() {
         let manifest = json!({
             "apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": "a", "namespace": "n", "uid": "u", "resourceVersion": "4",
@@ -203,7 +205,7 @@ mod tests {
             "data": {"k": "v"},
             "status": {"phase": "x"},
         });
-        let object = stamped(&manifest, &work());
+        let object = with_tracking_metadata(&manifest, &work());
         assert_eq!(
             object,
             json!({
@@ -220,19 +222,19 @@ mod tests {
                 "data": {"k": "v"},
             })
         );
-        let bare = unmarked(object);
+        let bare = without_tracking_metadata(object);
         assert_eq!(bare["metadata"]["labels"], json!({"app": "x"}));
         assert_eq!(bare["metadata"]["annotations"], json!({}));
     }
 
     #[test]
-    fn ill_formed_metadata_does_not_stop_it() {
+    fn malformed_metadata_is_replaced() {
         for metadata in [
             json!(null),
             json!("x"),
             json!({"labels": null, "annotations": 3}),
         ] {
-            let object = stamped(&json!({"metadata": metadata}), &work());
+            let object = with_tracking_metadata(&json!({"metadata": metadata}), &work());
             assert_eq!(object["metadata"]["labels"]["karmada.io/managed"], "true");
         }
     }

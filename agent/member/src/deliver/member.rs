@@ -3,25 +3,25 @@
 use evenkeel_shared::well_known::{AGENT_MANAGER, MANAGED_LABEL, RELEASED_FROM_ANNOTATION};
 use serde_json::{Map, Value, json};
 
-use super::manifest::{MARK_ANNOTATIONS, MARK_LABELS, ObjectKey};
+use super::manifest::{ObjectKey, TRACKING_ANNOTATIONS, TRACKING_LABELS};
 use crate::{
-    client::{Caller, Failure},
-    status::apis::{Catalogue, Resource},
-    watcher::{Target, escape},
+    client::{ApiClient, RequestError},
+    status::apis::{DiscoveredApis, Resource},
+    watcher::{WatchTarget, escape},
 };
 
 /// The mapping from a kind to the resource under which the member serves it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Served {
+pub struct RestMapping {
     pub api_version: String,
     pub kind: String,
     pub plural: String,
     pub namespaced: bool,
 }
 
-impl Served {
+impl RestMapping {
     /// Returns the mapping for the key's apiVersion and kind, or `None` if the member does not serve them.
-    pub fn find(catalogue: &Catalogue, key: &ObjectKey) -> Option<Self> {
+    pub fn find(catalogue: &DiscoveredApis, key: &ObjectKey) -> Option<Self> {
         let Resource {
             name, namespaced, ..
         } = catalogue.find(&key.api_version, &key.kind)?;
@@ -38,9 +38,12 @@ impl Served {
     ///
     /// # Errors
     /// Fails if API discovery is incomplete for the group.
-    pub fn locate(catalogue: &Catalogue, key: &ObjectKey) -> Result<Option<Self>, Failure> {
-        if let Some(served) = Self::find(catalogue, key) {
-            return Ok(Some(served));
+    pub fn locate(
+        catalogue: &DiscoveredApis,
+        key: &ObjectKey,
+    ) -> Result<Option<Self>, RequestError> {
+        if let Some(mapping) = Self::find(catalogue, key) {
+            return Ok(Some(mapping));
         }
         let group = key.group_version().0;
         match catalogue.find_any(group, &key.kind) {
@@ -51,7 +54,7 @@ impl Served {
                 namespaced: resource.namespaced,
             })),
             None if catalogue.is_read(group) => Ok(None),
-            None => Err(Failure::Unread(group.to_owned())),
+            None => Err(RequestError::Unread(group.to_owned())),
         }
     }
 
@@ -64,7 +67,7 @@ impl Served {
     }
 
     /// Returns the key with its effective namespace: empty if cluster-scoped, and `default` if a namespaced key has none.
-    pub fn placed(&self, key: &ObjectKey) -> ObjectKey {
+    pub fn normalize_key(&self, key: &ObjectKey) -> ObjectKey {
         let namespace = match (self.namespaced, key.namespace.as_str()) {
             (false, _) => "",
             (true, "") => "default",
@@ -90,8 +93,8 @@ impl Served {
     }
 
     /// Returns the watch target for all managed objects of this kind, in all namespaces.
-    pub fn target(&self) -> Target {
-        Target {
+    pub fn target(&self) -> WatchTarget {
+        WatchTarget {
             path: format!("{}/{}", self.root(), self.plural),
             selector: format!("labelSelector={}", escape(&format!("{MANAGED_LABEL}=true"))),
         }
@@ -100,20 +103,20 @@ impl Served {
 
 /// Returns the key with its effective namespace, even if the key's version is not served, because a kind has the same scope
 /// in all versions.
-pub fn scoped(catalogue: &Catalogue, key: ObjectKey) -> ObjectKey {
-    match Served::locate(catalogue, &key) {
-        Ok(Some(served)) => served.placed(&key),
+pub fn with_effective_namespace(catalogue: &DiscoveredApis, key: ObjectKey) -> ObjectKey {
+    match RestMapping::locate(catalogue, &key) {
+        Ok(Some(mapping)) => mapping.normalize_key(&key),
         Ok(None) | Err(_) => key,
     }
 }
 
 /// Returns the live object, or `None` if it does not exist.
 pub async fn read(
-    member: &Caller,
-    served: &Served,
+    member: &ApiClient,
+    mapping: &RestMapping,
     key: &ObjectKey,
-) -> Result<Option<Value>, Failure> {
-    match member.get(&served.path(key)).await {
+) -> Result<Option<Value>, RequestError> {
+    match member.get(&mapping.path(key)).await {
         Ok(object) => Ok(Some(object)),
         Err(failure) if failure.lacks(&key.name) => Ok(None),
         Err(failure) => Err(failure),
@@ -122,35 +125,39 @@ pub async fn read(
 
 /// Deletes an object with a uid precondition and background propagation.
 pub async fn delete(
-    member: &Caller,
-    served: &Served,
+    member: &ApiClient,
+    mapping: &RestMapping,
     key: &ObjectKey,
     live: &Value,
-) -> Result<(), Failure> {
+) -> Result<(), RequestError> {
     let options = json!({
         "apiVersion": "v1",
         "kind": "DeleteOptions",
         "propagationPolicy": "Background",
         "preconditions": { "uid": live["metadata"]["uid"] },
     });
-    member.delete(&served.path(key), &options).await
+    member.delete(&mapping.path(key), &options).await
 }
 
 /// Creates the namespace that an applied object needs. A policy selects workloads rather than their namespace, so the member may
 /// lack it. The namespace gets no tracking metadata, so it is not deleted with the Work, and neither are other objects in it.
-pub async fn make_namespace(member: &Caller, name: &str) -> Result<(), Failure> {
+pub async fn create_namespace(member: &ApiClient, name: &str) -> Result<(), RequestError> {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name }});
     match member
         .create::<_, Value>("/api/v1/namespaces", &namespace)
         .await
     {
         Err(failure) if failure.is_conflict() => Ok(()),
-        made => made.map(drop),
+        created => created.map(drop),
     }
 }
 
 /// Creates an object without server-side apply.
-pub async fn create(member: &Caller, path: &str, manifest: &Value) -> Result<Value, Failure> {
+pub async fn create(
+    member: &ApiClient,
+    path: &str,
+    manifest: &Value,
+) -> Result<Value, RequestError> {
     let collection = path.rsplit_once('/').map_or(path, |(parent, _)| parent);
     let collection = format!("{collection}?fieldManager={AGENT_MANAGER}");
     member.create(&collection, manifest).await
@@ -158,11 +165,11 @@ pub async fn create(member: &Caller, path: &str, manifest: &Value) -> Result<Val
 
 /// Replaces the managedFields of an object, if `entries` are given, and returns the resulting object.
 pub async fn set_managed_fields(
-    member: &Caller,
+    member: &ApiClient,
     path: &str,
     live: Value,
     entries: Option<Vec<Value>>,
-) -> Result<Value, Failure> {
+) -> Result<Value, RequestError> {
     let Some(entries) = entries else {
         return Ok(live);
     };
@@ -173,19 +180,19 @@ pub async fn set_managed_fields(
 
 /// Orphans an object by removing its tracking metadata. If the uid of its `template` is given, a later Work may adopt it again.
 pub async fn release(
-    member: &Caller,
-    served: &Served,
+    member: &ApiClient,
+    mapping: &RestMapping,
     key: &ObjectKey,
     template: Option<&str>,
-) -> Result<(), Failure> {
+) -> Result<(), RequestError> {
     let none = |names: &[&str]| -> Map<String, Value> {
         let names = names.iter().map(|name| (*name).to_owned());
         names.map(|name| (name, Value::Null)).collect()
     };
-    let mut annotations = none(&MARK_ANNOTATIONS);
+    let mut annotations = none(&TRACKING_ANNOTATIONS);
     annotations.insert(RELEASED_FROM_ANNOTATION.to_owned(), json!(template));
-    let patch = json!({"metadata": {"labels": none(&MARK_LABELS), "annotations": annotations}});
-    match member.merge::<_, Value>(&served.path(key), &patch).await {
+    let patch = json!({"metadata": {"labels": none(&TRACKING_LABELS), "annotations": annotations}});
+    match member.merge::<_, Value>(&mapping.path(key), &patch).await {
         Err(failure) if failure.is_not_found() => Ok(()),
         released => released.map(drop),
     }
@@ -197,7 +204,7 @@ mod tests {
 
     #[test]
     fn paths() {
-        let served = |api_version: &str, plural: &str, namespaced| Served {
+        let mapping = |api_version: &str, plural: &str, namespaced| RestMapping {
             api_version: api_version.to_owned(),
             kind: "K".to_owned(),
             plural: plural.to_owned(),
@@ -209,31 +216,31 @@ mod tests {
             namespace: namespace.to_owned(),
             name: name.to_owned(),
         };
-        for (served, key, path) in [
+        for (mapping, key, path) in [
             (
-                served("v1", "configmaps", true),
+                mapping("v1", "configmaps", true),
                 key("", "a"),
                 "/api/v1/namespaces/default/configmaps/a",
             ),
             (
-                served("apps/v1", "deployments", true),
+                mapping("apps/v1", "deployments", true),
                 key("n", "a"),
                 "/apis/apps/v1/namespaces/n/deployments/a",
             ),
             (
-                served("v1", "namespaces", false),
+                mapping("v1", "namespaces", false),
                 key("", "a"),
                 "/api/v1/namespaces/a",
             ),
             (
-                served("rbac.authorization.k8s.io/v1", "clusterroles", false),
+                mapping("rbac.authorization.k8s.io/v1", "clusterroles", false),
                 key("n", "system:a"),
                 "/apis/rbac.authorization.k8s.io/v1/clusterroles/system%3Aa",
             ),
         ] {
-            assert_eq!(served.path(&served.placed(&key)), path);
+            assert_eq!(mapping.path(&mapping.normalize_key(&key)), path);
         }
-        let target = served("apps/v1", "deployments", true).target();
+        let target = mapping("apps/v1", "deployments", true).target();
         assert_eq!(target.path, "/apis/apps/v1/deployments");
         assert_eq!(target.selector, "labelSelector=karmada.io%2Fmanaged%3Dtrue");
     }

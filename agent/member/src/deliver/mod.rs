@@ -39,4 +39,6 @@ mod tombstone;
 #[cfg(test)]
 mod vectors;
 
-pub use engine::{Engine, works_of};
+pub use engine::{WorkController, works_path};
+
+pub use crate::compat::deliver::*;

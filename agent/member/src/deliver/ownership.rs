@@ -8,20 +8,20 @@ use serde_json::Value;
 
 /// The ownership of a live object, which determines how a manifest is applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Claim {
+pub enum Ownership {
     /// The object does not exist.
-    Create,
+    Absent,
     /// The object is managed by Evenkeel, or was released from the same template. Changes to the manifest's fields are reverted.
-    Ours,
+    Managed,
     /// The object is unmanaged, and the policy's conflictResolution is Overwrite.
-    TakeOver,
+    Adopt,
     /// The object is an unmanaged Namespace. The manifest's fields are applied without force, and the Namespace outlives the
     /// Work.
-    Share,
+    Shared,
     /// The object is being deleted, and is recreated when the deletion completes.
-    Going,
+    Terminating,
     /// The object is unmanaged, and is not modified.
-    Refused,
+    Unmanaged,
 }
 
 fn is_managed(object: &Value) -> bool {
@@ -38,7 +38,7 @@ fn was_released(live: &Value, desired: &Value) -> bool {
 }
 
 /// Returns the name of the Work in `namespace` that owns an object.
-pub fn placed_by<'a>(live: &'a Value, namespace: &str) -> Option<&'a str> {
+pub fn owning_work<'a>(live: &'a Value, namespace: &str) -> Option<&'a str> {
     let annotations = &live["metadata"]["annotations"];
     let is_from_here = is_managed(live) && annotations[WORK_NAMESPACE_ANNOTATION] == namespace;
     annotations[WORK_NAME_ANNOTATION]
@@ -47,28 +47,28 @@ pub fn placed_by<'a>(live: &'a Value, namespace: &str) -> Option<&'a str> {
 }
 
 /// Determines how `desired` may be applied to the `live` object.
-pub fn claim(live: Option<&Value>, desired: &Value) -> Claim {
+pub fn classify_ownership(live: Option<&Value>, desired: &Value) -> Ownership {
     let Some(live) = live else {
-        return Claim::Create;
+        return Ownership::Absent;
     };
     if !live["metadata"]["deletionTimestamp"].is_null() {
-        Claim::Going
+        Ownership::Terminating
     } else if is_managed(live) || was_released(live, desired) {
-        Claim::Ours
+        Ownership::Managed
     } else if desired["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION]
         == CONFLICT_OVERWRITE
     {
-        Claim::TakeOver
+        Ownership::Adopt
     } else if desired["kind"] == "Namespace" && desired["apiVersion"] == "v1" {
-        Claim::Share
+        Ownership::Shared
     } else {
-        Claim::Refused
+        Ownership::Unmanaged
     }
 }
 
 /// Returns whether the named Work owns the object, so that the object is removed with it.
 pub fn belongs_to(live: &Value, namespace: &str, name: &str) -> bool {
-    placed_by(live, namespace) == Some(name)
+    owning_work(live, namespace) == Some(name)
 }
 
 #[cfg(test)]
@@ -78,10 +78,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn claims() {
+    fn ownership_of_live_objects() {
         let managed = json!({"metadata": {"labels": {"karmada.io/managed": "true"}}});
         let foreign = json!({"metadata": {"labels": {"app": "x"}}});
-        let going = json!({"metadata": {"labels": {"karmada.io/managed": "true"}, "deletionTimestamp": "t"}});
+        let terminating = json!({"metadata": {"labels": {"karmada.io/managed": "true"}, "deletionTimestamp": "t"}});
         let plain = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {}});
         let overwrite = json!({"kind": "Deployment", "metadata": {"annotations":
             {"work.karmada.io/conflict-resolution": "overwrite"}}});
@@ -90,31 +90,41 @@ mod tests {
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {}});
         let other = json!({"apiVersion": "x.io/v1", "kind": "Namespace", "metadata": {}});
         for (name, live, desired, expected) in [
-            ("absent", None, &plain, Claim::Create),
-            ("managed", Some(&managed), &plain, Claim::Ours),
-            ("unmanaged", Some(&foreign), &plain, Claim::Refused),
-            ("unmanaged, abort", Some(&foreign), &abort, Claim::Refused),
+            ("absent", None, &plain, Ownership::Absent),
+            ("managed", Some(&managed), &plain, Ownership::Managed),
+            ("unmanaged", Some(&foreign), &plain, Ownership::Unmanaged),
+            (
+                "unmanaged, abort",
+                Some(&foreign),
+                &abort,
+                Ownership::Unmanaged,
+            ),
             (
                 "unmanaged, overwrite",
                 Some(&foreign),
                 &overwrite,
-                Claim::TakeOver,
+                Ownership::Adopt,
             ),
-            ("a namespace", Some(&foreign), &namespace, Claim::Share),
+            ("a namespace", Some(&foreign), &namespace, Ownership::Shared),
             (
                 "kind Namespace in another group",
                 Some(&foreign),
                 &other,
-                Claim::Refused,
+                Ownership::Unmanaged,
             ),
-            ("terminating", Some(&going), &plain, Claim::Going),
+            (
+                "terminating",
+                Some(&terminating),
+                &plain,
+                Ownership::Terminating,
+            ),
         ] {
-            assert_eq!(claim(live, desired), expected, "{name}");
+            assert_eq!(classify_ownership(live, desired), expected, "{name}");
         }
     }
 
     #[test]
-    fn only_what_a_work_placed_goes_with_it() {
+    fn an_object_belongs_only_to_the_work_that_applied_it() {
         let object = |managed: &str, namespace: &str, name: &str| {
             json!({"metadata": {
                 "labels": {"karmada.io/managed": managed},

@@ -17,26 +17,26 @@ pub fn projection(manifest: &Value, live: &Value) -> u64 {
 
 fn visit(manifest: &Value, live: &Value, hasher: &mut DefaultHasher) {
     match (manifest, live) {
-        (Value::Object(wanted), Value::Object(found)) => {
+        (Value::Object(desired), Value::Object(actual)) => {
             1_u8.hash(hasher);
-            for (name, wanted) in wanted {
+            for (name, desired) in desired {
                 name.hash(hasher);
-                visit(wanted, found.get(name).unwrap_or(&Value::Null), hasher);
+                visit(desired, actual.get(name).unwrap_or(&Value::Null), hasher);
             }
         }
-        (Value::Array(wanted), Value::Array(found)) => {
+        (Value::Array(desired), Value::Array(actual)) => {
             2_u8.hash(hasher);
-            found.len().hash(hasher);
-            for (index, found) in found.iter().enumerate() {
-                match wanted.get(index) {
-                    Some(wanted) => visit(wanted, found, hasher),
-                    None => found.to_string().hash(hasher),
+            actual.len().hash(hasher);
+            for (index, actual) in actual.iter().enumerate() {
+                match desired.get(index) {
+                    Some(desired) => visit(desired, actual, hasher),
+                    None => actual.to_string().hash(hasher),
                 }
             }
         }
-        (_, found) => {
+        (_, actual) => {
             3_u8.hash(hasher);
-            found.to_string().hash(hasher);
+            actual.to_string().hash(hasher);
         }
     }
 }
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_the_manifest_names_counts() {
+    fn only_fields_of_the_manifest_are_hashed() {
         let manifest = json!({
             "metadata": {"name": "a", "labels": {"x": "1"}},
             "spec": {"replicas": 2, "containers": [{"name": "c", "image": "i"}]},
@@ -90,7 +90,7 @@ mod tests {
     proptest! {
         /// A change to a field of the manifest always changes the hash, and a change to another field never does.
         #[test]
-        fn changes_are_seen_where_they_matter(ours in 0_i32..5, theirs in 0_i32..5, other in 0_i32..5) {
+        fn only_changes_to_manifest_fields_are_drift(ours in 0_i32..5, theirs in 0_i32..5, other in 0_i32..5) {
             let manifest = json!({"spec": {"a": 1}});
             let live = |a, b| json!({"spec": {"a": a, "b": b}});
             let before = projection(&manifest, &live(ours, 0));

@@ -11,27 +11,27 @@ use serde_json::{Value, json};
 use super::{
     diagnosis,
     health::health,
-    manifest::{ObjectKey, digest, stamped},
-    member::{Served, scoped},
+    manifest::{ObjectKey, digest, with_tracking_metadata},
+    member::{RestMapping, with_effective_namespace},
     projection::projection,
     reflect::reflect,
-    retention::{was_autoscaled, watched},
+    retention::{drift_checked_fields, was_autoscaled},
     status,
-    status::{Fate, Pods},
+    status::{ApplyOutcome, PodDiagnosis},
 };
 use crate::{
-    client::{Caller, Failure},
+    client::{ApiClient, RequestError},
     clock,
-    status::apis::Catalogue,
+    status::apis::DiscoveredApis,
     watcher::escape,
 };
 
 /// The cached state of an object that the agent applied.
 #[derive(Clone, Debug)]
-pub struct Placed {
-    pub served: Served,
+pub struct AppliedObject {
+    pub mapping: RestMapping,
     /// The hash of the applied manifest.
-    pub desired: u64,
+    pub manifest_hash: u64,
     /// The hash of the manifest's fields in the live object. `None` means that the object has drifted or was deleted.
     pub projection: Option<u64>,
     /// The resourceVersion of the live object that this state was read from.
@@ -46,9 +46,9 @@ pub struct Placed {
     pub deletion_observed: bool,
 }
 
-impl Placed {
+impl AppliedObject {
     /// Builds the cached state from a live object.
-    pub fn seen(served: Served, desired: &Value, live: &Value) -> Self {
+    pub fn from_live(served: RestMapping, desired: &Value, live: &Value) -> Self {
         let (status, health) = match reflect(live) {
             Ok(status) => (status, health(live)),
             Err(error) => {
@@ -57,9 +57,9 @@ impl Placed {
             }
         };
         Self {
-            served,
-            desired: digest(desired),
-            projection: Some(projection(&watched(desired, live), live)),
+            mapping: served,
+            manifest_hash: digest(desired),
+            projection: Some(projection(&drift_checked_fields(desired, live), live)),
             version: version(live),
             status,
             health,
@@ -77,53 +77,54 @@ pub fn version(object: &Value) -> u64 {
 }
 
 /// The applied objects of one Work.
-pub type Objects = HashMap<ObjectKey, Placed>;
+pub type AppliedObjects = HashMap<ObjectKey, AppliedObject>;
 
 /// The result of one reconcile of a Work.
 #[derive(Debug)]
-pub struct Pass {
+pub struct ReconcileOutcome {
     /// The objects that are applied after the reconcile.
-    pub objects: Objects,
+    pub objects: AppliedObjects,
     /// The updated Work, if its status was written.
     pub work: Option<Work>,
     /// The error for which the Work must be requeued.
-    pub unfinished: Option<String>,
+    pub error: Option<String>,
     /// Whether a kind was missing from API discovery, which should therefore be refreshed.
-    pub catalogue_missed: bool,
+    pub needs_discovery: bool,
     /// Whether a Namespace or a CRD was applied for the first time, which may unblock other Works.
-    pub opened: bool,
+    pub unblocks_others: bool,
     /// Whether the Work's deletion is complete.
-    pub retired: bool,
+    pub finalized: bool,
     /// Whether a removal is deferred until the list of Works is complete.
-    pub held: bool,
+    pub removal_deferred: bool,
     /// Whether the pods of a workload may not be running.
-    pub suspect: bool,
+    pub needs_diagnosis: bool,
     /// The kinds and uids of the objects that were deleted.
-    pub deleted: Vec<(Served, String)>,
+    pub deleted: Vec<(RestMapping, String)>,
 }
 
-impl Pass {
-    pub(super) fn new(objects: Objects) -> Self {
+impl ReconcileOutcome {
+    pub(super) fn new(objects: AppliedObjects) -> Self {
         Self {
             objects,
             work: None,
-            unfinished: None,
-            catalogue_missed: false,
-            opened: false,
-            retired: false,
-            held: false,
-            suspect: false,
+            error: None,
+            needs_discovery: false,
+            unblocks_others: false,
+            finalized: false,
+            removal_deferred: false,
+            needs_diagnosis: false,
             deleted: Vec::new(),
         }
     }
 
     pub(super) fn fail(&mut self, why: impl Into<String>) {
-        self.unfinished = Some(why.into());
+        self.error = Some(why.into());
     }
 
     /// Records a failed removal. A 404 or incomplete discovery suggests that the kind has moved to another version.
-    pub(super) fn kept(&mut self, failure: &Failure, why: String) {
-        self.catalogue_missed |= failure.is_not_found() || matches!(failure, Failure::Unread(_));
+    pub(super) fn fail_removal(&mut self, failure: &RequestError, why: String) {
+        self.needs_discovery |=
+            failure.is_not_found() || matches!(failure, RequestError::Unread(_));
         self.fail(why);
     }
 }
@@ -131,9 +132,9 @@ impl Pass {
 /// The clients and the API discovery data that one reconcile uses.
 #[derive(Clone)]
 pub struct Reconciler {
-    pub control: Caller,
-    pub member: Caller,
-    pub catalogue: Arc<Catalogue>,
+    pub control: ApiClient,
+    pub member: ApiClient,
+    pub catalogue: Arc<DiscoveredApis>,
     /// Whether the list of Works is complete. No object is removed until it is.
     pub may_remove: bool,
     /// Whether to query the member for the reason why pods are not running.
@@ -149,73 +150,76 @@ fn work_path(namespace: &str, name: &str) -> String {
 
 impl Reconciler {
     /// Reconciles the Work once. `cached` holds the objects that earlier reconciles applied.
-    pub async fn run(&self, work: Arc<Work>, known: Objects) -> Pass {
+    pub async fn run(&self, work: Arc<Work>, cached: AppliedObjects) -> ReconcileOutcome {
         if work.metadata.deletion_timestamp.is_some() {
-            return self.retire(&work, known).await;
+            return self.finalize(&work, cached).await;
         }
         if work.spec.suspend_dispatching {
             let unchanged = work.spec.workload.manifests.iter().all(|manifest| {
-                let desired = digest(&stamped(manifest, &work));
-                known.values().any(|placed| placed.desired == desired)
+                let desired = digest(&with_tracking_metadata(manifest, &work));
+                cached
+                    .values()
+                    .any(|applied| applied.manifest_hash == desired)
             });
-            let mut pass = Pass::new(known);
+            let mut reconciled = ReconcileOutcome::new(cached);
             let status = status::suspended(&work, unchanged, clock::now());
-            self.write_status(&work, &status, &mut pass).await;
-            return pass;
+            self.write_status(&work, &status, &mut reconciled).await;
+            return reconciled;
         }
         if work.spec.workload.manifests.is_empty() {
             // An empty manifest list removes nothing. The objects stay until the Work is deleted.
-            let mut pass = Pass::new(known);
+            let mut reconciled = ReconcileOutcome::new(cached);
             let status = status::empty(&work, clock::now());
-            self.write_status(&work, &status, &mut pass).await;
-            return pass;
+            self.write_status(&work, &status, &mut reconciled).await;
+            return reconciled;
         }
-        let mut pass = Pass::new(known);
-        let work = match self.with_finalizer(&work).await {
+        let mut reconciled = ReconcileOutcome::new(cached);
+        let work = match self.ensure_finalizer(&work).await {
             Ok(Some(newer)) => Arc::new(newer),
             Ok(None) => work,
             Err(failure) => {
-                pass.fail(format!("failed to add finalizer to Work: {failure}"));
-                return pass;
+                reconciled.fail(format!("failed to add finalizer to Work: {failure}"));
+                return reconciled;
             }
         };
-        let results = self.place(&work, &mut pass).await;
-        self.prune(&work, &results, &mut pass).await;
+        let results = self.apply_all(&work, &mut reconciled).await;
+        self.prune(&work, &results, &mut reconciled).await;
         for result in &results {
-            if let Fate::Failed(why) | Fate::Unasked(why) | Fate::Rejected { why, .. } =
-                &result.fate
+            if let ApplyOutcome::Failed(why)
+            | ApplyOutcome::Unavailable(why)
+            | ApplyOutcome::Rejected { why, .. } = &result.outcome
             {
-                pass.fail(why.as_str());
+                reconciled.fail(why.as_str());
             }
         }
-        let pods = self.check_pods(&mut pass).await;
-        let status = status::delivered(&work, &results, &pods, clock::now());
-        self.write_status(&work, &status, &mut pass).await;
-        pass
+        let pods = self.check_pods(&mut reconciled).await;
+        let status = status::after_apply(&work, &results, &pods, clock::now());
+        self.write_status(&work, &status, &mut reconciled).await;
+        reconciled
     }
 
     /// Finds the first workload for which the member reports why its pods are not running.
-    async fn check_pods(&self, pass: &mut Pass) -> Pods {
-        let suspects = pass.objects.iter();
+    async fn check_pods(&self, reconciled: &mut ReconcileOutcome) -> PodDiagnosis {
+        let suspects = reconciled.objects.iter();
         let mut suspects: Vec<_> = suspects
-            .filter(|(key, placed)| diagnosis::is_suspect(key, placed))
+            .filter(|(key, applied)| diagnosis::needs_diagnosis(key, applied))
             .collect();
         suspects.sort_by_key(|(key, _)| *key);
-        pass.suspect = !suspects.is_empty();
-        if pass.suspect && !self.diagnose {
-            return Pods::NotAsked;
+        reconciled.needs_diagnosis = !suspects.is_empty();
+        if reconciled.needs_diagnosis && !self.diagnose {
+            return PodDiagnosis::Skipped;
         }
-        for (key, placed) in suspects {
-            match diagnosis::diagnose(&self.member, key, placed).await {
-                Ok(Some(cause)) => return Pods::Stalled(key.clone(), cause),
-                Err(failure) if failure.is_passing() => return Pods::NotAsked,
+        for (key, applied) in suspects {
+            match diagnosis::diagnose(&self.member, key, applied).await {
+                Ok(Some(cause)) => return PodDiagnosis::Stalled(key.clone(), cause),
+                Err(failure) if failure.is_passing() => return PodDiagnosis::Skipped,
                 Err(failure) => {
                     tracing::debug!(object = %key, error = %failure, "failed to diagnose pods");
                 }
                 Ok(None) => {}
             }
         }
-        Pods::NoCause
+        PodDiagnosis::NoCause
     }
 
     /// Reads another Work of the same cluster from the control plane.
@@ -223,12 +227,12 @@ impl Reconciler {
         &self,
         namespace: &str,
         name: &str,
-    ) -> Result<Option<Work>, Failure> {
+    ) -> Result<Option<Work>, RequestError> {
         self.control.find(&work_path(namespace, name)).await
     }
 
     /// Adds the agent's finalizer if it is missing, and returns the updated Work. It precedes any apply, to ensure cleanup.
-    async fn with_finalizer(&self, work: &Work) -> Result<Option<Work>, Failure> {
+    async fn ensure_finalizer(&self, work: &Work) -> Result<Option<Work>, RequestError> {
         let mut finalizers = work.metadata.finalizers.clone().unwrap_or_default();
         if finalizers.iter().any(|name| name == EXECUTION_FINALIZER) {
             return Ok(None);
@@ -241,7 +245,7 @@ impl Reconciler {
         &self,
         work: &Work,
         finalizers: &[String],
-    ) -> Result<Work, Failure> {
+    ) -> Result<Work, RequestError> {
         let patch = json!({"metadata": {
             "resourceVersion": work.metadata.resource_version,
             "finalizers": finalizers,
@@ -251,24 +255,28 @@ impl Reconciler {
     }
 
     /// Applies all manifests, Namespaces and CRDs first.
-    async fn place(&self, work: &Work, pass: &mut Pass) -> Vec<status::Result> {
+    async fn apply_all(
+        &self,
+        work: &Work,
+        reconciled: &mut ReconcileOutcome,
+    ) -> Vec<status::ManifestResult> {
         let manifests = &work.spec.workload.manifests;
         let mut results: Vec<_> = manifests
             .iter()
             .enumerate()
             .map(|(ordinal, manifest)| {
-                let (key, fate) = match ObjectKey::of(manifest) {
+                let (key, outcome) = match ObjectKey::of(manifest) {
                     Ok(key) => (
-                        Some(scoped(&self.catalogue, key)),
-                        Fate::Unasked(String::new()),
+                        Some(with_effective_namespace(&self.catalogue, key)),
+                        ApplyOutcome::Unavailable(String::new()),
                     ),
-                    Err(why) => (None, Fate::Failed(why.to_owned())),
+                    Err(why) => (None, ApplyOutcome::Failed(why.to_owned())),
                 };
-                status::Result {
+                status::ManifestResult {
                     ordinal,
                     key,
                     plural: String::new(),
-                    fate,
+                    outcome,
                 }
             })
             .collect();
@@ -278,61 +286,68 @@ impl Reconciler {
             let Some(key) = results[index].key.clone() else {
                 continue;
             };
-            let Some(served) = Served::find(&self.catalogue, &key) else {
-                pass.catalogue_missed = true;
-                results[index].fate = Fate::Failed(format!(
+            let Some(served) = RestMapping::find(&self.catalogue, &key) else {
+                reconciled.needs_discovery = true;
+                results[index].outcome = ApplyOutcome::Failed(format!(
                     "the member cluster does not serve {} {}",
                     key.api_version, key.kind
                 ));
                 continue;
             };
             results[index].plural.clone_from(&served.plural);
-            let desired = stamped(&manifests[index], work);
-            results[index].fate = self.place_one(work, &key, served, desired, pass).await;
+            let desired = with_tracking_metadata(&manifests[index], work);
+            results[index].outcome = self
+                .apply_if_needed(work, &key, served, desired, reconciled)
+                .await;
         }
         results
     }
 
-    async fn place_one(
+    async fn apply_if_needed(
         &self,
         work: &Work,
         key: &ObjectKey,
-        served: Served,
+        served: RestMapping,
         desired: Value,
-        pass: &mut Pass,
-    ) -> Fate {
-        let current = pass.objects.get(key).is_some_and(|placed| {
-            placed.projection.is_some() && placed.desired == digest(&desired)
+        reconciled: &mut ReconcileOutcome,
+    ) -> ApplyOutcome {
+        let current = reconciled.objects.get(key).is_some_and(|applied| {
+            applied.projection.is_some() && applied.manifest_hash == digest(&desired)
         });
         if !current {
-            match self.apply(work, key, &served, &desired, pass).await {
-                Ok(placed) => {
-                    if key.rank() < 2 && !pass.objects.contains_key(key) {
-                        pass.opened = true;
+            match self.apply(work, key, &served, &desired, reconciled).await {
+                Ok(applied) => {
+                    if key.rank() < 2 && !reconciled.objects.contains_key(key) {
+                        reconciled.unblocks_others = true;
                     }
-                    pass.objects.insert(key.clone(), placed);
+                    reconciled.objects.insert(key.clone(), applied);
                 }
-                Err(fate) => return fate,
+                Err(outcome) => return outcome,
             }
         }
-        match pass.objects.get(key) {
-            Some(placed) => Fate::Placed {
-                status: placed.status.clone(),
-                health: placed.health.clone(),
+        match reconciled.objects.get(key) {
+            Some(applied) => ApplyOutcome::Applied {
+                status: applied.status.clone(),
+                health: applied.health.clone(),
             },
-            None => Fate::Unasked("the object's state is unknown".to_owned()),
+            None => ApplyOutcome::Unavailable("the object's state is unknown".to_owned()),
         }
     }
 
-    pub(super) async fn write_status(&self, work: &Work, status: &WorkStatus, pass: &mut Pass) {
+    pub(super) async fn write_status(
+        &self,
+        work: &Work,
+        status: &WorkStatus,
+        reconciled: &mut ReconcileOutcome,
+    ) {
         let Some(patch) = status::patch(work, status) else {
             return;
         };
         let path = format!("{}/status", work_path(work.namespace(), work.name()));
         match self.control.merge::<_, Work>(&path, &patch).await {
-            Ok(newer) => pass.work = Some(newer),
+            Ok(newer) => reconciled.work = Some(newer),
             Err(failure) if failure.is_not_found() => {}
-            Err(failure) => pass.fail(format!("failed to update Work status: {failure}")),
+            Err(failure) => reconciled.fail(format!("failed to update Work status: {failure}")),
         }
     }
 }

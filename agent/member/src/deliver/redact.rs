@@ -2,13 +2,13 @@
 //! readers may not be allowed to read Secrets.
 
 use super::manifest::ObjectKey;
-use crate::client::Failure;
+use crate::client::RequestError;
 
 /// Replaces the message of an error about a Secret, because the API server and its webhooks may quote the request. The status
 /// code, the reason and the field paths are kept.
-pub fn discreet(key: &ObjectKey, failure: Failure) -> Failure {
+pub fn redact_secret_error(key: &ObjectKey, failure: RequestError) -> RequestError {
     match failure {
-        Failure::Refused(mut status) if key.api_version == "v1" && key.kind == "Secret" => {
+        RequestError::Refused(mut status) if key.api_version == "v1" && key.kind == "Secret" => {
             let causes = status.details.iter().flat_map(|details| &details.causes);
             let fields = causes.map(|cause| cause.field.as_str());
             let fields: Vec<_> = fields.filter(|field| !field.is_empty()).collect();
@@ -20,7 +20,7 @@ pub fn discreet(key: &ObjectKey, failure: Failure) -> Failure {
                 "the member cluster rejected {what}; its message is redacted because it may quote the Secret: \
                  run `kubectl apply --dry-run=server` against the member to see it"
             );
-            Failure::Refused(status)
+            RequestError::Refused(status)
         }
         failure => failure,
     }

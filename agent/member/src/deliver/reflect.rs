@@ -5,7 +5,7 @@ use evenkeel_shared::well_known::TEMPLATE_GENERATION_ANNOTATION;
 use serde_json::{Map, Value, json};
 
 /// The status fields that are reported for one kind.
-struct Shape {
+struct StatusFields {
     api_version: &'static str,
     kind: &'static str,
     /// The fields that are reported unless they are empty or zero.
@@ -18,8 +18,8 @@ struct Shape {
     conditions: &'static [&'static str],
 }
 
-const SHAPES: [Shape; 10] = [
-    Shape {
+const STATUS_FIELDS: [StatusFields; 10] = [
+    StatusFields {
         api_version: "apps/v1",
         kind: "Deployment",
         fields: &[
@@ -34,7 +34,7 @@ const SHAPES: [Shape; 10] = [
         generations: true,
         conditions: &["Available", "Progressing"],
     },
-    Shape {
+    StatusFields {
         api_version: "apps/v1",
         kind: "ReplicaSet",
         fields: &["observedGeneration", "readyReplicas", "availableReplicas"],
@@ -42,7 +42,7 @@ const SHAPES: [Shape; 10] = [
         generations: true,
         conditions: &[],
     },
-    Shape {
+    StatusFields {
         api_version: "apps/v1",
         kind: "StatefulSet",
         fields: &[
@@ -57,7 +57,7 @@ const SHAPES: [Shape; 10] = [
         generations: true,
         conditions: &[],
     },
-    Shape {
+    StatusFields {
         api_version: "apps/v1",
         kind: "DaemonSet",
         fields: &[
@@ -75,7 +75,7 @@ const SHAPES: [Shape; 10] = [
         generations: true,
         conditions: &[],
     },
-    Shape {
+    StatusFields {
         api_version: "batch/v1",
         kind: "Job",
         fields: &[
@@ -90,7 +90,7 @@ const SHAPES: [Shape; 10] = [
         generations: false,
         conditions: &[],
     },
-    Shape {
+    StatusFields {
         api_version: "networking.k8s.io/v1",
         kind: "Ingress",
         fields: &["loadBalancer"],
@@ -98,7 +98,7 @@ const SHAPES: [Shape; 10] = [
         generations: false,
         conditions: &[],
     },
-    Shape {
+    StatusFields {
         api_version: "v1",
         kind: "Service",
         fields: &["loadBalancer"],
@@ -106,7 +106,7 @@ const SHAPES: [Shape; 10] = [
         generations: false,
         conditions: &[],
     },
-    Shape {
+    StatusFields {
         api_version: "policy/v1",
         kind: "PodDisruptionBudget",
         fields: &["disruptedPods"],
@@ -119,7 +119,7 @@ const SHAPES: [Shape; 10] = [
         generations: false,
         conditions: &[],
     },
-    Shape {
+    StatusFields {
         api_version: "autoscaling/v2",
         kind: "HorizontalPodAutoscaler",
         fields: &["currentReplicas"],
@@ -127,7 +127,7 @@ const SHAPES: [Shape; 10] = [
         generations: false,
         conditions: &[],
     },
-    Shape {
+    StatusFields {
         api_version: "v1",
         kind: "PersistentVolume",
         fields: &["phase", "message", "reason"],
@@ -146,7 +146,7 @@ pub enum ReflectError {
     Generation(String),
 }
 
-fn says_something(value: &Value) -> bool {
+fn is_non_empty(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => false,
         Value::Number(number) => number.as_f64() != Some(0.0),
@@ -164,7 +164,7 @@ pub fn reflect(object: &Value) -> Result<Option<Value>, ReflectError> {
         _ => return Err(ReflectError::NotAnObject),
     };
     let kind = (&object["apiVersion"], &object["kind"]);
-    let Some(shape) = SHAPES
+    let Some(shape) = STATUS_FIELDS
         .iter()
         .find(|shape| kind.0 == shape.api_version && kind.1 == shape.kind)
     else {
@@ -173,18 +173,18 @@ pub fn reflect(object: &Value) -> Result<Option<Value>, ReflectError> {
     if shape.kind == "Service" && object["spec"]["type"] != "LoadBalancer" {
         return Ok(None);
     }
-    let mut kept = Map::new();
+    let mut reported = Map::new();
     for field in shape.fields {
-        if let Some(value) = status.get(*field).filter(|value| says_something(value)) {
-            kept.insert((*field).to_owned(), value.clone());
+        if let Some(value) = status.get(*field).filter(|value| is_non_empty(value)) {
+            reported.insert((*field).to_owned(), value.clone());
         }
     }
     for field in shape.numbers {
         let value = status.get(*field).cloned().unwrap_or_else(|| json!(0));
-        kept.insert((*field).to_owned(), value);
+        reported.insert((*field).to_owned(), value);
     }
     let conditions = status.get("conditions").and_then(Value::as_array);
-    let said: Vec<Value> = conditions
+    let reported_conditions: Vec<Value> = conditions
         .into_iter()
         .flatten()
         .filter(|condition| {
@@ -195,21 +195,21 @@ pub fn reflect(object: &Value) -> Result<Option<Value>, ReflectError> {
             json!({"type": condition["type"], "status": condition["status"], "reason": condition["reason"]})
         })
         .collect();
-    if !said.is_empty() {
-        kept.insert("conditions".to_owned(), said.into());
+    if !reported_conditions.is_empty() {
+        reported.insert("conditions".to_owned(), reported_conditions.into());
     }
     if shape.generations {
         let metadata = &object["metadata"];
-        if says_something(&metadata["generation"]) {
-            kept.insert("generation".to_owned(), metadata["generation"].clone());
+        if is_non_empty(&metadata["generation"]) {
+            reported.insert("generation".to_owned(), metadata["generation"].clone());
         }
         // Karmada reports no status without this annotation. Here only the comparison with the template is lost.
         if let Some(text) = metadata["annotations"][TEMPLATE_GENERATION_ANNOTATION].as_str() {
             let generation: i64 = text
                 .parse()
                 .map_err(|_| ReflectError::Generation(text.to_owned()))?;
-            kept.insert("resourceTemplateGeneration".to_owned(), json!(generation));
+            reported.insert("resourceTemplateGeneration".to_owned(), json!(generation));
         }
     }
-    Ok(Some(Value::Object(kept)))
+    Ok(Some(Value::Object(reported)))
 }

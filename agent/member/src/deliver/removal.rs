@@ -11,23 +11,23 @@ use serde_json::Value;
 use super::{
     manifest::ObjectKey,
     member,
-    member::{Served, scoped},
-    ownership::{belongs_to, placed_by},
-    reconcile::{Objects, Pass, Reconciler},
+    member::{RestMapping, with_effective_namespace},
+    ownership::{belongs_to, owning_work},
+    reconcile::{AppliedObjects, ReconcileOutcome, Reconciler},
     status, tombstone,
 };
-use crate::{backoff::Backoff, client::Failure, clock};
+use crate::{backoff::Backoff, client::RequestError, clock};
 
 /// The number of custom resources that are read to decide about their CRD.
-const SAMPLE: usize = 20;
+const CUSTOM_RESOURCE_SAMPLE_SIZE: usize = 20;
 /// The seconds for which the deleted Work of a CRD waits for the deletion of the Works of its custom resources. Then the CRD
 /// is released, because its next Work cannot be created before this one is gone.
-const CRD_WAITS: i64 = 30;
-const VOLUMES: [&str; 2] = ["PersistentVolumeClaim", "PersistentVolume"];
+const CRD_WAIT_SECONDS: i64 = 30;
+const VOLUME_KINDS: [&str; 2] = ["PersistentVolumeClaim", "PersistentVolume"];
 
 /// The reason for which an object is to be removed.
 #[derive(Clone, Copy, Debug)]
-enum Occasion<'a> {
+enum RemovalCause<'a> {
     /// Its Work is being deleted.
     WorkDeleted(&'a Work),
     /// Its Work no longer names it.
@@ -36,13 +36,13 @@ enum Occasion<'a> {
     Restored(&'a str),
 }
 
-impl Occasion<'_> {
+impl RemovalCause<'_> {
     fn is_overdue(self) -> bool {
         let Self::WorkDeleted(work) = self else {
             return false;
         };
         let deleted = work.metadata.deletion_timestamp.as_ref();
-        deleted.is_some_and(|at| clock::now().as_second() - at.0.as_second() > CRD_WAITS)
+        deleted.is_some_and(|at| clock::now().as_second() - at.0.as_second() > CRD_WAIT_SECONDS)
     }
 }
 
@@ -52,9 +52,9 @@ enum Instances {
     /// There are none, or the object is not a CRD.
     None,
     /// All of them belong to Works of this cluster.
-    Placed,
+    Managed,
     /// Some are unmanaged, or they cannot be listed.
-    Foreign,
+    Unmanaged,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,28 +76,28 @@ enum Removal {
 /// 4. The Work has `preserveResourcesOnDeletion`. The control plane sets it as the policy asks, on every Namespace, and on
 ///    every PersistentVolumeClaim and PersistentVolume until its template is deleted.
 /// 5. The object is a CRD with custom resources, which Kubernetes would delete with it.
-fn decide(occasion: Occasion<'_>, live: &Value, instances: Instances) -> Removal {
-    let is_covered = match occasion {
-        Occasion::WorkDeleted(work) | Occasion::ManifestDropped(work) => {
+fn decide(cause: RemovalCause<'_>, live: &Value, instances: Instances) -> Removal {
+    let is_covered = match cause {
+        RemovalCause::WorkDeleted(work) | RemovalCause::ManifestDropped(work) => {
             belongs_to(live, work.namespace(), work.name()) && tombstone::is_newer(work, live)
         }
-        Occasion::Restored(uid) => live["metadata"]["uid"] == uid,
+        RemovalCause::Restored(uid) => live["metadata"]["uid"] == uid,
     };
     if !is_covered || !live["metadata"]["deletionTimestamp"].is_null() {
         return Removal::Skip;
     }
-    match (occasion, instances) {
-        (Occasion::WorkDeleted(work), _) if work.spec.preserve_resources_on_deletion => {
+    match (cause, instances) {
+        (RemovalCause::WorkDeleted(work), _) if work.spec.preserve_resources_on_deletion => {
             Removal::Release
         }
         // An override has renamed the object, which is a move.
-        (Occasion::ManifestDropped(work), _)
+        (RemovalCause::ManifestDropped(work), _)
             if work.spec.preserve_resources_on_deletion && is_never_moved(live) =>
         {
             Removal::Release
         }
-        (_, Instances::Foreign) => Removal::Release,
-        (_, Instances::Placed) => Removal::Wait,
+        (_, Instances::Unmanaged) => Removal::Release,
+        (_, Instances::Managed) => Removal::Wait,
         (_, Instances::None) => Removal::Delete,
     }
 }
@@ -105,7 +105,7 @@ fn decide(occasion: Occasion<'_>, live: &Value, instances: Instances) -> Removal
 /// Returns whether an object has content that a replacement would lack.
 fn is_never_moved(live: &Value) -> bool {
     let kind = live["kind"].as_str().unwrap_or_default();
-    live["apiVersion"] == "v1" && (kind == "Namespace" || VOLUMES.contains(&kind))
+    live["apiVersion"] == "v1" && (kind == "Namespace" || VOLUME_KINDS.contains(&kind))
 }
 
 fn is_crd(key: &ObjectKey) -> bool {
@@ -114,79 +114,89 @@ fn is_crd(key: &ObjectKey) -> bool {
 
 /// Returns whether deleting an object deletes data. A later Work may adopt such an object after its release.
 fn holds_data(key: &ObjectKey) -> bool {
-    is_crd(key) || (key.api_version == "v1" && VOLUMES.contains(&key.kind.as_str()))
+    is_crd(key) || (key.api_version == "v1" && VOLUME_KINDS.contains(&key.kind.as_str()))
 }
 
 impl Reconciler {
     /// Removes the objects that earlier generations of the Work applied and the current one does not name.
-    pub(super) async fn prune(&self, work: &Work, results: &[status::Result], pass: &mut Pass) {
-        let wanted: BTreeSet<&ObjectKey> = results
+    pub(super) async fn prune(
+        &self,
+        work: &Work,
+        results: &[status::ManifestResult],
+        reconciled: &mut ReconcileOutcome,
+    ) {
+        let desired: BTreeSet<&ObjectKey> = results
             .iter()
             .filter_map(|result| result.key.as_ref())
             .collect();
         // A manifest in another API version still names the same object.
-        let is_named = |key: &ObjectKey| wanted.iter().any(|wanted| wanted.is_same(key));
-        pass.objects
-            .retain(|key, _| wanted.contains(key) || !is_named(key));
-        let mut left = self.reported(work);
-        left.extend(pass.objects.keys().cloned());
-        left.retain(|key| !is_named(key));
-        if !left.is_empty() && !self.may_remove {
-            pass.held = true;
+        let is_named = |key: &ObjectKey| desired.iter().any(|desired| desired.is_same(key));
+        reconciled
+            .objects
+            .retain(|key, _| desired.contains(key) || !is_named(key));
+        let mut obsolete = self.reported(work);
+        obsolete.extend(reconciled.objects.keys().cloned());
+        obsolete.retain(|key| !is_named(key));
+        if !obsolete.is_empty() && !self.may_remove {
+            reconciled.removal_deferred = true;
             return;
         }
-        self.remove_all(Occasion::ManifestDropped(work), left, pass)
+        self.remove_all(RemovalCause::ManifestDropped(work), obsolete, reconciled)
             .await;
     }
 
     /// Removes all objects of a Work that is being deleted, and then the agent's finalizer.
-    pub(super) async fn retire(&self, work: &Work, known: Objects) -> Pass {
-        let mut pass = Pass::new(known);
+    pub(super) async fn finalize(&self, work: &Work, cached: AppliedObjects) -> ReconcileOutcome {
+        let mut reconciled = ReconcileOutcome::new(cached);
         let mut finalizers = work.metadata.finalizers.clone().unwrap_or_default();
         if !finalizers.iter().any(|name| name == EXECUTION_FINALIZER) {
-            pass.retired = true;
-            return pass;
+            reconciled.finalized = true;
+            return reconciled;
         }
         if !self.may_remove {
-            pass.held = true;
-            return pass;
+            reconciled.removal_deferred = true;
+            return reconciled;
         }
         let mut keys = self.reported(work);
-        keys.extend(pass.objects.keys().cloned());
+        keys.extend(reconciled.objects.keys().cloned());
         let manifests = work.spec.workload.manifests.iter();
         let named = manifests.filter_map(|manifest| ObjectKey::of(manifest).ok());
-        keys.extend(named.map(|key| scoped(&self.catalogue, key)));
+        keys.extend(named.map(|key| with_effective_namespace(&self.catalogue, key)));
         let released = self
-            .remove_all(Occasion::WorkDeleted(work), keys, &mut pass)
+            .remove_all(RemovalCause::WorkDeleted(work), keys, &mut reconciled)
             .await;
         if released.iter().any(is_crd) && !work.spec.preserve_resources_on_deletion {
             let message = "the member cluster still has custom resources of this kind";
             let status = status::released(work, message, clock::now());
-            self.write_status(work, &status, &mut pass).await;
+            self.write_status(work, &status, &mut reconciled).await;
         }
-        if pass.unfinished.is_some() {
-            return pass;
+        if reconciled.error.is_some() {
+            return reconciled;
         }
         finalizers.retain(|name| name != EXECUTION_FINALIZER);
-        let latest = pass.work.as_ref().unwrap_or(work);
+        let latest = reconciled.work.as_ref().unwrap_or(work);
         match self.set_finalizers(latest, &finalizers).await {
-            Ok(_) => pass.retired = true,
-            Err(failure) if failure.is_not_found() => pass.retired = true,
-            Err(failure) => pass.fail(format!("failed to remove finalizer from Work: {failure}")),
+            Ok(_) => reconciled.finalized = true,
+            Err(failure) if failure.is_not_found() => reconciled.finalized = true,
+            Err(failure) => {
+                reconciled.fail(format!("failed to remove finalizer from Work: {failure}"));
+            }
         }
-        pass
+        reconciled
     }
 
     /// Deletes an object again that a restore of the member brought back.
     pub(super) async fn remove_restored(self, key: ObjectKey, uid: String) {
-        const ATTEMPTS: usize = 10;
+        const MAX_ATTEMPTS: usize = 10;
         let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
-        for _ in 0..ATTEMPTS {
-            let mut pass = Pass::new(Objects::new());
+        for _ in 0..MAX_ATTEMPTS {
+            let mut reconciled = ReconcileOutcome::new(AppliedObjects::new());
             let keys = BTreeSet::from([key.clone()]);
-            self.remove_all(Occasion::Restored(&uid), keys, &mut pass)
+            self.remove_all(RemovalCause::Restored(&uid), keys, &mut reconciled)
                 .await;
-            let Some(error) = pass.unfinished else { return };
+            let Some(error) = reconciled.error else {
+                return;
+            };
             tracing::warn!(object = %key, error, "failed to delete a restored object");
             tokio::time::sleep(backoff.wait()).await;
         }
@@ -196,32 +206,36 @@ impl Reconciler {
     fn reported(&self, work: &Work) -> BTreeSet<ObjectKey> {
         let reports = work.status.iter().flat_map(|all| &all.manifest_statuses);
         reports
-            .map(|report| scoped(&self.catalogue, status::key_of(&report.identifier)))
+            .map(|report| {
+                with_effective_namespace(&self.catalogue, status::key_of(&report.identifier))
+            })
             .collect()
     }
 
     /// Removes objects, Namespaces and CRDs last, and returns those that were released.
     async fn remove_all(
         &self,
-        occasion: Occasion<'_>,
+        cause: RemovalCause<'_>,
         keys: BTreeSet<ObjectKey>,
-        pass: &mut Pass,
+        reconciled: &mut ReconcileOutcome,
     ) -> Vec<ObjectKey> {
         let mut keys: Vec<_> = keys.into_iter().collect();
         keys.sort_by_key(|key| std::cmp::Reverse(key.rank()));
         let mut released = Vec::new();
         for key in keys {
-            match self.remove(occasion, &key, pass).await {
+            match self.remove(cause, &key, reconciled).await {
                 Ok(Removal::Wait) => {
-                    pass.fail(format!(
+                    reconciled.fail(format!(
                         "waiting for the custom resources of {key} to be deleted"
                     ));
                 }
                 Ok(removal) => {
-                    pass.objects.remove(&key);
+                    reconciled.objects.remove(&key);
                     released.extend((removal == Removal::Release).then_some(key));
                 }
-                Err(failure) => pass.kept(&failure, format!("failed to remove {key}: {failure}")),
+                Err(failure) => {
+                    reconciled.fail_removal(&failure, format!("failed to remove {key}: {failure}"));
+                }
             }
         }
         released
@@ -230,23 +244,23 @@ impl Reconciler {
     /// Carries out the decision about one object. A kind that the member no longer serves has no objects.
     async fn remove(
         &self,
-        occasion: Occasion<'_>,
+        cause: RemovalCause<'_>,
         key: &ObjectKey,
-        pass: &mut Pass,
-    ) -> Result<Removal, Failure> {
-        let Some(served) = Served::locate(&self.catalogue, key)? else {
+        reconciled: &mut ReconcileOutcome,
+    ) -> Result<Removal, RequestError> {
+        let Some(mapping) = RestMapping::locate(&self.catalogue, key)? else {
             return Ok(Removal::Skip);
         };
-        let key = served.placed(key);
-        let Some(live) = member::read(&self.member, &served, &key).await? else {
+        let key = mapping.normalize_key(key);
+        let Some(live) = member::read(&self.member, &mapping, &key).await? else {
             return Ok(Removal::Skip);
         };
         let instances = if is_crd(&key) {
-            self.instances(&live, occasion.is_overdue()).await?
+            self.instances(&live, cause.is_overdue()).await?
         } else {
             Instances::None
         };
-        let removal = decide(occasion, &live, instances);
+        let removal = decide(cause, &live, instances);
         tracing::debug!(object = %key, ?removal, "removal decided");
         let metadata = &live["metadata"];
         match removal {
@@ -254,41 +268,41 @@ impl Reconciler {
             Removal::Release => {
                 let template = metadata["annotations"][TEMPLATE_UID_ANNOTATION].as_str();
                 let template = template.filter(|_| holds_data(&key));
-                member::release(&self.member, &served, &key, template).await?;
+                member::release(&self.member, &mapping, &key, template).await?;
             }
             Removal::Delete => {
-                member::delete(&self.member, &served, &key, &live).await?;
+                member::delete(&self.member, &mapping, &key, &live).await?;
                 let uid = metadata["uid"].as_str().unwrap_or_default();
-                pass.deleted.push((served, uid.to_owned()));
+                reconciled.deleted.push((mapping, uid.to_owned()));
             }
         }
         Ok(removal)
     }
 
     /// Determines who owns a CRD's custom resources. Once the removal `is_overdue`, those of live Works count as unmanaged.
-    async fn instances(&self, crd: &Value, is_overdue: bool) -> Result<Instances, Failure> {
+    async fn instances(&self, crd: &Value, is_overdue: bool) -> Result<Instances, RequestError> {
         let spec = &crd["spec"];
         let versions = spec["versions"].as_array().into_iter().flatten();
-        let served = versions.filter(|version| version["served"] == true);
+        let mapping = versions.filter(|version| version["served"] == true);
         // The storage version needs no conversion webhook.
-        let Some(version) = served.max_by_key(|version| version["storage"] == true) else {
-            return Ok(Instances::Foreign);
+        let Some(version) = mapping.max_by_key(|version| version["storage"] == true) else {
+            return Ok(Instances::Unmanaged);
         };
         let [group, version, plural] = [&spec["group"], &version["name"], &spec["names"]["plural"]]
             .map(|name| name.as_str().unwrap_or_default());
-        let path = format!("/apis/{group}/{version}/{plural}?limit={SAMPLE}");
+        let path = format!("/apis/{group}/{version}/{plural}?limit={CUSTOM_RESOURCE_SAMPLE_SIZE}");
         let list: Value = match self.member.get(&path).await {
             Ok(list) => list,
             Err(failure) if failure.is_passing() && failure.code() != Some(500) => {
                 return Err(failure);
             }
-            Err(_) => return Ok(Instances::Foreign),
+            Err(_) => return Ok(Instances::Unmanaged),
         };
         let namespace = crd["metadata"]["annotations"][WORK_NAMESPACE_ANNOTATION].as_str();
         let namespace = namespace.unwrap_or_default();
         let mut instances = Instances::None;
         for object in list["items"].as_array().into_iter().flatten() {
-            let work = match placed_by(object, namespace) {
+            let work = match owning_work(object, namespace) {
                 Some(name) => self.find_work(namespace, name).await?,
                 None => None,
             };
@@ -296,9 +310,9 @@ impl Reconciler {
                 work.filter(|work| !is_overdue || work.metadata.deletion_timestamp.is_some());
             // The Work may have been removed, with its object, since the list.
             if work.is_none() && self.exists(group, version, plural, object).await? {
-                return Ok(Instances::Foreign);
+                return Ok(Instances::Unmanaged);
             }
-            instances = Instances::Placed;
+            instances = Instances::Managed;
         }
         Ok(instances)
     }
@@ -309,7 +323,7 @@ impl Reconciler {
         version: &str,
         plural: &str,
         object: &Value,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, RequestError> {
         let metadata = &object["metadata"];
         let name = metadata["name"].as_str().unwrap_or_default();
         let scope = metadata["namespace"].as_str();

@@ -10,10 +10,10 @@ use evenkeel_shared::{
 use serde_json::Value;
 
 /// The field manager of the HorizontalPodAutoscaler controller.
-const AUTOSCALER: &str = "kube-controller-manager";
+const AUTOSCALER_MANAGER: &str = "kube-controller-manager";
 
 /// Returns the managedFields entries of other managers that own `spec.replicas`.
-fn holders(live: &Value) -> impl Iterator<Item = &Value> {
+fn replica_managers(live: &Value) -> impl Iterator<Item = &Value> {
     let entries = live.pointer("/metadata/managedFields");
     let entries = entries.and_then(Value::as_array).into_iter().flatten();
     entries.filter(|entry| {
@@ -22,19 +22,20 @@ fn holders(live: &Value) -> impl Iterator<Item = &Value> {
     })
 }
 
-fn is_retention_asked(manifest: &Value) -> bool {
+fn has_retain_label(manifest: &Value) -> bool {
     manifest["metadata"]["labels"][RETAIN_REPLICAS_LABEL] == "true"
 }
 
 /// Returns whether a HorizontalPodAutoscaler set the replicas last, and retention depends on it. Its entry in managedFields
 /// outlives it, so the caller has to check that it still exists. A person who scales by hand does not count.
 pub fn was_autoscaled(manifest: &Value, live: &Value) -> bool {
-    let scales = |entry: &Value| entry["subresource"] == "scale" && entry["manager"] == AUTOSCALER;
-    !is_retention_asked(manifest) && holders(live).any(scales)
+    let scales =
+        |entry: &Value| entry["subresource"] == "scale" && entry["manager"] == AUTOSCALER_MANAGER;
+    !has_retain_label(manifest) && replica_managers(live).any(scales)
 }
 
-fn is_scaled_there(manifest: &Value, live: &Value) -> bool {
-    is_retention_asked(manifest) || was_autoscaled(manifest, live)
+fn is_scaled_by_member(manifest: &Value, live: &Value) -> bool {
+    has_retain_label(manifest) || was_autoscaled(manifest, live)
 }
 
 /// Repeats a Job's generated selector and pod labels in its manifest if a manager owns the selector, as after a takeover or
@@ -73,8 +74,8 @@ fn remove_replicas(manifest: &mut Value) {
 }
 
 /// Returns the manifest without the fields that the member controls. Drift detection uses the remaining fields.
-pub fn watched<'a>(manifest: &'a Value, live: &Value) -> Cow<'a, Value> {
-    if manifest.pointer("/spec/replicas").is_none() || !is_scaled_there(manifest, live) {
+pub fn drift_checked_fields<'a>(manifest: &'a Value, live: &Value) -> Cow<'a, Value> {
+    if manifest.pointer("/spec/replicas").is_none() || !is_scaled_by_member(manifest, live) {
         return Cow::Borrowed(manifest);
     }
     let mut manifest = manifest.clone();
@@ -87,10 +88,10 @@ pub fn retain(manifest: &mut Value, live: &Value) {
     let Some(replicas) = live.pointer("/spec/replicas") else {
         return;
     };
-    if manifest.pointer("/spec/replicas").is_none() || !is_scaled_there(manifest, live) {
+    if manifest.pointer("/spec/replicas").is_none() || !is_scaled_by_member(manifest, live) {
         return;
     }
-    if holders(live).next().is_some() {
+    if replica_managers(live).next().is_some() {
         // Omitting the field means that the apply cannot reset it to a stale value.
         remove_replicas(manifest);
     } else {
@@ -112,7 +113,7 @@ mod tests {
                 "fieldsV1": {"f:spec": {"f:replicas": {}}}})
         };
         let by_agent = json!({"manager": AGENT_MANAGER, "operation": "Apply", "fieldsV1": {"f:spec": {"f:replicas": {}}}});
-        for (name, label, holders, applied, watches) in [
+        for (name, label, replica_managers, applied, watches) in [
             (
                 "no other manager",
                 "false",
@@ -137,7 +138,7 @@ mod tests {
             (
                 "an autoscaler",
                 "false",
-                vec![holder(AUTOSCALER, "scale")],
+                vec![holder(AUTOSCALER_MANAGER, "scale")],
                 json!(null),
                 false,
             ),
@@ -156,12 +157,13 @@ mod tests {
                 true,
             ),
         ] {
-            let live = json!({"metadata": {"managedFields": holders}, "spec": {"replicas": 7}});
+            let live =
+                json!({"metadata": {"managedFields": replica_managers}, "spec": {"replicas": 7}});
             let manifest = json!({"metadata": {"labels": {RETAIN_REPLICAS_LABEL: label}}, "spec": {"replicas": 2}});
             let mut sent = manifest.clone();
             retain(&mut sent, &live);
             assert_eq!(sent["spec"]["replicas"], applied, "{name}");
-            let watched = watched(&manifest, &live);
+            let watched = drift_checked_fields(&manifest, &live);
             assert_eq!(
                 watched.pointer("/spec/replicas").is_some(),
                 watches,
@@ -171,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_replicas_is_left_alone() {
+    fn a_manifest_without_replicas_is_unchanged() {
         let mut manifest =
             json!({"metadata": {"labels": {RETAIN_REPLICAS_LABEL: "true"}}, "data": {}});
         let before = manifest.clone();

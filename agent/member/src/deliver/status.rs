@@ -17,13 +17,13 @@ use serde_json::{Map, Value, json};
 use super::{diagnosis::Cause, job, manifest::ObjectKey};
 
 /// The maximum length of a condition message, in bytes.
-const LONGEST_MESSAGE: usize = 4096;
+const MAX_MESSAGE_BYTES: usize = 4096;
 
 /// The outcome of applying one manifest.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Fate {
+pub enum ApplyOutcome {
     /// The manifest is applied, and the object has this status and health.
-    Placed {
+    Applied {
         status: Option<Value>,
         health: Health,
     },
@@ -32,26 +32,26 @@ pub enum Fate {
     /// The manifest was not applied, and `status` describes the object of an earlier manifest.
     Rejected { why: String, status: Option<Value> },
     /// An API server was unavailable, so the object's current state is unknown.
-    Unasked(String),
+    Unavailable(String),
 }
 
 /// One manifest's position in its Work, and its outcome.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Result {
+pub struct ManifestResult {
     pub ordinal: usize,
     /// The object's key, or `None` if the manifest lacks an apiVersion, a kind or a name.
     pub key: Option<ObjectKey>,
     pub plural: String,
-    pub fate: Fate,
+    pub outcome: ApplyOutcome,
 }
 
 /// The result of diagnosing pods that are not running.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Pods {
+pub enum PodDiagnosis {
     /// All pods are running, or the member reports no cause.
     NoCause,
     /// No diagnosis ran, so the last cause remains valid.
-    NotAsked,
+    Skipped,
     /// The pods of this object are not running.
     Stalled(ObjectKey, Cause),
 }
@@ -64,8 +64,8 @@ fn observed(
     now: Timestamp,
 ) -> Condition {
     let mut message = message.to_owned();
-    if message.len() > LONGEST_MESSAGE {
-        message.truncate(message.floor_char_boundary(LONGEST_MESSAGE - 4));
+    if message.len() > MAX_MESSAGE_BYTES {
+        message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES - 4));
         message.push_str(" ...");
     }
     Condition {
@@ -84,9 +84,14 @@ pub fn suspended(work: &Work, unchanged: bool, now: Timestamp) -> WorkStatus {
             }
         }
     }
-    let held = (DISPATCHING, "False", REASON_SUSPEND_DISPATCHING);
-    let held = observed(work, held, "Work dispatching is in a suspended state.", now);
-    condition::set(&mut status.conditions, held);
+    let dispatching = (DISPATCHING, "False", REASON_SUSPEND_DISPATCHING);
+    let dispatching = observed(
+        work,
+        dispatching,
+        "Work dispatching is in a suspended state.",
+        now,
+    );
+    condition::set(&mut status.conditions, dispatching);
     status
 }
 
@@ -114,7 +119,12 @@ pub fn released(work: &Work, message: &str, now: Timestamp) -> WorkStatus {
 
 /// Returns the status of a Work after its manifests were applied. While the member is unavailable, the last result is kept, but
 /// only for the generation that it was reported for.
-pub fn delivered(work: &Work, results: &[Result], pods: &Pods, now: Timestamp) -> WorkStatus {
+pub fn after_apply(
+    work: &Work,
+    results: &[ManifestResult],
+    pods: &PodDiagnosis,
+    now: Timestamp,
+) -> WorkStatus {
     let mut status = work.status.clone().unwrap_or_default();
     let dispatching = (DISPATCHING, "True", REASON_DISPATCHING);
     let message = "Work is being dispatched to member clusters.";
@@ -122,19 +132,21 @@ pub fn delivered(work: &Work, results: &[Result], pods: &Pods, now: Timestamp) -
         &mut status.conditions,
         observed(work, dispatching, message, now),
     );
-    let known = condition::find(&status.conditions, APPLIED)
+    let is_current = condition::find(&status.conditions, APPLIED)
         .is_some_and(|applied| applied.observed_generation == work.metadata.generation);
-    if let Some(applied) = applied(work, results, known, now) {
+    if let Some(applied) = applied(work, results, is_current, now) {
         condition::set(&mut status.conditions, applied);
     }
     match pods {
-        Pods::Stalled(key, cause) => {
+        PodDiagnosis::Stalled(key, cause) => {
             let message = format!("{key}: {}", cause.message);
             let degraded = observed(work, (DEGRADED, "True", &cause.reason), &message, now);
             condition::set(&mut status.conditions, degraded);
         }
-        Pods::NotAsked if work.current_condition(DEGRADED).is_some() => {}
-        Pods::NotAsked | Pods::NoCause => status.conditions.retain(|one| one.type_ != DEGRADED),
+        PodDiagnosis::Skipped if work.current_condition(DEGRADED).is_some() => {}
+        PodDiagnosis::Skipped | PodDiagnosis::NoCause => {
+            status.conditions.retain(|one| one.type_ != DEGRADED);
+        }
     }
     let degraded = condition::find(&status.conditions, DEGRADED).map(|one| one.message.clone());
     let mut before: BTreeMap<_, _> = std::mem::take(&mut status.manifest_statuses)
@@ -148,16 +160,20 @@ pub fn delivered(work: &Work, results: &[Result], pods: &Pods, now: Timestamp) -
             let identifier = identifier(result, key);
             let last = before.remove(&identity(&identifier));
             let is_degraded = |message: &String| message.starts_with(&format!("{key}: "));
-            let (status, health) = match &result.fate {
-                Fate::Placed { status, .. } if degraded.as_ref().is_some_and(is_degraded) => {
+            let (status, health) = match &result.outcome {
+                ApplyOutcome::Applied { status, .. }
+                    if degraded.as_ref().is_some_and(is_degraded) =>
+                {
                     (status.clone(), Some(Health::Unhealthy))
                 }
-                Fate::Placed { status, health } => (status.clone(), Some(health.clone())),
-                Fate::Rejected { status, .. } => (status.clone(), Some(Health::Unknown)),
-                Fate::Unasked(_) if known => last.map(|last| (last.status, last.health))?,
-                Fate::Unasked(_) => (last?.status, Some(Health::Unknown)),
+                ApplyOutcome::Applied { status, health } => (status.clone(), Some(health.clone())),
+                ApplyOutcome::Rejected { status, .. } => (status.clone(), Some(Health::Unknown)),
+                ApplyOutcome::Unavailable(_) if is_current => {
+                    last.map(|last| (last.status, last.health))?
+                }
+                ApplyOutcome::Unavailable(_) => (last?.status, Some(Health::Unknown)),
                 // The status of a finished Job is the record that it ran.
-                Fate::Failed(_) => {
+                ApplyOutcome::Failed(_) => {
                     let is_final = |status: &Value| job::finished(status).is_some();
                     let status = last?.status.filter(|one| job::is_job(key) && is_final(one));
                     (Some(status?), Some(Health::Unknown))
@@ -173,24 +189,29 @@ pub fn delivered(work: &Work, results: &[Result], pods: &Pods, now: Timestamp) -
     status
 }
 
-fn applied(work: &Work, results: &[Result], known: bool, now: Timestamp) -> Option<Condition> {
-    let mut troubles = Vec::new();
-    let mut unasked = false;
+fn applied(
+    work: &Work,
+    results: &[ManifestResult],
+    is_current: bool,
+    now: Timestamp,
+) -> Option<Condition> {
+    let mut errors = Vec::new();
+    let mut unavailable = false;
     for result in results {
-        let why = match &result.fate {
-            Fate::Placed { .. } => continue,
-            Fate::Failed(why) | Fate::Rejected { why, .. } => why,
-            Fate::Unasked(why) => {
-                unasked = true;
+        let why = match &result.outcome {
+            ApplyOutcome::Applied { .. } => continue,
+            ApplyOutcome::Failed(why) | ApplyOutcome::Rejected { why, .. } => why,
+            ApplyOutcome::Unavailable(why) => {
+                unavailable = true;
                 why
             }
         };
         match &result.key {
-            Some(key) => troubles.push(format!("{key}: {why}")),
-            None => troubles.push(format!("manifest {}: {why}", result.ordinal)),
+            Some(key) => errors.push(format!("{key}: {why}")),
+            None => errors.push(format!("manifest {}: {why}", result.ordinal)),
         }
     }
-    if troubles.is_empty() {
+    if errors.is_empty() {
         let applied = (APPLIED, "True", REASON_APPLIED_SUCCESSFUL);
         return Some(observed(
             work,
@@ -199,18 +220,21 @@ fn applied(work: &Work, results: &[Result], known: bool, now: Timestamp) -> Opti
             now,
         ));
     }
-    let only_unasked = unasked
-        && results
-            .iter()
-            .all(|result| matches!(result.fate, Fate::Placed { .. } | Fate::Unasked(_)));
-    if only_unasked && known {
+    let only_unavailable = unavailable
+        && results.iter().all(|result| {
+            matches!(
+                result.outcome,
+                ApplyOutcome::Applied { .. } | ApplyOutcome::Unavailable(_)
+            )
+        });
+    if only_unavailable && is_current {
         return None;
     }
-    let placed = results.len() - troubles.len();
+    let placed = results.len() - errors.len();
     let message = format!(
         "Failed to apply all manifests ({placed}/{}): {}",
         results.len(),
-        troubles.join("; ")
+        errors.join("; ")
     );
     Some(observed(
         work,
@@ -232,7 +256,7 @@ fn identity(identifier: &ResourceIdentifier) -> (String, String, String, String,
     (group, version, kind, namespace, name)
 }
 
-fn identifier(result: &Result, key: &ObjectKey) -> ResourceIdentifier {
+fn identifier(result: &ManifestResult, key: &ObjectKey) -> ResourceIdentifier {
     let (group, version) = key.group_version();
     ResourceIdentifier {
         ordinal: i32::try_from(result.ordinal).unwrap_or(i32::MAX),
@@ -261,17 +285,17 @@ pub fn key_of(identifier: &ResourceIdentifier) -> ObjectKey {
 
 /// Returns the merge patch that sets a Work's status, or `None` if nothing changes. The patch is conditional on the
 /// resourceVersion, because it replaces the whole list of conditions, which other controllers also write.
-pub fn patch(work: &Work, wanted: &WorkStatus) -> Option<Value> {
+pub fn patch(work: &Work, desired: &WorkStatus) -> Option<Value> {
     let nothing = WorkStatus::default();
     let current = work.status.as_ref().unwrap_or(&nothing);
     let mut status = Map::new();
-    if current.conditions != wanted.conditions {
-        status.insert("conditions".to_owned(), json!(wanted.conditions));
+    if current.conditions != desired.conditions {
+        status.insert("conditions".to_owned(), json!(desired.conditions));
     }
-    if current.manifest_statuses != wanted.manifest_statuses {
+    if current.manifest_statuses != desired.manifest_statuses {
         status.insert(
             "manifestStatuses".to_owned(),
-            json!(wanted.manifest_statuses),
+            json!(desired.manifest_statuses),
         );
     }
     if status.is_empty() {
@@ -287,16 +311,16 @@ pub fn patch(work: &Work, wanted: &WorkStatus) -> Option<Value> {
 mod tests {
     use super::*;
 
-    fn delivered(work: &Work, results: &[Result], now: Timestamp) -> WorkStatus {
-        super::delivered(work, results, &Pods::NoCause, now)
+    fn after_apply(work: &Work, results: &[ManifestResult], now: Timestamp) -> WorkStatus {
+        super::after_apply(work, results, &PodDiagnosis::NoCause, now)
     }
 
     fn at(second: i64) -> Timestamp {
         Timestamp::from_second(second).unwrap()
     }
 
-    fn result(name: &str, fate: Fate) -> Result {
-        Result {
+    fn result(name: &str, outcome: ApplyOutcome) -> ManifestResult {
+        ManifestResult {
             ordinal: 0,
             key: Some(ObjectKey {
                 api_version: "apps/v1".into(),
@@ -305,12 +329,12 @@ mod tests {
                 name: name.into(),
             }),
             plural: "deployments".into(),
-            fate,
+            outcome,
         }
     }
 
-    fn placed() -> Fate {
-        Fate::Placed {
+    fn placed() -> ApplyOutcome {
+        ApplyOutcome::Applied {
             status: Some(json!({"replicas": 2})),
             health: Health::Healthy,
         }
@@ -322,9 +346,9 @@ mod tests {
     }
 
     #[test]
-    fn all_placed() {
+    fn all_manifests_applied() {
         let work = Work::default();
-        let status = delivered(&work, &[result("a", placed())], at(5));
+        let status = after_apply(&work, &[result("a", placed())], at(5));
         assert_eq!(
             applied_of(&status),
             (
@@ -344,9 +368,9 @@ mod tests {
     fn a_failure_names_the_object_and_the_count() {
         let results = [
             result("a", placed()),
-            result("b", Fate::Failed("quota exceeded".into())),
+            result("b", ApplyOutcome::Failed("quota exceeded".into())),
         ];
-        let status = delivered(&Work::default(), &results, at(5));
+        let status = after_apply(&Work::default(), &results, at(5));
         assert_eq!(
             applied_of(&status),
             (
@@ -358,26 +382,31 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_away_changes_nothing_that_is_known() {
+    fn an_unavailable_member_keeps_the_last_status() {
         let mut work = Work::default();
-        let unasked = || [result("a", Fate::Unasked("connection refused".into()))];
-        let first = delivered(&work, &unasked(), at(1));
+        let unavailable = || {
+            [result(
+                "a",
+                ApplyOutcome::Unavailable("connection refused".into()),
+            )]
+        };
+        let first = after_apply(&work, &unavailable(), at(1));
         assert_eq!(applied_of(&first).0, "False");
-        work.status = Some(delivered(&work, &[result("a", placed())], at(2)));
-        let later = delivered(&work, &unasked(), at(3));
+        work.status = Some(after_apply(&work, &[result("a", placed())], at(2)));
+        let later = after_apply(&work, &unavailable(), at(3));
         assert_eq!(Some(&later), work.status.as_ref());
         assert_eq!(patch(&work, &later), None);
 
         work.metadata.generation = Some(2);
-        let edited = delivered(&work, &unasked(), at(4));
+        let edited = after_apply(&work, &unavailable(), at(4));
         assert_eq!(applied_of(&edited).0, "False");
         assert_eq!(edited.manifest_statuses[0].health, Some(Health::Unknown));
     }
 
     #[test]
-    fn suspension_keeps_what_was_said() {
+    fn suspension_keeps_the_last_result() {
         let mut work = Work::default();
-        work.status = Some(delivered(&work, &[result("a", placed())], at(1)));
+        work.status = Some(after_apply(&work, &[result("a", placed())], at(1)));
         let held = suspended(&work, true, at(2));
         let dispatching = condition::find(&held.conditions, DISPATCHING).unwrap();
         assert_eq!(dispatching.reason, "SuspendDispatching");
@@ -387,8 +416,8 @@ mod tests {
 
     #[test]
     fn long_messages_are_cut_between_characters() {
-        let results = [result("a", Fate::Failed("ä".repeat(5000)))];
-        let message = applied_of(&delivered(&Work::default(), &results, at(1))).1;
-        assert!(message.len() <= LONGEST_MESSAGE && message.ends_with(" ..."));
+        let results = [result("a", ApplyOutcome::Failed("ä".repeat(5000)))];
+        let message = applied_of(&after_apply(&Work::default(), &results, at(1))).1;
+        assert!(message.len() <= MAX_MESSAGE_BYTES && message.ends_with(" ..."));
     }
 }

@@ -10,10 +10,10 @@ use super::entries::work_version;
 
 /// Adds the annotation to a manifest. An object that this Work applied before keeps its value, so that an otherwise unchanged
 /// apply stays a no-op.
-pub fn mark(manifest: &mut Value, work: &Work, live: Option<&Value>) {
+pub fn annotate(manifest: &mut Value, work: &Work, live: Option<&Value>) {
     let uid = work.metadata.uid.as_deref().unwrap_or_default();
-    let standing = live.and_then(read).filter(|(by, _)| *by == uid);
-    let revision = standing.map_or_else(|| work_version(work), |(_, revision)| revision);
+    let existing = live.and_then(read).filter(|(by, _)| *by == uid);
+    let revision = existing.map_or_else(|| work_version(work), |(_, revision)| revision);
     manifest["metadata"]["annotations"][PLACED_BY_ANNOTATION] = json!(format!("{uid}/{revision}"));
 }
 
@@ -25,7 +25,7 @@ fn read(live: &Value) -> Option<(&str, u64)> {
 
 /// Returns whether a Work is at least as new as the object's annotation. Objects of older agents have none, and always pass.
 pub fn is_newer(work: &Work, live: &Value) -> bool {
-    read(live).is_none_or(|(_, placed)| work_version(work) >= placed)
+    read(live).is_none_or(|(_, applied)| work_version(work) >= applied)
 }
 
 #[cfg(test)]
@@ -40,30 +40,30 @@ mod tests {
     }
 
     #[test]
-    fn an_older_word_takes_nothing_away() {
-        let mut placed = json!({"metadata": {"annotations": {}}});
-        mark(&mut placed, &work("two", 400), None);
-        for (name, word, expected) in [
+    fn an_older_work_removes_nothing() {
+        let mut applied = json!({"metadata": {"annotations": {}}});
+        annotate(&mut applied, &work("two", 400), None);
+        for (name, remover, expected) in [
             ("deletion of the same Work", work("two", 500), true),
             ("deletion of an earlier Work", work("one", 290), false),
             ("an older manifest list", work("two", 300), false),
             ("a later Work", work("three", 600), true),
         ] {
-            assert_eq!(is_newer(&word, &placed), expected, "{name}");
+            assert_eq!(is_newer(&remover, &applied), expected, "{name}");
         }
         assert!(is_newer(&work("one", 1), &json!({"metadata": {}})));
     }
 
     #[test]
-    fn the_mark_changes_with_the_work_and_not_with_its_versions() {
+    fn the_annotation_changes_only_with_the_work_uid() {
         let text = |object: &Value| object["metadata"]["annotations"][PLACED_BY_ANNOTATION].clone();
         let mut first = json!({"metadata": {"annotations": {}}});
-        mark(&mut first, &work("one", 7), None);
+        annotate(&mut first, &work("one", 7), None);
         assert_eq!(text(&first), "one/7");
         let mut again = json!({"metadata": {"annotations": {}}});
-        mark(&mut again, &work("one", 9), Some(&first));
+        annotate(&mut again, &work("one", 9), Some(&first));
         assert_eq!(text(&again), "one/7");
-        mark(&mut again, &work("two", 9), Some(&first));
+        annotate(&mut again, &work("two", 9), Some(&first));
         assert_eq!(text(&again), "two/9");
     }
 }

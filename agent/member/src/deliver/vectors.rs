@@ -30,7 +30,7 @@ fn cases(op: &str) -> Vec<Value> {
 }
 
 /// The fields, by kind, that Evenkeel reports in addition to Karmada's, for `kubectl rollout status` and `kubectl wait`.
-const BEYOND: [(&str, &[&str]); 2] = [
+const EXTRA_FIELDS: [(&str, &[&str]); 2] = [
     ("Deployment", &["conditions"]),
     (
         "StatefulSet",
@@ -38,30 +38,30 @@ const BEYOND: [(&str, &[&str]); 2] = [
     ),
 ];
 
-fn without_what_is_beyond(kind: &Value, mut status: Value) -> Value {
-    let beyond = BEYOND.iter().find(|(beyond, _)| kind == beyond);
-    if let (Some((_, fields)), Some(status)) = (beyond, status.as_object_mut()) {
+fn without_extra_fields(kind: &Value, mut status: Value) -> Value {
+    let extra = EXTRA_FIELDS.iter().find(|(extra, _)| kind == extra);
+    if let (Some((_, fields)), Some(status)) = (extra, status.as_object_mut()) {
         status.retain(|name, _| !fields.contains(&name.as_str()));
     }
     status
 }
 
 /// Normalizes a value so that null, absent and empty fields compare as equal.
-fn semantic(value: &Value) -> Value {
+fn normalize(value: &Value) -> Value {
     let empty = |value: &Value| value.is_null() || *value == json!({}) || *value == json!([]);
     match value {
         Value::Object(map) => map
             .iter()
-            .map(|(name, value)| (name.clone(), semantic(value)))
+            .map(|(name, value)| (name.clone(), normalize(value)))
             .filter(|(_, value)| !empty(value))
             .collect(),
-        Value::Array(list) => list.iter().map(semantic).collect(),
+        Value::Array(list) => list.iter().map(normalize).collect(),
         other => other.clone(),
     }
 }
 
 #[test]
-fn what_is_reported() {
+fn reflected_status_matches_karmada() {
     let cases = cases("reflectStatus");
     assert!(!cases.is_empty());
     let mut deviating = 0;
@@ -76,9 +76,9 @@ fn what_is_reported() {
         match found {
             Ok(found) => {
                 assert!(case["expect"].get("error").is_none(), "{case}");
-                let found = without_what_is_beyond(&object["kind"], found.unwrap_or_default());
-                let found = semantic(&found);
-                let expected = semantic(&case["expect"]["status"]);
+                let found = without_extra_fields(&object["kind"], found.unwrap_or_default());
+                let found = normalize(&found);
+                let expected = normalize(&case["expect"]["status"]);
                 let absent = |value: &Value| value.is_null() || *value == json!({});
                 assert!(
                     found == expected || (absent(&found) && absent(&expected)),
@@ -92,7 +92,7 @@ fn what_is_reported() {
 }
 
 #[test]
-fn what_is_well() {
+fn health_matches_karmada() {
     let cases = cases("health");
     assert!(!cases.is_empty());
     for case in cases {
@@ -109,7 +109,7 @@ fn what_is_well() {
 /// An autoscaler in the member controls the replica count. Server-side apply already preserves all other fields that Karmada
 /// retains.
 #[test]
-fn what_the_member_scales_is_retained() {
+fn retained_replicas_match_karmada() {
     let cases = cases("retain");
     let mut scaled = cases.iter().filter(|case| {
         let labels = &case["input"]["desired"]["metadata"]["labels"];
@@ -118,11 +118,11 @@ fn what_the_member_scales_is_retained() {
     let first = scaled.next().expect("a case with the label");
     for case in [first].into_iter().chain(scaled) {
         let mut desired = case["input"]["desired"].clone();
-        let asked = desired["spec"]["replicas"].clone();
+        let requested = desired["spec"]["replicas"].clone();
         retain(&mut desired, &case["input"]["observed"]);
         // Karmada fails if the live object has no replica count. Evenkeel uses the template's.
         let expected = match &case["expect"]["object"] {
-            Value::Null => &asked,
+            Value::Null => &requested,
             object => &object["spec"]["replicas"],
         };
         assert_eq!(desired["spec"]["replicas"], *expected, "{case}");

@@ -14,13 +14,14 @@ use http::{Request, header};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::{client::Failure, response::ask};
+pub use crate::compat::status_apis::*;
+use crate::{client::RequestError, response::send_request};
 
 /// Requests aggregated discovery. A server that does not support it responds in the legacy format.
 const ACCEPT: &str =
     "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
-const DEADLINE: Duration = Duration::from_secs(30);
-const AT_ONCE: usize = 4;
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_CONCURRENT_REQUESTS: usize = 4;
 
 /// A resource that the member serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,13 +33,13 @@ pub struct Resource {
 
 /// The resources that the member serves, by `group/version`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Catalogue {
+pub struct DiscoveredApis {
     versions: BTreeMap<String, Vec<Resource>>,
     /// The group versions for which the last discovery failed.
     unread: BTreeSet<String>,
 }
 
-impl Catalogue {
+impl DiscoveredApis {
     /// Returns the resource for an apiVersion and a kind.
     pub fn find(&self, api_version: &str, kind: &str) -> Option<&Resource> {
         self.versions
@@ -173,14 +174,14 @@ struct Version {
     #[serde(rename = "version")]
     name: String,
     #[serde(default)]
-    resources: Vec<Served>,
+    resources: Vec<AggregatedResource>,
     #[serde(default)]
     freshness: String,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Served {
+struct AggregatedResource {
     resource: String,
     #[serde(default)]
     response_kind: ResponseKind,
@@ -203,13 +204,16 @@ fn group_version(group: &str, version: &str) -> String {
 }
 
 /// Adds an aggregated discovery response to `catalogue`. Returns `None` if the response is in the legacy format.
-fn aggregated(catalogue: &mut Catalogue, answer: &Value) -> Option<Result<(), Failure>> {
-    if answer["kind"] != "APIGroupDiscoveryList" {
+fn add_aggregated(
+    catalogue: &mut DiscoveredApis,
+    response: &Value,
+) -> Option<Result<(), RequestError>> {
+    if response["kind"] != "APIGroupDiscoveryList" {
         return None;
     }
-    let list = match Aggregated::deserialize(answer) {
+    let list = match Aggregated::deserialize(response) {
         Ok(list) => list,
-        Err(error) => return Some(Err(Failure::Garbled(error.to_string()))),
+        Err(error) => return Some(Err(RequestError::Garbled(error.to_string()))),
     };
     for group in list.items {
         for version in group.versions {
@@ -235,15 +239,15 @@ fn aggregated(catalogue: &mut Catalogue, answer: &Value) -> Option<Result<(), Fa
 }
 
 /// Returns the group versions that a legacy discovery response lists.
-fn older(answer: &Value) -> Vec<String> {
-    if answer["kind"] == "APIVersions" {
-        let versions = answer["versions"].as_array().into_iter().flatten();
+fn legacy_group_versions(response: &Value) -> Vec<String> {
+    if response["kind"] == "APIVersions" {
+        let versions = response["versions"].as_array().into_iter().flatten();
         return versions
             .filter_map(Value::as_str)
             .map(str::to_owned)
             .collect();
     }
-    let groups = answer["groups"].as_array().into_iter().flatten();
+    let groups = response["groups"].as_array().into_iter().flatten();
     groups
         .flat_map(|group| group["versions"].as_array().into_iter().flatten())
         .filter_map(|version| version["groupVersion"].as_str())
@@ -252,10 +256,10 @@ fn older(answer: &Value) -> Vec<String> {
 }
 
 /// Returns the resources of an APIResourceList.
-fn listed(answer: &Value) -> Vec<Resource> {
+fn parse_resource_list(response: &Value) -> Vec<Resource> {
     let text =
         |resource: &Value, name: &str| resource[name].as_str().unwrap_or_default().to_owned();
-    answer["resources"]
+    response["resources"]
         .as_array()
         .into_iter()
         .flatten()
@@ -267,42 +271,45 @@ fn listed(answer: &Value) -> Vec<Resource> {
         .collect()
 }
 
-async fn get(client: &kube::Client, path: &str) -> Result<Value, Failure> {
+async fn get(client: &kube::Client, path: &str) -> Result<Value, RequestError> {
     let request = Request::get(path)
         .header(header::ACCEPT, ACCEPT)
         .body(Vec::new())
-        .map_err(|error| Failure::Garbled(error.to_string()))?;
-    tokio::time::timeout(DEADLINE, ask(client, request))
+        .map_err(|error| RequestError::Garbled(error.to_string()))?;
+    tokio::time::timeout(DISCOVERY_TIMEOUT, send_request(client, request))
         .await
-        .map_err(|_| Failure::Late(DEADLINE))?
+        .map_err(|_| RequestError::Late(DISCOVERY_TIMEOUT))?
 }
 
 /// Discovers all resources that the member serves. Fails only if `/api` or `/apis` cannot be read.
-pub async fn discover(client: &kube::Client) -> Result<Catalogue, Failure> {
-    let mut catalogue = Catalogue::default();
+pub async fn discover(client: &kube::Client) -> Result<DiscoveredApis, RequestError> {
+    let mut catalogue = DiscoveredApis::default();
     let mut unread = Vec::new();
     for root in ["/api", "/apis"] {
-        let answer = get(client, root).await?;
-        match aggregated(&mut catalogue, &answer) {
+        let response = get(client, root).await?;
+        match add_aggregated(&mut catalogue, &response) {
             Some(taken) => taken?,
-            None => unread.extend(older(&answer)),
+            None => unread.extend(legacy_group_versions(&response)),
         }
     }
-    let answers = stream::iter(unread)
+    let responses = stream::iter(unread)
         .map(|name| async move {
             let path = if name.contains('/') {
                 format!("/apis/{name}")
             } else {
                 format!("/api/{name}")
             };
-            let answer = get(client, &path).await;
-            (name, answer.map(|answer| listed(&answer)))
+            let response = get(client, &path).await;
+            (
+                name,
+                response.map(|response| parse_resource_list(&response)),
+            )
         })
-        .buffer_unordered(AT_ONCE)
+        .buffer_unordered(MAX_CONCURRENT_REQUESTS)
         .collect::<Vec<_>>()
         .await;
-    for (name, answer) in answers {
-        match answer {
+    for (name, response) in responses {
+        match response {
             Ok(resources) => catalogue.insert(name, resources),
             Err(failure) => {
                 tracing::debug!(group_version = name, error = %failure, "failed to discover API group version");
@@ -319,7 +326,7 @@ mod tests {
 
     use super::*;
 
-    fn answer(freshness: &str) -> Value {
+    fn response(freshness: &str) -> Value {
         json!({
             "kind": "APIGroupDiscoveryList",
             "items": [{
@@ -337,16 +344,16 @@ mod tests {
         })
     }
 
-    fn catalogue(freshness: &str) -> Catalogue {
-        let mut catalogue = Catalogue::default();
-        aggregated(&mut catalogue, &answer(freshness))
+    fn catalogue(freshness: &str) -> DiscoveredApis {
+        let mut catalogue = DiscoveredApis::default();
+        add_aggregated(&mut catalogue, &response(freshness))
             .unwrap()
             .unwrap();
         catalogue
     }
 
     #[test]
-    fn aggregated_answers_are_sorted() {
+    fn aggregated_resources_are_sorted() {
         let current = catalogue("Current");
         assert_eq!(current.completeness(), "Complete");
         let names: Vec<_> = current.enablements()[0]
@@ -361,7 +368,7 @@ mod tests {
 
     /// Karmada issue 7373: a transient discovery failure must not report that the member serves nothing.
     #[test]
-    fn what_cannot_be_read_stays_as_it_was() {
+    fn failed_group_versions_keep_their_resources() {
         let good = catalogue("Current");
         let stale = catalogue("Stale");
         assert_eq!(stale.completeness(), "Empty");
@@ -369,30 +376,33 @@ mod tests {
         assert_eq!(kept.completeness(), "Partial");
         assert_eq!(kept.enablements(), good.enablements());
         // A group that the member has stopped serving is removed.
-        assert_eq!(Catalogue::default().after(&good), Catalogue::default());
-        assert_eq!(Catalogue::default().completeness(), "Empty");
-        let read = [&kept, &good, &Catalogue::default()].map(|one| one.is_read("batch"));
+        assert_eq!(
+            DiscoveredApis::default().after(&good),
+            DiscoveredApis::default()
+        );
+        assert_eq!(DiscoveredApis::default().completeness(), "Empty");
+        let read = [&kept, &good, &DiscoveredApis::default()].map(|one| one.is_read("batch"));
         assert_eq!(read, [true, true, false]);
         assert!(!kept.is_read("apps") && good.is_read("apps"));
     }
 
     #[test]
-    fn the_older_form() {
+    fn legacy_discovery_is_parsed() {
         assert_eq!(
-            older(&json!({"kind": "APIVersions", "versions": ["v1"]})),
+            legacy_group_versions(&json!({"kind": "APIVersions", "versions": ["v1"]})),
             ["v1"]
         );
         let groups = json!({"kind": "APIGroupList", "groups": [{"versions": [{"groupVersion": "apps/v1"}]}, {}]});
-        assert_eq!(older(&groups), ["apps/v1"]);
-        let mut catalogue = Catalogue::default();
+        assert_eq!(legacy_group_versions(&groups), ["apps/v1"]);
+        let mut catalogue = DiscoveredApis::default();
         catalogue.insert(
             "v1".to_owned(),
-            listed(&json!({"resources": [
+            parse_resource_list(&json!({"resources": [
                 {"name": "pods", "kind": "Pod", "namespaced": true},
                 {"name": "pods/status", "kind": "Pod", "namespaced": true},
             ]})),
         );
         assert_eq!(catalogue.enablements()[0].resources.len(), 1);
-        assert!(aggregated(&mut catalogue, &groups).is_none());
+        assert!(add_aggregated(&mut catalogue, &groups).is_none());
     }
 }

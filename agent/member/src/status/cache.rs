@@ -14,22 +14,22 @@ use sha2::{Digest, Sha256};
 
 use super::{
     interner::Interner,
-    items::{Looks, NodeItem, Phase, PodItem, Subject},
+    items::{NodeItem, NodeProfile, Phase, PodItem, WorkloadId},
     requests::pod_requests,
 };
 
 /// Resource quantities, sorted by resource name.
 #[derive(Clone, Debug)]
-pub struct Amounts(Box<[(Box<str>, Quantity)]>);
+pub struct ResourceAmounts(Box<[(Box<str>, Quantity)]>);
 
-impl Amounts {
+impl ResourceAmounts {
     /// Iterates over the resource names and quantities.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Quantity)> {
         self.0.iter().map(|(name, amount)| (&**name, *amount))
     }
 }
 
-impl From<ResourceList> for Amounts {
+impl From<ResourceList> for ResourceAmounts {
     fn from(list: ResourceList) -> Self {
         Self(
             list.into_iter()
@@ -39,14 +39,14 @@ impl From<ResourceList> for Amounts {
     }
 }
 
-impl AsRef<Self> for Amounts {
+impl AsRef<Self> for ResourceAmounts {
     fn as_ref(&self) -> &Self {
         self
     }
 }
 
 // Equal quantities in different formats are distinct, so that each is printed in its original format.
-impl PartialEq for Amounts {
+impl PartialEq for ResourceAmounts {
     fn eq(&self, other: &Self) -> bool {
         self.0.len() == other.0.len()
             && self
@@ -57,9 +57,9 @@ impl PartialEq for Amounts {
     }
 }
 
-impl Eq for Amounts {}
+impl Eq for ResourceAmounts {}
 
-impl Hash for Amounts {
+impl Hash for ResourceAmounts {
     fn hash<H: Hasher>(&self, state: &mut H) {
         for (name, amount) in &self.0 {
             name.hash(state);
@@ -78,50 +78,50 @@ struct Pod {
     node: u32,
     /// An id in [`NodePodCache::amounts`].
     requests: u32,
-    subject: Subject,
+    subject: WorkloadId,
     round: u8,
     phase: Phase,
 }
 
-const NOWHERE: u32 = u32::MAX;
+const UNSCHEDULED: u32 = u32::MAX;
 
 #[derive(Clone, Copy, Debug)]
 struct Node {
     allocatable: u32,
     /// An id in [`NodePodCache::profiles`].
-    looks: u32,
+    profile: u32,
     round: u8,
     ready: bool,
 }
 
 /// The progress of listing. Each list has a new round number, so entries with an older one were missing from it.
 #[derive(Clone, Copy, Debug, Default)]
-struct Round {
+struct ListRound {
     current: u8,
     complete: bool,
 }
 
 /// The member's nodes and pods, updated by lists and watches.
 #[derive(Debug, Default)]
-pub struct Census {
+pub struct NodePodCache {
     pods: HashMap<Uid, Pod>,
     /// The nodes, by the id of their name.
     nodes: HashMap<u32, Node>,
     names: Interner<str>,
-    amounts: Interner<Amounts>,
-    looks: Interner<Looks>,
+    amounts: Interner<ResourceAmounts>,
+    profiles: Interner<NodeProfile>,
     /// The node labels that are reported in addition to [`NODE_LABELS`].
-    more_labels: Vec<String>,
-    pod_round: Round,
-    node_round: Round,
+    extra_labels: Vec<String>,
+    pod_round: ListRound,
+    node_round: ListRound,
 }
 
 /// Pods on the same node with the same resource requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Group<'a> {
+pub struct PodGroup<'a> {
     /// The node's id, or `None` for unscheduled pods.
     pub node: Option<u32>,
-    pub requests: &'a Amounts,
+    pub requests: &'a ResourceAmounts,
     pub pods: u32,
 }
 
@@ -129,7 +129,7 @@ pub struct Group<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct NodeView<'a> {
     pub id: u32,
-    pub allocatable: &'a Amounts,
+    pub allocatable: &'a ResourceAmounts,
     pub ready: bool,
     /// The id of the node's [`NodeProfile`].
     pub looks: u32,
@@ -137,11 +137,11 @@ pub struct NodeView<'a> {
 
 /// A pod that is bound to a node and has not terminated.
 #[derive(Clone, Copy, Debug)]
-pub struct Resident {
+pub struct BoundPod {
     pub node: u32,
     /// The id of the pod's resource requests.
     pub requests: u32,
-    pub subject: Subject,
+    pub subject: WorkloadId,
     pub phase: Phase,
 }
 
@@ -155,11 +155,11 @@ fn uid_of(uid: &str) -> Uid {
     uid
 }
 
-impl Census {
+impl NodePodCache {
     /// Creates a cache that also distinguishes nodes by these labels.
-    pub fn with_labels(more_labels: Vec<String>) -> Self {
+    pub fn with_labels(extra_labels: Vec<String>) -> Self {
         Self {
-            more_labels,
+            extra_labels,
             ..Self::default()
         }
     }
@@ -167,7 +167,7 @@ impl Census {
     /// Returns the labels that distinguish nodes, the most significant first.
     pub fn labels(&self) -> impl Iterator<Item = &str> {
         let [first @ .., last] = &NODE_LABELS;
-        let more = self.more_labels.iter().map(String::as_str);
+        let more = self.extra_labels.iter().map(String::as_str);
         first.iter().copied().chain(more).chain([*last])
     }
 
@@ -192,13 +192,13 @@ impl Census {
     /// Completes a list of pods, and removes the pods that it did not contain.
     pub fn pods_listed(&mut self) {
         let round = self.pod_round.current;
-        let gone: Vec<Uid> = self
+        let stale: Vec<Uid> = self
             .pods
             .iter()
             .filter(|(_, pod)| pod.round != round)
             .map(|(uid, _)| *uid)
             .collect();
-        for uid in gone {
+        for uid in stale {
             self.drop_pod(uid);
         }
         self.pod_round.complete = true;
@@ -207,10 +207,12 @@ impl Census {
     /// Adds or updates a pod.
     pub fn put_pod(&mut self, item: &PodItem) {
         let node = match item.spec.node_name.as_deref() {
-            Some(name) if !name.is_empty() => self.names.hold(Name(name)),
-            _ => NOWHERE,
+            Some(name) if !name.is_empty() => self.names.intern(Name(name)),
+            _ => UNSCHEDULED,
         };
-        let requests = self.amounts.hold(Amounts::from(pod_requests(&item.spec)));
+        let requests = self
+            .amounts
+            .intern(ResourceAmounts::from(pod_requests(&item.spec)));
         let pod = Pod {
             node,
             requests,
@@ -235,7 +237,7 @@ impl Census {
 
     fn release_pod(&mut self, pod: Pod) {
         self.amounts.release(pod.requests);
-        if pod.node != NOWHERE {
+        if pod.node != UNSCHEDULED {
             self.names.release(pod.node);
         }
     }
@@ -248,13 +250,13 @@ impl Census {
     /// Completes a list of nodes, and removes the nodes that it did not contain.
     pub fn nodes_listed(&mut self) {
         let round = self.node_round.current;
-        let gone: Vec<u32> = self
+        let stale: Vec<u32> = self
             .nodes
             .iter()
             .filter(|(_, node)| node.round != round)
             .map(|(id, _)| *id)
             .collect();
-        for id in gone {
+        for id in stale {
             self.drop_node(id);
         }
         self.node_round.complete = true;
@@ -262,22 +264,22 @@ impl Census {
 
     /// Adds or updates a node.
     pub fn put_node(&mut self, item: NodeItem) {
-        let id = self.names.hold(Name(&item.metadata.name));
+        let id = self.names.intern(Name(&item.metadata.name));
         let ready = item.is_ready();
         let looks = item.looks(self.labels());
-        let looks = self.looks.hold(looks);
-        let allocatable = self
-            .amounts
-            .hold(Amounts::from(item.status.allocatable.unwrap_or_default()));
+        let looks = self.profiles.intern(looks);
+        let allocatable = self.amounts.intern(ResourceAmounts::from(
+            item.status.allocatable.unwrap_or_default(),
+        ));
         let node = Node {
             allocatable,
-            looks,
+            profile: looks,
             round: self.node_round.current,
             ready,
         };
         if let Some(old) = self.nodes.insert(id, node) {
             self.amounts.release(old.allocatable);
-            self.looks.release(old.looks);
+            self.profiles.release(old.profile);
             self.names.release(id);
         }
     }
@@ -291,7 +293,7 @@ impl Census {
     fn drop_node(&mut self, id: u32) {
         if let Some(old) = self.nodes.remove(&id) {
             self.amounts.release(old.allocatable);
-            self.looks.release(old.looks);
+            self.profiles.release(old.profile);
             self.names.release(id);
         }
     }
@@ -303,25 +305,25 @@ impl Census {
             id,
             allocatable: self.amounts.get(node.allocatable)?,
             ready: node.ready,
-            looks: node.looks,
+            looks: node.profile,
         })
     }
 
     /// Returns the node profile with this id.
-    pub fn looks(&self, id: u32) -> Option<&Looks> {
-        self.looks.get(id)
+    pub fn looks(&self, id: u32) -> Option<&NodeProfile> {
+        self.profiles.get(id)
     }
 
     /// Returns the resource requests with this id.
-    pub fn requests(&self, id: u32) -> Option<&Amounts> {
+    pub fn requests(&self, id: u32) -> Option<&ResourceAmounts> {
         self.amounts.get(id)
     }
 
     /// Returns the pods that are bound to a node and have not terminated, in arbitrary order.
-    pub fn residents(&self) -> impl Iterator<Item = Resident> {
+    pub fn residents(&self) -> impl Iterator<Item = BoundPod> {
         let pods = self.pods.values();
-        pods.filter(|pod| pod.phase != Phase::Finished && pod.node != NOWHERE)
-            .map(|pod| Resident {
+        pods.filter(|pod| pod.phase != Phase::Finished && pod.node != UNSCHEDULED)
+            .map(|pod| BoundPod {
                 node: pod.node,
                 requests: pod.requests,
                 subject: pod.subject,
@@ -335,7 +337,7 @@ impl Census {
     }
 
     /// Groups the non-terminated pods by node and requests. Groups are sorted by node, with unscheduled pods last.
-    pub fn groups(&self) -> Groups<'_> {
+    pub fn groups(&self) -> PodGroups<'_> {
         let active = || {
             self.pods
                 .values()
@@ -344,8 +346,8 @@ impl Census {
         let mut keys = Vec::with_capacity(active().count());
         keys.extend(active().map(|pod| (pod.node, pod.requests)));
         keys.sort_unstable();
-        Groups {
-            census: self,
+        PodGroups {
+            cache: self,
             keys,
             next: 0,
         }
@@ -359,16 +361,16 @@ impl Census {
 
 /// An iterator over pod groups. It builds them lazily because a large member has many.
 #[derive(Debug)]
-pub struct Groups<'a> {
-    census: &'a Census,
+pub struct PodGroups<'a> {
+    cache: &'a NodePodCache,
     keys: Vec<(u32, u32)>,
     next: usize,
 }
 
-impl<'a> Iterator for Groups<'a> {
-    type Item = Group<'a>;
+impl<'a> Iterator for PodGroups<'a> {
+    type Item = PodGroup<'a>;
 
-    fn next(&mut self) -> Option<Group<'a>> {
+    fn next(&mut self) -> Option<PodGroup<'a>> {
         let rest = &self.keys[self.next..];
         let (node, requests) = *rest.first()?;
         let same = rest
@@ -376,10 +378,10 @@ impl<'a> Iterator for Groups<'a> {
             .take_while(|key| **key == (node, requests))
             .count();
         self.next += same;
-        Some(Group {
-            node: (node != NOWHERE).then_some(node),
+        Some(PodGroup {
+            node: (node != UNSCHEDULED).then_some(node),
             // Requests stay interned for as long as a pod refers to them.
-            requests: self.census.amounts.get(requests)?,
+            requests: self.cache.amounts.get(requests)?,
             pods: u32::try_from(same).unwrap_or(u32::MAX),
         })
     }
@@ -423,8 +425,8 @@ mod tests {
         .unwrap()
     }
 
-    fn groups(census: &Census) -> Vec<(bool, u32)> {
-        census
+    fn groups(cache: &NodePodCache) -> Vec<(bool, u32)> {
+        cache
             .groups()
             .map(|group| (group.node.is_some(), group.pods))
             .collect()
@@ -436,8 +438,8 @@ mod tests {
     }
 
     #[test]
-    fn pods_that_are_alike_are_one_group() {
-        let mut census = Census::default();
+    fn pods_with_the_same_node_and_requests_form_a_group() {
+        let mut cache = NodePodCache::default();
         for (index, (node, cpu, phase)) in [
             (Some("n1"), "1", "Running"),
             (Some("n1"), "1", "Pending"),
@@ -449,50 +451,50 @@ mod tests {
         .into_iter()
         .enumerate()
         {
-            census.put_pod(&pod(&format!("p{index}"), node, cpu, phase));
+            cache.put_pod(&pod(&format!("p{index}"), node, cpu, phase));
         }
-        assert_eq!(groups(&census), [(true, 2), (true, 1), (false, 2)]);
-        assert_eq!(census.distinct(), (2, 1));
+        assert_eq!(groups(&cache), [(true, 2), (true, 1), (false, 2)]);
+        assert_eq!(cache.distinct(), (2, 1));
     }
 
     #[test]
-    fn what_a_new_list_does_not_name_is_gone_and_nothing_is_kept_of_it() {
-        let mut census = Census::default();
-        census.restart_pods();
-        census.restart_nodes();
-        assert!(!census.is_complete());
+    fn a_relist_removes_missing_entries_and_their_interned_values() {
+        let mut cache = NodePodCache::default();
+        cache.restart_pods();
+        cache.restart_nodes();
+        assert!(!cache.is_complete());
         for name in ["a", "b"] {
-            census.put_pod(&pod(name, Some("n1"), "1", "Running"));
-            census.put_node(node(name, "True"));
+            cache.put_pod(&pod(name, Some("n1"), "1", "Running"));
+            cache.put_node(node(name, "True"));
         }
-        census.pods_listed();
-        census.nodes_listed();
-        assert!(census.is_complete());
+        cache.pods_listed();
+        cache.nodes_listed();
+        assert!(cache.is_complete());
         // A list is interrupted and restarts.
-        census.restart_pods();
-        census.put_pod(&pod("a", Some("n1"), "1", "Running"));
-        census.restart_pods();
-        census.put_pod(&pod("c", None, "2", "Pending"));
-        census.pods_listed();
-        census.restart_nodes();
-        census.put_node(node("b", "False"));
-        census.nodes_listed();
-        assert_eq!((census.pod_count(), census.node_count()), (1, 1));
-        assert!(census.nodes().all(|node| !node.ready));
-        census.remove_pod(&pod("c", None, "2", "Pending"));
-        census.remove_node(&node("b", "False"));
-        census.remove_node(&node("never there", "False"));
-        assert_eq!(census.distinct(), (0, 0));
+        cache.restart_pods();
+        cache.put_pod(&pod("a", Some("n1"), "1", "Running"));
+        cache.restart_pods();
+        cache.put_pod(&pod("c", None, "2", "Pending"));
+        cache.pods_listed();
+        cache.restart_nodes();
+        cache.put_node(node("b", "False"));
+        cache.nodes_listed();
+        assert_eq!((cache.pod_count(), cache.node_count()), (1, 1));
+        assert!(cache.nodes().all(|node| !node.ready));
+        cache.remove_pod(&pod("c", None, "2", "Pending"));
+        cache.remove_node(&node("b", "False"));
+        cache.remove_node(&node("never there", "False"));
+        assert_eq!(cache.distinct(), (0, 0));
     }
 
     #[test]
     fn a_pod_that_moves_and_finishes_is_counted_once() {
-        let mut census = Census::default();
-        census.put_pod(&pod("a", None, "1", "Pending"));
-        census.put_pod(&pod("a", Some("n1"), "1", "Running"));
-        assert_eq!(groups(&census), [(true, 1)]);
-        census.put_pod(&pod("a", Some("n1"), "1", "Failed"));
-        assert_eq!(groups(&census), []);
-        assert_eq!(census.pod_count(), 1);
+        let mut cache = NodePodCache::default();
+        cache.put_pod(&pod("a", None, "1", "Pending"));
+        cache.put_pod(&pod("a", Some("n1"), "1", "Running"));
+        assert_eq!(groups(&cache), [(true, 1)]);
+        cache.put_pod(&pod("a", Some("n1"), "1", "Failed"));
+        assert_eq!(groups(&cache), []);
+        assert_eq!(cache.pod_count(), 1);
     }
 }

@@ -8,84 +8,88 @@ use std::{
 use evenkeel_shared::{
     cluster::ResourceList,
     quantity::Quantity,
-    topology::{Cell, ClusterTopologySpec, MOST_CELLS},
+    topology::{Cell, ClusterTopologySpec, MAX_CELLS},
     work::CellPods,
 };
 use k8s_openapi::api::core::v1::Taint;
 use sha2::{Digest, Sha256};
 
 use super::{
-    cache::Census,
-    items::{Looks, Phase, Subject},
-    summary::add_times,
+    cache::NodePodCache,
+    items::{NodeProfile, Phase, WorkloadId},
+    summary::add_scaled,
 };
+pub use crate::compat::status_cells::*;
 
 const PODS: &str = "pods";
 
 /// The topology and pod locations computed from one snapshot of the cache.
 #[derive(Debug, Default)]
-pub struct Survey {
+pub struct TopologySnapshot {
     pub topology: ClusterTopologySpec,
     /// The pod counts of each requested workload, sorted by cell. A workload without scheduled pods has no entry.
-    pub pods: HashMap<Subject, Vec<CellPods>>,
+    pub pods: HashMap<WorkloadId, Vec<CellPods>>,
 }
 
 /// Groups the nodes into cells, and locates the pods of the workloads that `is_requested` selects.
-pub fn survey(census: &Census, asked: impl Fn(Subject) -> bool) -> Survey {
+pub fn compute_topology(
+    cache: &NodePodCache,
+    is_requested: impl Fn(WorkloadId) -> bool,
+) -> TopologySnapshot {
     let mut sizes = HashMap::<u32, usize>::new();
-    for node in census.nodes() {
+    for node in cache.nodes() {
         *sizes.entry(node.looks).or_default() += 1;
     }
     let Grouping {
         labels,
         mut cells,
-        of_looks,
+        cell_of_profile,
         omitted,
-    } = group(census, &sizes);
-    for node in census.nodes() {
-        let Some(&cell) = of_looks.get(&node.looks) else {
+    } = group_nodes(cache, &sizes);
+    for node in cache.nodes() {
+        let Some(&cell) = cell_of_profile.get(&node.looks) else {
             continue;
         };
         let cell = &mut cells[cell];
         cell.nodes += 1;
         if node.ready {
             cell.ready += 1;
-            add_times(&mut cell.allocatable, node.allocatable, 1);
+            add_scaled(&mut cell.allocatable, node.allocatable, 1);
         }
     }
     // Many pods in a cell have equal requests, so each distinct request is multiplied and added once.
-    let mut asking = HashMap::<(usize, u32), u32>::new();
-    let mut whereabouts = HashMap::<Subject, BTreeMap<usize, i32>>::new();
-    for pod in census.residents() {
-        let Some(node) = census.node(pod.node) else {
+    let mut request_counts = HashMap::<(usize, u32), u32>::new();
+    let mut locations = HashMap::<WorkloadId, BTreeMap<usize, i32>>::new();
+    for pod in cache.residents() {
+        let Some(node) = cache.node(pod.node) else {
             continue;
         };
-        let Some(&cell) = of_looks.get(&node.looks) else {
+        let Some(&cell) = cell_of_profile.get(&node.looks) else {
             continue;
         };
         if node.ready {
-            *asking.entry((cell, pod.requests)).or_default() += 1;
+            *request_counts.entry((cell, pod.requests)).or_default() += 1;
         }
-        if pod.phase == Phase::Active && asked(pod.subject) {
-            let cells = whereabouts.entry(pod.subject).or_default();
+        if pod.phase == Phase::Active && is_requested(pod.subject) {
+            let cells = locations.entry(pod.subject).or_default();
             *cells.entry(cell).or_default() += 1;
         }
     }
-    for ((cell, requests), pods) in asking {
+    for ((cell, requests), pods) in request_counts {
         let requested = &mut cells[cell].requested;
-        if let Some(requests) = census.requests(requests) {
-            add_times(requested, requests, pods);
+        if let Some(requests) = cache.requests(requests) {
+            add_scaled(requested, requests, pods);
         }
         *requested.entry(PODS.to_owned()).or_default() += Quantity::from_units(pods.into());
     }
-    let pods = whereabouts.into_iter().map(|(subject, counts)| {
+    let pods = locations.into_iter().map(|(subject, counts)| {
         let counts = counts.into_iter().map(|(cell, pods)| CellPods {
             cell: cells[cell].name.clone(),
             pods,
         });
         (subject, counts.collect())
     });
-    Survey {
+    TopologySnapshot {
         pods: pods.collect(),
         topology: ClusterTopologySpec {
             node_labels: labels,
@@ -100,89 +104,94 @@ struct Grouping {
     /// The cells, sorted by name, with their counts and resources still empty.
     cells: Vec<Cell>,
     /// The index in `cells` for each node profile id.
-    of_looks: HashMap<u32, usize>,
+    cell_of_profile: HashMap<u32, usize>,
     omitted: usize,
 }
 
 /// Assigns node profiles to cells. If there are too many cells, labels are dropped, the least significant first. If that is not
 /// enough, the smallest cells are omitted.
-fn group(census: &Census, sizes: &HashMap<u32, usize>) -> Grouping {
-    let mut labels: Vec<String> = census.labels().map(str::to_owned).collect();
+fn group_nodes(cache: &NodePodCache, sizes: &HashMap<u32, usize>) -> Grouping {
+    let mut labels: Vec<String> = cache.labels().map(str::to_owned).collect();
     let mut groups = loop {
-        let mut groups = BTreeMap::<Looks, Vec<u32>>::new();
+        let mut groups = BTreeMap::<NodeProfile, Vec<u32>>::new();
         for &id in sizes.keys() {
-            let Some(looks) = census.looks(id) else {
+            let Some(profile) = cache.looks(id) else {
                 continue;
             };
-            let mut looks = looks.clone();
-            looks.labels.retain(|key, _| labels.contains(key));
-            groups.entry(looks).or_default().push(id);
+            let mut profile = profile.clone();
+            profile.labels.retain(|key, _| labels.contains(key));
+            groups.entry(profile).or_default().push(id);
         }
-        if groups.len() <= MOST_CELLS || labels.pop().is_none() {
+        if groups.len() <= MAX_CELLS || labels.pop().is_none() {
             break groups.into_iter().collect::<Vec<_>>();
         }
     };
     let size = |ids: &[u32]| ids.iter().map(|id| sizes[id]).sum::<usize>();
     let mut omitted = 0;
-    if groups.len() > MOST_CELLS {
+    if groups.len() > MAX_CELLS {
         groups.sort_by_key(|(_, ids)| std::cmp::Reverse(size(ids)));
-        omitted = groups.drain(MOST_CELLS..).map(|(_, ids)| size(&ids)).sum();
+        omitted = groups.drain(MAX_CELLS..).map(|(_, ids)| size(&ids)).sum();
     }
     let mut named: Vec<_> = groups
         .into_iter()
-        .map(|(looks, ids)| (name(&looks), looks, ids))
+        .map(|(profile, ids)| (name(&profile), profile, ids))
         .collect();
     named.sort_by(|a, b| a.0.cmp(&b.0));
     let mut cells = Vec::with_capacity(named.len());
-    let mut of_looks = HashMap::new();
-    for (at, (name, looks, ids)) in named.into_iter().enumerate() {
-        of_looks.extend(ids.into_iter().map(|id| (id, at)));
-        let taints = looks.taints.into_iter().map(|(key, value, effect)| Taint {
-            key,
-            effect,
-            value: (!value.is_empty()).then_some(value),
-            time_added: None,
-        });
+    let mut cell_of_profile = HashMap::new();
+    for (at, (name, profile, ids)) in named.into_iter().enumerate() {
+        cell_of_profile.extend(ids.into_iter().map(|id| (id, at)));
+        let taints = profile
+            .taints
+            .into_iter()
+            .map(|(key, value, effect)| Taint {
+                key,
+                effect,
+                value: (!value.is_empty()).then_some(value),
+                time_added: None,
+            });
         cells.push(Cell {
             name,
             taints: taints.collect(),
-            labels: looks.labels,
-            unschedulable: looks.unschedulable,
+            labels: profile.labels,
+            unschedulable: profile.unschedulable,
             ..Cell::default()
         });
     }
     Grouping {
         labels,
         cells,
-        of_looks,
+        cell_of_profile,
         omitted,
     }
 }
 
 /// Returns a cell's name: its zone or region for readability, and a hash that makes the name unique and stable.
-fn name(looks: &Looks) -> String {
-    const PLACES: [&str; 2] = [
+fn name(profile: &NodeProfile) -> String {
+    const LOCATION_LABELS: [&str; 2] = [
         "topology.kubernetes.io/zone",
         "topology.kubernetes.io/region",
     ];
-    let mut places = PLACES.iter().filter_map(|key| looks.labels.get(*key));
-    let mut name = places.next().map_or("nodes", String::as_str).to_owned();
+    let mut locations = LOCATION_LABELS
+        .iter()
+        .filter_map(|key| profile.labels.get(*key));
+    let mut name = locations.next().map_or("nodes", String::as_str).to_owned();
     let mut hash = Sha256::new();
     let mut part = |text: &str| {
         hash.update(text.len().to_le_bytes());
         hash.update(text);
     };
-    for (key, value) in &looks.labels {
+    for (key, value) in &profile.labels {
         part(key);
         part(value);
     }
     part("");
-    for (key, value, effect) in &looks.taints {
+    for (key, value, effect) in &profile.taints {
         part(key);
         part(value);
         part(effect);
     }
-    part(if looks.unschedulable { "off" } else { "on" });
+    part(if profile.unschedulable { "off" } else { "on" });
     name.push('-');
     for byte in &hash.finalize()[..4] {
         // Writing to a String cannot fail.
@@ -192,11 +201,11 @@ fn name(looks: &Looks) -> String {
 }
 
 /// The change in a cell's requests, in percent of its allocatable resources, above which the topology is written again.
-const DRIFT: i128 = 5;
+const REQUEST_CHANGE_PERCENT: i128 = 5;
 
 /// Returns whether the new topology differs enough from the published one to affect scheduling. Every change counts, except
 /// for small changes in requests.
-pub fn matters(before: &ClusterTopologySpec, now: &ClusterTopologySpec) -> bool {
+pub fn is_significant_change(before: &ClusterTopologySpec, now: &ClusterTopologySpec) -> bool {
     let same = before.node_labels == now.node_labels
         && before.omitted_nodes == now.omitted_nodes
         && before.cells.len() == now.cells.len();
@@ -205,18 +214,18 @@ pub fn matters(before: &ClusterTopologySpec, now: &ClusterTopologySpec) -> bool 
         before.name != now.name
             || (before.nodes, before.ready) != (now.nodes, now.ready)
             || before.allocatable != now.allocatable
-            || has_drifted(&now.allocatable, &before.requested, &now.requested)
+            || requests_changed(&now.allocatable, &before.requested, &now.requested)
     };
     !same || before.cells.iter().zip(&now.cells).any(differs)
 }
 
-fn has_drifted(allocatable: &ResourceList, before: &ResourceList, now: &ResourceList) -> bool {
+fn requests_changed(allocatable: &ResourceList, before: &ResourceList, now: &ResourceList) -> bool {
     let amount = |list: &ResourceList, name: &str| list.get(name).map_or(0, Quantity::nanos);
     allocatable.iter().any(|(name, all)| {
         let (before, now) = (amount(before, name), amount(now, name));
         let all = all.nanos();
         let is_full = |used: i128| used >= all;
-        is_full(before) != is_full(now) || (before - now).abs() > all / 100 * DRIFT
+        is_full(before) != is_full(now) || (before - now).abs() > all / 100 * REQUEST_CHANGE_PERCENT
     })
 }
 
@@ -226,16 +235,16 @@ mod tests {
 
     use super::*;
 
-    fn node(census: &mut Census, name: &str, ready: bool, labels: &Value, spec: &Value) {
+    fn node(cache: &mut NodePodCache, name: &str, ready: bool, labels: &Value, spec: &Value) {
         let ready = if ready { "True" } else { "False" };
         let node = serde_json::from_value(json!({
             "metadata": {"name": name, "labels": labels}, "spec": spec,
             "status": {"allocatable": {"cpu": "4", "pods": "10"}, "conditions": [{"type": "Ready", "status": ready}]},
         }));
-        census.put_node(node.unwrap());
+        cache.put_node(node.unwrap());
     }
 
-    fn pod(census: &mut Census, name: &str, node: &str, change: &Value) {
+    fn pod(cache: &mut NodePodCache, name: &str, node: &str, change: &Value) {
         let mut pod = json!({
             "metadata": {"uid": name, "name": name, "namespace": "n",
                 "ownerReferences": [{"kind": "StatefulSet", "name": "db", "controller": true}]},
@@ -244,7 +253,7 @@ mod tests {
         for (field, value) in change.as_object().unwrap() {
             pod["metadata"][field] = value.clone();
         }
-        census.put_pod(&serde_json::from_value(pod).unwrap());
+        cache.put_pod(&serde_json::from_value(pod).unwrap());
     }
 
     fn zone(name: &str) -> Value {
@@ -252,29 +261,29 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_are_alike_are_one_cell() {
-        let mut census = Census::default();
-        node(&mut census, "a1", true, &zone("a"), &json!({}));
-        node(&mut census, "a2", false, &zone("a"), &json!({}));
-        node(&mut census, "b1", true, &zone("b"), &json!({}));
+    fn nodes_with_the_same_profile_form_a_cell() {
+        let mut cache = NodePodCache::default();
+        node(&mut cache, "a1", true, &zone("a"), &json!({}));
+        node(&mut cache, "a2", false, &zone("a"), &json!({}));
+        node(&mut cache, "b1", true, &zone("b"), &json!({}));
         node(
-            &mut census,
+            &mut cache,
             "b2",
             true,
             &zone("b"),
             &json!({"unschedulable": true}),
         );
-        pod(&mut census, "p1", "a1", &json!({}));
-        pod(&mut census, "p2", "a2", &json!({}));
+        pod(&mut cache, "p1", "a1", &json!({}));
+        pod(&mut cache, "p2", "a2", &json!({}));
         pod(
-            &mut census,
+            &mut cache,
             "p3",
             "b1",
             &json!({"deletionTimestamp": "2026-01-01T00:00:00Z"}),
         );
-        pod(&mut census, "p4", "b1", &json!({"ownerReferences": null}));
-        let db = Subject::new("n", "StatefulSet", "db");
-        let found = survey(&census, |subject| subject == db);
+        pod(&mut cache, "p4", "b1", &json!({"ownerReferences": null}));
+        let db = WorkloadId::new("n", "StatefulSet", "db");
+        let found = compute_topology(&cache, |subject| subject == db);
         let cells = &found.topology.cells;
         let shown: Vec<_> = cells
             .iter()
@@ -335,13 +344,13 @@ mod tests {
 
     #[test]
     fn there_are_never_too_many_cells() {
-        let mut census = Census::with_labels(vec!["kubernetes.io/hostname".into()]);
-        for number in 0..3 * MOST_CELLS {
+        let mut cache = NodePodCache::with_labels(vec!["kubernetes.io/hostname".into()]);
+        for number in 0..3 * MAX_CELLS {
             let mut labels = zone(["a", "b", "c"][number % 3]);
             labels["kubernetes.io/hostname"] = number.to_string().into();
-            node(&mut census, &number.to_string(), true, &labels, &json!({}));
+            node(&mut cache, &number.to_string(), true, &labels, &json!({}));
         }
-        let topology = survey(&census, |_| false).topology;
+        let topology = compute_topology(&cache, |_| false).topology;
         assert_eq!(topology.cells.len(), 3);
         let given_up = ["kubernetes.io/hostname", "node.kubernetes.io/instance-type"];
         assert!(
@@ -351,16 +360,16 @@ mod tests {
                 .all(|key| !given_up.contains(&key.as_str()))
         );
         // Taints are never dropped, because pods that do not tolerate them cannot run in the cell.
-        for number in 0..2 * MOST_CELLS {
+        for number in 0..2 * MAX_CELLS {
             let taint = json!({"taints": [{"key": "owner", "value": number.to_string(), "effect": "NoSchedule"}]});
-            node(&mut census, &format!("t{number}"), true, &zone("a"), &taint);
+            node(&mut cache, &format!("t{number}"), true, &zone("a"), &taint);
         }
-        let topology = survey(&census, |_| false).topology;
-        assert_eq!(topology.cells.len(), MOST_CELLS);
+        let topology = compute_topology(&cache, |_| false).topology;
+        assert_eq!(topology.cells.len(), MAX_CELLS);
         let kept: i32 = topology.cells.iter().map(|cell| cell.nodes).sum();
         assert_eq!(
             kept + topology.omitted_nodes,
-            i32::try_from(5 * MOST_CELLS).unwrap()
+            i32::try_from(5 * MAX_CELLS).unwrap()
         );
         assert!(
             topology.cells.iter().any(|cell| cell.nodes > 1),
@@ -370,29 +379,32 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_more_or_less_is_no_news() {
-        let mut census = Census::default();
+    fn a_small_change_in_requests_is_not_significant() {
+        let mut cache = NodePodCache::default();
         for number in 0..10 {
             node(
-                &mut census,
+                &mut cache,
                 &number.to_string(),
                 true,
                 &zone("a"),
                 &json!({}),
             );
         }
-        let look = |census: &Census| survey(census, |_| false).topology;
-        let before = look(&census);
-        pod(&mut census, "p0", "0", &json!({}));
-        assert!(!matters(&before, &look(&census)));
+        let topology_of = |cache: &NodePodCache| compute_topology(cache, |_| false).topology;
+        let before = topology_of(&cache);
+        pod(&mut cache, "p0", "0", &json!({}));
+        assert!(!is_significant_change(&before, &topology_of(&cache)));
         for number in 1..6 {
-            pod(&mut census, &format!("p{number}"), "0", &json!({}));
+            pod(&mut cache, &format!("p{number}"), "0", &json!({}));
         }
-        assert!(matters(&before, &look(&census)), "3 of 40 CPUs");
-        let before = look(&census);
-        node(&mut census, "0", false, &zone("a"), &json!({}));
-        assert!(matters(&before, &look(&census)));
-        node(&mut census, "0", true, &zone("b"), &json!({}));
-        assert!(matters(&before, &look(&census)));
+        assert!(
+            is_significant_change(&before, &topology_of(&cache)),
+            "3 of 40 CPUs"
+        );
+        let before = topology_of(&cache);
+        node(&mut cache, "0", false, &zone("a"), &json!({}));
+        assert!(is_significant_change(&before, &topology_of(&cache)));
+        node(&mut cache, "0", true, &zone("b"), &json!({}));
+        assert!(is_significant_change(&before, &topology_of(&cache)));
     }
 }

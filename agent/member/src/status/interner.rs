@@ -13,7 +13,7 @@ pub struct Interner<T: ?Sized> {
 #[derive(Debug)]
 struct Slot<T: ?Sized> {
     value: Option<Arc<T>>,
-    uses: u32,
+    references: u32,
 }
 
 impl<T: ?Sized> Default for Interner<T> {
@@ -28,18 +28,18 @@ impl<T: ?Sized> Default for Interner<T> {
 
 impl<T: ?Sized + Eq + Hash> Interner<T> {
     /// Adds a reference to a value and returns its id. Pair with [`Interner::release`].
-    pub fn hold<V>(&mut self, value: V) -> u32
+    pub fn intern<V>(&mut self, value: V) -> u32
     where
         V: AsRef<T> + Into<Arc<T>>,
     {
         if let Some(id) = self.ids.get(value.as_ref()) {
-            self.slots[*id as usize].uses += 1;
+            self.slots[*id as usize].references += 1;
             return *id;
         }
         let value: Arc<T> = value.into();
         let slot = Slot {
             value: Some(Arc::clone(&value)),
-            uses: 1,
+            references: 1,
         };
         let id = if let Some(id) = self.free.pop() {
             self.slots[id as usize] = slot;
@@ -57,8 +57,8 @@ impl<T: ?Sized + Eq + Hash> Interner<T> {
         let Some(slot) = self.slots.get_mut(id as usize) else {
             return;
         };
-        slot.uses = slot.uses.saturating_sub(1);
-        if slot.uses == 0
+        slot.references = slot.references.saturating_sub(1);
+        if slot.references == 0
             && let Some(value) = slot.value.take()
         {
             self.ids.remove(&*value);
@@ -99,7 +99,7 @@ mod tests {
                         interner.release(held.swap_remove(position).1);
                     }
                 } else {
-                    held.push((value, interner.hold(value.to_string())));
+                    held.push((value, interner.intern(value.to_string())));
                 }
                 for (value, id) in &held {
                     let text = value.to_string();

@@ -12,6 +12,7 @@ use evenkeel_shared::{
 use serde::Deserialize;
 
 use super::requests::PodSpec;
+pub use crate::compat::status_items::*;
 
 /// The decoded fields of a Pod.
 #[derive(Debug, Deserialize)]
@@ -70,9 +71,9 @@ pub enum Phase {
 /// The identity of a pod's workload. It is a short hash because the cache stores one for every pod, and it is valid only
 /// within this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Subject([u8; 6]);
+pub struct WorkloadId([u8; 6]);
 
-impl Subject {
+impl WorkloadId {
     /// Returns the identity of the named workload.
     pub fn new(namespace: &str, kind: &str, name: &str) -> Self {
         let mut hasher = DefaultHasher::new();
@@ -94,11 +95,11 @@ impl PodItem {
 
     /// Returns the workload that controls the pod, or else the pod itself. A ReplicaSet whose name ends in the pod's
     /// `pod-template-hash` resolves to its Deployment.
-    pub fn subject(&self) -> Subject {
+    pub fn subject(&self) -> WorkloadId {
         let meta = &self.metadata;
         let mut owners = meta.owner_references.iter().flatten();
         let Some(owner) = owners.find(|owner| owner.controller == Some(true)) else {
-            return Subject::new(&meta.namespace, "Pod", &meta.name);
+            return WorkloadId::new(&meta.namespace, "Pod", &meta.name);
         };
         let hash = meta
             .labels
@@ -108,8 +109,8 @@ impl PodItem {
             .filter(|_| owner.kind == "ReplicaSet")
             .and_then(|hash| owner.name.strip_suffix(hash)?.strip_suffix('-'));
         match deployment {
-            Some(name) => Subject::new(&meta.namespace, "Deployment", name),
-            None => Subject::new(&meta.namespace, &owner.kind, &owner.name),
+            Some(name) => WorkloadId::new(&meta.namespace, "Deployment", name),
+            None => WorkloadId::new(&meta.namespace, &owner.kind, &owner.name),
         }
     }
 }
@@ -161,7 +162,7 @@ pub struct NodeCondition {
 
 /// The properties by which the scheduler distinguishes nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Looks {
+pub struct NodeProfile {
     /// The node's reported topology labels.
     pub labels: BTreeMap<String, String>,
     /// The key, value and effect of each taint.
@@ -169,14 +170,15 @@ pub struct Looks {
     pub unschedulable: bool,
 }
 
-impl AsRef<Self> for Looks {
+impl AsRef<Self> for NodeProfile {
     fn as_ref(&self) -> &Self {
         self
     }
 }
 
 /// Taints with these prefixes only mirror a node's conditions and `unschedulable`, so they are ignored.
-const STATES: [&str; 2] = ["node.kubernetes.io/", "node.cloudprovider.kubernetes.io/"];
+const CONDITION_TAINT_PREFIXES: [&str; 2] =
+    ["node.kubernetes.io/", "node.cloudprovider.kubernetes.io/"];
 
 impl NodeItem {
     pub fn is_ready(&self) -> bool {
@@ -185,16 +187,18 @@ impl NodeItem {
     }
 
     /// Returns the node's profile, restricted to these labels.
-    pub fn looks<'a>(&self, labels: impl Iterator<Item = &'a str>) -> Looks {
+    pub fn looks<'a>(&self, labels: impl Iterator<Item = &'a str>) -> NodeProfile {
         let own = self.metadata.labels.as_ref();
         let labels = labels
             .filter_map(|key| Some((key.to_owned(), own?.get(key)?.clone())))
             .collect();
-        let keeps_off = |taint: &&TaintItem| {
+        let repels_pods = |taint: &&TaintItem| {
             [NO_SCHEDULE, NO_EXECUTE].contains(&taint.effect.as_str())
-                && !STATES.iter().any(|state| taint.key.starts_with(state))
+                && !CONDITION_TAINT_PREFIXES
+                    .iter()
+                    .any(|state| taint.key.starts_with(state))
         };
-        let taints = self.spec.taints.iter().flatten().filter(keeps_off);
+        let taints = self.spec.taints.iter().flatten().filter(repels_pods);
         let mut taints: Vec<_> = taints
             .map(|taint| {
                 let value = taint.value.clone().unwrap_or_default();
@@ -202,7 +206,7 @@ impl NodeItem {
             })
             .collect();
         taints.sort();
-        Looks {
+        NodeProfile {
             labels,
             taints,
             unschedulable: self.spec.unschedulable == Some(true),
@@ -217,8 +221,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pod_belongs_to_who_made_it() {
-        let pod = |owner: serde_json::Value, hash: Option<&str>| -> Subject {
+    fn a_pod_belongs_to_its_controller() {
+        let pod = |owner: serde_json::Value, hash: Option<&str>| -> WorkloadId {
             let item: PodItem = serde_json::from_value(json!({
                 "metadata": {"uid": "u", "name": "p", "namespace": "n", "ownerReferences": owner,
                     "labels": {"app": "web", "pod-template-hash": hash}},
@@ -250,14 +254,14 @@ mod tests {
         for (owner, hash, (kind, name)) in table {
             assert_eq!(
                 pod(owner.clone(), hash),
-                Subject::new("n", kind, name),
+                WorkloadId::new("n", kind, name),
                 "{owner}"
             );
         }
     }
 
     #[test]
-    fn what_says_how_a_node_is_doing_does_not_tell_it_apart() {
+    fn condition_taints_are_not_part_of_the_profile() {
         let node: NodeItem = serde_json::from_value(json!({
             "metadata": {"name": "n", "labels": {"zone": "a", "other": "x"}},
             "spec": {"unschedulable": true, "taints": [

@@ -15,3 +15,5 @@ pub mod requests;
 pub mod summary;
 pub mod topology;
 pub mod watchers;
+
+pub use crate::compat::status::*;

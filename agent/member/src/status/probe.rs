@@ -3,60 +3,66 @@
 use std::time::Duration;
 
 use evenkeel_shared::health::probe::{
-    Answer, FALLBACK, HEALTH, LONGEST_ANSWER, Observation, verdict, wants_fallback,
+    HEALTHZ_PATH, MAX_BODY_BYTES, Observation, ProbeResponse, READYZ_PATH, classify_response,
+    needs_fallback,
 };
 use http::{Request, Response};
 use kube::client::Body;
 use tokio::time::Instant;
 
-use crate::client::Failure;
+use crate::client::RequestError;
 
 /// Probes `/readyz`, or `/healthz` if that returns 404. Both requests share the timeout.
-pub async fn probe(client: &kube::Client, deadline: Duration) -> Observation {
-    let end = Instant::now() + deadline;
-    let mut answer = ask(client, HEALTH, end, deadline).await;
-    if wants_fallback(&answer) {
-        answer = ask(client, FALLBACK, end, deadline).await;
+pub async fn probe(client: &kube::Client, timeout: Duration) -> Observation {
+    let end = Instant::now() + timeout;
+    let mut response = request_health(client, READYZ_PATH, end, timeout).await;
+    if needs_fallback(&response) {
+        response = request_health(client, HEALTHZ_PATH, end, timeout).await;
     }
-    verdict(&answer)
+    classify_response(&response)
 }
 
-async fn ask(client: &kube::Client, path: &str, end: Instant, deadline: Duration) -> Answer {
+async fn request_health(
+    client: &kube::Client,
+    path: &str,
+    end: Instant,
+    timeout: Duration,
+) -> ProbeResponse {
     let request = match Request::get(path).body(Body::empty()) {
         Ok(request) => request,
-        Err(error) => return Answer::Nothing(error.to_string()),
+        Err(error) => return ProbeResponse::Nothing(error.to_string()),
     };
-    let asked = async {
-        let answer = client.send(request).await?;
-        let code = answer.status().as_u16();
+    let exchange = async {
+        let response = client.send(request).await?;
+        let code = response.status().as_u16();
         let body = if code == 200 {
             String::new()
         } else {
-            beginning(answer).await?
+            read_body_prefix(response).await?
         };
-        Ok::<_, kube::Error>(Answer::Status { code, body })
+        Ok::<_, kube::Error>(ProbeResponse::Status { code, body })
     };
-    match tokio::time::timeout_at(end, asked).await {
-        Ok(Ok(answer)) => answer,
-        Ok(Err(error)) => match Failure::from(error) {
-            Failure::Silent(why) => Answer::Nothing(why),
-            failure => Answer::Nothing(failure.to_string()),
+    match tokio::time::timeout_at(end, exchange).await {
+        Ok(Ok(response)) => response,
+        Ok(Err(error)) => match RequestError::from(error) {
+            RequestError::Silent(why) => ProbeResponse::Nothing(why),
+            failure => ProbeResponse::Nothing(failure.to_string()),
         },
-        Err(_) => Answer::Nothing(format!(
+        Err(_) => ProbeResponse::Nothing(format!(
             "no response within {}",
-            humantime::format_duration(deadline)
+            humantime::format_duration(timeout)
         )),
     }
 }
 
-async fn beginning(answer: Response<Body>) -> Result<String, kube::Error> {
+async fn read_body_prefix(response: Response<Body>) -> Result<String, kube::Error> {
     use futures::StreamExt;
-    let mut body = http_body_util::BodyDataStream::new(answer.into_body());
+    let mut body = http_body_util::BodyDataStream::new(response.into_body());
     let mut text = Vec::new();
     while let Some(bytes) = body.next().await {
         text.extend_from_slice(&bytes?);
-        if text.len() >= LONGEST_ANSWER {
-            text.truncate(LONGEST_ANSWER);
+        if text.len() >= MAX_BODY_BYTES {
+            text.truncate(MAX_BODY_BYTES);
             break;
         }
     }
@@ -66,19 +72,19 @@ async fn beginning(answer: Response<Body>) -> Result<String, kube::Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fake::Fake;
+    use crate::fake::FakeApiServer;
 
     #[tokio::test(start_paused = true)]
-    async fn a_member_without_readyz_is_judged_by_healthz() {
-        let member = Fake::default();
+    async fn a_member_without_readyz_is_probed_at_healthz() {
+        let member = FakeApiServer::default();
         let is_healthy = async || {
-            let caller = member.caller();
+            let caller = member.client();
             probe(caller.client(), Duration::from_secs(5))
                 .await
                 .is_healthy()
         };
         assert!(!is_healthy().await);
-        member.put(FALLBACK, serde_json::json!({}));
+        member.put(HEALTHZ_PATH, serde_json::json!({}));
         assert!(is_healthy().await);
     }
 }

@@ -12,11 +12,12 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::{Map, Value, json};
 
-use super::apis::Catalogue;
+use super::apis::DiscoveredApis;
+pub use crate::compat::status_report::*;
 
 /// The status fields that the agent owns. A field that is `None` is not known yet, and keeps its current value.
 #[derive(Clone, Debug, Default)]
-pub struct Report {
+pub struct StatusReport {
     pub ready: Option<Condition>,
     pub complete: Option<Condition>,
     pub version: Option<String>,
@@ -26,7 +27,7 @@ pub struct Report {
 }
 
 /// Returns the CompleteAPIEnablements condition.
-pub fn complete(catalogue: &Catalogue, now: Timestamp) -> Condition {
+pub fn complete(catalogue: &DiscoveredApis, now: Timestamp) -> Condition {
     let reason = catalogue.completeness();
     let (status, message) = if reason == REASON_COMPLETE {
         ("True", "collected the complete API list".to_owned())
@@ -42,7 +43,7 @@ pub fn complete(catalogue: &Catalogue, now: Timestamp) -> Condition {
     condition::new(COMPLETE_API_ENABLEMENTS, status, reason, &message, now)
 }
 
-impl Report {
+impl StatusReport {
     /// Returns the merge patch for `/status`, or `None` if nothing changes. With `full`, it includes unchanged fields too.
     pub fn patch(&self, cluster: &Cluster, full: bool) -> Option<Value> {
         let nothing = ClusterStatus::default();
@@ -50,8 +51,8 @@ impl Report {
         let mut status = Map::new();
         let mut conditions = current.conditions.clone();
         let mut changed = false;
-        for wanted in [&self.ready, &self.complete].into_iter().flatten() {
-            changed |= condition::set(&mut conditions, wanted.clone());
+        for desired in [&self.ready, &self.complete].into_iter().flatten() {
+            changed |= condition::set(&mut conditions, desired.clone());
         }
         let mut patch = Map::new();
         if (changed || full) && !conditions.is_empty() {
@@ -59,11 +60,11 @@ impl Report {
             let version = &cluster.metadata.resource_version;
             patch.insert("metadata".to_owned(), json!({ "resourceVersion": version }));
         }
-        let mut field = |name: &str, current: Value, wanted: Option<Value>| {
-            let Some(wanted) = wanted else { return };
-            match difference(&current, &wanted) {
+        let mut field = |name: &str, current: Value, desired: Option<Value>| {
+            let Some(desired) = desired else { return };
+            match difference(&current, &desired) {
                 Some(difference) => status.insert(name.to_owned(), difference),
-                None if full => status.insert(name.to_owned(), wanted),
+                None if full => status.insert(name.to_owned(), desired),
                 None => None,
             };
         };
@@ -137,9 +138,9 @@ mod tests {
         .unwrap()
     }
 
-    fn healthy(now: i64) -> Report {
-        Report {
-            ready: Some(health::ready(
+    fn healthy(now: i64) -> StatusReport {
+        StatusReport {
+            ready: Some(health::ready_condition(
                 &Observation::Healthy,
                 Decision::Publish,
                 None,
@@ -150,7 +151,7 @@ mod tests {
                 total_num: 3,
                 ready_num: 3,
             }),
-            ..Report::default()
+            ..StatusReport::default()
         }
     }
 
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_others_is_never_touched() {
+    fn fields_of_other_controllers_are_preserved() {
         let others = cluster(&json!({
             "remedyActions": ["TrafficControl"],
             "conditions": [{"type": "ServiceDomainNameResolutionReady", "status": "False", "reason": "x",
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn only_numbers_change_without_naming_a_version() {
+    fn a_patch_without_conditions_has_no_precondition() {
         let patch = healthy(0).patch(&cluster(&json!(null)), false).unwrap();
         let mut report = healthy(9);
         report.nodes = Some(NodeSummary {

@@ -55,13 +55,13 @@ pub fn add<'a>(
     }
 }
 
-fn raise(most: &mut ResourceList, other: &ResourceList) {
+fn raise_to_max(peak: &mut ResourceList, other: &ResourceList) {
     for (name, amount) in other {
-        match most.get_mut(name) {
-            Some(known) if *known >= *amount => {}
-            Some(known) => *known = *amount,
+        match peak.get_mut(name) {
+            Some(current) if *current >= *amount => {}
+            Some(current) => *current = *amount,
             None => {
-                most.insert(name.clone(), *amount);
+                peak.insert(name.clone(), *amount);
             }
         }
     }
@@ -74,20 +74,20 @@ pub fn pod_requests(pod: &PodSpec) -> ResourceList {
         add(&mut running, requests(container.resources.as_ref()));
     }
     let mut sidecars = ResourceList::new();
-    let mut most = ResourceList::new();
+    let mut peak = ResourceList::new();
     for container in pod.init_containers.iter().flatten() {
         let own = requests(container.resources.as_ref());
         if container.restart_policy.as_deref() == Some("Always") {
             add(&mut running, requests(container.resources.as_ref()));
             add(&mut sidecars, own);
-            raise(&mut most, &sidecars);
+            raise_to_max(&mut peak, &sidecars);
         } else {
             let mut step = sidecars.clone();
             add(&mut step, own);
-            raise(&mut most, &step);
+            raise_to_max(&mut peak, &step);
         }
     }
-    raise(&mut running, &most);
+    raise_to_max(&mut running, &peak);
     for (name, amount) in requests(pod.resources.as_ref()) {
         if name == "cpu" || name == "memory" || name.starts_with("hugepages-") {
             running.insert(name.clone(), *amount);
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn as_the_scheduler_counts() {
+    fn requests_match_kube_scheduler() {
         for (name, pod, expected) in [
             ("no requests", json!({"containers": [{}]}), None),
             (
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn each_resource_by_itself() {
+    fn resources_are_computed_independently() {
         let pod: PodSpec = serde_json::from_value(json!({
             "containers": [{"resources": {"requests": {"cpu": "1", "memory": "1Gi"}}}],
             "initContainers": [{"resources": {"requests": {"memory": "2Gi", "x.io/gpu": 1}}}],

@@ -7,33 +7,33 @@ use evenkeel_shared::{
     quantity::Quantity,
 };
 
-use super::cache::{Amounts, Census, Group};
+use super::cache::{NodePodCache, PodGroup, ResourceAmounts};
 
 const PODS: &str = "pods";
 
 /// Counts all nodes and the ready nodes.
-pub fn node_summary(census: &Census) -> NodeSummary {
+pub fn node_summary(cache: &NodePodCache) -> NodeSummary {
     let count = |number: usize| i32::try_from(number).unwrap_or(i32::MAX);
     NodeSummary {
-        total_num: count(census.node_count()),
-        ready_num: count(census.nodes().filter(|node| node.ready).count()),
+        total_num: count(cache.node_count()),
+        ready_num: count(cache.nodes().filter(|node| node.ready).count()),
     }
 }
 
 /// Sums the nodes' allocatable resources and the requests of scheduled and unscheduled pods, and counts nodes per resource model
 /// grade. Terminated pods are ignored, and every other pod requests one of `pods`.
-pub fn resource_summary(census: &Census, models: &[ResourceModel]) -> ResourceSummary {
+pub fn resource_summary(cache: &NodePodCache, models: &[ResourceModel]) -> ResourceSummary {
     let mut allocatable = ResourceList::new();
-    for node in census.nodes() {
-        add_times(&mut allocatable, node.allocatable, 1);
+    for node in cache.nodes() {
+        add_scaled(&mut allocatable, node.allocatable, 1);
     }
     let mut allocated = ResourceList::new();
     let mut allocating = ResourceList::new();
-    let mut classes = Classes::new(census, models);
-    for group in census.groups() {
+    let mut grades = GradeCounter::new(cache, models);
+    for group in cache.groups() {
         if let Some(node) = group.node {
             add_group(&mut allocated, &group);
-            classes.take(node, &group);
+            grades.add_pods(node, &group);
         } else {
             add_group(&mut allocating, &group);
         }
@@ -42,11 +42,11 @@ pub fn resource_summary(census: &Census, models: &[ResourceModel]) -> ResourceSu
         allocatable,
         allocating,
         allocated,
-        allocatable_modelings: classes.counted(),
+        allocatable_modelings: grades.into_counts(),
     }
 }
 
-pub(super) fn add_times(sum: &mut ResourceList, amounts: &Amounts, times: u32) {
+pub(super) fn add_scaled(sum: &mut ResourceList, amounts: &ResourceAmounts, times: u32) {
     for (name, amount) in amounts.iter() {
         let amount = amount.times(times);
         match sum.get_mut(name) {
@@ -58,25 +58,25 @@ pub(super) fn add_times(sum: &mut ResourceList, amounts: &Amounts, times: u32) {
     }
 }
 
-fn add_group(sum: &mut ResourceList, group: &Group<'_>) {
-    add_times(sum, group.requests, group.pods);
+fn add_group(sum: &mut ResourceList, group: &PodGroup<'_>) {
+    add_scaled(sum, group.requests, group.pods);
     *sum.entry(PODS.to_owned()).or_default() += Quantity::from_units(i64::from(group.pods));
 }
 
 /// Counts the nodes in each resource model grade. A node that cannot fit another pod has no grade, and does not affect the other
 /// nodes. Pod groups arrive sorted by node, so requests are summed for one node at a time.
-struct Classes<'a> {
-    census: &'a Census,
+struct GradeCounter<'a> {
+    cache: &'a NodePodCache,
     models: &'a [ResourceModel],
     counts: Vec<AllocatableModeling>,
-    filled: HashSet<u32>,
-    filling: Option<(u32, ResourceList)>,
+    graded: HashSet<u32>,
+    current_node: Option<(u32, ResourceList)>,
 }
 
-impl<'a> Classes<'a> {
-    fn new(census: &'a Census, models: &'a [ResourceModel]) -> Self {
+impl<'a> GradeCounter<'a> {
+    fn new(cache: &'a NodePodCache, models: &'a [ResourceModel]) -> Self {
         Self {
-            census,
+            cache,
             models,
             counts: models
                 .iter()
@@ -85,49 +85,49 @@ impl<'a> Classes<'a> {
                     count: 0,
                 })
                 .collect(),
-            filled: HashSet::new(),
-            filling: None,
+            graded: HashSet::new(),
+            current_node: None,
         }
     }
 
-    fn take(&mut self, node: u32, group: &Group<'_>) {
+    fn add_pods(&mut self, node: u32, group: &PodGroup<'_>) {
         if self.models.is_empty() {
             return;
         }
         if self
-            .filling
+            .current_node
             .as_ref()
             .is_none_or(|(other, _)| *other != node)
         {
-            self.close();
+            self.finish_node();
         }
         let (_, used) = self
-            .filling
+            .current_node
             .get_or_insert_with(|| (node, ResourceList::new()));
         add_group(used, group);
     }
 
     /// Grades the current node, after its last pod group.
-    fn close(&mut self) {
-        if let Some((node, used)) = self.filling.take()
-            && let Some(node) = self.census.node(node)
+    fn finish_node(&mut self) {
+        if let Some((node, used)) = self.current_node.take()
+            && let Some(node) = self.cache.node(node)
         {
-            self.filled.insert(node.id);
+            self.graded.insert(node.id);
             self.count(node.allocatable, &used);
         }
     }
 
-    fn count(&mut self, allocatable: &Amounts, used: &ResourceList) {
-        if let Some(class) = class_of(allocatable, used, self.models) {
+    fn count(&mut self, allocatable: &ResourceAmounts, used: &ResourceList) {
+        if let Some(class) = grade_index(allocatable, used, self.models) {
             self.counts[class].count += 1;
         }
     }
 
-    fn counted(mut self) -> Vec<AllocatableModeling> {
-        self.close();
+    fn into_counts(mut self) -> Vec<AllocatableModeling> {
+        self.finish_node();
         let nothing = ResourceList::new();
-        for node in self.census.nodes() {
-            if !self.filled.contains(&node.id) {
+        for node in self.cache.nodes() {
+            if !self.graded.contains(&node.id) {
                 self.count(node.allocatable, &nothing);
             }
         }
@@ -137,7 +137,11 @@ impl<'a> Classes<'a> {
 
 /// Returns the index of a node's grade: the highest one that each free resource reaches, and of those the lowest. Returns `None`
 /// if the node cannot fit another pod.
-fn class_of(allocatable: &Amounts, used: &ResourceList, models: &[ResourceModel]) -> Option<usize> {
+fn grade_index(
+    allocatable: &ResourceAmounts,
+    used: &ResourceList,
+    models: &[ResourceModel],
+) -> Option<usize> {
     let free = |name: &str| {
         let all = allocatable
             .iter()
@@ -188,8 +192,8 @@ mod tests {
         .unwrap()
     }
 
-    fn node(census: &mut Census, name: &str, cpu: &str, memory: &str, pods: u32) {
-        census.put_node(
+    fn node(cache: &mut NodePodCache, name: &str, cpu: &str, memory: &str, pods: u32) {
+        cache.put_node(
             serde_json::from_value(json!({
                 "metadata": {"name": name},
                 "status": {"allocatable": {"cpu": cpu, "memory": memory, "pods": pods.to_string()}},
@@ -198,8 +202,8 @@ mod tests {
         );
     }
 
-    fn pod(census: &mut Census, name: &str, node: Option<&str>, cpu: &str) {
-        census.put_pod(
+    fn pod(cache: &mut NodePodCache, name: &str, node: Option<&str>, cpu: &str) {
+        cache.put_pod(
             &serde_json::from_value(json!({
                 "metadata": {"uid": name},
                 "spec": {"nodeName": node, "containers": [{"resources": {"requests": {"cpu": cpu}}}]},
@@ -215,14 +219,14 @@ mod tests {
 
     #[test]
     fn sums() {
-        let mut census = Census::default();
-        node(&mut census, "a", "4", "8Gi", 10);
-        node(&mut census, "b", "3500m", "8Gi", 10);
-        pod(&mut census, "p1", Some("a"), "250m");
-        pod(&mut census, "p2", Some("a"), "250m");
-        pod(&mut census, "p3", Some("gone"), "1");
-        pod(&mut census, "p4", None, "2");
-        let summary = resource_summary(&census, &[]);
+        let mut cache = NodePodCache::default();
+        node(&mut cache, "a", "4", "8Gi", 10);
+        node(&mut cache, "b", "3500m", "8Gi", 10);
+        pod(&mut cache, "p1", Some("a"), "250m");
+        pod(&mut cache, "p2", Some("a"), "250m");
+        pod(&mut cache, "p3", Some("gone"), "1");
+        pod(&mut cache, "p4", None, "2");
+        let summary = resource_summary(&cache, &[]);
         assert_eq!(text(&summary.allocatable), "cpu=7500m memory=16Gi pods=20");
         assert_eq!(text(&summary.allocated), "cpu=1500m pods=3");
         assert_eq!(text(&summary.allocating), "cpu=2 pods=1");
@@ -232,15 +236,15 @@ mod tests {
     /// Karmada issue 7757: a node that cannot fit another pod must not stop the remaining nodes from being counted.
     #[test]
     fn one_full_node_hides_no_other() {
-        let mut census = Census::default();
-        node(&mut census, "full", "8", "64Gi", 1);
-        pod(&mut census, "p", Some("full"), "1");
-        node(&mut census, "small", "1", "2Gi", 10);
-        node(&mut census, "lopsided", "64", "4Gi", 10);
-        node(&mut census, "large", "64", "512Gi", 10);
-        node(&mut census, "overcommitted", "1", "64Gi", 10);
-        pod(&mut census, "q", Some("overcommitted"), "3");
-        let counts: Vec<_> = resource_summary(&census, &models())
+        let mut cache = NodePodCache::default();
+        node(&mut cache, "full", "8", "64Gi", 1);
+        pod(&mut cache, "p", Some("full"), "1");
+        node(&mut cache, "small", "1", "2Gi", 10);
+        node(&mut cache, "lopsided", "64", "4Gi", 10);
+        node(&mut cache, "large", "64", "512Gi", 10);
+        node(&mut cache, "overcommitted", "1", "64Gi", 10);
+        pod(&mut cache, "q", Some("overcommitted"), "3");
+        let counts: Vec<_> = resource_summary(&cache, &models())
             .allocatable_modelings
             .iter()
             .map(|class| (class.grade, class.count))
@@ -251,13 +255,13 @@ mod tests {
     #[test]
     fn readiness_is_counted_and_empty_is_zero() {
         assert_eq!(
-            node_summary(&Census::default()),
+            node_summary(&NodePodCache::default()),
             NodeSummary {
                 total_num: 0,
                 ready_num: 0
             }
         );
-        let empty = resource_summary(&Census::default(), &models());
+        let empty = resource_summary(&NodePodCache::default(), &models());
         assert!(empty.allocatable.is_empty());
         assert_eq!(empty.allocatable_modelings.len(), 3);
     }

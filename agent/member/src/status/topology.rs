@@ -12,32 +12,32 @@ use tokio::{
 };
 
 use super::{
-    cache::Census,
-    cells::{Survey, matters, survey},
-    pod_locations::Asked,
-    watchers::Standing,
+    cache::NodePodCache,
+    cells::{TopologySnapshot, compute_topology, is_significant_change},
+    pod_locations::PodLocationIndex,
+    watchers::ClusterState,
 };
-use crate::client::{Caller, Failure};
+use crate::client::{ApiClient, RequestError};
 
 /// The interval at which the topology is written even if it has not changed.
-const REASSERT: Duration = Duration::from_mins(5);
-const TOPOLOGIES: &str = "/apis/topology.evenkeel.io/v1alpha1/clustertopologies";
+const RESYNC_PERIOD: Duration = Duration::from_mins(5);
+const TOPOLOGIES_PATH: &str = "/apis/topology.evenkeel.io/v1alpha1/clustertopologies";
 
 /// The task that reports one member's topology.
-pub struct Surveyor {
-    pub control: Caller,
+pub struct TopologyReporter {
+    pub control: ApiClient,
     pub cluster: String,
     /// The API path of the cluster's Works.
     pub works: String,
-    pub census: Arc<Mutex<Census>>,
+    pub census: Arc<Mutex<NodePodCache>>,
     /// Whether the node and pod cache has synced.
     pub counted: watch::Receiver<bool>,
-    pub asked: Arc<Asked>,
-    pub standing: watch::Receiver<Standing>,
+    pub asked: Arc<PodLocationIndex>,
+    pub standing: watch::Receiver<ClusterState>,
     pub period: Duration,
 }
 
-impl Surveyor {
+impl TopologyReporter {
     /// Reports every `period` until the task is aborted.
     pub async fn run(mut self) {
         let mut written = None::<(ClusterTopologySpec, Instant)>;
@@ -51,20 +51,20 @@ impl Surveyor {
             if self.standing.borrow().removed {
                 continue;
             }
-            let questions = self.asked.questions();
-            let subjects: HashSet<_> = questions.values().map(|one| one.subject).collect();
-            let found = {
+            let requests = self.asked.questions();
+            let workloads: HashSet<_> = requests.values().map(|one| one.subject).collect();
+            let snapshot = {
                 let census = self.census.lock();
                 if !census.is_complete() {
                     continue;
                 }
-                survey(&census, |subject| subjects.contains(&subject))
+                compute_topology(&census, |subject| workloads.contains(&subject))
             };
-            let Survey { topology, mut pods } = found;
-            let stands = written
-                .as_ref()
-                .is_some_and(|(before, at)| at.elapsed() < REASSERT && !matters(before, &topology));
-            if !stands {
+            let TopologySnapshot { topology, mut pods } = snapshot;
+            let is_current = written.as_ref().is_some_and(|(before, at)| {
+                at.elapsed() < RESYNC_PERIOD && !is_significant_change(before, &topology)
+            });
+            if !is_current {
                 match self.write(&topology).await {
                     Ok(()) => written = Some((topology, Instant::now())),
                     Err(failure) => {
@@ -74,9 +74,9 @@ impl Surveyor {
                     }
                 }
             }
-            for (work, question) in questions {
-                let cells = pods.remove(&question.subject).unwrap_or_default();
-                if cells == question.told {
+            for (work, request) in requests {
+                let cells = pods.remove(&request.subject).unwrap_or_default();
+                if cells == request.told {
                     continue;
                 }
                 let path = format!("{}/{work}/status", self.works);
@@ -93,8 +93,8 @@ impl Surveyor {
         }
     }
 
-    async fn write(&self, spec: &ClusterTopologySpec) -> Result<(), Failure> {
-        let path = format!("{TOPOLOGIES}/{}", self.cluster);
+    async fn write(&self, spec: &ClusterTopologySpec) -> Result<(), RequestError> {
+        let path = format!("{TOPOLOGIES_PATH}/{}", self.cluster);
         let patch = json!({ "spec": spec });
         match self.control.merge::<_, IgnoredAny>(&path, &patch).await {
             Err(failure) if failure.is_not_found() => {
@@ -113,8 +113,10 @@ impl Surveyor {
                     },
                     "spec": spec,
                 });
-                let made = self.control.create::<_, IgnoredAny>(TOPOLOGIES, &topology);
-                made.await.map(drop)
+                let created = self
+                    .control
+                    .create::<_, IgnoredAny>(TOPOLOGIES_PATH, &topology);
+                created.await.map(drop)
             }
             written => written.map(drop),
         }

@@ -9,29 +9,30 @@ use serde_json::Value;
 use tokio::sync::{Notify, watch};
 
 use super::{
-    apis::{Catalogue, discover},
-    cache::Census,
+    apis::{DiscoveredApis, discover},
+    cache::NodePodCache,
     items::{NodeItem, PodItem},
 };
+pub use crate::compat::status_watchers::*;
 use crate::{
-    client::{Caller, Failure},
+    client::{ApiClient, RequestError},
     watcher::{Event, Sink},
 };
 
 /// The interval between refreshes of API discovery and the server version.
 const DISCOVERY_PERIOD: Duration = Duration::from_secs(30);
 /// The minimum interval between refreshes, which limits those that are triggered on demand.
-const DISCOVERY_PAUSE: Duration = Duration::from_secs(2);
+const MIN_DISCOVERY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The node and pod cache, with a channel that announces when it has synced.
 #[derive(Clone)]
-pub struct Count {
-    pub census: Arc<Mutex<Census>>,
+pub struct CacheHandle {
+    pub census: Arc<Mutex<NodePodCache>>,
     pub complete: watch::Sender<bool>,
 }
 
-impl Count {
-    fn listed(&self, round: impl FnOnce(&mut Census)) {
+impl CacheHandle {
+    fn listed(&self, round: impl FnOnce(&mut NodePodCache)) {
         let mut census = self.census.lock();
         round(&mut census);
         let complete = census.is_complete();
@@ -41,7 +42,7 @@ impl Count {
 }
 
 /// Applies pod events to the cache.
-pub struct PodSink(pub Count);
+pub struct PodSink(pub CacheHandle);
 
 impl Sink<PodItem> for PodSink {
     const RELISTS_AFTER_INTERRUPTION: bool = true;
@@ -51,18 +52,18 @@ impl Sink<PodItem> for PodSink {
         match event {
             Event::Restart => census.lock().restart_pods(),
             Event::Listed(pod) | Event::Changed(pod) => census.lock().put_pod(&pod),
-            Event::Synced => self.0.listed(Census::pods_listed),
+            Event::Synced => self.0.listed(NodePodCache::pods_listed),
             Event::Deleted(pod) => census.lock().remove_pod(&pod),
         }
     }
 
-    fn trouble(&mut self, failure: &Failure) {
+    fn trouble(&mut self, failure: &RequestError) {
         tracing::debug!(error = %failure, "failed to watch pods in the member cluster");
     }
 }
 
 /// Applies node events to the cache.
-pub struct NodeSink(pub Count);
+pub struct NodeSink(pub CacheHandle);
 
 impl Sink<NodeItem> for NodeSink {
     const RELISTS_AFTER_INTERRUPTION: bool = true;
@@ -72,41 +73,41 @@ impl Sink<NodeItem> for NodeSink {
         match event {
             Event::Restart => census.lock().restart_nodes(),
             Event::Listed(node) | Event::Changed(node) => census.lock().put_node(node),
-            Event::Synced => self.0.listed(Census::nodes_listed),
+            Event::Synced => self.0.listed(NodePodCache::nodes_listed),
             Event::Deleted(node) => census.lock().remove_node(&node),
         }
     }
 
-    fn trouble(&mut self, failure: &Failure) {
+    fn trouble(&mut self, failure: &RequestError) {
         tracing::debug!(error = %failure, "failed to watch nodes in the member cluster");
     }
 }
 
 /// The cached Cluster object of this member.
 #[derive(Clone, Debug)]
-pub struct Standing {
+pub struct ClusterState {
     pub cluster: Arc<Cluster>,
     /// Whether the Cluster was deleted, which removes the member from the fleet.
     pub removed: bool,
 }
 
 /// Caches a Cluster unless it is older than the cached one, and returns whether it did.
-pub fn newer(standing: &mut Standing, cluster: Cluster) -> bool {
+pub fn update_if_newer(state: &mut ClusterState, cluster: Cluster) -> bool {
     let version = |cluster: &Cluster| -> Option<u64> {
         cluster.metadata.resource_version.as_ref()?.parse().ok()
     };
-    let same = cluster.metadata.uid == standing.cluster.metadata.uid;
-    if same && version(&cluster) < version(&standing.cluster) {
+    let same = cluster.metadata.uid == state.cluster.metadata.uid;
+    if same && version(&cluster) < version(&state.cluster) {
         return false;
     }
-    standing.cluster = Arc::new(cluster);
+    state.cluster = Arc::new(cluster);
     true
 }
 
 /// The member's discovered APIs and server version.
 #[derive(Clone, Debug, Default)]
-pub struct Served {
-    pub catalogue: Arc<Catalogue>,
+pub struct DiscoveryState {
+    pub catalogue: Arc<DiscoveredApis>,
     /// The server's `gitVersion`, or `None` until it has been read.
     pub version: Option<String>,
     /// Whether discovery has succeeded at least once.
@@ -114,11 +115,15 @@ pub struct Served {
 }
 
 /// Refreshes [`DiscoveryState`] periodically and whenever `refresh` is notified. A failure keeps the previous data.
-pub async fn keep_served(member: Caller, served: watch::Sender<Served>, wanted: Arc<Notify>) {
+pub async fn run_discovery(
+    member: ApiClient,
+    served: watch::Sender<DiscoveryState>,
+    refresh: Arc<Notify>,
+) {
     loop {
         let version = member.get::<Value>("/version");
-        let (found, version) = tokio::join!(discover(member.client()), version);
-        let found = found
+        let (discovered, version) = tokio::join!(discover(member.client()), version);
+        let discovered = discovered
             .inspect_err(|failure| tracing::debug!(error = %failure, "failed to discover the member cluster's APIs"))
             .ok();
         let version = version
@@ -127,7 +132,7 @@ pub async fn keep_served(member: Caller, served: watch::Sender<Served>, wanted: 
             .and_then(|version| version["gitVersion"].as_str().map(str::to_owned));
         served.send_if_modified(|served| {
             let mut changed = false;
-            if let Some(fresh) = found {
+            if let Some(fresh) = discovered {
                 let merged = fresh.after(&served.catalogue);
                 changed = !served.known || merged != *served.catalogue;
                 served.known = true;
@@ -141,7 +146,7 @@ pub async fn keep_served(member: Caller, served: watch::Sender<Served>, wanted: 
             }
             changed
         });
-        tokio::time::sleep(DISCOVERY_PAUSE).await;
-        let _ = tokio::time::timeout(DISCOVERY_PERIOD, wanted.notified()).await;
+        tokio::time::sleep(MIN_DISCOVERY_INTERVAL).await;
+        let _ = tokio::time::timeout(DISCOVERY_PERIOD, refresh.notified()).await;
     }
 }

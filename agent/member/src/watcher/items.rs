@@ -3,8 +3,8 @@
 //! It tracks only strings, escapes and brackets. The decoder of an item checks that the item is valid JSON.
 
 /// Buffers bytes and yields complete items. Everything outside `items` is kept as the envelope.
-pub struct Items {
-    largest: usize,
+pub struct ListSplitter {
+    max_bytes: usize,
     /// The bytes of the current, incomplete item.
     item: Vec<u8>,
     /// The complete items that have not been consumed. `ends` holds their end offsets.
@@ -22,10 +22,10 @@ pub struct Items {
     listing: bool,
 }
 
-impl Items {
-    pub fn new(largest: usize) -> Self {
+impl ListSplitter {
+    pub fn new(max_bytes: usize) -> Self {
         Self {
-            largest,
+            max_bytes,
             item: Vec::new(),
             ready: Vec::new(),
             ends: std::collections::VecDeque::new(),
@@ -49,8 +49,11 @@ impl Items {
         }
         for byte in bytes {
             self.step(*byte);
-            if self.item.len() > self.largest || self.envelope.len() > self.largest {
-                return Err(format!("a list item has more than {} bytes", self.largest));
+            if self.item.len() > self.max_bytes || self.envelope.len() > self.max_bytes {
+                return Err(format!(
+                    "a list item has more than {} bytes",
+                    self.max_bytes
+                ));
             }
         }
         Ok(())
@@ -152,7 +155,7 @@ mod tests {
     use super::*;
 
     fn run(text: &[u8], chunk: usize) -> (Vec<Value>, Value) {
-        let mut items = Items::new(1 << 20);
+        let mut items = ListSplitter::new(1 << 20);
         let mut found = Vec::new();
         for bytes in text.chunks(chunk) {
             items.push(bytes).unwrap();
@@ -189,7 +192,7 @@ mod tests {
     proptest! {
         /// Items round-trip, whatever their content, the position of `items` in the list, and the chunk size.
         #[test]
-        fn items_come_out_as_they_went_in(
+        fn items_round_trip(
             objects in prop::collection::vec(prop::collection::btree_map(any::<String>(), value(), 0..4), 0..6),
             other in value(),
             first in any::<bool>(),
@@ -227,8 +230,8 @@ mod tests {
     }
 
     #[test]
-    fn an_item_without_end_is_given_up() {
-        let mut items = Items::new(32);
+    fn an_oversized_item_is_rejected() {
+        let mut items = ListSplitter::new(32);
         items.push(br#"{"items":[{"a":""#).unwrap();
         assert!(items.push(&[b'x'; 64]).is_err());
     }

@@ -1,22 +1,22 @@
 //! Splits a watch stream into lines.
 
 /// Buffers bytes and yields complete lines.
-pub struct Lines {
+pub struct LineSplitter {
     buffer: Vec<u8>,
     /// The offset of the next line.
     start: usize,
     /// The offset up to which no newline follows `start`.
     searched: usize,
-    largest: usize,
+    max_bytes: usize,
 }
 
-impl Lines {
-    pub fn new(largest: usize) -> Self {
+impl LineSplitter {
+    pub fn new(max_bytes: usize) -> Self {
         Self {
             buffer: Vec::new(),
             start: 0,
             searched: 0,
-            largest,
+            max_bytes,
         }
     }
 
@@ -25,10 +25,10 @@ impl Lines {
         self.buffer.drain(..self.start);
         self.searched -= self.start;
         self.start = 0;
-        if self.buffer.len() + bytes.len() > self.largest {
+        if self.buffer.len() + bytes.len() > self.max_bytes {
             return Err(format!(
                 "a watch event has more than {} bytes",
-                self.largest
+                self.max_bytes
             ));
         }
         self.buffer.extend_from_slice(bytes);
@@ -68,7 +68,7 @@ mod tests {
         /// The lines do not depend on how the bytes are chunked.
         #[test]
         fn chunks_do_not_matter(text in "[ab\n]{0,60}", cuts in prop::collection::vec(1_usize..9, 0..60)) {
-            let mut lines = Lines::new(1024);
+            let mut lines = LineSplitter::new(1024);
             let mut found = Vec::new();
             let mut rest = text.as_bytes();
             let mut cuts = cuts.into_iter();
@@ -87,8 +87,8 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_end_is_given_up() {
-        let mut lines = Lines::new(8);
+    fn an_oversized_line_is_rejected() {
+        let mut lines = LineSplitter::new(8);
         lines.push(b"12345678").unwrap();
         assert!(lines.push(b"9").is_err());
     }

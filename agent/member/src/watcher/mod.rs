@@ -13,35 +13,35 @@ use std::{future::Future, time::Duration};
 
 use futures::StreamExt;
 use http::{Request, header};
-use items::Items;
+use items::ListSplitter;
 use kube::client::Body;
-use lines::Lines;
+use lines::LineSplitter;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use crate::{
     backoff::Backoff,
-    client::Failure,
+    client::RequestError,
     json::decode,
     metrics::Metrics,
-    response::{LARGEST, read, refusal},
+    response::{MAX_RESPONSE_BYTES, read_body, status_error},
 };
 
-const PAGE: usize = 500;
+const PAGE_SIZE: usize = 500;
 /// The limit that stops an endless list. It allows two million objects, while the largest clusters have 150,000 pods.
-const MOST_PAGES: usize = 4000;
+const MAX_PAGES: usize = 4000;
 /// The timeout for reading the body of one page.
-const PAGE_DEADLINE: Duration = Duration::from_mins(1);
-const ANSWER_DEADLINE: Duration = Duration::from_secs(15);
+const PAGE_TIMEOUT: Duration = Duration::from_mins(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The range from which each watch's `timeoutSeconds` is drawn.
 const WATCH_SECONDS: std::ops::Range<u64> = 300..600;
-const RETRY_FIRST: Duration = Duration::from_millis(500);
-const RETRY_MOST: Duration = Duration::from_secs(30);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// The collection to list and watch.
 #[derive(Clone, Debug)]
-pub struct Target {
+pub struct WatchTarget {
     /// The collection's API path, such as `/api/v1/pods`.
     pub path: String,
     /// An escaped query parameter such as `labelSelector=…`, or the empty string for all objects.
@@ -68,7 +68,7 @@ pub trait Sink<T>: Send {
 
     fn take(&mut self, event: Event<T>) -> impl Future<Output = ()> + Send;
     /// Handles a failed list or watch. It is called once per attempt.
-    fn trouble(&mut self, failure: &Failure);
+    fn trouble(&mut self, failure: &RequestError);
 }
 
 #[derive(Deserialize)]
@@ -86,42 +86,42 @@ struct Envelope {
 }
 
 #[derive(Deserialize)]
-struct Line<'a> {
+struct WatchEventLine<'a> {
     r#type: &'a str,
     #[serde(borrow)]
     object: &'a RawValue,
 }
 
 /// Lists and watches, with retries, until the task is aborted.
-pub async fn follow<T: DeserializeOwned + Send>(
+pub async fn list_and_watch<T: DeserializeOwned + Send>(
     client: kube::Client,
-    target: Target,
+    target: WatchTarget,
     metrics: Metrics,
     mut sink: impl Sink<T>,
 ) {
-    let mut follower = Follower {
+    let mut reflector = Reflector {
         client,
         target,
         version: None,
     };
-    let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MOST);
+    let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
     loop {
         let started = Instant::now();
-        match follower.run(&mut sink).await {
+        match reflector.run(&mut sink).await {
             // A watch that ended normally is restarted at once, unless it ended immediately.
-            Ok(()) if started.elapsed() > RETRY_FIRST => backoff.reset(),
+            Ok(()) if started.elapsed() > INITIAL_BACKOFF => backoff.reset(),
             Ok(()) => tokio::time::sleep(backoff.wait()).await,
             Err(failure) => {
                 if failure.code() == Some(410) {
-                    follower.version = None;
+                    reflector.version = None;
                 }
                 sink.trouble(&failure);
                 // A watch that lasted longer than the maximum backoff counts as a success.
-                if started.elapsed() > RETRY_MOST {
+                if started.elapsed() > MAX_BACKOFF {
                     backoff.reset();
                 }
                 let wait = backoff.wait();
-                tracing::debug!(path = follower.target.path, error = %failure, retry_in = ?wait, "failed to list or watch, retrying");
+                tracing::debug!(path = reflector.target.path, error = %failure, retry_in = ?wait, "failed to list or watch, retrying");
                 tokio::time::sleep(wait).await;
             }
         }
@@ -129,19 +129,19 @@ pub async fn follow<T: DeserializeOwned + Send>(
     }
 }
 
-struct Follower {
+struct Reflector {
     client: kube::Client,
-    target: Target,
+    target: WatchTarget,
     /// The resourceVersion to resume from, or `None` if a list is needed.
     version: Option<String>,
 }
 
-impl Follower {
+impl Reflector {
     /// Lists if necessary, then watches until the watch ends.
     async fn run<T: DeserializeOwned + Send, S: Sink<T>>(
         &mut self,
         sink: &mut S,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RequestError> {
         let version = if S::RESUMES
             && let Some(version) = &self.version
         {
@@ -162,7 +162,7 @@ impl Follower {
     }
 
     fn uri(&self, query: &str) -> String {
-        let Target { path, selector } = &self.target;
+        let WatchTarget { path, selector } = &self.target;
         if selector.is_empty() {
             format!("{path}?{query}")
         } else {
@@ -170,61 +170,61 @@ impl Follower {
         }
     }
 
-    async fn open(&self, uri: String) -> Result<http::Response<Body>, Failure> {
+    async fn open(&self, uri: String) -> Result<http::Response<Body>, RequestError> {
         let request = Request::get(uri)
             .header(header::ACCEPT, "application/json")
             .body(Body::empty())
-            .map_err(|error| Failure::Garbled(error.to_string()))?;
-        let answer = tokio::time::timeout(ANSWER_DEADLINE, self.client.send(request))
+            .map_err(|error| RequestError::Garbled(error.to_string()))?;
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, self.client.send(request))
             .await
-            .map_err(|_| Failure::Late(ANSWER_DEADLINE))??;
-        if answer.status().is_success() {
-            return Ok(answer);
+            .map_err(|_| RequestError::Late(RESPONSE_TIMEOUT))??;
+        if response.status().is_success() {
+            return Ok(response);
         }
-        let code = answer.status();
-        let text = tokio::time::timeout(ANSWER_DEADLINE, read(answer))
+        let code = response.status();
+        let text = tokio::time::timeout(RESPONSE_TIMEOUT, read_body(response))
             .await
-            .map_err(|_| Failure::Late(ANSWER_DEADLINE))??;
-        Err(refusal(code, &text, "Unknown"))
+            .map_err(|_| RequestError::Late(RESPONSE_TIMEOUT))??;
+        Err(status_error(code, &text, "Unknown"))
     }
 
     /// Lists all pages, and returns the list's resourceVersion.
     async fn list<T: DeserializeOwned + Send>(
         &self,
         sink: &mut impl Sink<T>,
-    ) -> Result<String, Failure> {
+    ) -> Result<String, RequestError> {
         sink.take(Event::Restart).await;
         let mut more = None::<String>;
-        for _ in 0..MOST_PAGES {
+        for _ in 0..MAX_PAGES {
             let query = match &more {
-                Some(more) => format!("limit={PAGE}&continue={}", escape(more)),
-                None => format!("limit={PAGE}"),
+                Some(more) => format!("limit={PAGE_SIZE}&continue={}", escape(more)),
+                None => format!("limit={PAGE_SIZE}"),
             };
-            let answer = self.open(self.uri(&query)).await?;
-            let page = self.page(answer.into_body(), sink);
-            let meta = tokio::time::timeout(PAGE_DEADLINE, page)
+            let response = self.open(self.uri(&query)).await?;
+            let page = self.read_page(response.into_body(), sink);
+            let meta = tokio::time::timeout(PAGE_TIMEOUT, page)
                 .await
-                .map_err(|_| Failure::Late(PAGE_DEADLINE))??;
+                .map_err(|_| RequestError::Late(PAGE_TIMEOUT))??;
             more = meta.more.filter(|more| !more.is_empty());
             if more.is_none() {
                 sink.take(Event::Synced).await;
                 return Ok(meta.resource_version);
             }
         }
-        Err(Failure::Garbled(format!(
-            "the list has more than {MOST_PAGES} pages"
+        Err(RequestError::Garbled(format!(
+            "the list has more than {MAX_PAGES} pages"
         )))
     }
 
-    async fn page<T: DeserializeOwned + Send>(
+    async fn read_page<T: DeserializeOwned + Send>(
         &self,
         body: Body,
         sink: &mut impl Sink<T>,
-    ) -> Result<ListMeta, Failure> {
-        let mut items = Items::new(LARGEST);
+    ) -> Result<ListMeta, RequestError> {
+        let mut items = ListSplitter::new(MAX_RESPONSE_BYTES);
         let mut body = http_body_util::BodyDataStream::new(body);
         while let Some(bytes) = body.next().await {
-            items.push(&bytes?).map_err(Failure::Garbled)?;
+            items.push(&bytes?).map_err(RequestError::Garbled)?;
             while let Some(item) = items.next() {
                 sink.take(Event::Listed(decode(item)?)).await;
             }
@@ -238,55 +238,55 @@ impl Follower {
         version: &str,
         seconds: u64,
         sink: &mut impl Sink<T>,
-    ) -> Result<(), Failure> {
-        let answer = self
+    ) -> Result<(), RequestError> {
+        let response = self
             .open(self.uri(&format!(
                 "watch=true&allowWatchBookmarks=true&resourceVersion={version}&timeoutSeconds={seconds}"
             )))
             .await?;
-        let mut lines = Lines::new(LARGEST);
-        let mut body = http_body_util::BodyDataStream::new(answer.into_body());
+        let mut lines = LineSplitter::new(MAX_RESPONSE_BYTES);
+        let mut body = http_body_util::BodyDataStream::new(response.into_body());
         // The server should end the watch. This deadline covers a server that does not.
         let end = Instant::now() + Duration::from_secs(seconds + 30);
         while let Some(bytes) = match tokio::time::timeout_at(end, body.next()).await {
             Ok(bytes) => bytes,
             Err(_) => return Ok(()),
         } {
-            lines.push(&bytes?).map_err(Failure::Garbled)?;
+            lines.push(&bytes?).map_err(RequestError::Garbled)?;
             while let Some(line) = lines.next() {
-                self.line(line, sink).await?;
+                self.handle_line(line, sink).await?;
             }
         }
         Ok(())
     }
 
-    async fn line<T: DeserializeOwned + Send>(
+    async fn handle_line<T: DeserializeOwned + Send>(
         &mut self,
         line: &[u8],
         sink: &mut impl Sink<T>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RequestError> {
         // This only finds the object, which stays text until it is decoded.
-        let Line { r#type, object } =
-            serde_json::from_slice(line).map_err(|error| Failure::Garbled(error.to_string()))?;
+        let WatchEventLine { r#type, object } = serde_json::from_slice(line)
+            .map_err(|error| RequestError::Garbled(error.to_string()))?;
         let event = match r#type {
             "ADDED" | "MODIFIED" => Event::Changed(decode(object.get().as_bytes())?),
             "DELETED" => Event::Deleted(decode(object.get().as_bytes())?),
             "ERROR" => {
                 let status: kube::core::Status = decode(object.get().as_bytes())?;
-                return Err(Failure::Refused(Box::new(status)));
+                return Err(RequestError::Refused(Box::new(status)));
             }
             // A bookmark only advances the resourceVersion.
             _ => {
-                self.note(object)?;
+                self.record_version(object)?;
                 return Ok(());
             }
         };
         sink.take(event).await;
-        self.note(object)
+        self.record_version(object)
     }
 
     /// Records the object's resourceVersion as the point from which the next watch resumes.
-    fn note(&mut self, object: &RawValue) -> Result<(), Failure> {
+    fn record_version(&mut self, object: &RawValue) -> Result<(), RequestError> {
         let envelope: Envelope = decode(object.get().as_bytes())?;
         if !envelope.metadata.resource_version.is_empty() {
             self.version = Some(envelope.metadata.resource_version);

@@ -12,26 +12,26 @@ use super::*;
 
 /// A server that sends its responses in order, and then hangs.
 #[derive(Clone, Default)]
-struct Script {
-    answers: Arc<Mutex<std::collections::VecDeque<(u16, String)>>>,
-    asked: Arc<Mutex<Vec<String>>>,
+struct ScriptedServer {
+    responses: Arc<Mutex<std::collections::VecDeque<(u16, String)>>>,
+    queries: Arc<Mutex<Vec<String>>>,
 }
 
-impl Script {
+impl ScriptedServer {
     fn client(&self) -> kube::Client {
         let script = self.clone();
         kube::Client::new(
             tower::service_fn(move |request: Request<Body>| {
                 let query = request.uri().query().unwrap_or_default().to_owned();
-                script.asked.lock().push(query);
-                let answer = script.answers.lock().pop_front();
+                script.queries.lock().push(query);
+                let response = script.responses.lock().pop_front();
                 async move {
-                    let Some((code, text)) = answer else {
+                    let Some((code, text)) = response else {
                         return std::future::pending().await;
                     };
-                    let mut answer = Response::new(Full::new(Bytes::from(text)));
-                    *answer.status_mut() = code.try_into().unwrap_or_default();
-                    Ok::<_, Infallible>(answer)
+                    let mut response = Response::new(Full::new(Bytes::from(text)));
+                    *response.status_mut() = code.try_into().unwrap_or_default();
+                    Ok::<_, Infallible>(response)
                 }
             }),
             "default",
@@ -40,9 +40,9 @@ impl Script {
 }
 
 #[derive(Clone, Default)]
-struct Record(Arc<Mutex<Vec<String>>>);
+struct RecordingSink(Arc<Mutex<Vec<String>>>);
 
-impl Sink<Value> for Record {
+impl Sink<Value> for RecordingSink {
     async fn take(&mut self, event: Event<Value>) {
         let name = |object: &Value| {
             object["metadata"]["name"]
@@ -59,7 +59,7 @@ impl Sink<Value> for Record {
         });
     }
 
-    fn trouble(&mut self, failure: &Failure) {
+    fn trouble(&mut self, failure: &RequestError) {
         self.0.lock().push(format!("error {:?}", failure.code()));
     }
 }
@@ -83,9 +83,9 @@ fn line(kind: &str, name: &str, version: &str) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lists_in_pages_watches_on_and_lists_again_when_it_must() {
-    let script = Script::default();
-    script.answers.lock().extend([
+async fn paginates_resumes_watches_and_relists_after_410() {
+    let script = ScriptedServer::default();
+    script.responses.lock().extend([
         list(&["a", "b"], "5", "next+page"),
         list(&["c"], "5", ""),
         (
@@ -102,14 +102,14 @@ async fn lists_in_pages_watches_on_and_lists_again_when_it_must() {
         ),
         list(&["b"], "20", ""),
     ]);
-    let record = Record::default();
-    let target = Target {
+    let record = RecordingSink::default();
+    let target = WatchTarget {
         path: "/api/v1/things".to_owned(),
         selector: "labelSelector=x".to_owned(),
     };
-    let following = follow(script.client(), target, Metrics::default(), record.clone());
+    let watching = list_and_watch(script.client(), target, Metrics::default(), record.clone());
     // The script ends with a request that hangs. Time is paused, so the timeout takes no real time.
-    let ended = tokio::time::timeout(Duration::from_secs(12), following).await;
+    let ended = tokio::time::timeout(Duration::from_secs(12), watching).await;
     assert!(ended.is_err());
     assert_eq!(
         *record.0.lock(),
@@ -128,34 +128,38 @@ async fn lists_in_pages_watches_on_and_lists_again_when_it_must() {
             "synced",
         ]
     );
-    let asked = script.asked.lock().clone();
+    let queries = script.queries.lock().clone();
     assert!(
-        asked
+        queries
             .iter()
             .all(|query| query.starts_with("labelSelector=x&"))
     );
-    assert!(asked[1].ends_with("continue=next%2Bpage"), "{}", asked[1]);
+    assert!(
+        queries[1].ends_with("continue=next%2Bpage"),
+        "{}",
+        queries[1]
+    );
     for (index, version) in [(2, "5"), (3, "10"), (4, "12"), (5, "12"), (7, "20")] {
         let expected = format!("&resourceVersion={version}&");
-        assert!(asked[index].contains(&expected), "{}", asked[index]);
+        assert!(queries[index].contains(&expected), "{}", queries[index]);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_list_that_breaks_off_is_not_synced() {
-    let script = Script::default();
+async fn a_truncated_list_is_not_synced() {
+    let script = ScriptedServer::default();
     let (_, whole) = list(&["a", "b"], "5", "");
-    script.answers.lock().extend([
+    script.responses.lock().extend([
         (200, whole[..whole.len() - 4].to_owned()),
         list(&["a"], "6", ""),
     ]);
-    let record = Record::default();
-    let target = Target {
+    let record = RecordingSink::default();
+    let target = WatchTarget {
         path: "/x".to_owned(),
         selector: String::new(),
     };
-    let following = follow(script.client(), target, Metrics::default(), record.clone());
-    let _ = tokio::time::timeout(Duration::from_secs(5), following).await;
+    let watching = list_and_watch(script.client(), target, Metrics::default(), record.clone());
+    let _ = tokio::time::timeout(Duration::from_secs(5), watching).await;
     let record = record.0.lock().clone();
     assert_eq!(record[0], "restart");
     assert!(record.contains(&"error None".to_owned()), "{record:?}");
@@ -164,22 +168,22 @@ async fn a_list_that_breaks_off_is_not_synced() {
 }
 
 /// Returns the events that the watcher emits for these responses.
-async fn followed(answers: Vec<(u16, String)>) -> Vec<String> {
-    let script = Script::default();
-    script.answers.lock().extend(answers);
-    let record = Record::default();
-    let target = Target {
+async fn events_for(responses: Vec<(u16, String)>) -> Vec<String> {
+    let script = ScriptedServer::default();
+    script.responses.lock().extend(responses);
+    let record = RecordingSink::default();
+    let target = WatchTarget {
         path: "/x".to_owned(),
         selector: String::new(),
     };
-    let following = follow(script.client(), target, Metrics::default(), record.clone());
-    let _ = tokio::time::timeout(Duration::from_secs(5), following).await;
+    let watching = list_and_watch(script.client(), target, Metrics::default(), record.clone());
+    let _ = tokio::time::timeout(Duration::from_secs(5), watching).await;
     record.0.lock().clone()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_list_that_always_continues_is_given_up() {
-    let steps = followed(vec![list(&[], "5", "more"); MOST_PAGES]).await;
+async fn an_endless_list_is_aborted() {
+    let steps = events_for(vec![list(&[], "5", "more"); MAX_PAGES]).await;
     assert_eq!(steps, ["restart", "error None", "restart"]);
 }
 
@@ -188,6 +192,6 @@ async fn a_reserved_key_ends_neither_list_nor_watch() {
     let object = r#"{"metadata":{"name":"a"},"x":{"$serde_json::private::RawValue":"["}}"#;
     let page = format!(r#"{{"metadata":{{}},"items":[{object}]}}"#);
     let change = format!(r#"{{"type":"MODIFIED","object":{object}}}"#) + "\n";
-    let steps = followed(vec![(200, page), (200, change)]).await;
+    let steps = events_for(vec![(200, page), (200, change)]).await;
     assert_eq!(steps, ["restart", "listed a", "synced", "changed a"]);
 }

@@ -53,76 +53,76 @@ async fn serve(address: SocketAddr) -> (SocketAddr, AbortOnDropHandle<()>) {
     (address, AbortOnDropHandle::new(task))
 }
 
-async fn send(channel: &Channel, path: &str) -> Result<Response<Ending>, tower::BoxError> {
+async fn send(channel: &Channel, path: &str) -> Result<Response<CancellableBody>, tower::BoxError> {
     let request = Request::get(path).body(Body::empty()).unwrap();
-    let answer = channel.clone().call(request);
-    tokio::time::timeout(DEADLINE, answer)
+    let response = channel.clone().call(request);
+    tokio::time::timeout(DEADLINE, response)
         .await
         .expect("a response before the timeout")
 }
 
-async fn ask(channel: &Channel) -> String {
-    let answer = send(channel, "/").await.unwrap();
-    let text = answer.into_body().collect().await.unwrap().to_bytes();
+async fn responding_port(channel: &Channel) -> String {
+    let response = send(channel, "/").await.unwrap();
+    let text = response.into_body().collect().await.unwrap().to_bytes();
     String::from_utf8(text.to_vec()).unwrap()
 }
 
-fn channel(near: SocketAddr, fallback: SocketAddr) -> Channel {
+fn channel(primary: SocketAddr, fallback: SocketAddr) -> Channel {
     let uri = |address: SocketAddr| format!("http://{address}").parse().unwrap();
     let servers = Servers {
-        near: vec![uri(near)],
+        primary: vec![uri(primary)],
         fallback: vec![uri(fallback)],
         cluster: "m1".to_owned(),
-        spread: Duration::from_millis(10),
+        reconnect_jitter: Duration::from_millis(10),
     };
     let (tls, _) = unverified().unwrap();
     let credentials = Credentials { tls, bearer: None };
     Channel::new(
         &servers,
         credentials,
-        Arc::new(Vitals::new(Metrics::default())),
+        Arc::new(Readiness::new(Metrics::default())),
     )
 }
 
 #[tokio::test]
-async fn requests_go_elsewhere_while_a_server_is_away_and_come_back_with_their_watches() {
+async fn requests_and_watches_fail_over_and_fail_back() {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let ((near, first), (far, _second)) = (serve(any).await, serve(any).await);
-    let channel = channel(near, far);
-    assert_eq!(ask(&channel).await, near.port().to_string());
+    let ((primary, first), (far, _second)) = (serve(any).await, serve(any).await);
+    let channel = channel(primary, far);
+    assert_eq!(responding_port(&channel).await, primary.port().to_string());
 
     drop(first);
     // A request may fail together with the connection, but the next one must succeed.
     let _ = send(&channel, "/").await;
-    assert_eq!(ask(&channel).await, far.port().to_string());
+    assert_eq!(responding_port(&channel).await, far.port().to_string());
     let watch = send(&channel, "/?watch=true").await.unwrap();
 
-    let _first = serve(near).await;
-    let _keeps_near = AbortOnDropHandle::new(tokio::spawn(channel.clone().keep_near()));
+    let _first = serve(primary).await;
+    let _keeps_near = AbortOnDropHandle::new(tokio::spawn(channel.clone().run_failback()));
     let watched = tokio::time::timeout(DEADLINE, watch.into_body().collect());
     let watched = watched
         .await
         .expect("the watch ends when the agent fails back");
     assert_eq!(watched.unwrap().to_bytes(), far.port().to_string());
-    assert_eq!(ask(&channel).await, near.port().to_string());
+    assert_eq!(responding_port(&channel).await, primary.port().to_string());
 }
 
 #[tokio::test]
-async fn whoever_cannot_serve_is_left() {
+async fn switch_server_moves_to_the_next_server() {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let ((near, _first), (far, _second)) = (serve(any).await, serve(any).await);
-    let channel = channel(near, far);
-    assert_eq!(ask(&channel).await, near.port().to_string());
-    channel.go_elsewhere();
-    assert_eq!(ask(&channel).await, far.port().to_string());
+    let ((primary, _first), (far, _second)) = (serve(any).await, serve(any).await);
+    let channel = channel(primary, far);
+    assert_eq!(responding_port(&channel).await, primary.port().to_string());
+    channel.switch_server();
+    assert_eq!(responding_port(&channel).await, far.port().to_string());
 }
 
 #[tokio::test]
-async fn a_request_fails_when_nobody_can_be_reached() {
+async fn a_request_fails_when_all_servers_are_unreachable() {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let ((near, first), (far, second)) = (serve(any).await, serve(any).await);
+    let ((primary, first), (far, second)) = (serve(any).await, serve(any).await);
     drop((first, second));
-    let error = send(&channel(near, far), "/")
+    let error = send(&channel(primary, far), "/")
         .await
         .err()
         .expect("the request must fail");

@@ -16,8 +16,8 @@ mod record;
 use std::sync::Arc;
 
 pub(crate) use self::{
-    event::Request,
-    record::{Ending, Record},
+    event::AuditedRequest,
+    record::{AuditContext, WatchAuditGuard},
 };
 use crate::auth::{Attributes, UserInfo};
 
@@ -101,19 +101,19 @@ impl Audit {
 mod tests {
     use super::*;
 
-    struct Nowhere;
-    impl Sink for Nowhere {
+    struct NullSink;
+    impl Sink for NullSink {
         fn write(&self, _: Vec<u8>) {}
     }
 
     #[test]
-    fn levels() {
+    fn level_depends_on_resource_and_path() {
         let audit = |level| Audit {
             level,
             confidential: &[("", "secrets"), ("", "serviceaccounts/token")],
             silent: &["/healthz"],
             is_heartbeat: Arc::new(|_, _| false),
-            sink: Arc::new(Nowhere),
+            sink: Arc::new(NullSink),
         };
         let resource = |group: &str, resource: &str, subresource: &str| Attributes {
             group: group.into(),

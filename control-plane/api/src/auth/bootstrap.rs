@@ -35,24 +35,24 @@ pub struct BootstrapToken {
 #[error(
     "not a bootstrap token: expected 6 lower-case letters or digits, a dot, and 16 more of them"
 )]
-pub struct NotAToken;
+pub struct InvalidBootstrapToken;
 
 impl FromStr for BootstrapToken {
-    type Err = NotAToken;
+    type Err = InvalidBootstrapToken;
 
-    fn from_str(text: &str) -> Result<Self, NotAToken> {
-        let part = |text: &str, length: usize| {
+    fn from_str(text: &str) -> Result<Self, InvalidBootstrapToken> {
+        let is_valid_part = |text: &str, length: usize| {
             text.len() == length
                 && text
                     .bytes()
                     .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
         };
         match text.split_once('.') {
-            Some((id, secret)) if part(id, 6) && part(secret, 16) => Ok(Self {
+            Some((id, secret)) if is_valid_part(id, 6) && is_valid_part(secret, 16) => Ok(Self {
                 id: id.into(),
                 secret: SecretText::new(secret),
             }),
-            _ => Err(NotAToken),
+            _ => Err(InvalidBootstrapToken),
         }
     }
 }
@@ -201,25 +201,26 @@ impl Authenticator for BootstrapTokenAuthenticator {
         else {
             return Ok(None);
         };
-        let bad = |why: &str| BadCredential(format!("bootstrap token {}: {why}", token.id));
+        let reject =
+            |reason: &str| BadCredential(format!("bootstrap token {}: {reason}", token.id));
         let Some(json) = (self.secrets)(NAMESPACE, &format!("{SECRET_PREFIX}{}", token.id)) else {
             return Ok(None);
         };
-        let record = TokenRecord::decode(&json).map_err(|why| bad(&why))?;
+        let record = TokenRecord::decode(&json).map_err(|reason| reject(&reason))?;
         if record.id != token.id {
-            return Err(bad("its Secret has a different token-id"));
+            return Err(reject("its Secret has a different token-id"));
         }
         if !record.secret.matches(token.secret.reveal()) {
-            return Err(bad("wrong secret"));
+            return Err(reject("wrong secret"));
         }
         if record.deleted {
-            return Err(bad("its Secret is being deleted"));
+            return Err(reject("its Secret is being deleted"));
         }
         if record.is_expired((self.clock)()) {
-            return Err(bad("it has expired"));
+            return Err(reject("it has expired"));
         }
         if !record.authenticates {
-            return Err(bad("usage-bootstrap-authentication is not true"));
+            return Err(reject("usage-bootstrap-authentication is not true"));
         }
         let mut groups = vec![GROUP.to_owned()];
         groups.extend(record.groups);
@@ -259,7 +260,11 @@ mod tests {
         secret
     }
 
-    fn ask(secret: Option<Value>, bearer: &str, now: &str) -> Result<Option<UserInfo>, String> {
+    fn authenticate_at(
+        secret: Option<Value>,
+        bearer: &str,
+        now: &str,
+    ) -> Result<Option<UserInfo>, String> {
         let now: Timestamp = now.parse().unwrap();
         BootstrapTokenAuthenticator::new(
             Arc::new(move |namespace, name| {
@@ -277,12 +282,14 @@ mod tests {
         .map_err(|error| error.to_string())
     }
 
-    const GOOD: &str = "abcdef.0123456789abcdef";
-    const BEFORE: &str = "2029-12-31T23:59:59Z";
+    const VALID_TOKEN: &str = "abcdef.0123456789abcdef";
+    const BEFORE_EXPIRY: &str = "2029-12-31T23:59:59Z";
 
     #[test]
-    fn a_good_token_is_a_bootstrapper_with_its_groups_and_bound_name() {
-        let user = ask(Some(secret(|_| {})), GOOD, BEFORE).unwrap().unwrap();
+    fn a_valid_token_authenticates_with_its_groups_and_extras() {
+        let user = authenticate_at(Some(secret(|_| {})), VALID_TOKEN, BEFORE_EXPIRY)
+            .unwrap()
+            .unwrap();
         assert_eq!(user.name, "system:bootstrap:abcdef");
         assert_eq!(
             user.groups,
@@ -302,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_bootstrap_token_is_left_to_others() {
+    fn other_bearer_tokens_are_left_to_the_next_authenticator() {
         for bearer in [
             "",
             "nonsense",
@@ -314,75 +321,85 @@ mod tests {
             "äbcde.0123456789abcdef",
         ] {
             assert_eq!(
-                ask(Some(secret(|_| {})), bearer, BEFORE),
+                authenticate_at(Some(secret(|_| {})), bearer, BEFORE_EXPIRY),
                 Ok(None),
                 "{bearer}"
             );
         }
-        assert_eq!(ask(None, GOOD, BEFORE), Ok(None));
+        assert_eq!(authenticate_at(None, VALID_TOKEN, BEFORE_EXPIRY), Ok(None));
     }
 
     type Change = fn(&mut Value);
 
     #[test]
-    fn bad_tokens_are_refused_with_a_reason_that_shows_no_secret() {
+    fn invalid_tokens_are_rejected_without_leaking_the_secret() {
         let b64 = |text: &str| Value::from(BASE64_STANDARD.encode(text));
         let cases: Vec<(&str, Change, &str, &str)> = vec![
-            ("abcdef.0123456789abcdeg", |_| {}, BEFORE, "wrong secret"),
-            (GOOD, |_| {}, "2030-01-01T00:00:00Z", "it has expired"),
             (
-                GOOD,
+                "abcdef.0123456789abcdeg",
+                |_| {},
+                BEFORE_EXPIRY,
+                "wrong secret",
+            ),
+            (
+                VALID_TOKEN,
+                |_| {},
+                "2030-01-01T00:00:00Z",
+                "it has expired",
+            ),
+            (
+                VALID_TOKEN,
                 |s| {
                     s["data"]
                         .as_object_mut()
                         .unwrap()
                         .remove("usage-bootstrap-authentication");
                 },
-                BEFORE,
+                BEFORE_EXPIRY,
                 "usage-bootstrap-authentication is not true",
             ),
             (
-                GOOD,
+                VALID_TOKEN,
                 |s| s["type"] = "Opaque".into(),
-                BEFORE,
+                BEFORE_EXPIRY,
                 "type is not bootstrap.kubernetes.io/token",
             ),
             (
-                GOOD,
-                |s| s["metadata"]["deletionTimestamp"] = BEFORE.into(),
-                BEFORE,
+                VALID_TOKEN,
+                |s| s["metadata"]["deletionTimestamp"] = BEFORE_EXPIRY.into(),
+                BEFORE_EXPIRY,
                 "its Secret is being deleted",
             ),
             (
-                GOOD,
+                VALID_TOKEN,
                 |s| s["data"]["token-secret"] = "%%%".into(),
-                BEFORE,
+                BEFORE_EXPIRY,
                 "data[token-secret] is not base64",
             ),
             (
-                GOOD,
+                VALID_TOKEN,
                 |s| s["data"]["auth-extra-groups"] = "c3lzdGVtOm1hc3RlcnM=".into(),
-                BEFORE,
+                BEFORE_EXPIRY,
                 "data[auth-extra-groups] holds a group outside system:bootstrappers:",
             ),
             (
-                GOOD,
+                VALID_TOKEN,
                 |s| s["data"]["expiration"] = "c29vbg==".into(),
-                BEFORE,
+                BEFORE_EXPIRY,
                 "data[expiration] is not an RFC 3339 time",
             ),
         ];
         for (bearer, change, now, expected) in cases {
-            let error = ask(Some(secret(change)), bearer, now).unwrap_err();
+            let error = authenticate_at(Some(secret(change)), bearer, now).unwrap_err();
             assert_eq!(error, format!("bootstrap token abcdef: {expected}"));
         }
         let other = secret(|s| s["data"]["token-id"] = b64("zzzzzz"));
-        let error = ask(Some(other), GOOD, BEFORE).unwrap_err();
+        let error = authenticate_at(Some(other), VALID_TOKEN, BEFORE_EXPIRY).unwrap_err();
         assert_eq!(
             error,
             "bootstrap token abcdef: its Secret has a different token-id"
         );
-        let token: BootstrapToken = GOOD.parse().unwrap();
+        let token: BootstrapToken = VALID_TOKEN.parse().unwrap();
         assert_eq!(format!("{token:?}"), "abcdef.[redacted]");
         let record = TokenRecord::decode(secret(|_| {}).to_string().as_bytes()).unwrap();
         assert!(!format!("{record:?}").contains("0123456789abcdef"));

@@ -41,7 +41,7 @@ pub fn edition(chain: &[Arc<dyn Authenticator>]) -> u64 {
 
 /// The result of a chain of authorizers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verdict {
+pub struct AuthorizationResult {
     /// Whether an authorizer allowed the request.
     pub allowed: bool,
     /// Whether an authorizer explicitly denied the request before any other allowed it.
@@ -55,18 +55,18 @@ pub fn authorize(
     chain: &[Arc<dyn Authorizer>],
     user: &UserInfo,
     attributes: &Attributes,
-) -> Verdict {
+) -> AuthorizationResult {
     for authorizer in chain {
         match authorizer.authorize(user, attributes) {
             Decision::Allow => {
-                return Verdict {
+                return AuthorizationResult {
                     allowed: true,
                     denied: false,
                     reason: String::new(),
                 };
             }
             Decision::Deny(reason) => {
-                return Verdict {
+                return AuthorizationResult {
                     allowed: false,
                     denied: true,
                     reason,
@@ -75,7 +75,7 @@ pub fn authorize(
             Decision::NoOpinion => {}
         }
     }
-    Verdict {
+    AuthorizationResult {
         allowed: false,
         denied: false,
         reason: String::new(),
@@ -83,16 +83,20 @@ pub fn authorize(
 }
 
 /// Authorizes like [`authorize`], and adds the reason for an allow. Only access reviews pay for formatting that reason.
-pub fn review(chain: &[Arc<dyn Authorizer>], user: &UserInfo, attributes: &Attributes) -> Verdict {
-    let mut verdict = authorize(chain, user, attributes);
-    if verdict.allowed
+pub fn review(
+    chain: &[Arc<dyn Authorizer>],
+    user: &UserInfo,
+    attributes: &Attributes,
+) -> AuthorizationResult {
+    let mut result = authorize(chain, user, attributes);
+    if result.allowed
         && let Some(authorizer) = chain
             .iter()
             .find(|authorizer| authorizer.authorize(user, attributes) == Decision::Allow)
     {
-        verdict.reason = authorizer.why_allowed(user, attributes);
+        result.reason = authorizer.why_allowed(user, attributes);
     }
-    verdict
+    result
 }
 
 #[cfg(test)]
@@ -100,34 +104,35 @@ mod tests {
     use super::*;
     use crate::auth::statictoken::StaticTokens;
 
-    struct Says(Decision);
-    impl Authorizer for Says {
+    struct FixedDecision(Decision);
+    impl Authorizer for FixedDecision {
         fn authorize(&self, _: &UserInfo, _: &Attributes) -> Decision {
             self.0.clone()
         }
     }
 
     #[test]
-    fn the_first_that_decides_wins() {
-        let allow = || Arc::new(Says(Decision::Allow)) as Arc<dyn Authorizer>;
-        let deny = || Arc::new(Says(Decision::Deny("never".into()))) as Arc<dyn Authorizer>;
-        let none = || Arc::new(Says(Decision::NoOpinion)) as Arc<dyn Authorizer>;
+    fn the_first_authorizer_with_an_opinion_decides() {
+        let allow = || Arc::new(FixedDecision(Decision::Allow)) as Arc<dyn Authorizer>;
+        let deny =
+            || Arc::new(FixedDecision(Decision::Deny("never".into()))) as Arc<dyn Authorizer>;
+        let none = || Arc::new(FixedDecision(Decision::NoOpinion)) as Arc<dyn Authorizer>;
         for (chain, allowed, denied, reason) in [
             (vec![], false, false, ""),
             (vec![none()], false, false, ""),
             (vec![none(), allow(), deny()], true, false, ""),
             (vec![deny(), allow()], false, true, "never"),
         ] {
-            let verdict = authorize(&chain, &UserInfo::default(), &Attributes::default());
+            let result = authorize(&chain, &UserInfo::default(), &Attributes::default());
             assert_eq!(
-                (verdict.allowed, verdict.denied, verdict.reason.as_str()),
+                (result.allowed, result.denied, result.reason.as_str()),
                 (allowed, denied, reason)
             );
         }
     }
 
     #[test]
-    fn nobody_is_anonymous_and_an_unknown_bearer_is_refused() {
+    fn missing_credentials_are_anonymous_and_an_unknown_token_is_rejected() {
         let tokens = StaticTokens::new([(
             "secret".to_owned(),
             UserInfo {
@@ -136,7 +141,7 @@ mod tests {
             },
         )]);
         let chain: Vec<Arc<dyn Authenticator>> = vec![Arc::new(tokens)];
-        let ask = |bearer| {
+        let authenticate_bearer = |bearer| {
             authenticate(
                 &chain,
                 &Credentials {
@@ -146,17 +151,17 @@ mod tests {
                 },
             )
         };
-        let alice = ask(Some("secret")).unwrap();
+        let alice = authenticate_bearer(Some("secret")).unwrap();
         assert_eq!(
             (alice.name.as_str(), alice.groups),
             ("alice", vec![AUTHENTICATED.to_owned()])
         );
-        let nobody = ask(None).unwrap();
+        let anonymous = authenticate_bearer(None).unwrap();
         assert_eq!(
-            (nobody.name.as_str(), nobody.groups),
+            (anonymous.name.as_str(), anonymous.groups),
             (ANONYMOUS, vec![UNAUTHENTICATED.to_owned()])
         );
-        assert!(ask(Some("guess")).is_err());
-        assert!(ask(Some("")).is_err());
+        assert!(authenticate_bearer(Some("guess")).is_err());
+        assert!(authenticate_bearer(Some("")).is_err());
     }
 }

@@ -4,41 +4,42 @@ use http::StatusCode;
 use serde_json::json;
 
 use super::{Attributes, UserInfo};
-use crate::status::Failure;
+use crate::status::StatusError;
 
 /// Returns the 403 error with kube-apiserver's message. A non-empty `reason` from an authorizer is appended.
-pub fn forbidden(user: &UserInfo, attributes: &Attributes, reason: &str) -> Failure {
-    let behind = if reason.is_empty() {
+pub fn forbidden(user: &UserInfo, attributes: &Attributes, reason: &str) -> StatusError {
+    let suffix = if reason.is_empty() {
         String::new()
     } else {
         format!(": {reason}")
     };
     if attributes.resource.is_empty() {
         let message = format!(
-            "forbidden: User \"{}\" cannot {} path \"{}\"{behind}",
+            "forbidden: User \"{}\" cannot {} path \"{}\"{suffix}",
             user.name, attributes.verb, attributes.path
         );
-        return Failure::new(StatusCode::FORBIDDEN, "Forbidden", message).with_details(json!({}));
+        return StatusError::new(StatusCode::FORBIDDEN, "Forbidden", message)
+            .with_details(json!({}));
     }
     let resource = if attributes.subresource.is_empty() {
         attributes.resource.clone()
     } else {
         format!("{}/{}", attributes.resource, attributes.subresource)
     };
-    let place = if attributes.namespace.is_empty() {
+    let scope = if attributes.namespace.is_empty() {
         "at the cluster scope".to_owned()
     } else {
         format!("in the namespace \"{}\"", attributes.namespace)
     };
-    let why = format!(
-        "User \"{}\" cannot {} resource \"{resource}\" in API group \"{}\" {place}{behind}",
+    let detail = format!(
+        "User \"{}\" cannot {} resource \"{resource}\" in API group \"{}\" {scope}{suffix}",
         user.name, attributes.verb, attributes.group
     );
-    Failure::forbidden(
+    StatusError::forbidden(
         &attributes.group,
         &attributes.resource,
         &attributes.name,
-        &why,
+        &detail,
     )
 }
 
@@ -47,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_the_reference_servers() {
+    fn messages_match_kube_apiserver() {
         let user = UserInfo {
             name: "alice".into(),
             ..UserInfo::default()
@@ -100,10 +101,10 @@ mod tests {
                 json!({}),
             ),
         ] {
-            let failure = forbidden(&user, attributes, reason);
-            assert_eq!(failure.code, StatusCode::FORBIDDEN);
-            assert_eq!(failure.message, message);
-            assert_eq!(failure.details, details, "{message}");
+            let error = forbidden(&user, attributes, reason);
+            assert_eq!(error.code, StatusCode::FORBIDDEN);
+            assert_eq!(error.message, message);
+            assert_eq!(error.details, details, "{message}");
         }
     }
 }

@@ -8,7 +8,7 @@
 use http::{HeaderMap, StatusCode};
 
 use super::{ANONYMOUS, AUTHENTICATED, Attributes, UNAUTHENTICATED, UserInfo};
-use crate::{request::path, status::Failure};
+use crate::{request::path, status::StatusError};
 
 const USER: &str = "impersonate-user";
 const GROUP: &str = "impersonate-group";
@@ -18,9 +18,9 @@ const SERVICE_ACCOUNT: &str = "system:serviceaccount:";
 const AUTHENTICATION: &str = "authentication.k8s.io";
 
 /// Returns the user that the headers ask to impersonate, or `None` if there are no impersonation headers.
-pub fn wanted(headers: &HeaderMap) -> Result<Option<UserInfo>, Failure> {
+pub fn requested_user(headers: &HeaderMap) -> Result<Option<UserInfo>, StatusError> {
     let mut user = UserInfo::default();
-    let mut found = false;
+    let mut has_headers = false;
     for (name, value) in headers {
         let name = name.as_str();
         if !name.starts_with("impersonate-") {
@@ -28,9 +28,9 @@ pub fn wanted(headers: &HeaderMap) -> Result<Option<UserInfo>, Failure> {
         }
         let value = value
             .to_str()
-            .map_err(|_| Failure::bad_request(format!("header {name} is not printable ASCII")))?
+            .map_err(|_| StatusError::bad_request(format!("header {name} is not printable ASCII")))?
             .to_owned();
-        found = true;
+        has_headers = true;
         match name {
             USER => user.name = value,
             GROUP => user.groups.push(value),
@@ -40,26 +40,26 @@ pub fn wanted(headers: &HeaderMap) -> Result<Option<UserInfo>, Failure> {
                     .strip_prefix(EXTRA)
                     .and_then(path::decode)
                     .ok_or_else(|| {
-                        Failure::bad_request(format!("unknown impersonation header {name}"))
+                        StatusError::bad_request(format!("unknown impersonation header {name}"))
                     })?;
                 user.extra.entry(key).or_default().push(value);
             }
         }
     }
-    if !found {
+    if !has_headers {
         return Ok(None);
     }
     if user.name.is_empty() {
-        return Err(Failure::bad_request(format!(
+        return Err(StatusError::bad_request(format!(
             "requested {} without impersonating a user name",
-            shown(&user)
+            format_go_user(&user)
         )));
     }
     Ok(Some(user))
 }
 
 /// Formats a user without a name in Go syntax, as kube-apiserver's error message does.
-fn shown(user: &UserInfo) -> String {
+fn format_go_user(user: &UserInfo) -> String {
     let texts = |texts: &[String]| {
         let texts = texts.iter().map(|text| format!("{text:?}"));
         format!("[]string{{{}}}", texts.collect::<Vec<_>>().join(", "))
@@ -91,7 +91,7 @@ fn service_account(user: &str) -> Option<(&str, &str)> {
 }
 
 /// Returns the authorization checks that must all pass to impersonate `target` under one of the two schemes.
-fn parts(wanted: &UserInfo, verb: &str, constrained: bool) -> Vec<Attributes> {
+fn required_checks(target: &UserInfo, verb: &str, constrained: bool) -> Vec<Attributes> {
     let on =
         |group: &str, resource: &str, subresource: &str, namespace: &str, name: &str| Attributes {
             verb: verb.into(),
@@ -108,40 +108,40 @@ fn parts(wanted: &UserInfo, verb: &str, constrained: bool) -> Vec<Attributes> {
             ..Attributes::default()
         };
     let identity = if constrained { AUTHENTICATION } else { "" };
-    let mut parts = vec![match service_account(&wanted.name) {
+    let mut checks = vec![match service_account(&target.name) {
         Some((namespace, name)) => on(identity, "serviceaccounts", "", namespace, name),
-        None => on(identity, "users", "", "", &wanted.name),
+        None => on(identity, "users", "", "", &target.name),
     }];
-    parts.extend(
-        wanted
+    checks.extend(
+        target
             .groups
             .iter()
             .map(|group| on(identity, "groups", "", "", group)),
     );
-    for (key, values) in &wanted.extra {
-        parts.extend(
+    for (key, values) in &target.extra {
+        checks.extend(
             values
                 .iter()
                 .map(|value| on(AUTHENTICATION, "userextras", key, "", value)),
         );
     }
-    if !wanted.uid.is_empty() {
-        parts.push(on(AUTHENTICATION, "uids", "", "", &wanted.uid));
+    if !target.uid.is_empty() {
+        checks.push(on(AUTHENTICATION, "uids", "", "", &target.uid));
     }
-    parts
+    checks
 }
 
 /// Checks that the requester may make `request` as `target`. `authorize` runs one authorization check for the requester.
 pub fn check(
-    wanted: &UserInfo,
+    target: &UserInfo,
     request: &Attributes,
-    may: &dyn Fn(&Attributes) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let constrained = constrained(wanted, request, may);
+    authorize: &dyn Fn(&Attributes) -> Result<(), StatusError>,
+) -> Result<(), StatusError> {
+    let constrained = constrained(target, request, authorize);
     if constrained.is_ok()
-        || parts(wanted, "impersonate", false)
+        || required_checks(target, "impersonate", false)
             .iter()
-            .all(|part| may(part).is_ok())
+            .all(|part| authorize(part).is_ok())
     {
         return Ok(());
     }
@@ -149,14 +149,14 @@ pub fn check(
 }
 
 fn constrained(
-    wanted: &UserInfo,
+    target: &UserInfo,
     request: &Attributes,
-    may: &dyn Fn(&Attributes) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let mode = if service_account(&wanted.name).is_some() {
+    authorize: &dyn Fn(&Attributes) -> Result<(), StatusError>,
+) -> Result<(), StatusError> {
+    let mode = if service_account(&target.name).is_some() {
         "serviceaccount"
-    } else if wanted.name.starts_with("system:node:") {
-        return Err(Failure::new(
+    } else if target.name.starts_with("system:node:") {
+        return Err(StatusError::new(
             StatusCode::FORBIDDEN,
             "Forbidden",
             "nodes can be impersonated with the verb \"impersonate\" only",
@@ -164,22 +164,22 @@ fn constrained(
     } else {
         "user-info"
     };
-    may(&Attributes {
+    authorize(&Attributes {
         verb: format!("impersonate-on:{mode}:{}", request.verb),
         ..request.clone()
     })?;
-    parts(wanted, &format!("impersonate:{mode}"), true)
+    required_checks(target, &format!("impersonate:{mode}"), true)
         .iter()
-        .try_for_each(may)
+        .try_for_each(authorize)
 }
 
 /// Adds the implicit groups of an impersonated user, such as `system:authenticated` and `system:serviceaccounts`.
-pub fn complete(mut user: UserInfo) -> UserInfo {
+pub fn add_implicit_groups(mut user: UserInfo) -> UserInfo {
     if let Some((namespace, _)) = service_account(&user.name)
         && user.groups.is_empty()
     {
-        let here = format!("system:serviceaccounts:{namespace}");
-        user.groups = vec!["system:serviceaccounts".into(), here];
+        let namespace_group = format!("system:serviceaccounts:{namespace}");
+        user.groups = vec!["system:serviceaccounts".into(), namespace_group];
     }
     let group = if user.name == ANONYMOUS {
         UNAUTHENTICATED
@@ -198,7 +198,7 @@ mod tests {
 
     use super::*;
 
-    type Want = Result<(), &'static str>;
+    type Expected = Result<(), &'static str>;
 
     fn headers(pairs: &[(&'static str, &'static str)]) -> HeaderMap {
         let pairs = pairs.iter().map(|(name, value)| {
@@ -215,8 +215,8 @@ mod tests {
     }
 
     #[test]
-    fn headers_name_an_identity() {
-        assert_eq!(wanted(&headers(&[("accept", "*/*")])), Ok(None));
+    fn headers_are_parsed_into_a_user() {
+        assert_eq!(requested_user(&headers(&[("accept", "*/*")])), Ok(None));
         let all = headers(&[
             (USER, "alice"),
             (GROUP, "devs"),
@@ -227,7 +227,7 @@ mod tests {
         ]);
         let scopes = vec!["a".to_owned(), "b".to_owned()];
         assert_eq!(
-            wanted(&all),
+            requested_user(&all),
             Ok(Some(UserInfo {
                 name: "alice".into(),
                 uid: "7".into(),
@@ -235,21 +235,21 @@ mod tests {
                 extra: [("example.com/scope".to_owned(), scopes)].into(),
             }))
         );
-        for refused in [
+        for invalid in [
             headers(&[(GROUP, "devs")]),
             headers(&[(USER, "alice"), ("impersonate-colour", "red")]),
             headers(&[(USER, "alice"), ("impersonate-extra-%2", "x")]),
         ] {
             assert_eq!(
-                wanted(&refused).unwrap_err().code,
+                requested_user(&invalid).unwrap_err().code,
                 StatusCode::BAD_REQUEST,
-                "{refused:?}"
+                "{invalid:?}"
             );
         }
     }
 
     #[test]
-    fn everybody_is_in_the_groups_of_their_kind() {
+    fn implicit_groups_are_added() {
         let table: [(&str, &[&str], &[&str]); 5] = [
             ("alice", &[], &[AUTHENTICATED]),
             ("alice", &["devs"], &["devs", AUTHENTICATED]),
@@ -267,7 +267,7 @@ mod tests {
         ];
         for (name, groups, want) in table {
             let groups = groups.iter().map(|&group| group.to_owned()).collect();
-            let user = complete(UserInfo {
+            let user = add_implicit_groups(UserInfo {
                 name: name.into(),
                 groups,
                 ..UserInfo::default()
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn both_ways_give_the_right_and_every_part_is_asked() {
+    fn either_scheme_grants_impersonation_and_checks_every_attribute() {
         let request = Attributes {
             verb: "get".into(),
             resource: "pods".into(),
@@ -298,7 +298,7 @@ mod tests {
             name: "system:node:n".into(),
             ..UserInfo::default()
         };
-        let table: [(&str, &UserInfo, &[&str], Want); 8] = [
+        let table: [(&str, &UserInfo, &[&str], Expected); 8] = [
             (
                 "no permissions",
                 &alice,
@@ -358,19 +358,19 @@ mod tests {
                 Err("nodes can be impersonated with the verb \"impersonate\" only"),
             ),
         ];
-        for (name, wanted, given, want) in table {
-            let may = |part: &Attributes| {
+        for (name, requested_user, granted, want) in table {
+            let authorize = |part: &Attributes| {
                 let dot = if part.group.is_empty() { "" } else { "." };
-                let asked = format!(
+                let permission = format!(
                     "{} {}{dot}{}/{}",
                     part.verb, part.resource, part.group, part.name
                 );
-                if given.contains(&asked.as_str()) {
+                if granted.contains(&permission.as_str()) {
                     return Ok(());
                 }
-                Err(Failure::bad_request(asked))
+                Err(StatusError::bad_request(permission))
             };
-            let found = check(wanted, &request, &may).map_err(|failure| failure.message);
+            let found = check(requested_user, &request, &authorize).map_err(|error| error.message);
             assert_eq!(found, want.map_err(str::to_owned), "{name}");
         }
     }

@@ -21,7 +21,7 @@ impl Authorizer for Masters {
 
     fn rules(&self, user: &UserInfo, _namespace: &str) -> Rules {
         let rules = if user.is_in(MASTERS) {
-            everything().into()
+            wildcard_rules().into()
         } else {
             Vec::new()
         };
@@ -33,7 +33,7 @@ impl Authorizer for Masters {
 }
 
 /// Returns the rules that grant every verb on all resources and all non-resource URLs.
-pub fn everything() -> [PolicyRule; 2] {
+pub fn wildcard_rules() -> [PolicyRule; 2] {
     let all = || vec![ALL.to_owned()];
     [
         PolicyRule {
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn masters_may_all_and_the_name_alone_gives_nothing() {
+    fn only_members_of_the_masters_group_are_allowed() {
         for (name, group, expected) in [
             ("anyone", "system:masters", Decision::Allow),
             ("system:masters", "devs", Decision::NoOpinion),

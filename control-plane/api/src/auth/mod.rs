@@ -148,7 +148,7 @@ pub trait Admission: Send + Sync {
         attributes: &Attributes,
         old: Option<&serde_json::Value>,
         new: Option<&mut serde_json::Value>,
-    ) -> Result<(), crate::status::Failure>;
+    ) -> Result<(), crate::status::StatusError>;
 
     /// Returns the texts of `Warning` headers about an object that was admitted for a create or an update.
     fn warnings(&self, _attributes: &Attributes, _object: &serde_json::Value) -> Vec<String> {

@@ -61,9 +61,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_listed_token_is_its_user_and_no_token_is_shown() {
+    fn listed_tokens_authenticate_and_debug_output_omits_them() {
         let tokens = StaticTokens::master("t0p");
-        let ask = |bearer| {
+        let authenticate_bearer = |bearer| {
             tokens
                 .authenticate(&Credentials {
                     certificate: None,
@@ -72,9 +72,12 @@ mod tests {
                 })
                 .unwrap()
         };
-        assert_eq!(ask(Some("t0p")).map(|user| user.name), Some("admin".into()));
-        assert_eq!(ask(Some("t0p2")), None);
-        assert_eq!(ask(None), None);
+        assert_eq!(
+            authenticate_bearer(Some("t0p")).map(|user| user.name),
+            Some("admin".into())
+        );
+        assert_eq!(authenticate_bearer(Some("t0p2")), None);
+        assert_eq!(authenticate_bearer(None), None);
         assert_eq!(format!("{tokens:?}"), r#"["admin"]"#);
     }
 }

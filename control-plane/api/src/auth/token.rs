@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn matches_the_same_text_only_and_prints_nothing_of_it() {
+    fn matches_only_the_same_text_and_is_redacted() {
         let secret = SecretText::new("0123456789abcdef");
         assert!(secret.matches("0123456789abcdef"));
         for other in [

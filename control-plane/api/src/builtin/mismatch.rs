@@ -4,13 +4,13 @@ use std::fmt;
 
 /// The reason why an object failed to decode.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Mismatch {
+pub(crate) struct TypeMismatch {
     /// The path of the field, with list indices. It is empty if `message` names the field.
     pub path: String,
     pub message: String,
 }
 
-impl Mismatch {
+impl TypeMismatch {
     pub fn new(message: String) -> Self {
         Self {
             path: String::new(),
@@ -19,7 +19,7 @@ impl Mismatch {
     }
 }
 
-impl fmt::Display for Mismatch {
+impl fmt::Display for TypeMismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.path.as_str() {
             "" => f.write_str(&self.message),

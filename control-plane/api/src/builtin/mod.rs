@@ -9,4 +9,4 @@ pub(crate) mod read;
 mod tests;
 mod time;
 
-pub(crate) use self::{complete::complete, mismatch::Mismatch, read::read};
+pub(crate) use self::{complete::complete, mismatch::TypeMismatch, read::read};

@@ -4,21 +4,21 @@ use evenkeel_shared::quantity::Quantity;
 use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
-use super::{Mismatch, time};
+use super::{TypeMismatch, time};
 use crate::{
     json_type::expected,
-    messages::{Count, Field, Form, MessageId, Table},
+    messages::{Cardinality, Field, FieldType, MessageId, MessageTable},
 };
 
 /// The maximum number of unknown fields that are reported.
-const NAMED: usize = 512;
+const MAX_REPORTED_FIELDS: usize = 512;
 
 /// Normalizes an object as its built-in type, except for its own `metadata`. Drops unknown fields, nulls, and the zero values
 /// of `omitempty` fields. Returns the paths of the unknown fields in order.
-pub(crate) fn read(message: MessageId, object: &mut Value) -> Result<Vec<String>, Mismatch> {
+pub(crate) fn read(message: MessageId, object: &mut Value) -> Result<Vec<String>, TypeMismatch> {
     let mut reader = Reader::default();
     if let Some(fields) = object.as_object_mut() {
-        reader.fields(message, fields, true);
+        reader.read_fields(message, fields, true);
     }
     reader.mismatch.map_or(Ok(reader.unknown), Err)
 }
@@ -28,157 +28,178 @@ struct Reader {
     /// The paths of unknown fields. They are built by prepending while the recursion unwinds, because there are rarely any.
     unknown: Vec<String>,
     /// The first value that failed to decode.
-    mismatch: Option<Mismatch>,
+    mismatch: Option<TypeMismatch>,
 }
 
 impl Reader {
     /// Reads a child value, and prepends its path segment to the paths of the unknown fields and the mismatch found in it.
-    fn below<T>(&mut self, step: impl Fn() -> String, read: impl FnOnce(&mut Self) -> T) -> T {
+    fn read_child<T>(
+        &mut self,
+        segment: impl Fn() -> String,
+        read: impl FnOnce(&mut Self) -> T,
+    ) -> T {
         let (unknown, had_mismatch) = (self.unknown.len(), self.mismatch.is_some());
         let outcome = read(self);
         let mismatch = self.mismatch.as_mut().filter(|_| !had_mismatch);
         let mismatch = mismatch.map(|mismatch| &mut mismatch.path);
         for path in self.unknown[unknown..].iter_mut().chain(mismatch) {
-            path.insert_str(0, &step());
+            path.insert_str(0, &segment());
         }
         outcome
     }
 
-    fn fields(&mut self, message: MessageId, object: &mut Map<String, Value>, root: bool) {
+    fn read_fields(&mut self, message: MessageId, object: &mut Map<String, Value>, root: bool) {
         // Embedded objects, such as volume claim templates, may also have `apiVersion` and `kind`.
-        let named = |name| Table::get().named(message, name).is_some();
+        let named = |name| MessageTable::get().field_by_name(message, name).is_some();
         let is_object = || root || (named("metadata") && named("status"));
         let dot = if root { "" } else { "." };
         object.retain(|name, value| match name.as_str() {
             "apiVersion" | "kind" if is_object() => true,
             "metadata" if root => true,
-            name => self.below(
+            name => self.read_child(
                 || format!("{dot}{name}"),
-                |reader| reader.named(message, name, value),
+                |reader| reader.read_named_field(message, name, value),
             ),
         });
     }
 
     /// Reads the field called `name`, and returns whether to keep it.
-    fn named(&mut self, message: MessageId, name: &str, value: &mut Value) -> bool {
-        let Some(field) = Table::get().named(message, name) else {
-            if self.unknown.len() < NAMED {
+    fn read_named_field(&mut self, message: MessageId, name: &str, value: &mut Value) -> bool {
+        let Some(field) = MessageTable::get().field_by_name(message, name) else {
+            if self.unknown.len() < MAX_REPORTED_FIELDS {
                 self.unknown.push(String::new());
             }
             return false;
         };
-        self.field(field, value)
+        self.read_field(field, value)
     }
 
     /// Reads a field's value, and returns whether to keep it.
-    fn field(&mut self, field: &Field, value: &mut Value) -> bool {
+    fn read_field(&mut self, field: &Field, value: &mut Value) -> bool {
         if value.is_null() {
             return false;
         }
-        match (field.count, &mut *value) {
-            (Count::List | Count::KeptList, Value::Array(items)) => {
+        match (field.cardinality, &mut *value) {
+            (Cardinality::List | Cardinality::NullableList, Value::Array(items)) => {
                 for (index, item) in items.iter_mut().enumerate() {
-                    self.below(|| format!("[{index}]"), |reader| reader.one(field, item));
+                    self.read_child(
+                        || format!("[{index}]"),
+                        |reader| reader.read_value(field, item),
+                    );
                 }
-                field.count == Count::KeptList || !items.is_empty()
+                field.cardinality == Cardinality::NullableList || !items.is_empty()
             }
-            (Count::Map | Count::KeptMap, Value::Object(entries)) => {
+            (Cardinality::Map | Cardinality::NullableMap, Value::Object(entries)) => {
                 for (key, item) in entries.iter_mut() {
-                    self.below(|| format!(".{key}"), |reader| reader.one(field, item));
+                    self.read_child(
+                        || format!(".{key}"),
+                        |reader| reader.read_value(field, item),
+                    );
                 }
-                field.count == Count::KeptMap || !entries.is_empty()
+                field.cardinality == Cardinality::NullableMap || !entries.is_empty()
             }
-            (Count::List | Count::KeptList, other) => {
+            (Cardinality::List | Cardinality::NullableList, other) => {
                 self.reject(expected("a list", other));
                 true
             }
-            (Count::Map | Count::KeptMap, other) => {
+            (Cardinality::Map | Cardinality::NullableMap, other) => {
                 self.reject(expected("an object", other));
                 true
             }
-            (Count::Optional | Count::Nullable, value) => {
-                self.one(field, value);
+            (Cardinality::Optional | Cardinality::Nullable, value) => {
+                self.read_value(field, value);
                 true
             }
-            (Count::One | Count::Kept | Count::Written, value) => {
-                self.one(field, value);
-                field.count != Count::One || !is_zero(value)
+            (Cardinality::OmitEmpty | Cardinality::Always | Cardinality::AlwaysInJson, value) => {
+                self.read_value(field, value);
+                field.cardinality != Cardinality::OmitEmpty || !is_zero(value)
             }
         }
     }
 
     /// Reads a single value: the field itself, or one element of its list or map.
-    fn one(&mut self, field: &Field, value: &mut Value) {
+    fn read_value(&mut self, field: &Field, value: &mut Value) {
         if value.is_null() {
-            *value = zero(field.form);
+            *value = zero_value(field.value_type);
         }
-        let fault = match (field.form, &mut *value) {
-            (Form::Message(of), Value::Object(fields)) => {
-                self.fields(of, fields, false);
+        let error = match (field.value_type, &mut *value) {
+            (FieldType::Message(of), Value::Object(fields)) => {
+                self.read_fields(of, fields, false);
                 None
             }
-            (Form::Text | Form::IntOrText, Value::String(_))
-            | (Form::Boolean, Value::Bool(_))
-            | (Form::Time | Form::MicroTime, Value::Null)
-            | (Form::Json, _) => None,
-            (Form::Integer | Form::IntOrText, Value::Number(number)) if fits(number, false) => None,
-            (Form::Long, Value::Number(number)) if fits(number, true) => None,
-            (Form::Texts, Value::Array(items)) if items.iter().all(Value::is_string) => None,
-            (Form::Bytes, Value::String(text)) => bytes_fault(text),
-            (Form::Time | Form::MicroTime, Value::String(text)) => {
-                match time::canonical(text, field.form == Form::MicroTime) {
-                    Ok(moment) => {
-                        *text = moment;
+            (FieldType::String | FieldType::IntOrString, Value::String(_))
+            | (FieldType::Boolean, Value::Bool(_))
+            | (FieldType::Time | FieldType::MicroTime, Value::Null)
+            | (FieldType::Json, _) => None,
+            (FieldType::Int32 | FieldType::IntOrString, Value::Number(number))
+                if fits_integer(number, false) =>
+            {
+                None
+            }
+            (FieldType::Int64, Value::Number(number)) if fits_integer(number, true) => None,
+            (FieldType::StringList, Value::Array(items)) if items.iter().all(Value::is_string) => {
+                None
+            }
+            (FieldType::Bytes, Value::String(text)) => base64_error(text),
+            (FieldType::Time | FieldType::MicroTime, Value::String(text)) => {
+                match time::canonical(text, field.value_type == FieldType::MicroTime) {
+                    Ok(canonical) => {
+                        *text = canonical;
                         None
                     }
                     Err(why) => Some(why),
                 }
             }
-            (Form::Quantity, other) => match Quantity::deserialize(&*other) {
+            (FieldType::Quantity, other) => match Quantity::deserialize(&*other) {
                 Ok(quantity) => {
                     *other = quantity.to_string().into();
                     None
                 }
-                Err(_) => Some(quantity_fault(other)),
+                Err(_) => Some(quantity_error(other)),
             },
-            (form, other) => Some(expected(describe(form), other)),
+            (form, other) => Some(expected(describe_type(form), other)),
         };
-        if let Some(message) = fault {
+        if let Some(message) = error {
             self.reject(message);
         }
     }
 
     fn reject(&mut self, message: String) {
-        self.mismatch.get_or_insert_with(|| Mismatch::new(message));
+        self.mismatch
+            .get_or_insert_with(|| TypeMismatch::new(message));
     }
 }
 
-fn describe(form: Form) -> &'static str {
+fn describe_type(form: FieldType) -> &'static str {
     match form {
-        Form::Text | Form::Bytes | Form::Time | Form::MicroTime | Form::Quantity => "a string",
-        Form::Boolean => "a boolean",
-        Form::Integer => "a 32-bit integer",
-        Form::Long => "a 64-bit integer",
-        Form::Double => "a number",
-        Form::IntOrText => "a 32-bit integer or a string",
-        Form::Texts => "a list of strings",
-        Form::Message(_) | Form::Json => "an object",
+        FieldType::String
+        | FieldType::Bytes
+        | FieldType::Time
+        | FieldType::MicroTime
+        | FieldType::Quantity => "a string",
+        FieldType::Boolean => "a boolean",
+        FieldType::Int32 => "a 32-bit integer",
+        FieldType::Int64 => "a 64-bit integer",
+        FieldType::Double => "a number",
+        FieldType::IntOrString => "a 32-bit integer or a string",
+        FieldType::StringList => "a list of strings",
+        FieldType::Message(_) | FieldType::Json => "an object",
     }
 }
 
-fn fits(number: &serde_json::Number, long: bool) -> bool {
+fn fits_integer(number: &serde_json::Number, long: bool) -> bool {
     number
         .as_i64()
         .is_some_and(|number| long || i32::try_from(number).is_ok())
 }
 
 /// Returns the error for invalid base64, with the offset of the first invalid byte.
-fn bytes_fault(text: &str) -> Option<String> {
-    let place = first_odd(text.as_bytes())?;
-    Some(format!("illegal base64 data at input byte {place}"))
+fn base64_error(text: &str) -> Option<String> {
+    let offset = first_invalid_base64_byte(text.as_bytes())?;
+    Some(format!("illegal base64 data at input byte {offset}"))
 }
 
-fn first_odd(text: &[u8]) -> Option<usize> {
+fn first_invalid_base64_byte(text: &[u8]) -> Option<usize> {
     let is_line_end = |byte: u8| matches!(byte, b'\r' | b'\n');
     let (mut at, mut in_quantum) = (0, 0);
     while let Some(&byte) = text.get(at) {
@@ -211,7 +232,7 @@ fn first_odd(text: &[u8]) -> Option<usize> {
     (in_quantum > 0).then(|| at - in_quantum)
 }
 
-fn quantity_fault(value: &Value) -> String {
+fn quantity_error(value: &Value) -> String {
     match value.as_str().map(str::parse::<Quantity>) {
         Some(Err(error)) => error.to_string(),
         _ => "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'".into(),
@@ -219,14 +240,18 @@ fn quantity_fault(value: &Value) -> String {
 }
 
 /// Returns the zero value that replaces a null in a list or map.
-fn zero(form: Form) -> Value {
+fn zero_value(form: FieldType) -> Value {
     match form {
-        Form::Text | Form::Bytes => "".into(),
-        Form::Boolean => false.into(),
-        Form::Integer | Form::Long | Form::Double | Form::IntOrText => 0.into(),
-        Form::Quantity => "0".into(),
-        Form::Message(_) => Map::new().into(),
-        Form::Time | Form::MicroTime | Form::Json | Form::Texts => Value::Null,
+        FieldType::String | FieldType::Bytes => "".into(),
+        FieldType::Boolean => false.into(),
+        FieldType::Int32 | FieldType::Int64 | FieldType::Double | FieldType::IntOrString => {
+            0.into()
+        }
+        FieldType::Quantity => "0".into(),
+        FieldType::Message(_) => Map::new().into(),
+        FieldType::Time | FieldType::MicroTime | FieldType::Json | FieldType::StringList => {
+            Value::Null
+        }
     }
 }
 

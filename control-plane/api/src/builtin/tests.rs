@@ -14,7 +14,7 @@ fn deployment(spec: &Value) -> Value {
 }
 
 #[test]
-fn what_is_unknown_or_nothing_is_dropped() {
+fn unknown_fields_and_zero_values_are_dropped() {
     let container = json!({"name": "c", "image": "", "args": [], "imagePolicy": "x", "env": [{"name": "E", "value": ""}],
         "stdin": false, "ports": [{"containerPort": 80, "prot": "TCP", "hostPort": 0}],
         "securityContext": {"runAsUser": 0, "privileged": null},
@@ -41,7 +41,7 @@ fn what_is_unknown_or_nothing_is_dropped() {
 }
 
 #[test]
-fn what_is_always_written_is_added() {
+fn always_serialized_fields_are_added() {
     let mut object = deployment(
         &json!({"template": {"spec": {"containers": [{"name": "c"}], "volumes": [{"name": "v"}]}}}),
     );

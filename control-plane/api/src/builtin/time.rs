@@ -35,7 +35,7 @@ mod tests {
     use super::canonical;
 
     #[test]
-    fn times_are_read_as_go_reads_them() {
+    fn accepts_only_the_formats_that_kubernetes_accepts() {
         let table = [
             ("2024-01-01T00:00:01Z", false, Some("2024-01-01T00:00:01Z")),
             ("2024-01-01T00:00:60Z", false, None),

@@ -5,18 +5,18 @@ use serde_json::{Map, Number, Value, json};
 use super::{items, text};
 
 /// Sets the default names, conversion strategy and `status.storedVersions`, and drops empty fields.
-pub(super) fn complete(definition: &mut Value) {
-    if let Some(spec) = definition.get_mut("spec").filter(|spec| spec.is_object()) {
+pub(super) fn complete(crd: &mut Value) {
+    if let Some(spec) = crd.get_mut("spec").filter(|spec| spec.is_object()) {
         names(spec);
-        spec_fields(spec);
+        normalize_spec(spec);
     }
-    let stored = items(definition, "/spec/versions")
+    let stored = items(crd, "/spec/versions")
         .iter()
         .find(|version| version["storage"] == true)
         .map(|version| version["name"].clone());
-    if items(definition, "/status/storedVersions").is_empty()
+    if items(crd, "/status/storedVersions").is_empty()
         && let Some(stored) = stored
-        && let Some(fields) = definition.as_object_mut()
+        && let Some(fields) = crd.as_object_mut()
     {
         let status = fields.entry("status").or_insert_with(|| json!({}));
         if status.is_object() {
@@ -42,13 +42,13 @@ fn names(spec: &mut Value) {
         names.insert("listKind".into(), format!("{kind}List").into());
     }
     for field in ["shortNames", "categories"] {
-        if names.get(field).is_some_and(says_nothing) {
+        if names.get(field).is_some_and(is_empty_value) {
             names.remove(field);
         }
     }
 }
 
-fn spec_fields(spec: &mut Value) {
+fn normalize_spec(spec: &mut Value) {
     for version in spec
         .get_mut("versions")
         .and_then(Value::as_array_mut)
@@ -64,7 +64,7 @@ fn spec_fields(spec: &mut Value) {
         version.retain(|name, value| match name.as_str() {
             "served" | "storage" | "name" => true,
             "deprecationWarning" => !value.is_null(),
-            _ => !says_nothing(value),
+            _ => !is_empty_value(value),
         });
         for column in version
             .get_mut("additionalPrinterColumns")
@@ -74,20 +74,20 @@ fn spec_fields(spec: &mut Value) {
             .filter_map(Value::as_object_mut)
         {
             column.retain(|name, value| {
-                matches!(name.as_str(), "name" | "type" | "jsonPath") || !says_nothing(value)
+                matches!(name.as_str(), "name" | "type" | "jsonPath") || !is_empty_value(value)
             });
         }
         if let Some(schema) = version
             .get_mut("schema")
             .and_then(|schema| schema.get_mut("openAPIV3Schema"))
         {
-            node(schema);
+            normalize_schema(schema);
         }
     }
     let Some(fields) = spec.as_object_mut() else {
         return;
     };
-    fields.retain(|name, value| name != "preserveUnknownFields" || !says_nothing(value));
+    fields.retain(|name, value| name != "preserveUnknownFields" || !is_empty_value(value));
     let conversion = fields
         .entry("conversion")
         .or_insert_with(|| json!({"strategy": "None"}));
@@ -97,7 +97,7 @@ fn spec_fields(spec: &mut Value) {
 }
 
 /// Returns whether a value is null, false, zero or empty, and so equivalent to an absent field.
-fn says_nothing(value: &Value) -> bool {
+fn is_empty_value(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Bool(set) => !set,
@@ -110,7 +110,7 @@ fn says_nothing(value: &Value) -> bool {
 }
 
 /// Schema keywords that are dropped when empty. The next two lists are dropped only when null.
-const PLAIN: [&str; 13] = [
+const OMIT_EMPTY_KEYWORDS: [&str; 13] = [
     "id",
     "$schema",
     "description",
@@ -125,7 +125,7 @@ const PLAIN: [&str; 13] = [
     "nullable",
     "enum",
 ];
-const COUNTED: [&str; 9] = [
+const NUMERIC_KEYWORDS: [&str; 9] = [
     "maximum",
     "minimum",
     "multipleOf",
@@ -136,7 +136,7 @@ const COUNTED: [&str; 9] = [
     "maxProperties",
     "minProperties",
 ];
-const KEPT: [&str; 9] = [
+const OMIT_NULL_KEYWORDS: [&str; 9] = [
     "$ref",
     "default",
     "example",
@@ -155,7 +155,7 @@ const EXTENSIONS: [&str; 4] = [
 ];
 
 /// Normalizes a schema and its subschemas, and drops unknown keywords.
-fn node(schema: &mut Value) {
+fn normalize_schema(schema: &mut Value) {
     let Some(fields) = schema.as_object_mut() else {
         return;
     };
@@ -163,49 +163,49 @@ fn node(schema: &mut Value) {
         let name = name.as_str();
         match name {
             "properties" | "patternProperties" => {
-                for below in value.as_object_mut().into_iter().flat_map(Map::values_mut) {
-                    node(below);
+                for child in value.as_object_mut().into_iter().flat_map(Map::values_mut) {
+                    normalize_schema(child);
                 }
                 value.as_object().is_some_and(|fields| !fields.is_empty())
             }
             "items" | "additionalProperties" | "additionalItems" | "not" => {
                 if let Value::Array(items) = value {
-                    items.iter_mut().for_each(node);
+                    items.iter_mut().for_each(normalize_schema);
                 } else {
-                    node(value);
+                    normalize_schema(value);
                 }
                 !value.is_null()
             }
             "allOf" | "anyOf" | "oneOf" => {
-                for below in value.as_array_mut().into_iter().flatten() {
-                    node(below);
+                for child in value.as_array_mut().into_iter().flatten() {
+                    normalize_schema(child);
                 }
-                !says_nothing(value)
+                !is_empty_value(value)
             }
-            _ if COUNTED.contains(&name) => {
-                whole(value);
+            _ if NUMERIC_KEYWORDS.contains(&name) => {
+                normalize_number(value);
                 !value.is_null()
             }
-            _ if KEPT.contains(&name) => !value.is_null(),
+            _ if OMIT_NULL_KEYWORDS.contains(&name) => !value.is_null(),
             _ if EXTENSIONS.contains(&name) => {
                 for rule in value.as_array_mut().into_iter().flatten() {
                     if let Some(rule) = rule.as_object_mut() {
                         rule.retain(|name, value| match name.as_str() {
                             "optionalOldSelf" | "reason" => !value.is_null(),
                             "rule" => true,
-                            _ => !says_nothing(value),
+                            _ => !is_empty_value(value),
                         });
                     }
                 }
-                !says_nothing(value)
+                !is_empty_value(value)
             }
-            _ => PLAIN.contains(&name) && !says_nothing(value),
+            _ => OMIT_EMPTY_KEYWORDS.contains(&name) && !is_empty_value(value),
         }
     });
 }
 
 /// Converts a float without a fraction, such as `1.0`, to an integer.
-fn whole(value: &mut Value) {
+fn normalize_number(value: &mut Value) {
     #[expect(
         clippy::cast_possible_truncation,
         reason = "the value is whole and in range"
@@ -224,8 +224,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_out_is_filled_in_and_what_says_nothing_is_left_out() {
-        let mut definition = json!({"spec": {
+    fn sets_defaults_and_drops_empty_fields() {
+        let mut crd = json!({"spec": {
             "group": "a.b", "names": {"plural": "things", "kind": "Thing", "shortNames": []},
             "versions": [{"name": "v1", "storage": true, "deprecated": false, "additionalPrinterColumns": [
                 {"name": "A", "type": "string", "jsonPath": ".a", "priority": 0, "description": ""}],
@@ -233,7 +233,7 @@ mod tests {
                 "type": "object", "nullable": false, "required": [], "odd": 1, "properties": {
                     "a": {"type": "integer", "minimum": 1.0, "maximum": 1.5, "default": 0, "description": ""},
                     "b": {"additionalProperties": {"type": "string", "nullable": false}, "properties": {}}}}}}]}});
-        complete(&mut definition);
+        complete(&mut crd);
         let want = json!({"spec": {
             "group": "a.b", "conversion": {"strategy": "None"},
             "names": {"plural": "things", "kind": "Thing", "singular": "thing", "listKind": "ThingList"},
@@ -244,9 +244,9 @@ mod tests {
                     "a": {"type": "integer", "minimum": 1, "maximum": 1.5, "default": 0},
                     "b": {"additionalProperties": {"type": "string"}}}}}}]},
             "status": {"storedVersions": ["v1"]}});
-        assert_eq!(definition, want);
-        let again = definition.clone();
-        complete(&mut definition);
-        assert_eq!(definition, again);
+        assert_eq!(crd, want);
+        let again = crd.clone();
+        complete(&mut crd);
+        assert_eq!(crd, again);
     }
 }

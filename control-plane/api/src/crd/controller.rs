@@ -17,7 +17,7 @@ use tokio_util::{
     task::TaskTracker,
 };
 
-use super::{FINALIZER, GROUP, KIND, PLURAL, is_true, items, names, serve, text};
+use super::{FINALIZER, GROUP, KIND, PLURAL, is_condition_true, items, names, serve, text};
 use crate::{
     auth::{MASTERS, UserInfo},
     clock,
@@ -25,33 +25,33 @@ use crate::{
     loopback::Client,
     object::{encode, meta},
     server::Server,
-    status::Failure,
+    status::StatusError,
 };
 
 /// The field manager of this controller's writes. It is the name that kube-apiserver uses for the same writes.
-const MANAGER: &str = "kube-apiserver";
+const FIELD_MANAGER: &str = "kube-apiserver";
 /// The requeue delay while a CRD is still terminating or failed to reconcile.
-const AGAIN: Duration = Duration::from_millis(250);
+const REQUEUE_DELAY: Duration = Duration::from_millis(250);
 
 /// A CRD whose kinds are in the registry.
-struct Served {
+struct ServedCrd {
     resource: Resource,
     /// The UID, generation, deletion state and accepted names of the CRD from which the kinds were built.
-    state: String,
+    fingerprint: String,
     /// Closes the watches on the kinds when it is dropped.
     _replaced: DropGuard,
 }
 
 /// The CRDs that a server serves, and the controller that keeps them registered.
-pub struct Definitions {
+pub struct CrdRegistrar {
     client: Client,
     kind: Arc<Kind>,
     /// The served CRDs by name.
-    served: HashMap<String, Served>,
+    served: HashMap<String, ServedCrd>,
 }
 
 /// Reconciles all CRDs under one key, because their names can conflict with each other.
-struct CrdController(tokio::sync::Mutex<Definitions>);
+struct CrdController(tokio::sync::Mutex<CrdRegistrar>);
 
 impl Controller for CrdController {
     type Key = ();
@@ -69,15 +69,15 @@ impl Controller for CrdController {
     }
 
     async fn reconcile(&self, (): ()) -> ReconcileResult {
-        if self.0.lock().await.pass().await {
-            ReconcileResult::RequeueAfter(AGAIN)
+        if self.0.lock().await.reconcile_all().await {
+            ReconcileResult::RequeueAfter(REQUEUE_DELAY)
         } else {
             ReconcileResult::Done
         }
     }
 }
 
-impl Definitions {
+impl CrdRegistrar {
     /// Registers the kinds of all established CRDs, without any write. Returns `None` if the server does not serve CRDs.
     pub fn load(server: &Arc<Server>) -> Option<Self> {
         let kind = server.registry().table().find_kind(GROUP, KIND)?.clone();
@@ -86,14 +86,14 @@ impl Definitions {
             groups: vec![MASTERS.to_owned()],
             ..UserInfo::default()
         };
-        let client = Client::new(Arc::clone(server), Arc::new(user)).as_manager(MANAGER);
+        let client = Client::new(Arc::clone(server), Arc::new(user)).as_manager(FIELD_MANAGER);
         let mut definitions = Self {
             client,
             kind,
             served: HashMap::new(),
         };
-        for definition in definitions.all() {
-            definitions.serve(&definition);
+        for definition in definitions.list_crds() {
+            definitions.register_kinds(&definition);
         }
         Some(definitions)
     }
@@ -109,7 +109,7 @@ impl Definitions {
     }
 
     /// Lists the CRDs, oldest first.
-    fn all(&self) -> Vec<Value> {
+    fn list_crds(&self) -> Vec<Value> {
         let (listing, _) = self.client.server().store().list_and_watch(&scope());
         let mut definitions = listing
             .objects
@@ -126,68 +126,74 @@ impl Definitions {
     }
 
     /// Reconciles every CRD, unregisters the deleted ones, and returns whether to requeue.
-    async fn pass(&mut self) -> bool {
-        let mut definitions = self.all();
-        let mut waits = false;
-        for place in 0..definitions.len() {
-            let outcome = if meta::is_terminating(&definitions[place]) {
-                self.end(&definitions[place]).await
+    async fn reconcile_all(&mut self) -> bool {
+        let mut definitions = self.list_crds();
+        let mut requeue = false;
+        for index in 0..definitions.len() {
+            let outcome = if meta::is_terminating(&definitions[index]) {
+                self.finalize_crd(&definitions[index]).await
             } else {
-                self.settle(&mut definitions, place).await.map(|()| true)
+                self.reconcile_crd(&mut definitions, index)
+                    .await
+                    .map(|()| true)
             };
             match outcome {
-                Ok(done) => waits |= !done,
+                Ok(done) => requeue |= !done,
                 Err(failure) => {
                     // A write conflict or a busy store: the requeue retries it.
                     tracing::debug!(
-                        definition = meta::name(&definitions[place]),
+                        definition = meta::name(&definitions[index]),
                         error = failure.message,
                         "failed to reconcile CRD, requeueing"
                     );
-                    waits = true;
+                    requeue = true;
                 }
             }
         }
-        let there = definitions
+        let existing = definitions
             .iter()
             .map(meta::name)
             .collect::<HashSet<&str>>();
-        let gone = self
+        let deleted = self
             .served
             .keys()
-            .filter(|name| !there.contains(name.as_str()))
+            .filter(|name| !existing.contains(name.as_str()))
             .cloned()
             .collect::<Vec<_>>();
-        for name in gone {
+        for name in deleted {
             if let Some(served) = self.served.remove(&name) {
                 let registry = self.client.server().registry();
                 registry.replace_custom(&served.resource, []);
             }
         }
-        waits
+        requeue
     }
 
     /// Updates the accepted names and the conditions of a CRD that is not terminating, and registers its kinds.
-    async fn settle(&mut self, definitions: &mut [Value], place: usize) -> Result<(), Failure> {
-        let definition = &definitions[place];
-        let taken = self.taken(definitions, place);
-        let now = clock::seconds(clock::now());
+    async fn reconcile_crd(
+        &mut self,
+        definitions: &mut [Value],
+        index: usize,
+    ) -> Result<(), StatusError> {
+        let definition = &definitions[index];
+        let taken = self.names_in_use(definitions, index);
+        let now = clock::format_rfc3339(clock::now());
         let status = names::status(definition, &taken, &now);
         if status != definition["status"] {
             let mut next = definition.clone();
             next["status"] = status;
-            definitions[place] = self.client.update_status(&self.kind, None, next).await?;
+            definitions[index] = self.client.update_status(&self.kind, None, next).await?;
         }
-        self.serve(&definitions[place]);
+        self.register_kinds(&definitions[index]);
         Ok(())
     }
 
     /// Returns the names that other CRDs and compiled-in kinds use in the API group of the CRD at `index`.
-    fn taken(&self, definitions: &[Value], place: usize) -> names::Taken {
-        let group = text(&definitions[place], "/spec/group");
-        let mut taken = names::Taken::default();
+    fn names_in_use(&self, definitions: &[Value], index: usize) -> names::NamesInUse {
+        let group = text(&definitions[index], "/spec/group");
+        let mut taken = names::NamesInUse::default();
         for (other, definition) in definitions.iter().enumerate() {
-            if other != place && text(definition, "/spec/group") == group {
+            if other != index && text(definition, "/spec/group") == group {
                 taken.add(definition);
             }
         }
@@ -211,13 +217,13 @@ impl Definitions {
     }
 
     /// Registers the kinds of an established CRD, unless the registry is already up to date.
-    fn serve(&mut self, definition: &Value) {
-        if !is_true(definition, "Established") {
+    fn register_kinds(&mut self, definition: &Value) {
+        if !is_condition_true(definition, "Established") {
             return;
         }
         let name = meta::name(definition);
         let accepted = &definition["status"]["acceptedNames"];
-        let state = format!(
+        let fingerprint = format!(
             "{} {} {} {accepted}",
             meta::uid(definition),
             definition["metadata"]["generation"],
@@ -226,12 +232,12 @@ impl Definitions {
         if self
             .served
             .get(name)
-            .is_some_and(|served| served.state == state)
+            .is_some_and(|served| served.fingerprint == fingerprint)
         {
             return;
         }
         let replaced = CancellationToken::new();
-        let Some(kinds) = serve::kinds(definition, &replaced) else {
+        let Some(kinds) = serve::build_kinds(definition, &replaced) else {
             tracing::warn!(
                 definition = name,
                 "failed to serve CRD: the memory limit for CRD names is reached; restart the server to free unused names"
@@ -241,17 +247,17 @@ impl Definitions {
         let resource = Resource::new(text(definition, "/spec/group"), text(accepted, "/plural"));
         let registry = self.client.server().registry();
         registry.replace_custom(&resource, kinds);
-        let served = Served {
+        let served = ServedCrd {
             resource,
-            state,
+            fingerprint,
             _replaced: replaced.drop_guard(),
         };
         self.served.insert(name.to_owned(), served);
     }
 
     /// Deletes the objects of a terminating CRD, and removes its finalizer once none is left. Returns whether it is done.
-    async fn end(&mut self, definition: &Value) -> Result<bool, Failure> {
-        self.serve(definition);
+    async fn finalize_crd(&mut self, definition: &Value) -> Result<bool, StatusError> {
+        self.register_kinds(definition);
         if !meta::finalizers(definition).contains(&FINALIZER) {
             return Ok(true);
         }
@@ -263,24 +269,28 @@ impl Definitions {
             .and_then(|resource| table.find_resource(resource))
             .cloned();
         if let Some(kind) = kind
-            && !self.empty(definition, &kind).await?
+            && !self.delete_objects(definition, &kind).await?
         {
             self.report_deletion(definition).await?;
             return Ok(false);
         }
         let mut next = definition.clone();
-        let kept = meta::finalizers(definition)
+        let remaining = meta::finalizers(definition)
             .into_iter()
             .filter(|finalizer| *finalizer != FINALIZER)
             .map(Value::from)
             .collect();
-        meta::set_finalizers(&mut next, kept);
+        meta::set_finalizers(&mut next, remaining);
         self.client.update(&self.kind, None, next).await?;
         Ok(true)
     }
 
     /// Deletes all objects of a kind, and returns whether none is left.
-    async fn empty(&self, definition: &Value, kind: &Arc<Kind>) -> Result<bool, Failure> {
+    async fn delete_objects(
+        &self,
+        definition: &Value,
+        kind: &Arc<Kind>,
+    ) -> Result<bool, StatusError> {
         let store = self.client.server().store();
         let scope = Scope::all(kind.resource());
         let objects = store.list_and_watch(&scope).0.objects;
@@ -289,25 +299,25 @@ impl Definitions {
         let stored = store.get(&Key::new(self.kind.resource(), None, name));
         let stored = stored.map(|stored| encode::decode(&stored, &self.kind));
         if stored.as_ref().map(meta::uid) != Some(meta::uid(definition)) {
-            return Err(Failure::not_found(GROUP, PLURAL, name));
+            return Err(StatusError::not_found(GROUP, PLURAL, name));
         }
         for object in objects {
             match self.client.delete_listed(kind, &object).await {
-                Err(failure) if failure.code != http::StatusCode::NOT_FOUND => return Err(failure),
+                Err(error) if error.code != http::StatusCode::NOT_FOUND => return Err(error),
                 _ => {}
             }
         }
         Ok(store.list_and_watch(&scope).0.objects.is_empty())
     }
 
-    async fn report_deletion(&self, definition: &Value) -> Result<(), Failure> {
+    async fn report_deletion(&self, definition: &Value) -> Result<(), StatusError> {
         let mut conditions = items(definition, "/status/conditions").to_vec();
         let message = "CustomResource deletion is in progress".to_owned();
         names::set(
             &mut conditions,
             "Terminating",
             ("True", "InstanceDeletionInProgress", message),
-            &clock::seconds(clock::now()),
+            &clock::format_rfc3339(clock::now()),
         );
         if conditions == items(definition, "/status/conditions") {
             return Ok(());
@@ -332,7 +342,7 @@ mod tests {
     use crate::kind::{KindScope, Registry};
 
     #[tokio::test]
-    async fn a_definition_that_has_ended_meanwhile_deletes_nothing() {
+    async fn a_crd_that_was_finalized_meanwhile_deletes_no_objects() {
         let thing = Kind {
             scope: KindScope::Cluster,
             ..Kind::new("example.org", "v1", "Thing", "things", "thing")
@@ -341,12 +351,12 @@ mod tests {
         let kind = Arc::clone(&registry.table().kinds[0]);
         let store = Store::in_memory(StoreOptions::without_attributes());
         let server = Server::builder(store, registry).build();
-        let definitions = Definitions::load(&server).expect("the CRD kind is registered");
+        let definitions = CrdRegistrar::load(&server).expect("the CRD kind is registered");
         let client = &definitions.client;
         let object = json!({"metadata": {"name": "new"}});
         client.add(&kind, None, object).await.expect("an object");
-        let ended = json!({"metadata": {"name": "things.example.org", "uid": "old"}});
-        assert!(definitions.empty(&ended, &kind).await.is_err());
+        let finalized = json!({"metadata": {"name": "things.example.org", "uid": "old"}});
+        assert!(definitions.delete_objects(&finalized, &kind).await.is_err());
         assert!(client.get(&kind, None, "new").await.is_ok());
     }
 }

@@ -11,22 +11,22 @@ use crate::{
 };
 
 /// The validation schema and the merge schema of one CRD version.
-pub(super) struct Version {
+pub(super) struct VersionSchemas {
     pub props: Arc<Props>,
     pub schema: TypeRef,
 }
 
 /// The conversion between one served version of a CRD and its other versions.
-pub(super) struct Versions {
+pub(super) struct CrdConversion {
     /// The `group/version` that is served.
-    pub own: String,
+    pub served: String,
     /// The `group/version` that is stored.
     pub storage: String,
     /// The schemas of all versions, by `group/version`.
-    pub all: Arc<BTreeMap<String, Version>>,
+    pub all: Arc<BTreeMap<String, VersionSchemas>>,
 }
 
-impl Conversion for Versions {
+impl Conversion for CrdConversion {
     fn storage_version(&self) -> &str {
         &self.storage
     }
@@ -36,7 +36,7 @@ impl Conversion for Versions {
     }
 
     fn store(&self, object: &mut Value) {
-        if self.own != self.storage
+        if self.served != self.storage
             && let Some(version) = self.all.get(&self.storage)
         {
             prune::object(object, &version.props);
@@ -45,13 +45,13 @@ impl Conversion for Versions {
 
     /// Prunes and defaults a stored object again, because the schema may have changed since it was written.
     fn read(&self, object: &mut Value) {
-        let written = object["apiVersion"].as_str().unwrap_or_default().to_owned();
-        if let Some(version) = self.all.get(&written) {
+        let stored_version = object["apiVersion"].as_str().unwrap_or_default().to_owned();
+        if let Some(version) = self.all.get(&stored_version) {
             prune::object(object, &version.props);
             default::object(object, &version.props);
         }
-        if written != self.own
-            && let Some(version) = self.all.get(&self.own)
+        if stored_version != self.served
+            && let Some(version) = self.all.get(&self.served)
         {
             prune::object(object, &version.props);
         }

@@ -8,46 +8,46 @@ use serde_json::Value;
 use crate::{
     kind::{RequestContext, Strategy},
     object::meta,
-    status::Failure,
+    status::StatusError,
     structural::{Props, cel::run, check, default, embedded, lists, prune},
 };
 
 /// The field paths of the scale subresource, as JSON pointers.
 #[derive(Clone, Copy)]
-pub(super) struct Scale {
+pub(super) struct ScalePaths {
     pub spec_replicas: &'static str,
     pub status_replicas: &'static str,
     pub label_selector: Option<&'static str>,
 }
 
 /// The strategy of one version of a custom resource.
-pub(super) struct Custom {
+pub(super) struct CustomResourceStrategy {
     pub group: &'static str,
     pub plural: &'static str,
     pub props: Arc<Props>,
     pub has_status: bool,
-    pub scale: Option<Scale>,
+    pub scale: Option<ScalePaths>,
     /// Whether the CRD is being deleted, in which case creates are rejected.
-    pub ending: bool,
+    pub terminating: bool,
 }
 
 /// Converts floats such as `1.0` to integers, as kube-apiserver does.
-fn whole_numbers(value: &mut Value) {
+fn normalize_numbers(value: &mut Value) {
     match value {
         Value::Number(number) if number.is_f64() => {
             if let Some(whole) = check::whole(number) {
                 *number = whole.into();
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(whole_numbers),
-        Value::Object(fields) => fields.values_mut().for_each(whole_numbers),
+        Value::Array(items) => items.iter_mut().for_each(normalize_numbers),
+        Value::Object(fields) => fields.values_mut().for_each(normalize_numbers),
         _ => {}
     }
 }
 
-impl Strategy for Custom {
+impl Strategy for CustomResourceStrategy {
     fn prune(&self, object: &mut Value) -> Vec<String> {
-        whole_numbers(object);
+        normalize_numbers(object);
         let mut unknown = prune::object(object, &self.props);
         unknown.extend(embedded::prune(&self.props, object));
         unknown
@@ -61,9 +61,9 @@ impl Strategy for Custom {
         default::absent(object, &self.props);
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
-        if self.ending {
-            return Err(Failure::forbidden(
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
+        if self.terminating {
+            return Err(StatusError::forbidden(
                 self.group,
                 self.plural,
                 meta::name(object),
@@ -102,10 +102,10 @@ impl Strategy for Custom {
     fn check_part(&self, part: &str, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
         self.check(new, Some(old), errors);
         for error in errors.iter_mut().filter(|_| part == "status") {
-            if let Some(place) = error.path.strip_prefix("status.") {
+            if let Some(relative_path) = error.path.strip_prefix("status.") {
                 let (whole, rest) = (
                     format!("{} in body", error.path),
-                    format!("{place} in body"),
+                    format!("{relative_path} in body"),
                 );
                 error.message = error.message.replace(&whole, &rest);
             }
@@ -143,40 +143,40 @@ fn blocks_rules(kind: FieldErrorKind) -> bool {
 }
 
 /// Returns the value at a JSON pointer. The error holds the non-object value on the way and the name of the expected type.
-fn reach<'v>(
+fn lookup_pointer<'v>(
     object: &'v Value,
     pointer: &str,
 ) -> Result<Option<&'v Value>, (&'v Value, &'static str)> {
-    let mut place = object;
+    let mut current = object;
     for field in pointer.split('/').skip(1) {
-        match place {
+        match current {
             Value::Object(fields) => match fields.get(field) {
-                Some(value) => place = value,
+                Some(value) => current = value,
                 None => return Ok(None),
             },
             other => return Err((other, "map[string]interface{}")),
         }
     }
-    Ok(Some(place))
+    Ok(Some(current))
 }
 
-fn accessor_error(path: &str, found: &Value, wanted: &str) -> String {
-    format!("{path}: {}", crate::json_type::expected(wanted, found))
+fn accessor_error(path: &str, found: &Value, expected: &str) -> String {
+    format!("{path}: {}", crate::json_type::expected(expected, found))
 }
 
-impl Scale {
+impl ScalePaths {
     /// Rejects values that the scale subresource could not represent.
     fn check(self, object: &Value, errors: &mut Vec<FieldError>) {
         for pointer in [self.spec_replicas, self.status_replicas] {
             let path = pointer.replace('/', ".");
-            let value = match reach(object, pointer) {
+            let value = match lookup_pointer(object, pointer) {
                 Ok(None) => continue,
                 Ok(Some(value)) => value,
-                Err((found, wanted)) => {
+                Err((found, expected)) => {
                     errors.push(FieldError::invalid(
                         path.clone(),
                         &0.into(),
-                        &accessor_error(&path, found, wanted),
+                        &accessor_error(&path, found, expected),
                     ));
                     continue;
                 }

@@ -6,52 +6,52 @@ use std::{collections::HashSet, sync::OnceLock};
 use parking_lot::Mutex;
 
 /// The maximum number of bytes that are interned. A CRD that would exceed it is not served.
-const MOST: usize = 8 << 20;
+const MAX_BYTES: usize = 8 << 20;
 
 #[derive(Default)]
-struct Words {
-    single: HashSet<&'static str>,
+struct Interner {
+    strings: HashSet<&'static str>,
     lists: HashSet<&'static [&'static str]>,
     bytes: usize,
 }
 
-fn words() -> &'static Mutex<Words> {
-    static WORDS: OnceLock<Mutex<Words>> = OnceLock::new();
-    WORDS.get_or_init(Mutex::default)
+fn interner() -> &'static Mutex<Interner> {
+    static INTERNER: OnceLock<Mutex<Interner>> = OnceLock::new();
+    INTERNER.get_or_init(Mutex::default)
 }
 
 /// Returns the interned copy of a name, or `None` if the size limit is reached.
-pub(super) fn keep(text: &str) -> Option<&'static str> {
-    let mut words = words().lock();
-    if let Some(kept) = words.single.get(text) {
-        return Some(kept);
+pub(super) fn intern_name(text: &str) -> Option<&'static str> {
+    let mut words = interner().lock();
+    if let Some(interned) = words.strings.get(text) {
+        return Some(interned);
     }
-    words.take(text.len())?;
-    let kept: &'static str = Box::leak(text.into());
-    words.single.insert(kept);
-    Some(kept)
+    words.reserve(text.len())?;
+    let interned: &'static str = Box::leak(text.into());
+    words.strings.insert(interned);
+    Some(interned)
 }
 
 /// Returns the interned copy of a list of names, or `None` if the size limit is reached.
-pub(super) fn keep_all(texts: &[&str]) -> Option<&'static [&'static str]> {
-    let kept = texts
+pub(super) fn intern_names(texts: &[&str]) -> Option<&'static [&'static str]> {
+    let interned = texts
         .iter()
-        .map(|text| keep(text))
+        .map(|text| intern_name(text))
         .collect::<Option<Vec<_>>>()?;
-    let mut words = words().lock();
-    if let Some(list) = words.lists.get(kept.as_slice()) {
+    let mut words = interner().lock();
+    if let Some(list) = words.lists.get(interned.as_slice()) {
         return Some(list);
     }
-    words.take(size_of_val(kept.as_slice()))?;
-    let list: &'static [&'static str] = Box::leak(kept.into_boxed_slice());
+    words.reserve(size_of_val(interned.as_slice()))?;
+    let list: &'static [&'static str] = Box::leak(interned.into_boxed_slice());
     words.lists.insert(list);
     Some(list)
 }
 
-impl Words {
-    fn take(&mut self, bytes: usize) -> Option<()> {
+impl Interner {
+    fn reserve(&mut self, bytes: usize) -> Option<()> {
         let sum = self.bytes + bytes;
-        (sum <= MOST).then(|| self.bytes = sum)
+        (sum <= MAX_BYTES).then(|| self.bytes = sum)
     }
 }
 
@@ -60,12 +60,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_kept_once() {
-        let (a, b) = (keep("words-test").unwrap(), keep("words-test").unwrap());
+    fn a_name_is_interned_once() {
+        let (a, b) = (
+            intern_name("words-test").unwrap(),
+            intern_name("words-test").unwrap(),
+        );
         assert!(std::ptr::eq(a, b));
         let list = ["words-test", "words-test-2"];
-        let (a, b) = (keep_all(&list).unwrap(), keep_all(&list).unwrap());
+        let (a, b) = (intern_names(&list).unwrap(), intern_names(&list).unwrap());
         assert!(std::ptr::eq(a, b));
-        assert_eq!(keep(&"x".repeat(MOST + 1)), None);
+        assert_eq!(intern_name(&"x".repeat(MAX_BYTES + 1)), None);
     }
 }

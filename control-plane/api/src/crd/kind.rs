@@ -10,7 +10,7 @@ use crate::{
     kind::{Cell, Column, Kind, KindScope, RequestContext, Strategy, Subresource, SubresourceKind},
     object::meta,
     schema::TypeRef,
-    status::Failure,
+    status::StatusError,
 };
 
 /// Returns the CustomResourceDefinition kind with the given merge schema.
@@ -33,31 +33,33 @@ pub fn kind(schema: Option<TypeRef>) -> Kind {
             name: "status",
             kind: SubresourceKind::Status,
         }],
-        strategy: Arc::new(Definition),
+        strategy: Arc::new(CrdStrategy),
         schema,
         ..Kind::new(GROUP, VERSION, KIND, PLURAL, "customresourcedefinition")
     }
 }
 
-struct Definition;
+struct CrdStrategy;
 
-impl Definition {
+impl CrdStrategy {
     /// Returns the name of the storage version.
-    fn storage(definition: &Value) -> Option<&str> {
-        items(definition, "/spec/versions")
+    fn storage_version(crd: &Value) -> Option<&str> {
+        items(crd, "/spec/versions")
             .iter()
             .find(|version| version["storage"] == true)
             .and_then(|version| version["name"].as_str())
     }
 }
 
-impl Strategy for Definition {
+impl Strategy for CrdStrategy {
     fn default(&self, object: &mut Value) {
         complete::complete(object);
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
-        let stored = Self::storage(object).into_iter().collect::<Vec<_>>();
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
+        let stored = Self::storage_version(object)
+            .into_iter()
+            .collect::<Vec<_>>();
         let status = json!({
             "conditions": null, "acceptedNames": {"plural": "", "kind": ""}, "storedVersions": stored,
         });
@@ -70,9 +72,9 @@ impl Strategy for Definition {
         _: &RequestContext,
         new: &mut Value,
         _: &Value,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         // Objects may remain in any version that has ever been the storage version.
-        let Some(storage) = Self::storage(new).map(str::to_owned) else {
+        let Some(storage) = Self::storage_version(new).map(str::to_owned) else {
             return Ok(());
         };
         let mut stored = items(new, "/status/storedVersions").to_vec();
@@ -85,8 +87,8 @@ impl Strategy for Definition {
 
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
         match old {
-            None => errors.extend(validation::create(new)),
-            Some(old) => errors.extend(validation::update(new, old)),
+            None => errors.extend(validation::validate_create(new)),
+            Some(old) => errors.extend(validation::validate_update(new, old)),
         }
     }
 
@@ -125,10 +127,10 @@ impl Strategy for Definition {
 }
 
 /// Returns the name that a CRD must have: `plural.group`.
-pub(super) fn expected_name(definition: &Value) -> String {
+pub(super) fn expected_name(crd: &Value) -> String {
     format!(
         "{}.{}",
-        text(definition, "/spec/names/plural"),
-        text(definition, "/spec/group")
+        text(crd, "/spec/names/plural"),
+        text(crd, "/spec/group")
     )
 }

@@ -24,7 +24,7 @@ mod validation;
 mod validations;
 mod version;
 
-pub use controller::Definitions;
+pub use controller::CrdRegistrar;
 pub use kind::kind;
 use serde_json::Value;
 pub use shape::Schema;
@@ -63,13 +63,13 @@ fn texts<'a>(object: &'a Value, pointer: &str) -> Vec<&'a str> {
 }
 
 /// Returns the status condition of this type.
-fn condition<'a>(definition: &'a Value, type_: &str) -> Option<&'a Value> {
-    items(definition, "/status/conditions")
+fn condition<'a>(crd: &'a Value, type_: &str) -> Option<&'a Value> {
+    items(crd, "/status/conditions")
         .iter()
         .find(|condition| condition["type"] == type_)
 }
 
 /// Returns whether the condition of this type is True.
-fn is_true(definition: &Value, type_: &str) -> bool {
-    condition(definition, type_).is_some_and(|condition| condition["status"] == "True")
+fn is_condition_true(crd: &Value, type_: &str) -> bool {
+    condition(crd, type_).is_some_and(|condition| condition["status"] == "True")
 }

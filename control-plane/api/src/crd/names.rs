@@ -8,18 +8,18 @@ use std::collections::HashSet;
 
 use serde_json::{Value, json};
 
-use super::{condition, is_true, text, texts};
+use super::{condition, is_condition_true, text, texts};
 
 /// The names that are in use in an API group.
 #[derive(Debug, Default)]
-pub(super) struct Taken {
+pub(super) struct NamesInUse {
     /// Plurals, singulars and short names.
     pub resources: HashSet<String>,
     /// Kinds and list kinds.
     pub kinds: HashSet<String>,
 }
 
-impl Taken {
+impl NamesInUse {
     /// Adds the accepted names of a CRD.
     pub fn add(&mut self, definition: &Value) {
         let names = &definition["status"]["acceptedNames"];
@@ -40,8 +40,8 @@ impl Taken {
 }
 
 /// Returns the new status of a CRD. `taken` holds the names in use in its API group, and may include the CRD's own.
-pub(super) fn status(definition: &Value, taken: &Taken, now: &str) -> Value {
-    let (wanted, accepted) = (
+pub(super) fn status(definition: &Value, taken: &NamesInUse, now: &str) -> Value {
+    let (desired, accepted) = (
         &definition["spec"]["names"],
         &definition["status"]["acceptedNames"],
     );
@@ -64,18 +64,18 @@ pub(super) fn status(definition: &Value, taken: &Taken, now: &str) -> Value {
         } else {
             vec![text(accepted, &pointer)]
         };
-        let asked = if is_list {
-            texts(wanted, &pointer)
+        let requested = if is_list {
+            texts(desired, &pointer)
         } else {
-            vec![text(wanted, &pointer)]
+            vec![text(desired, &pointer)]
         };
-        let problems = asked
+        let problems = requested
             .iter()
             .filter(|name| !own.contains(name) && set.contains(**name))
             .map(|name| format!("{name:?} is already in use"))
             .collect::<Vec<_>>();
         if problems.is_empty() {
-            put(&mut names, field, &wanted[field]);
+            set_or_remove(&mut names, field, &desired[field]);
         } else {
             let text = match problems.as_slice() {
                 [one] => one.clone(),
@@ -84,7 +84,7 @@ pub(super) fn status(definition: &Value, taken: &Taken, now: &str) -> Value {
             conflict = Some((reason, text));
         }
     }
-    put(&mut names, "categories", &wanted["categories"]);
+    set_or_remove(&mut names, "categories", &desired["categories"]);
 
     let mut status = definition["status"].clone();
     if !status.is_object() {
@@ -98,7 +98,7 @@ pub(super) fn status(definition: &Value, taken: &Taken, now: &str) -> Value {
         Some((reason, text)) => ("False", reason, text),
     };
     set(&mut conditions, "NamesAccepted", accepted, now);
-    if no_conflict && !is_true(definition, "Established") {
+    if no_conflict && !is_condition_true(definition, "Established") {
         let text = "the initial names have been accepted".to_owned();
         set(
             &mut conditions,
@@ -119,7 +119,7 @@ pub(super) fn status(definition: &Value, taken: &Taken, now: &str) -> Value {
     status
 }
 
-fn put(names: &mut Value, field: &str, value: &Value) {
+fn set_or_remove(names: &mut Value, field: &str, value: &Value) {
     if value.is_null() {
         names.as_object_mut().map(|names| names.remove(field));
     } else {
@@ -134,11 +134,11 @@ pub(super) fn set(
     (status, reason, message): (&str, &str, String),
     now: &str,
 ) {
-    let place = conditions
+    let index = conditions
         .iter()
         .position(|condition| condition["type"] == type_);
-    let since = place
-        .map(|place| &conditions[place])
+    let since = index
+        .map(|index| &conditions[index])
         .filter(|condition| condition["status"] == status)
         .map_or_else(
             || json!(now),
@@ -147,8 +147,8 @@ pub(super) fn set(
     let condition = json!({
         "type": type_, "status": status, "lastTransitionTime": since, "reason": reason, "message": message,
     });
-    match place {
-        Some(place) => conditions[place] = condition,
+    match index {
+        Some(index) => conditions[index] = condition,
         None => conditions.push(condition),
     }
 }
@@ -169,12 +169,14 @@ mod tests {
 
     /// The expected values come from the recorded scenario `crd-names-conflict`.
     #[test]
-    fn names_that_are_taken_are_not_given_again() {
+    fn names_in_use_are_not_accepted() {
         let mut first = definition("gadgets", "Gadget", &[]);
-        first["status"] = status(&first, &Taken::default(), NOW);
-        assert!(is_true(&first, "NamesAccepted") && is_true(&first, "Established"));
+        first["status"] = status(&first, &NamesInUse::default(), NOW);
+        assert!(
+            is_condition_true(&first, "NamesAccepted") && is_condition_true(&first, "Established")
+        );
         assert_eq!(first["status"]["acceptedNames"], first["spec"]["names"]);
-        let mut taken = Taken::default();
+        let mut taken = NamesInUse::default();
         taken.add(&first);
         let table = [
             (

@@ -13,45 +13,45 @@ const MAX_DEPTH: usize = read::MAX_DEPTH;
 
 /// Validates a schema with its subschemas, defaults and CEL rules.
 pub(super) fn check(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
-    let mark = errors.len();
-    let place = Place {
+    let errors_before = errors.len();
+    let position = SchemaPosition {
         root: true,
         in_metadata: false,
         depth: 0,
     };
-    let mut found = Found::default();
-    node(schema, path, place, &mut found);
-    if !found.unreadable {
+    let mut collected = SchemaErrors::default();
+    check_node(schema, path, position, &mut collected);
+    if !collected.has_unsupported {
         structure::check(schema, path, errors);
     }
-    errors.append(&mut found.errors);
+    errors.append(&mut collected.errors);
     // Defaults and CEL rules can only be checked against a valid schema.
-    if errors.len() == mark {
+    if errors.len() == errors_before {
         let props = read::read(schema);
-        defaults(&props, path, true, errors);
+        check_defaults(&props, path, true, errors);
         validations::check(schema, &props, path, errors);
     }
 }
 
 /// The errors found in the nodes of a schema.
 #[derive(Default)]
-struct Found {
+struct SchemaErrors {
     errors: Vec<FieldError>,
     /// Whether the schema uses unsupported keywords, in which case the structural check is skipped.
-    unreadable: bool,
+    has_unsupported: bool,
 }
 
 /// The position of a node in a schema.
 #[derive(Clone, Copy)]
-struct Place {
+struct SchemaPosition {
     root: bool,
     /// Whether the node is at or below the `metadata`, `apiVersion` or `kind` of a resource.
     in_metadata: bool,
     depth: usize,
 }
 
-impl Place {
-    fn below(self) -> Self {
+impl SchemaPosition {
+    fn child(self) -> Self {
         Self {
             root: false,
             depth: self.depth + 1,
@@ -60,58 +60,62 @@ impl Place {
     }
 }
 
-fn node(schema: &Value, path: &str, place: Place, found: &mut Found) {
+fn check_node(schema: &Value, path: &str, position: SchemaPosition, collected: &mut SchemaErrors) {
     let Some(fields) = schema.as_object() else {
         return;
     };
-    if place.depth > MAX_DEPTH {
-        found.errors.push(FieldError::forbidden(
+    if position.depth > MAX_DEPTH {
+        collected.errors.push(FieldError::forbidden(
             path,
             &format!("schemas may not be nested deeper than {MAX_DEPTH}"),
         ));
         return;
     }
-    let errors = &mut found.errors;
-    found.unreadable |= unsupported(fields, path, errors);
-    misplaced(fields, path, place, errors);
-    plain(schema, path, errors);
-    map_type(schema, path, errors);
-    list_type(schema, path, errors);
-    let below = place.below();
+    let errors = &mut collected.errors;
+    collected.has_unsupported |= check_unsupported(fields, path, errors);
+    check_forbidden(fields, path, position, errors);
+    check_basic_keywords(schema, path, errors);
+    check_map_type(schema, path, errors);
+    check_list_type(schema, path, errors);
+    let below = position.child();
     for (name, property) in fields
         .get("properties")
         .and_then(Value::as_object)
         .into_iter()
         .flatten()
     {
-        let is_object = place.root || schema["x-kubernetes-embedded-resource"] == true;
+        let is_object = position.root || schema["x-kubernetes-embedded-resource"] == true;
         let in_metadata = is_object && matches!(name.as_str(), "metadata" | "apiVersion" | "kind");
-        let below = Place {
+        let below = SchemaPosition {
             in_metadata: below.in_metadata || in_metadata,
             ..below
         };
-        node(
+        check_node(
             property,
             &format!("{path}.properties[{name}]"),
             below,
-            found,
+            collected,
         );
     }
     for name in ["additionalProperties", "items", "not"] {
         if let Some(child) = fields.get(name) {
-            node(child, &format!("{path}.{name}"), below, found);
+            check_node(child, &format!("{path}.{name}"), below, collected);
         }
     }
     for name in ["allOf", "anyOf", "oneOf"] {
         for (index, child) in items(schema, &format!("/{name}")).iter().enumerate() {
-            node(child, &format!("{path}.{name}[{index}]"), below, found);
+            check_node(child, &format!("{path}.{name}[{index}]"), below, collected);
         }
     }
 }
 
 /// Reports the JSON Schema features that CRDs do not support, and returns whether there were any.
-fn unsupported(fields: &Map<String, Value>, path: &str, errors: &mut Vec<FieldError>) -> bool {
-    let mark = errors.len();
+fn check_unsupported(
+    fields: &Map<String, Value>,
+    path: &str,
+    errors: &mut Vec<FieldError>,
+) -> bool {
+    let errors_before = errors.len();
     for name in [
         "id",
         "additionalItems",
@@ -139,11 +143,16 @@ fn unsupported(fields: &Map<String, Value>, path: &str, errors: &mut Vec<FieldEr
             "items must be a schema object and not an array",
         ));
     }
-    errors.len() > mark
+    errors.len() > errors_before
 }
 
 /// Reports the keywords that are forbidden in this position or combination.
-fn misplaced(fields: &Map<String, Value>, path: &str, place: Place, errors: &mut Vec<FieldError>) {
+fn check_forbidden(
+    fields: &Map<String, Value>,
+    path: &str,
+    position: SchemaPosition,
+    errors: &mut Vec<FieldError>,
+) {
     if fields.get("uniqueItems").is_some_and(|set| *set == true) {
         errors.push(FieldError::forbidden(
             format!("{path}.uniqueItems"),
@@ -164,13 +173,13 @@ fn misplaced(fields: &Map<String, Value>, path: &str, place: Place, errors: &mut
             "additionalProperties and properties are mutual exclusive",
         ));
     }
-    if place.in_metadata && fields.contains_key("default") {
+    if position.in_metadata && fields.contains_key("default") {
         errors.push(FieldError::forbidden(
             format!("{path}.default"),
             "must not be set for fields within metadata",
         ));
     }
-    if place.in_metadata
+    if position.in_metadata
         && fields
             .get("x-kubernetes-embedded-resource")
             .is_some_and(|set| *set == true)
@@ -183,7 +192,7 @@ fn misplaced(fields: &Map<String, Value>, path: &str, place: Place, errors: &mut
 }
 
 /// Validates `type`, `pattern` and `x-kubernetes-preserve-unknown-fields`.
-fn plain(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
+fn check_basic_keywords(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
     const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
     let type_ = text(schema, "/type");
     if !type_.is_empty() && type_ != "null" && !TYPES.contains(&type_) {
@@ -211,31 +220,33 @@ fn plain(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
 }
 
 /// Checks that the schema has the type that `field` requires, and returns whether it does.
-fn needs_type(
+fn require_type(
     schema: &Value,
     path: &str,
-    wanted: &str,
+    expected: &str,
     field: &str,
     errors: &mut Vec<FieldError>,
 ) -> bool {
     let type_ = text(schema, "/type");
-    let why = format!("must be {wanted} if {field} is specified");
+    let why = format!("must be {expected} if {field} is specified");
     let path = format!("{path}.type");
     if type_.is_empty() {
         errors.push(FieldError::required(path, &why));
-    } else if type_ != wanted {
+    } else if type_ != expected {
         errors.push(FieldError::invalid(path, &type_.into(), &why));
     }
-    type_ == wanted
+    type_ == expected
 }
 
-fn map_type(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
+fn check_map_type(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
     const FIELD: &str = "x-kubernetes-map-type";
     let kind = &schema[FIELD];
     if kind.is_null() {
         return;
     }
-    if needs_type(schema, path, "object", FIELD, errors) && *kind != "atomic" && *kind != "granular"
+    if require_type(schema, path, "object", FIELD, errors)
+        && *kind != "atomic"
+        && *kind != "granular"
     {
         errors.push(FieldError::not_supported(
             format!("{path}.{FIELD}"),
@@ -245,12 +256,12 @@ fn map_type(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
     }
 }
 
-fn list_type(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
+fn check_list_type(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
     const FIELD: &str = "x-kubernetes-list-type";
     let kind = &schema[FIELD];
     let keys = texts(schema, "/x-kubernetes-list-map-keys");
     if !kind.is_null()
-        && needs_type(schema, path, "array", FIELD, errors)
+        && require_type(schema, path, "array", FIELD, errors)
         && !["atomic", "set", "map"].contains(&kind.as_str().unwrap_or_default())
     {
         errors.push(FieldError::not_supported(
@@ -270,15 +281,15 @@ fn list_type(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
     }
     match kind.as_str() {
         Some("map") => {
-            map_list(schema, &keys, path, errors);
-            map_keys(schema, &keys, path, errors);
+            check_map_list(schema, &keys, path, errors);
+            check_map_keys(schema, &keys, path, errors);
         }
-        Some("set") => nullable_items(schema, path, "set", errors),
+        Some("set") => forbid_nullable_items(schema, path, "set", errors),
         _ => {}
     }
 }
 
-fn nullable_items(schema: &Value, path: &str, kind: &str, errors: &mut Vec<FieldError>) {
+fn forbid_nullable_items(schema: &Value, path: &str, kind: &str, errors: &mut Vec<FieldError>) {
     if schema["items"]["nullable"] == true {
         errors.push(FieldError::forbidden(
             format!("{path}.items.nullable"),
@@ -287,7 +298,7 @@ fn nullable_items(schema: &Value, path: &str, kind: &str, errors: &mut Vec<Field
     }
 }
 
-fn map_list(schema: &Value, keys: &[&str], path: &str, errors: &mut Vec<FieldError>) {
+fn check_map_list(schema: &Value, keys: &[&str], path: &str, errors: &mut Vec<FieldError>) {
     let keys_path = format!("{path}.x-kubernetes-list-map-keys");
     if keys.is_empty() {
         errors.push(FieldError::required(
@@ -342,8 +353,8 @@ fn map_list(schema: &Value, keys: &[&str], path: &str, errors: &mut Vec<FieldErr
 }
 
 /// Checks that every item of a map list is sure to have its keys, without which it could not be identified.
-fn map_keys(schema: &Value, keys: &[&str], path: &str, errors: &mut Vec<FieldError>) {
-    nullable_items(schema, path, "map", errors);
+fn check_map_keys(schema: &Value, keys: &[&str], path: &str, errors: &mut Vec<FieldError>) {
+    forbid_nullable_items(schema, path, "map", errors);
     let element = &schema["items"];
     let required = texts(element, "/required");
     for key in keys {
@@ -367,39 +378,42 @@ fn map_keys(schema: &Value, keys: &[&str], path: &str, errors: &mut Vec<FieldErr
 }
 
 /// Validates each default against its own schema.
-fn defaults(props: &Props, path: &str, root: bool, errors: &mut Vec<FieldError>) {
+fn check_defaults(props: &Props, path: &str, root: bool, errors: &mut Vec<FieldError>) {
     if let Some(default) = &props.default {
-        let place = format!("{path}.default");
+        let default_path = format!("{path}.default");
         if root {
-            errors.push(FieldError::forbidden(place, "must not be set at the root"));
+            errors.push(FieldError::forbidden(
+                default_path,
+                "must not be set at the root",
+            ));
             return;
         }
         let mut pruned = default.clone();
         if prune::value(&mut pruned, props).is_empty() {
-            let wrong = check::default(props, default).into_iter();
-            errors.extend(wrong.map(|error| FieldError {
+            let invalid = check::default(props, default).into_iter();
+            errors.extend(invalid.map(|error| FieldError {
                 path: match error.path.as_str() {
-                    "" => place.clone(),
-                    below => format!("{place}.{below}"),
+                    "" => default_path.clone(),
+                    below => format!("{default_path}.{below}"),
                 },
                 ..error
             }));
         } else {
             errors.push(FieldError::invalid(
-                place,
+                default_path,
                 default,
                 "must not have unknown fields",
             ));
         }
     }
     for (name, below) in &props.properties {
-        defaults(below, &format!("{path}.properties[{name}]"), false, errors);
+        check_defaults(below, &format!("{path}.properties[{name}]"), false, errors);
     }
     if let Additional::Schema(below) = &props.additional {
         let path = format!("{path}.additionalProperties");
-        defaults(below, &path, false, errors);
+        check_defaults(below, &path, false, errors);
     }
     if let Some(below) = &props.items {
-        defaults(below, &format!("{path}.items"), false, errors);
+        check_defaults(below, &format!("{path}.items"), false, errors);
     }
 }

@@ -7,9 +7,9 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    convert::{Version, Versions},
-    custom::{Custom, Scale},
-    intern::{keep, keep_all},
+    convert::{CrdConversion, VersionSchemas},
+    custom::{CustomResourceStrategy, ScalePaths},
+    intern::{intern_name, intern_names},
     items, text, texts,
 };
 use crate::{
@@ -22,23 +22,23 @@ use crate::{
 };
 
 /// The description of the Age column, which a CRD without `additionalPrinterColumns` gets.
-const AGE: &str = "CreationTimestamp is a timestamp representing the server time when this object was created. It is not guaranteed to be set in happens-before order across separate operations. Clients may not set this value. It is represented in RFC3339 form and is in UTC.\n\nPopulated by the system. Read-only. Null for lists. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#metadata";
+const AGE_DESCRIPTION: &str = "CreationTimestamp is a timestamp representing the server time when this object was created. It is not guaranteed to be set in happens-before order across separate operations. Clients may not set this value. It is represented in RFC3339 form and is in UTC.\n\nPopulated by the system. Read-only. Null for lists. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#metadata";
 
 /// Returns the kinds of a CRD whose names were accepted, or `None` if the limit on interned names is reached.
 /// The caller cancels `replaced` when it replaces or unregisters the kinds.
-pub(super) fn kinds(definition: &Value, replaced: &CancellationToken) -> Option<Vec<Kind>> {
-    let spec = &definition["spec"];
+pub(super) fn build_kinds(crd: &Value, replaced: &CancellationToken) -> Option<Vec<Kind>> {
+    let spec = &crd["spec"];
     let group = text(spec, "/group");
     let versions = items(spec, "/versions");
     let all = versions
         .iter()
         .map(|version| {
             let schema = &version["schema"]["openAPIV3Schema"];
-            let known = Version {
+            let schemas = VersionSchemas {
                 props: Arc::new(read::read(schema)),
                 schema: TypeRef::structural(schema),
             };
-            (format!("{group}/{}", text(version, "/name")), known)
+            (format!("{group}/{}", text(version, "/name")), schemas)
         })
         .collect::<BTreeMap<_, _>>();
     let all = Arc::new(all);
@@ -48,17 +48,17 @@ pub(super) fn kinds(definition: &Value, replaced: &CancellationToken) -> Option<
         .map(|version| format!("{group}/{}", text(version, "/name")))
         .unwrap_or_default();
     // A CRD with one version needs no conversion until its spec changes for the first time.
-    let converts = versions.len() > 1 || definition["metadata"]["generation"] != 1;
+    let converts = versions.len() > 1 || crd["metadata"]["generation"] != 1;
     versions
         .iter()
         .filter(|version| version["served"] == true)
         .map(|version| {
-            let conversion = converts.then(|| Versions {
-                own: format!("{group}/{}", text(version, "/name")),
+            let conversion = converts.then(|| CrdConversion {
+                served: format!("{group}/{}", text(version, "/name")),
                 storage: storage.clone(),
                 all: Arc::clone(&all),
             });
-            let kind = kind(definition, version, &all, conversion)?;
+            let kind = kind(crd, version, &all, conversion)?;
             Some(Kind {
                 replaced: Some(replaced.clone()),
                 ..kind
@@ -68,56 +68,56 @@ pub(super) fn kinds(definition: &Value, replaced: &CancellationToken) -> Option<
 }
 
 fn kind(
-    definition: &Value,
+    crd: &Value,
     version: &Value,
-    all: &BTreeMap<String, Version>,
-    conversion: Option<Versions>,
+    all: &BTreeMap<String, VersionSchemas>,
+    conversion: Option<CrdConversion>,
 ) -> Option<Kind> {
-    let names = &definition["status"]["acceptedNames"];
-    let group = keep(text(definition, "/spec/group"))?;
-    let plural = keep(text(names, "/plural"))?;
+    let names = &crd["status"]["acceptedNames"];
+    let group = intern_name(text(crd, "/spec/group"))?;
+    let plural = intern_name(text(names, "/plural"))?;
     let name = text(version, "/name");
-    let known = all.get(&format!("{group}/{name}"))?;
+    let schemas = all.get(&format!("{group}/{name}"))?;
     let (subresources, scale) = subresources(version)?;
     let selectable = items(version, "/selectableFields")
         .iter()
         .map(|field| text(field, "/jsonPath").trim_start_matches('.'))
         .collect::<Vec<_>>();
     Some(Kind {
-        list_kind: Some(keep(text(names, "/listKind"))?),
-        short_names: keep_all(&texts(names, "/shortNames"))?,
-        categories: keep_all(&texts(names, "/categories"))?,
-        scope: match text(definition, "/spec/scope") {
+        list_kind: Some(intern_name(text(names, "/listKind"))?),
+        short_names: intern_names(&texts(names, "/shortNames"))?,
+        categories: intern_names(&texts(names, "/categories"))?,
+        scope: match text(crd, "/spec/scope") {
             "Cluster" => KindScope::Cluster,
             _ => KindScope::Namespaced,
         },
         columns: columns(version),
-        selectable_fields: keep_all(&selectable)?,
-        strategy: Arc::new(Custom {
+        selectable_fields: intern_names(&selectable)?,
+        strategy: Arc::new(CustomResourceStrategy {
             group,
             plural,
-            props: Arc::clone(&known.props),
+            props: Arc::clone(&schemas.props),
             has_status: version["subresources"]["status"].is_object(),
             scale,
-            ending: meta::is_terminating(definition),
+            terminating: meta::is_terminating(crd),
         }),
         subresources,
-        schema: Some(known.schema.clone()),
+        schema: Some(schemas.schema.clone()),
         openapi: Some(Packed::of_value(&version["schema"]["openAPIV3Schema"])),
         conversion: conversion.map(|versions| Arc::new(versions) as Arc<dyn Conversion>),
-        deprecation: deprecation(definition, version),
+        deprecation: deprecation(crd, version),
         custom: true,
         ..Kind::new(
             group,
-            keep(name)?,
-            keep(text(names, "/kind"))?,
+            intern_name(name)?,
+            intern_name(text(names, "/kind"))?,
             plural,
-            keep(text(names, "/singular"))?,
+            intern_name(text(names, "/singular"))?,
         )
     })
 }
 
-fn subresources(version: &Value) -> Option<(Vec<Subresource>, Option<Scale>)> {
+fn subresources(version: &Value) -> Option<(Vec<Subresource>, Option<ScalePaths>)> {
     let mut subresources = Vec::new();
     if version["subresources"]["status"].is_object() {
         subresources.push(Subresource {
@@ -131,9 +131,9 @@ fn subresources(version: &Value) -> Option<(Vec<Subresource>, Option<Scale>)> {
     }
     let pointer = |field: &str| {
         let path = text(scale, &format!("/{field}"));
-        keep(&path.replace('.', "/"))
+        intern_name(&path.replace('.', "/"))
     };
-    let places = Scale {
+    let paths = ScalePaths {
         spec_replicas: pointer("specReplicasPath")?,
         status_replicas: pointer("statusReplicasPath")?,
         label_selector: pointer("labelSelectorPath").filter(|path| !path.is_empty()),
@@ -141,12 +141,12 @@ fn subresources(version: &Value) -> Option<(Vec<Subresource>, Option<Scale>)> {
     subresources.push(Subresource {
         name: "scale",
         kind: SubresourceKind::Scale {
-            spec_replicas: places.spec_replicas,
-            status_replicas: places.status_replicas,
-            label_selector: places.label_selector,
+            spec_replicas: paths.spec_replicas,
+            status_replicas: paths.status_replicas,
+            label_selector: paths.label_selector,
         },
     });
-    Some((subresources, Some(places)))
+    Some((subresources, Some(paths)))
 }
 
 fn columns(version: &Value) -> Vec<Column> {
@@ -157,7 +157,7 @@ fn columns(version: &Value) -> Vec<Column> {
             type_: "date".into(),
             format: "".into(),
             priority: 0,
-            description: AGE.into(),
+            description: AGE_DESCRIPTION.into(),
             cell: Cell::Age,
         }];
     }
@@ -185,26 +185,23 @@ fn columns(version: &Value) -> Vec<Column> {
 }
 
 /// Returns the warning of a deprecated version. The default one recommends the newest version that is not deprecated.
-fn deprecation(definition: &Value, version: &Value) -> Option<Arc<str>> {
+fn deprecation(crd: &Value, version: &Value) -> Option<Arc<str>> {
     if version["deprecated"] != true {
         return None;
     }
     if let Some(warning) = version["deprecationWarning"].as_str() {
         return Some(warning.into());
     }
-    let (group, kind) = (
-        text(definition, "/spec/group"),
-        text(definition, "/spec/names/kind"),
-    );
-    let own = text(version, "/name");
-    let better = items(definition, "/spec/versions")
+    let (group, kind) = (text(crd, "/spec/group"), text(crd, "/spec/names/kind"));
+    let version_name = text(version, "/name");
+    let replacement = items(crd, "/spec/versions")
         .iter()
         .filter(|other| other["served"] == true && other["deprecated"] != true)
         .map(|other| text(other, "/name"))
-        .filter(|other| version::priority(other) > version::priority(own))
+        .filter(|other| version::priority(other) > version::priority(version_name))
         .max_by_key(|other| version::priority(other));
-    let instead = better.map_or_else(String::new, |better| {
-        format!("; use {group}/{better} {kind}")
+    let instead = replacement.map_or_else(String::new, |replacement| {
+        format!("; use {group}/{replacement} {kind}")
     });
-    Some(format!("{group}/{own} {kind} is deprecated{instead}").into())
+    Some(format!("{group}/{version_name} {kind} is deprecated{instead}").into())
 }

@@ -17,22 +17,28 @@ enum Level {
 /// Checks a schema and its subschemas.
 pub(super) fn check(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
     let mut found = Vec::new();
-    node(schema, path, Level::Root, 0, &mut found);
+    check_node(schema, path, Level::Root, 0, &mut found);
     found.sort_by_cached_key(ToString::to_string);
     errors.append(&mut found);
 }
 
-fn node(schema: &Value, path: &str, level: Level, depth: usize, errors: &mut Vec<FieldError>) {
+fn check_node(
+    schema: &Value,
+    path: &str,
+    level: Level,
+    depth: usize,
+    errors: &mut Vec<FieldError>,
+) {
     let Some(fields) = schema.as_object() else {
         return;
     };
     if depth > crate::structural::read::MAX_DEPTH {
         return;
     }
-    invariants(schema, path, level, errors);
-    metadata(schema, path, level, errors);
-    set_items(schema, path, errors);
-    values(schema, path, level, errors);
+    check_invariants(schema, path, level, errors);
+    check_metadata(schema, path, level, errors);
+    check_set_items(schema, path, errors);
+    check_junctors(schema, path, level, errors);
     for (name, property) in fields
         .get("properties")
         .and_then(Value::as_object)
@@ -40,14 +46,14 @@ fn node(schema: &Value, path: &str, level: Level, depth: usize, errors: &mut Vec
         .flatten()
     {
         let path = format!("{path}.properties[{name}]");
-        node(property, &path, Level::Field, depth + 1, errors);
+        check_node(property, &path, Level::Field, depth + 1, errors);
     }
     for (name, level) in [
         ("additionalProperties", Level::Field),
         ("items", Level::Item),
     ] {
         if let Some(child) = fields.get(name) {
-            node(child, &format!("{path}.{name}"), level, depth + 1, errors);
+            check_node(child, &format!("{path}.{name}"), level, depth + 1, errors);
         }
     }
 }
@@ -56,7 +62,7 @@ fn is_set(schema: &Value, flag: &str) -> bool {
     schema[flag] == true
 }
 
-fn invariants(schema: &Value, path: &str, level: Level, errors: &mut Vec<FieldError>) {
+fn check_invariants(schema: &Value, path: &str, level: Level, errors: &mut Vec<FieldError>) {
     let type_ = text(schema, "/type");
     let embedded = is_set(schema, "x-kubernetes-embedded-resource");
     let preserve = is_set(schema, "x-kubernetes-preserve-unknown-fields");
@@ -122,12 +128,12 @@ fn invariants(schema: &Value, path: &str, level: Level, errors: &mut Vec<FieldEr
 }
 
 /// Checks the restrictions on the schemas of `apiVersion`, `kind` and `metadata`.
-fn metadata(schema: &Value, path: &str, level: Level, errors: &mut Vec<FieldError>) {
+fn check_metadata(schema: &Value, path: &str, level: Level, errors: &mut Vec<FieldError>) {
     const ALLOWED: [&str; 3] = ["type", "description", "properties"];
     if level != Level::Root && !is_set(schema, "x-kubernetes-embedded-resource") {
         return;
     }
-    for (name, wanted) in [
+    for (name, expected) in [
         ("apiVersion", "string"),
         ("kind", "string"),
         ("metadata", "object"),
@@ -136,11 +142,11 @@ fn metadata(schema: &Value, path: &str, level: Level, errors: &mut Vec<FieldErro
             continue;
         };
         let type_ = text(property, "/type");
-        if type_ != wanted {
+        if type_ != expected {
             errors.push(FieldError::invalid(
                 format!("{path}.properties[{name}].type"),
                 &type_.into(),
-                &format!("must be {wanted}"),
+                &format!("must be {expected}"),
             ));
         }
         if name != "metadata" {
@@ -166,7 +172,7 @@ fn metadata(schema: &Value, path: &str, level: Level, errors: &mut Vec<FieldErro
 }
 
 /// Checks that the items of a set are atomic, because they are compared as a whole.
-fn set_items(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
+fn check_set_items(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
     if schema["x-kubernetes-list-type"] != "set" {
         return;
     }
@@ -187,29 +193,29 @@ fn set_items(schema: &Value, path: &str, errors: &mut Vec<FieldError>) {
 }
 
 /// Checks the logical junctors of a node. At the root they may only refer to fields that the schema specifies.
-fn values(schema: &Value, path: &str, level: Level, errors: &mut Vec<FieldError>) {
-    let around = (level == Level::Root).then_some((schema, path));
+fn check_junctors(schema: &Value, path: &str, level: Level, errors: &mut Vec<FieldError>) {
+    let enclosing = (level == Level::Root).then_some((schema, path));
     let int_or_string = is_set(schema, "x-kubernetes-int-or-string");
-    junctors(schema, path, &mut |child, below| {
-        value(around, int_or_string, child, below, errors);
+    for_each_junctor(schema, path, &mut |child, below| {
+        check_junctor_schema(enclosing, int_or_string, child, below, errors);
     });
 }
 
 /// Calls `visit` with each subschema of `allOf`, `anyOf`, `oneOf` and `not`, and its path.
-fn junctors(schema: &Value, path: &str, look: &mut dyn FnMut(&Value, &str)) {
+fn for_each_junctor(schema: &Value, path: &str, visit: &mut dyn FnMut(&Value, &str)) {
     for name in ["allOf", "anyOf", "oneOf"] {
         for (index, child) in items(schema, &format!("/{name}")).iter().enumerate() {
-            look(child, &format!("{path}.{name}[{index}]"));
+            visit(child, &format!("{path}.{name}[{index}]"));
         }
     }
     if let Some(not) = schema.get("not") {
-        look(not, &format!("{path}.not"));
+        visit(not, &format!("{path}.not"));
     }
 }
 
 /// Checks a junctor's subschema. It must not define structure, and may only refer to fields that `enclosing` specifies, if given.
-fn value(
-    around: Option<(&Value, &str)>,
+fn check_junctor_schema(
+    enclosing: Option<(&Value, &str)>,
     int_or_string: bool,
     schema: &Value,
     path: &str,
@@ -220,7 +226,7 @@ fn value(
     };
     for (name, field) in fields {
         let why = match name.as_str() {
-            "type" if int_or_string && is_either(field, path) => continue,
+            "type" if int_or_string && is_int_or_string_branch(field, path) => continue,
             "type" | "description" | "title" | "x-kubernetes-list-map-keys" => {
                 "must be empty to be structural"
             }
@@ -240,15 +246,15 @@ fn value(
     }
     let mut below = |described: &str, child: &Value| {
         let path = format!("{path}.{described}");
-        let outer = around.map(|(around, at)| {
+        let outer = enclosing.map(|(enclosing, at)| {
             let (field, key) = described.split_once('[').unwrap_or((described, ""));
             let outer = match key.strip_suffix(']') {
-                Some(name) => around[field].get(name),
-                None => around.get(field),
+                Some(name) => enclosing[field].get(name),
+                None => enclosing.get(field),
             };
             (outer, format!("{at}.{described}"))
         });
-        let around = match &outer {
+        let enclosing = match &outer {
             Some((None, at)) => {
                 let why = format!("because it is defined in {path}");
                 errors.push(FieldError::required(at.clone(), &why));
@@ -257,7 +263,7 @@ fn value(
             Some((Some(outer), at)) => Some((*outer, at.as_str())),
             None => None,
         };
-        value(around, false, child, &path, errors);
+        check_junctor_schema(enclosing, false, child, &path, errors);
     };
     for (name, property) in fields
         .get("properties")
@@ -270,13 +276,13 @@ fn value(
     if let Some(element) = fields.get("items") {
         below("items", element);
     }
-    junctors(schema, path, &mut |child, path| {
-        value(around, int_or_string, child, path, errors);
+    for_each_junctor(schema, path, &mut |child, path| {
+        check_junctor_schema(enclosing, int_or_string, child, path, errors);
     });
 }
 
 /// Returns whether a type is part of `anyOf: [{type: integer}, {type: string}]`, which int-or-string allows.
-fn is_either(kind: &Value, path: &str) -> bool {
+fn is_int_or_string_branch(kind: &Value, path: &str) -> bool {
     (kind == "integer" && path.ends_with(".anyOf[0]"))
         || (kind == "string" && path.ends_with(".anyOf[1]"))
 }

@@ -11,7 +11,7 @@ use evenkeel_shared::{
 };
 use serde_json::{Value, json};
 
-use super::{is_true, items, kind::expected_name, schema, text, version};
+use super::{is_condition_true, items, kind::expected_name, schema, text, version};
 
 /// The maximum length of a deprecation warning in bytes.
 const MAX_WARNING: usize = 256;
@@ -19,62 +19,62 @@ const MAX_WARNING: usize = 256;
 const MAX_VERSIONS: usize = 128;
 
 /// Checks the number of versions. Callers stop at this error, because some checks are quadratic in that number.
-fn too_many_versions(definition: &Value) -> Option<FieldError> {
-    let count = items(definition, "/spec/versions").len();
+fn too_many_versions(crd: &Value) -> Option<FieldError> {
+    let count = items(crd, "/spec/versions").len();
     (count > MAX_VERSIONS).then(|| FieldError::too_many("spec.versions", count, MAX_VERSIONS))
 }
 
 /// Validates a new CRD.
-pub(super) fn create(definition: &Value) -> Vec<FieldError> {
-    if let Some(error) = too_many_versions(definition) {
+pub(super) fn validate_create(crd: &Value) -> Vec<FieldError> {
+    if let Some(error) = too_many_versions(crd) {
         return vec![error];
     }
     let mut errors = Vec::new();
-    let name = text(definition, "/metadata/name");
-    if name != expected_name(definition) {
+    let name = text(crd, "/metadata/name");
+    if name != expected_name(crd) {
         errors.push(FieldError::invalid(
             "metadata.name",
             &name.into(),
             "must be spec.names.plural+\".\"+spec.group",
         ));
     }
-    spec(&definition["spec"], &mut errors);
-    stored_versions(definition, &mut errors);
-    approval(definition, &mut errors);
+    spec(&crd["spec"], &mut errors);
+    validate_stored_versions(crd, &mut errors);
+    approval(crd, &mut errors);
     errors
 }
 
 /// Requires the API approval annotation on CRDs in the protected groups `k8s.io` and `kubernetes.io`.
-fn approval(definition: &Value, errors: &mut Vec<FieldError>) {
+fn approval(crd: &Value, errors: &mut Vec<FieldError>) {
     const ANNOTATION: &str = "api-approved.kubernetes.io";
-    let group = text(definition, "/spec/group");
-    let is_own = |domain: &str| {
+    let group = text(crd, "/spec/group");
+    let is_in_domain = |domain: &str| {
         let rest = group.strip_suffix(domain);
         rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
     };
-    if !is_own("k8s.io") && !is_own("kubernetes.io") {
+    if !is_in_domain("k8s.io") && !is_in_domain("kubernetes.io") {
         return;
     }
-    let approval = definition["metadata"]["annotations"][ANNOTATION]
+    let approval = crd["metadata"]["annotations"][ANNOTATION]
         .as_str()
         .unwrap_or_default();
     let path = format!("metadata.annotations[{ANNOTATION}]");
-    let place = "see https://github.com/kubernetes/enhancements/pull/1111";
+    let see_also = "see https://github.com/kubernetes/enhancements/pull/1111";
     let why = format!("protected groups must have approval annotation \"{ANNOTATION}\"");
-    let is_address = approval
+    let is_url = approval
         .split_once("://")
         .is_some_and(|(scheme, rest)| !scheme.is_empty() && !rest.is_empty());
     if approval.is_empty() {
-        errors.push(FieldError::required(path, &format!("{why}, {place}")));
-    } else if !approval.starts_with("unapproved") && !is_address {
+        errors.push(FieldError::required(path, &format!("{why}, {see_also}")));
+    } else if !approval.starts_with("unapproved") && !is_url {
         let why =
-            format!("{why} with either a URL or a reason starting with \"unapproved\", {place}");
+            format!("{why} with either a URL or a reason starting with \"unapproved\", {see_also}");
         errors.push(FieldError::invalid(path, &approval.into(), &why));
     }
 }
 
 /// Validates an update. An unchanged spec is not validated again.
-pub(super) fn update(new: &Value, old: &Value) -> Vec<FieldError> {
+pub(super) fn validate_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut immutable = |path: &str| {
         let pointer = format!("/{}", path.replace('.', "/"));
@@ -83,7 +83,7 @@ pub(super) fn update(new: &Value, old: &Value) -> Vec<FieldError> {
             errors.push(FieldError::invalid(path, value, "field is immutable"));
         }
     };
-    if is_true(old, "Established") {
+    if is_condition_true(old, "Established") {
         immutable("spec.scope");
         immutable("spec.names.kind");
     }
@@ -102,24 +102,21 @@ pub(super) fn update(new: &Value, old: &Value) -> Vec<FieldError> {
             errors.retain(|error| !(is_cost(error) && before.contains(error)));
         }
     }
-    stored_versions(new, &mut errors);
+    validate_stored_versions(new, &mut errors);
     errors
 }
 
-fn stored_versions(definition: &Value, errors: &mut Vec<FieldError>) {
+fn validate_stored_versions(crd: &Value, errors: &mut Vec<FieldError>) {
     const PATH: &str = "status.storedVersions";
-    let versions = items(definition, "/spec/versions");
-    let known = &definition["status"]["storedVersions"];
-    if items(definition, "/status/storedVersions").is_empty() {
+    let versions = items(crd, "/spec/versions");
+    let known = &crd["status"]["storedVersions"];
+    if items(crd, "/status/storedVersions").is_empty() {
         let why = "must have at least one stored version";
         errors.push(FieldError::invalid(PATH, &Value::Null, why));
         return;
     }
     for version in versions {
-        let (name, names) = (
-            &version["name"],
-            items(definition, "/status/storedVersions"),
-        );
+        let (name, names) = (&version["name"], items(crd, "/status/storedVersions"));
         if version["storage"] == true && !names.contains(name) {
             let why = format!(
                 "must have the storage version {}",
@@ -128,10 +125,7 @@ fn stored_versions(definition: &Value, errors: &mut Vec<FieldError>) {
             errors.push(FieldError::invalid(PATH, known, &why));
         }
     }
-    for (index, stored) in items(definition, "/status/storedVersions")
-        .iter()
-        .enumerate()
-    {
+    for (index, stored) in items(crd, "/status/storedVersions").iter().enumerate() {
         if !versions.iter().any(|version| version["name"] == *stored) {
             let name = stored.as_str().unwrap_or_default();
             errors.push(FieldError::invalid(
@@ -275,18 +269,18 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
         }
     }
     let storage = versions.iter().filter(|version| version["storage"] == true);
-    for (is_right, why) in [
+    for (is_valid, why) in [
         (unique, "must contain unique version names"),
         (
             storage.count() == 1,
             "must have exactly one version marked as storage version",
         ),
     ] {
-        if !is_right {
+        if !is_valid {
             errors.push(FieldError {
                 kind: FieldErrorKind::Invalid,
                 path: "spec.versions".into(),
-                message: format!("Invalid value: {}: {why}", shown(spec)),
+                message: format!("Invalid value: {}: {why}", format_versions(spec)),
             });
         }
     }
@@ -295,7 +289,7 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
         // The legacy field `spec.version` holds the name of the first version.
         errors.push(FieldError::invalid("spec.version", &name.into(), &why));
     }
-    each(spec, "schema", "validation", &mut |path, validation, _| {
+    for_each_version_field(spec, "schema", "validation", &mut |path, validation, _| {
         let schema = &validation["openAPIV3Schema"];
         let path = format!("{path}.openAPIV3Schema");
         if schema.is_object() {
@@ -311,7 +305,7 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
             errors.push(FieldError::required(path, ""));
         }
     });
-    each(
+    for_each_version_field(
         spec,
         "additionalPrinterColumns",
         "additionalPrinterColumns",
@@ -321,7 +315,7 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
             }
         },
     );
-    each(
+    for_each_version_field(
         spec,
         "subresources",
         "subresources",
@@ -329,7 +323,7 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
             version::scale(&subresources["scale"], &format!("{path}.scale"), errors);
         },
     );
-    each(
+    for_each_version_field(
         spec,
         "selectableFields",
         "selectableFields",
@@ -340,7 +334,7 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
 }
 
 /// Formats the versions as kube-apiserver prints its internal type, in which fields common to all versions are null.
-fn shown(spec: &Value) -> String {
+fn format_versions(spec: &Value) -> String {
     let versions = items(spec, "/versions").iter().map(|version| {
         let own = |field: &str| {
             let versions = items(spec, "/versions");
@@ -365,7 +359,12 @@ fn shown(spec: &Value) -> String {
 }
 
 /// Calls `visit` with a field of each version, or once with the path `spec.<common>` if it is the same in all versions.
-fn each(spec: &Value, field: &str, common: &str, look: &mut dyn FnMut(&str, &Value, &Value)) {
+fn for_each_version_field(
+    spec: &Value,
+    field: &str,
+    common: &str,
+    visit: &mut dyn FnMut(&str, &Value, &Value),
+) {
     let versions = items(spec, "/versions");
     let Some(first) = versions.first() else {
         return;
@@ -374,10 +373,10 @@ fn each(spec: &Value, field: &str, common: &str, look: &mut dyn FnMut(&str, &Val
         .iter()
         .all(|version| version[field] == first[field]);
     if same && !first[field].is_null() {
-        return look(&format!("spec.{common}"), &first[field], first);
+        return visit(&format!("spec.{common}"), &first[field], first);
     }
     for (index, version) in versions.iter().enumerate() {
-        look(
+        visit(
             &format!("spec.versions[{index}].{field}"),
             &version[field],
             version,

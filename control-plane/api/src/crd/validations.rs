@@ -11,7 +11,7 @@ use crate::structural::{
     Additional, ListKind, Props,
     cel::{
         compile,
-        compile::{Problem, Rule},
+        compile::{CompileError, Rule},
         estimate,
         estimate::{RULE_LIMIT, SCHEMA_LIMIT},
     },
@@ -28,14 +28,14 @@ const REASONS: [&str; 4] = [
 
 /// Validates the rules of a schema and of its subschemas.
 pub(super) fn check(schema: &Value, props: &Props, path: &str, errors: &mut Vec<FieldError>) {
-    let place = Place {
+    let position = RulePosition {
         root: true,
-        count: Some(1),
-        without_old: None,
+        cardinality: Some(1),
+        uncorrelatable_list: None,
     };
     let mut costs = Costs::default();
-    node(schema, props, path, &place, &mut costs, errors);
-    costs.tell(path, errors);
+    check_node(schema, props, path, &position, &mut costs, errors);
+    costs.report_total(path, errors);
 }
 
 /// The estimated costs of a schema's expressions, each with its path.
@@ -51,10 +51,12 @@ impl Costs {
         rule: &Rule,
         props: &Props,
         path: &str,
-        place: &Place,
+        position: &RulePosition,
         errors: &mut Vec<FieldError>,
     ) {
-        let count = place.count.unwrap_or_else(|| estimate::cardinality(props));
+        let count = position
+            .cardinality
+            .unwrap_or_else(|| estimate::cardinality(props));
         let message = rule
             .message_expression
             .iter()
@@ -65,15 +67,19 @@ impl Costs {
                 format!("{path}.{field}"),
             );
             if cost > RULE_LIMIT {
-                let why = compile::too_dear(&format!("estimated {field} cost"), cost, RULE_LIMIT);
+                let why = compile::over_budget_message(
+                    &format!("estimated {field} cost"),
+                    cost,
+                    RULE_LIMIT,
+                );
                 errors.push(FieldError::forbidden(path.clone(), &why));
             }
             self.rules.push((cost, path));
         }
     }
 
-    fn tell(mut self, path: &str, errors: &mut Vec<FieldError>) {
-        const NAMED: usize = 4;
+    fn report_total(mut self, path: &str, errors: &mut Vec<FieldError>) {
+        const MAX_REPORTED_RULES: usize = 4;
         let all = self.rules.iter();
         let all = all.fold(0_u64, |sum, (cost, _)| sum.saturating_add(*cost));
         if all <= SCHEMA_LIMIT {
@@ -83,116 +89,123 @@ impl Costs {
         let why = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema";
         // Name only the rules that cost at least a hundredth of the limit.
         self.rules.retain(|(cost, _)| *cost >= SCHEMA_LIMIT / 100);
-        for (_, rule) in self.rules.into_iter().take(NAMED) {
+        for (_, rule) in self.rules.into_iter().take(MAX_REPORTED_RULES) {
             errors.push(FieldError::forbidden(rule, why));
         }
         let what = "x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema";
-        let why = compile::too_dear(what, all, SCHEMA_LIMIT);
+        let why = compile::over_budget_message(what, all, SCHEMA_LIMIT);
         errors.push(FieldError::forbidden(path, &why));
     }
 }
 
 /// The position of a node in a schema.
 #[derive(Clone)]
-struct Place {
+struct RulePosition {
     root: bool,
     /// The maximum number of values of this node in one object, or `None` if an enclosing list or map is unbounded.
-    count: Option<u64>,
+    cardinality: Option<u64>,
     /// The path of the outermost enclosing list without keys. Its items cannot be matched with old ones, so `oldSelf` is invalid.
-    without_old: Option<String>,
+    uncorrelatable_list: Option<String>,
 }
 
-fn node(
+fn check_node(
     schema: &Value,
     props: &Props,
     path: &str,
-    place: &Place,
+    position: &RulePosition,
     costs: &mut Costs,
     errors: &mut Vec<FieldError>,
 ) {
     for (index, rule) in items(schema, &format!("/{FIELD}")).iter().enumerate() {
-        one(
+        check_rule(
             rule,
             props,
             &format!("{path}.{FIELD}[{index}]"),
-            place,
+            position,
             costs,
             errors,
         );
     }
     let checks = props.checks.as_deref();
-    let times = |bound: Option<u64>| Some(place.count?.saturating_mul(bound?));
-    let below = Place {
+    let times = |bound: Option<u64>| Some(position.cardinality?.saturating_mul(bound?));
+    let below = RulePosition {
         root: false,
-        ..place.clone()
+        ..position.clone()
     };
     for (name, property) in &props.properties {
         let path = format!("{path}.properties[{name}]");
         let schema = &schema["properties"][name];
-        node(schema, property, &path, &below, costs, errors);
+        check_node(schema, property, &path, &below, costs, errors);
     }
     if let Additional::Schema(values) = &props.additional {
         let path = format!("{path}.additionalProperties");
-        let place = Place {
-            count: times(checks.and_then(|checks| checks.max_properties)),
+        let position = RulePosition {
+            cardinality: times(checks.and_then(|checks| checks.max_properties)),
             ..below.clone()
         };
-        node(
+        check_node(
             &schema["additionalProperties"],
             values,
             &path,
-            &place,
+            &position,
             costs,
             errors,
         );
     }
     if let Some(element) = &props.items {
-        let without_old = match props.list {
-            ListKind::Map(_) => below.without_old.clone(),
-            _ => below.without_old.clone().or_else(|| Some(path.to_owned())),
+        let uncorrelatable_list = match props.list {
+            ListKind::Map(_) => below.uncorrelatable_list.clone(),
+            _ => below
+                .uncorrelatable_list
+                .clone()
+                .or_else(|| Some(path.to_owned())),
         };
-        let place = Place {
+        let position = RulePosition {
             root: false,
-            count: times(checks.and_then(|checks| checks.max_items)),
-            without_old,
+            cardinality: times(checks.and_then(|checks| checks.max_items)),
+            uncorrelatable_list,
         };
-        node(
+        check_node(
             &schema["items"],
             element,
             &format!("{path}.items"),
-            &place,
+            &position,
             costs,
             errors,
         );
     }
 }
 
-fn one(
+fn check_rule(
     rule: &Value,
     props: &Props,
     path: &str,
-    place: &Place,
+    position: &RulePosition,
     costs: &mut Costs,
     errors: &mut Vec<FieldError>,
 ) {
-    let mark = errors.len();
-    texts(rule, path, errors);
+    let errors_before = errors.len();
+    check_rule_fields(rule, path, errors);
     let field_path = text(rule, "/fieldPath");
-    if !field_path.is_empty() && !leads_somewhere(field_path, props) {
+    if !field_path.is_empty() && !is_valid_field_path(field_path, props) {
         errors.push(FieldError::invalid(
             format!("{path}.fieldPath"),
             &field_path.into(),
             "must be a valid path",
         ));
     }
-    if errors.len() > mark {
+    if errors.len() > errors_before {
         return;
     }
-    let compiled = compile::rule(rule, props, place.root);
+    let compiled = compile::rule(rule, props, position.root);
     let (field, why) = match compiled {
         Ok(compiled) => {
-            costs.add(&compiled, props, path, place, errors);
-            if let Some(list) = place.without_old.as_deref().filter(|_| compiled.uses_old) {
+            costs.add(&compiled, props, path, position, errors);
+            if let Some(list) = position
+                .uncorrelatable_list
+                .as_deref()
+                .filter(|_| compiled.uses_old)
+            {
                 errors.push(FieldError::invalid(
                     format!("{path}.rule"),
                     &rule["rule"],
@@ -203,18 +216,18 @@ fn one(
             }
             return;
         }
-        Err(Problem::Rule(why)) => ("rule", why),
-        Err(Problem::MessageExpression(why)) => ("messageExpression", why),
+        Err(CompileError::Rule(why)) => ("rule", why),
+        Err(CompileError::MessageExpression(why)) => ("messageExpression", why),
     };
     errors.push(FieldError {
         kind: FieldErrorKind::Invalid,
         path: format!("{path}.{field}"),
-        message: format!("Invalid value: {}: {why}", compile::shown(rule)),
+        message: format!("Invalid value: {}: {why}", compile::format_rule(rule)),
     });
 }
 
 /// Validates the fields of a rule without compiling its expressions.
-fn texts(rule: &Value, path: &str, errors: &mut Vec<FieldError>) {
+fn check_rule_fields(rule: &Value, path: &str, errors: &mut Vec<FieldError>) {
     let (condition, message) = (text(rule, "/rule"), text(rule, "/message"));
     let has_line_breaks = |text: &str| text.trim().contains(['\n', '\r']);
     let at = |field: &str| format!("{path}.{field}");
@@ -239,8 +252,8 @@ fn texts(rule: &Value, path: &str, errors: &mut Vec<FieldError>) {
             "message must be specified if rule contains line breaks",
         ));
     }
-    let made = text(rule, "/messageExpression");
-    if !made.is_empty() && made.trim().is_empty() {
+    let message_expression = text(rule, "/messageExpression");
+    if !message_expression.is_empty() && message_expression.trim().is_empty() {
         errors.push(FieldError::required(
             at("messageExpression"),
             "messageExpression must be non-empty if specified",
@@ -266,12 +279,12 @@ fn texts(rule: &Value, path: &str, errors: &mut Vec<FieldError>) {
 }
 
 /// Returns whether a `fieldPath` names a field of the schema.
-fn leads_somewhere(path: &str, props: &Props) -> bool {
+fn is_valid_field_path(path: &str, props: &Props) -> bool {
     let parsed = JsonPath::parse(path).ok();
     let fields = parsed.as_ref().and_then(JsonPath::fields);
-    let mut place = Some(props);
+    let mut current = Some(props);
     for field in fields.iter().flatten() {
-        place = place.and_then(|place| place.field(field));
+        current = current.and_then(|current| current.field(field));
     }
-    path.starts_with(['.', '[']) && fields.is_some() && place.is_some()
+    path.starts_with(['.', '[']) && fields.is_some() && current.is_some()
 }

@@ -49,7 +49,7 @@ pub(super) fn column(column: &Value, path: &str, errors: &mut Vec<FieldError>) {
     let json_path = text(column, "/jsonPath");
     if json_path.is_empty() {
         errors.push(FieldError::required(format!("{path}.JSONPath"), ""));
-    } else if let Err(why) = dotted(json_path).and_then(|()| {
+    } else if let Err(why) = check_leading_dot(json_path).and_then(|()| {
         JsonPath::parse(json_path)
             .map_err(|why| why.to_string())
             .map(drop)
@@ -63,7 +63,7 @@ pub(super) fn column(column: &Value, path: &str, errors: &mut Vec<FieldError>) {
 }
 
 /// Checks that a JSONPath starts with a dot.
-fn dotted(path: &str) -> Result<(), String> {
+fn check_leading_dot(path: &str) -> Result<(), String> {
     if path.is_empty() {
         Err("must not be empty".into())
     } else if path.starts_with('.') {
@@ -77,9 +77,9 @@ pub(super) fn scale(scale: &Value, path: &str, errors: &mut Vec<FieldError>) {
     if !scale.is_object() {
         return;
     }
-    let below = |place: &str, parts: &[&str]| {
+    let is_under = |json_path: &str, parts: &[&str]| {
         parts.iter().any(|part| {
-            place
+            json_path
                 .strip_prefix(part)
                 .is_some_and(|rest| rest.starts_with('.'))
         })
@@ -101,16 +101,16 @@ pub(super) fn scale(scale: &Value, path: &str, errors: &mut Vec<FieldError>) {
             "should be a json path under either .spec or .status",
         ),
     ] {
-        let place = text(scale, &format!("/{field}"));
+        let json_path = text(scale, &format!("/{field}"));
         let path = format!("{path}.{field}");
-        if place.is_empty() {
+        if json_path.is_empty() {
             if field != "labelSelectorPath" {
                 errors.push(FieldError::required(path, ""));
             }
-        } else if let Err(why) = dotted(place) {
-            errors.push(FieldError::invalid(path, &place.into(), &why));
-        } else if !below(place, parts) {
-            errors.push(FieldError::invalid(path, &place.into(), why));
+        } else if let Err(why) = check_leading_dot(json_path) {
+            errors.push(FieldError::invalid(path, &json_path.into(), &why));
+        } else if !is_under(json_path, parts) {
+            errors.push(FieldError::invalid(path, &json_path.into(), why));
         }
     }
 }
@@ -129,28 +129,28 @@ pub(super) fn selectable(
     let mut seen = HashSet::new();
     for (index, field) in fields.iter().enumerate() {
         let path = format!("{path}[{index}].jsonPath");
-        let place = text(field, "/jsonPath");
-        if place.is_empty() {
+        let json_path = text(field, "/jsonPath");
+        if json_path.is_empty() {
             errors.push(FieldError::required(path, ""));
             continue;
         }
-        if !seen.insert(place) {
-            errors.push(FieldError::duplicate(path, &place.into()));
+        if !seen.insert(json_path) {
+            errors.push(FieldError::duplicate(path, &json_path.into()));
             continue;
         }
-        if let Err(why) = leads_to_scalar(place, &props) {
+        if let Err(why) = check_selectable_path(json_path, &props) {
             errors.push(FieldError {
                 kind: FieldErrorKind::Invalid,
                 path,
-                message: format!("Invalid value: {place:?}: {why}"),
+                message: format!("Invalid value: {json_path:?}: {why}"),
             });
         }
     }
 }
 
 /// Checks that a path names a string, boolean or integer field, which a field selector can compare.
-fn leads_to_scalar(path: &str, props: &Props) -> Result<(), String> {
-    dotted(path)?;
+fn check_selectable_path(path: &str, props: &Props) -> Result<(), String> {
+    check_leading_dot(path)?;
     let parsed = JsonPath::parse(path).map_err(|why| format!("is an invalid path: {why}"))?;
     let fields = parsed
         .fields()
@@ -158,13 +158,13 @@ fn leads_to_scalar(path: &str, props: &Props) -> Result<(), String> {
     if fields.first() == Some(&"metadata") {
         return Err("must not point to fields in metadata".into());
     }
-    let mut place = props;
+    let mut current = props;
     for field in &fields {
-        let below = place.properties.get(*field);
-        place = below.ok_or("is an invalid path: does not refer to a valid field")?;
+        let below = current.properties.get(*field);
+        current = below.ok_or("is an invalid path: does not refer to a valid field")?;
     }
-    match place.type_ {
-        Some(JsonType::Text | JsonType::Boolean | JsonType::Integer) => Ok(()),
+    match current.type_ {
+        Some(JsonType::String | JsonType::Boolean | JsonType::Integer) => Ok(()),
         _ => Err(
             "must point to a field of type string, boolean or integer. Enum string fields and strings with formats are allowed."
                 .into(),

@@ -12,17 +12,18 @@ mod virtual_kind;
 
 use std::{borrow::Cow, sync::Arc};
 
-pub use action::{Deed, Review, done};
+pub use action::{ActionHandler, Review, success_status};
 use evenkeel_shared::{field::FieldError, json::path::JsonPath};
 use evenkeel_store::Resource;
 use jiff::Timestamp;
 use serde_json::Value;
-pub use subresource::{Elsewhere, Parameters, Subresource, SubresourceKind};
+pub use subresource::{ConnectSubresource, Parameters, Subresource, SubresourceKind};
 use tokio_util::sync::CancellationToken;
-pub use virtual_kind::{Derivation, Surroundings};
+pub use virtual_kind::{ChangeTracker, VirtualResource};
 
 pub use self::registry::{Registry, Table};
-use crate::{packed::Packed, protobuf, schema::TypeRef, status::Failure, user::UserInfo};
+pub use crate::compat::kind::*;
+use crate::{packed::Packed, protobuf, schema::TypeRef, status::StatusError, user::UserInfo};
 
 /// Whether objects of a kind live in namespaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,7 +117,11 @@ pub trait Strategy: Send + Sync {
     }
 
     /// Prepares a new object: sets the fields that the server owns, and clears those that the client may not set.
-    fn prepare_create(&self, _ctx: &RequestContext, _object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(
+        &self,
+        _ctx: &RequestContext,
+        _object: &mut Value,
+    ) -> Result<(), StatusError> {
         Ok(())
     }
 
@@ -127,7 +132,7 @@ pub trait Strategy: Send + Sync {
         _ctx: &RequestContext,
         _new: &mut Value,
         _old: &Value,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         Ok(())
     }
 
@@ -190,7 +195,7 @@ pub trait Strategy: Send + Sync {
     }
 
     /// Rejects the deletion of a protected object, such as the `default` and `kube-` namespaces.
-    fn validate_delete(&self, _ctx: &RequestContext, _object: &Value) -> Result<(), Failure> {
+    fn validate_delete(&self, _ctx: &RequestContext, _object: &Value) -> Result<(), StatusError> {
         Ok(())
     }
 
@@ -233,8 +238,8 @@ pub trait Strategy: Send + Sync {
 }
 
 /// A strategy that overrides no hook.
-pub struct Plain;
-impl Strategy for Plain {}
+pub struct DefaultStrategy;
+impl Strategy for DefaultStrategy {}
 
 /// The backend of a kind.
 #[derive(Clone)]
@@ -244,21 +249,21 @@ pub enum Storage {
     /// The kind supports only POST, and the response is computed.
     Review(Arc<dyn Review>),
     /// The kind supports only POST, which performs an action on other objects.
-    Deed(Arc<dyn Deed>),
+    Deed(Arc<dyn ActionHandler>),
     /// A virtual resource: objects are computed from stored objects on each read.
-    Derived(Arc<dyn Derivation>),
+    Derived(Arc<dyn VirtualResource>),
 }
 
 impl Storage {
     /// Returns whether the kind supports only POST.
-    pub(crate) fn is_asked(&self) -> bool {
+    pub(crate) fn is_post_only(&self) -> bool {
         matches!(self, Self::Review(_) | Self::Deed(_))
     }
 }
 
 /// The mapping of a field selector's label to a path in the object.
 #[derive(Clone, Copy, Debug)]
-pub struct FieldPlace {
+pub struct FieldMapping {
     /// The label that field selectors use.
     pub field: &'static str,
     /// The dotted path in the object.
@@ -315,7 +320,7 @@ pub struct Kind {
     /// Field selectors beyond `metadata.name` and `metadata.namespace`, as dotted paths (`status.phase`).
     pub selectable_fields: &'static [&'static str],
     /// Mappings for the selectable fields whose path differs from their label, or whose value is not empty when absent.
-    pub field_places: &'static [FieldPlace],
+    pub field_places: &'static [FieldMapping],
     /// The kind-specific defaulting, validation and other hooks.
     pub strategy: Arc<dyn Strategy>,
     /// Whether objects are stored or computed.
@@ -387,7 +392,7 @@ impl Kind {
             subresources: Vec::new(),
             selectable_fields: &[],
             field_places: &[],
-            strategy: Arc::new(Plain),
+            strategy: Arc::new(DefaultStrategy),
             storage: Storage::Stored,
             builtin: false,
             generation: true,
@@ -439,9 +444,12 @@ impl Kind {
     }
 
     /// Returns the mapping of a selectable field. By default, the label is the path, and an absent value is empty.
-    pub fn field_place(&self, field: &'static str) -> FieldPlace {
-        let place = self.field_places.iter().find(|place| place.field == field);
-        place.copied().unwrap_or(FieldPlace {
+    pub fn field_place(&self, field: &'static str) -> FieldMapping {
+        let mapping = self
+            .field_places
+            .iter()
+            .find(|mapping| mapping.field == field);
+        mapping.copied().unwrap_or(FieldMapping {
             field,
             path: field,
             absent: "",
@@ -454,7 +462,7 @@ impl Kind {
     }
 
     /// Returns the protobuf message that describes the fields of a built-in kind.
-    pub(crate) fn native(&self) -> Option<crate::messages::MessageId> {
+    pub(crate) fn builtin_message(&self) -> Option<crate::messages::MessageId> {
         let decoder = self.protobuf.filter(|_| self.builtin);
         decoder.and_then(protobuf::Decoder::message)
     }

@@ -22,7 +22,7 @@ pub struct Table {
 }
 
 impl Table {
-    fn of(kinds: Vec<Arc<Kind>>) -> Self {
+    fn new(kinds: Vec<Arc<Kind>>) -> Self {
         let by_path = kinds
             .iter()
             .map(|kind| {
@@ -71,11 +71,11 @@ impl Registry {
                 match all.iter().position(|old| {
                     (old.group, old.version, old.plural) == (kind.group, kind.version, kind.plural)
                 }) {
-                    Some(place) => all[place] = kind,
+                    Some(index) => all[index] = kind,
                     None => all.push(kind),
                 }
             }
-            *table = Arc::new(Table::of(all));
+            *table = Arc::new(Table::new(all));
         });
     }
 
@@ -86,11 +86,11 @@ impl Registry {
         };
         self.table.send_modify(|table| {
             let mut all = table.kinds.clone();
-            let place = all.iter().position(|kind| of_resource(kind));
+            let index = all.iter().position(|kind| of_resource(kind));
             all.retain(|kind| !of_resource(kind));
-            let place = place.unwrap_or(all.len());
-            all.splice(place..place, kinds.into_iter().map(Arc::new));
-            *table = Arc::new(Table::of(all));
+            let index = index.unwrap_or(all.len());
+            all.splice(index..index, kinds.into_iter().map(Arc::new));
+            *table = Arc::new(Table::new(all));
         });
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::{Kind, RequestContext};
-use crate::status::Failure;
+use crate::status::StatusError;
 
 /// A subresource, which has its own path and its own RBAC permissions.
 #[derive(Clone)]
@@ -31,11 +31,11 @@ pub enum SubresourceKind {
         label_selector: Option<&'static str>,
     },
     /// A custom subresource. GET returns the object. A write calls this function: (request body, stored object) -> new object.
-    Part(fn(&RequestContext, &Value, &Value) -> Result<Value, Failure>),
+    Part(fn(&RequestContext, &Value, &Value) -> Result<Value, StatusError>),
     /// Like `Part`, but supports only PUT.
-    PutPart(fn(&RequestContext, &Value, &Value) -> Result<Value, Failure>),
+    PutPart(fn(&RequestContext, &Value, &Value) -> Result<Value, StatusError>),
     /// A subresource that only a kubelet could serve, such as `pods/log`. This server has no kubelet to connect to.
-    Elsewhere(&'static Elsewhere),
+    Elsewhere(&'static ConnectSubresource),
     /// A POST-only subresource that computes a response (`serviceaccounts/token`) or performs an action (`pods/eviction`),
     /// through the handler of the given kind.
     Action(Arc<Kind>),
@@ -45,13 +45,13 @@ pub enum SubresourceKind {
 pub type Parameters<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// A subresource that kube-apiserver would proxy to the node that runs the object.
-pub struct Elsewhere {
+pub struct ConnectSubresource {
     /// The kind of its options: `PodExecOptions`.
     pub options: &'static str,
     /// The supported RBAC verbs.
     pub verbs: &'static [&'static str],
     /// Validates the options before the object is looked up. The arguments are the object's name and the options.
-    pub check: fn(&str, Parameters<'_>) -> Result<(), Failure>,
+    pub check: fn(&str, Parameters<'_>) -> Result<(), StatusError>,
     /// Returns the error that explains why the request cannot be served for this object. `Ok` gives an empty response.
-    pub refuse: fn(&Value, Parameters<'_>) -> Result<(), Failure>,
+    pub refuse: fn(&Value, Parameters<'_>) -> Result<(), StatusError>,
 }

@@ -30,24 +30,24 @@ use crate::{
     object::{encode, meta},
     request::query::WriteOptions,
     server::verb::{
-        delete::{FOREGROUND, ORPHAN, Propagation},
+        delete::{FOREGROUND, ORPHAN, PropagationPolicy},
         update,
-        update::{Candidate, Part, Source},
+        update::{Candidate, UpdateSource, WriteTarget},
         write,
     },
-    status::Failure,
+    status::StatusError,
 };
 
 /// The delay before an object is reconciled again after a failure.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The garbage collector.
-pub(super) struct Collector {
+pub(super) struct GarbageCollector {
     client: Client,
     graph: Mutex<Graph>,
 }
 
-impl Controller for Collector {
+impl Controller for GarbageCollector {
     type Key = Key;
     const NAME: &'static str = "garbage_collector";
     const CONCURRENCY: usize = 1;
@@ -69,17 +69,17 @@ impl Controller for Collector {
     }
 
     async fn reconcile(&self, key: Key) -> ReconcileResult {
-        match self.look_at(&key).await {
+        match self.reconcile_object(&key).await {
             Err(error) if error.code != StatusCode::NOT_FOUND => {
                 tracing::debug!(error = error.message, "failed to collect garbage");
-                ReconcileResult::RequeueAfter(RETRY)
+                ReconcileResult::RequeueAfter(RETRY_DELAY)
             }
             _ => ReconcileResult::Done,
         }
     }
 }
 
-impl Collector {
+impl GarbageCollector {
     pub fn new(client: Client) -> Self {
         Self {
             client,
@@ -89,8 +89,9 @@ impl Collector {
 
     /// Applies to the graph every change that is already visible to reads of the store.
     async fn catch_up(&self) {
-        self.graph.lock().fetch_backlog(self.client.server());
-        while self.graph.lock().apply_next() {
+        let backlog = self.graph.lock().fetch_backlog(self.client.server());
+        for _ in 0..backlog {
+            self.graph.lock().apply_next();
             consume_budget().await;
         }
     }
@@ -101,7 +102,7 @@ impl Collector {
         self.graph.lock().dependents_of(owner)
     }
 
-    async fn look_at(&self, key: &Key) -> Result<(), Failure> {
+    async fn reconcile_object(&self, key: &Key) -> Result<(), StatusError> {
         let table = self.client.server().registry().table();
         let Some(object) = self.client.server().store().get(key) else {
             return Ok(());
@@ -111,21 +112,21 @@ impl Collector {
         };
         let value = encode::decode(&object, &kind);
         if meta::is_terminating(&value) {
-            return self.ending(key, &value).await;
+            return self.finalize_owner(key, &value).await;
         }
-        self.owned(&table, &kind, key, &value).await
+        self.check_owners(&table, &kind, key, &value).await
     }
 
     /// Handles the `orphan` and `foregroundDeletion` finalizers of a terminating object.
-    async fn ending(&self, key: &Key, value: &Value) -> Result<(), Failure> {
+    async fn finalize_owner(&self, key: &Key, value: &Value) -> Result<(), StatusError> {
         let finalizers = meta::finalizers(value);
         let uid = meta::uid(value);
         if finalizers.contains(&ORPHAN) {
             for dependent in self.all_dependents(uid).await {
                 consume_budget().await;
-                release(&self.client, &dependent, &[uid]).await?;
+                remove_owner_references(&self.client, &dependent, &[uid]).await?;
             }
-            return drop_finalizer(&self.client, key, uid, ORPHAN).await;
+            return remove_finalizer(&self.client, key, uid, ORPHAN).await;
         }
         if finalizers.contains(&FOREGROUND) {
             let mut blocked = false;
@@ -136,7 +137,7 @@ impl Collector {
                 let Some(object) = self.client.server().store().get(&dependent) else {
                     continue;
                 };
-                if !blocked && blocks(&object, uid) {
+                if !blocked && blocks_owner(&object, uid) {
                     blocked = true;
                     graph.wait_for(&dependent, key);
                 }
@@ -146,41 +147,41 @@ impl Collector {
                 }
             }
             if !blocked {
-                return drop_finalizer(&self.client, key, uid, FOREGROUND).await;
+                return remove_finalizer(&self.client, key, uid, FOREGROUND).await;
             }
         }
         Ok(())
     }
 
     /// Checks the owners of an object. Deletes it if none remains, and otherwise removes its dangling references.
-    async fn owned(
+    async fn check_owners(
         &self,
         table: &Table,
         kind: &Arc<Kind>,
         key: &Key,
         value: &Value,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         let references = meta::list(value, "ownerReferences");
         if references.is_empty() {
             return Ok(());
         }
-        let (mut solid, mut waiting, mut gone) = (0, Vec::new(), Vec::new());
-        let mut read = HashMap::new();
+        let (mut present, mut waiting, mut gone) = (0, Vec::new(), Vec::new());
+        let mut cache = HashMap::new();
         for reference in references {
             consume_budget().await;
             let uid = reference["uid"].as_str().unwrap_or_default();
-            match self.state_of(table, key, reference, &mut read) {
-                Owner::Solid | Owner::Unknown => solid += 1,
-                Owner::Waiting => waiting.push(uid),
-                Owner::Gone => gone.push(uid),
+            match self.classify_owner(table, key, reference, &mut cache) {
+                OwnerState::Present | OwnerState::Unknown => present += 1,
+                OwnerState::Waiting => waiting.push(uid),
+                OwnerState::Absent => gone.push(uid),
             }
         }
-        if solid > 0 {
+        if present > 0 {
             gone.append(&mut waiting);
             return if gone.is_empty() {
                 Ok(())
             } else {
-                release(&self.client, key, &gone).await
+                remove_owner_references(&self.client, key, &gone).await
             };
         }
         // The object's own dependents matter only if an owner is in foreground deletion.
@@ -189,22 +190,24 @@ impl Collector {
         } else {
             self.all_dependents(meta::uid(value)).await
         };
-        let in_circle = dependents.iter().any(|key| self.waits(key));
-        if in_circle {
-            unblock(&self.client, key, meta::uid(value)).await?;
+        let in_cycle = dependents
+            .iter()
+            .any(|key| self.is_deleting_dependents(key));
+        if in_cycle {
+            unblock_owner_references(&self.client, key, meta::uid(value)).await?;
         }
         let propagation = if dependents.is_empty() {
-            Propagation::Background
+            PropagationPolicy::Background
         } else {
-            Propagation::Foreground
+            PropagationPolicy::Foreground
         };
         let own = meta::finalizers(value);
-        let keeps = own.contains(&ORPHAN) || own.contains(&FOREGROUND);
+        let has_gc_finalizer = own.contains(&ORPHAN) || own.contains(&FOREGROUND);
         // Delete only the version that was evaluated, unless clearing `blockOwnerDeletion` above has changed the version.
         let version = meta::resource_version(value).to_owned();
         let preconditions = Preconditions {
             uid: Some(meta::uid(value).to_owned()),
-            resource_version: Some(version).filter(|_| !in_circle),
+            resource_version: Some(version).filter(|_| !in_cycle),
         };
         self.client
             .delete_with(
@@ -212,13 +215,13 @@ impl Collector {
                 key.namespace(),
                 key.name(),
                 &preconditions,
-                (!keeps).then_some(propagation),
+                (!has_gc_finalizer).then_some(propagation),
             )
             .await
     }
 
     /// Returns whether the object with this key is in foreground deletion.
-    fn waits(&self, key: &Key) -> bool {
+    fn is_deleting_dependents(&self, key: &Key) -> bool {
         let object = self.client.server().store().get(key);
         object.is_some_and(|object| {
             let value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
@@ -227,38 +230,38 @@ impl Collector {
     }
 
     /// Classifies one owner reference. `cache` holds the owners already decoded, since many references may name the same one.
-    fn state_of(
+    fn classify_owner(
         &self,
         table: &Table,
         dependent: &Key,
         reference: &Value,
-        read: &mut HashMap<Key, Found>,
-    ) -> Owner {
+        cache: &mut HashMap<Key, OwnerInfo>,
+    ) -> OwnerState {
         let Some((kind, key)) = owner_key(table, dependent, reference) else {
-            return Owner::Unknown;
+            return OwnerState::Unknown;
         };
         let Some(object) = self.client.server().store().get(&key) else {
-            return Owner::Gone;
+            return OwnerState::Absent;
         };
-        let owner = read.entry(key).or_insert_with(|| {
+        let owner = cache.entry(key).or_insert_with(|| {
             let owner = encode::decode(&object, &kind);
-            Found {
+            OwnerInfo {
                 uid: meta::uid(&owner).to_owned(),
                 in_foreground: is_in_foreground(&owner),
             }
         });
         if reference["uid"] != owner.uid {
-            return Owner::Gone;
+            return OwnerState::Absent;
         }
         if owner.in_foreground && reference["blockOwnerDeletion"] == true {
-            return Owner::Waiting;
+            return OwnerState::Waiting;
         }
-        Owner::Solid
+        OwnerState::Present
     }
 }
 
 /// The relevant state of the object that an owner reference names.
-struct Found {
+struct OwnerInfo {
     uid: String,
     in_foreground: bool,
 }
@@ -267,7 +270,7 @@ fn is_in_foreground(object: &Value) -> bool {
     meta::is_terminating(object) && meta::finalizers(object).contains(&FOREGROUND)
 }
 
-fn blocks(dependent: &Object, owner: &str) -> bool {
+fn blocks_owner(dependent: &Object, owner: &str) -> bool {
     let value: Value = serde_json::from_slice(&dependent.json).unwrap_or_default();
     meta::list(&value, "ownerReferences")
         .iter()
@@ -275,9 +278,13 @@ fn blocks(dependent: &Object, owner: &str) -> bool {
 }
 
 /// Removes the references to the given owner UIDs from an object.
-async fn release(client: &Client, key: &Key, owners: &[&str]) -> Result<(), Failure> {
+async fn remove_owner_references(
+    client: &Client,
+    key: &Key,
+    owners: &[&str],
+) -> Result<(), StatusError> {
     let owners = owners.iter().copied().collect::<HashSet<_>>();
-    edit(client, key, |object| {
+    patch_object(client, key, |object| {
         let kept = meta::list(object, "ownerReferences")
             .iter()
             .filter(|reference| !owners.contains(reference["uid"].as_str().unwrap_or_default()))
@@ -289,8 +296,12 @@ async fn release(client: &Client, key: &Key, owners: &[&str]) -> Result<(), Fail
 }
 
 /// Clears `blockOwnerDeletion` on all owner references of an object.
-async fn unblock(client: &Client, key: &Key, uid: &str) -> Result<(), Failure> {
-    edit(client, key, |object| {
+async fn unblock_owner_references(
+    client: &Client,
+    key: &Key,
+    uid: &str,
+) -> Result<(), StatusError> {
+    patch_object(client, key, |object| {
         if meta::uid(object) != uid {
             return;
         }
@@ -305,13 +316,13 @@ async fn unblock(client: &Client, key: &Key, uid: &str) -> Result<(), Failure> {
     .await
 }
 
-async fn drop_finalizer(
+async fn remove_finalizer(
     client: &Client,
     key: &Key,
     uid: &str,
     finalizer: &str,
-) -> Result<(), Failure> {
-    edit(client, key, |object| {
+) -> Result<(), StatusError> {
+    patch_object(client, key, |object| {
         if meta::uid(object) != uid {
             return;
         }
@@ -325,22 +336,22 @@ async fn drop_finalizer(
     .await
 }
 
-async fn edit(
+async fn patch_object(
     client: &Client,
     key: &Key,
     change: impl Fn(&mut Value) + Send,
-) -> Result<(), Failure> {
+) -> Result<(), StatusError> {
     let table = client.server().registry().table();
     let Some(kind) = table.find_resource(&key.resource) else {
         return Ok(());
     };
-    let call = client.call(kind, "patch", key.namespace(), key.name(), None);
+    let request = client.request(kind, "patch", key.namespace(), key.name(), None);
     let changed = update::change(
         client.server(),
-        &call,
+        &request,
         &WriteOptions::default(),
-        Part::Main,
-        Source::Patch,
+        WriteTarget::Main,
+        UpdateSource::Patch,
         |old| {
             let mut object = old.clone();
             change(&mut object);
@@ -355,11 +366,11 @@ async fn edit(
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Owner {
-    Solid,
+enum OwnerState {
+    Present,
     /// The owner is in foreground deletion, and this dependent blocks it.
     Waiting,
-    Gone,
+    Absent,
     /// The owner's kind is not served, so its existence cannot be checked.
     Unknown,
 }

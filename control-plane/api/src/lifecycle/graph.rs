@@ -2,7 +2,7 @@
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
 };
 
 use evenkeel_runtime::{Informer, Update, WorkQueue};
@@ -38,26 +38,27 @@ impl Graph {
         }
     }
 
-    /// Applies one change, or waits for one.
+    /// Applies one change, or waits for one. The informers are drained first, so that they keep up during a long backlog.
     pub fn poll_change(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.backlog.is_empty() {
-            match ready!(self.informers.poll_next_unpin(cx)) {
-                Some(update) => self.backlog.push_back(update),
-                None => return Poll::Pending,
-            }
+        while let Poll::Ready(Some(update)) = self.informers.poll_next_unpin(cx) {
+            self.backlog.extend(Some(update).filter(is_relevant));
         }
-        self.apply_next();
-        Poll::Ready(())
+        if self.apply_next() {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
     }
 
     /// Moves into the backlog every change that is visible to reads of the store. Polls each informer directly, because a change
-    /// becomes readable before its watcher is woken.
-    pub fn fetch_backlog(&mut self, server: &Server) {
+    /// becomes readable before its watcher is woken. Returns the length of the backlog.
+    pub fn fetch_backlog(&mut self, server: &Server) -> usize {
         self.watch_new_kinds(server);
         for informer in &mut self.informers {
             self.backlog
-                .extend(std::iter::from_fn(|| informer.try_next()));
+                .extend(std::iter::from_fn(|| informer.try_next()).filter(is_relevant));
         }
+        self.backlog.len()
     }
 
     /// Applies one change of the backlog. Returns `false` if the backlog is empty.
@@ -78,12 +79,6 @@ impl Graph {
             Some(Update::Changed(event)) if event.kind == EventKind::Deleted => {
                 self.remove(&event.object);
             }
-            // A lease renewal is a volatile write, which keeps its revision and its owners.
-            Some(Update::Changed(event))
-                if event
-                    .previous
-                    .as_ref()
-                    .is_some_and(|old| old.revision == event.object.revision) => {}
             Some(Update::Changed(event)) => self.put(&event.object),
         }
         true
@@ -128,6 +123,15 @@ impl Graph {
         let value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
         self.queue.add_all(self.dependents.of(meta::uid(&value)));
     }
+}
+
+/// Returns `false` for a lease renewal. That is a volatile write, which keeps its revision and its owners.
+fn is_relevant(update: &Update) -> bool {
+    let Update::Changed(event) = update else {
+        return true;
+    };
+    let previous = event.previous.as_ref().map(|object| object.revision);
+    event.kind != EventKind::Modified || previous != Some(event.object.revision)
 }
 
 /// Owner references in both directions. An owner is identified by its UID.

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The field manager of these controllers' writes. Tools know it by this name from Kubernetes.
-const MANAGER: &str = "kube-controller-manager";
+const FIELD_MANAGER: &str = "kube-controller-manager";
 
 /// Runs the controllers until `shutdown`. If `leader` is given, their writes succeed only during that leadership term.
 pub async fn run(server: Arc<Server>, leader: Option<Fence>, shutdown: CancellationToken) {
@@ -34,11 +34,15 @@ pub async fn run(server: Arc<Server>, leader: Option<Fence>, shutdown: Cancellat
             ..UserInfo::default()
         };
         Client::new(Arc::clone(&server), Arc::new(user))
-            .as_manager(MANAGER)
+            .as_manager(FIELD_MANAGER)
             .leading(leader.clone())
     };
     let runtime = server.runtime(TaskTracker::new(), shutdown.child_token());
-    runtime.spawn(gc::Collector::new(client("system:garbage-collector")));
-    runtime.spawn(namespace::Terminator(client("system:namespace-controller")));
+    runtime.spawn(gc::GarbageCollector::new(client(
+        "system:garbage-collector",
+    )));
+    runtime.spawn(namespace::NamespaceController(client(
+        "system:namespace-controller",
+    )));
     runtime.join().await;
 }

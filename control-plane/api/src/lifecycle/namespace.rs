@@ -19,22 +19,22 @@ use crate::{
     request::query::WriteOptions,
     server::verb::{
         update,
-        update::{Candidate, Part, Source},
+        update::{Candidate, UpdateSource, WriteTarget},
         write,
     },
-    status::Failure,
+    status::StatusError,
 };
 
 /// The entry of `spec.finalizers` that this controller removes when the namespace is empty.
 const FINALIZER: &str = "kubernetes";
 
 /// How often a namespace is checked while its content waits for finalizers.
-const RECHECK: Duration = Duration::from_secs(1);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The namespace controller.
-pub(super) struct Terminator(pub Client);
+pub(super) struct NamespaceController(pub Client);
 
-impl Controller for Terminator {
+impl Controller for NamespaceController {
     type Key = Key;
     const NAME: &'static str = "namespace";
     const CONCURRENCY: usize = 1;
@@ -68,13 +68,13 @@ impl Controller for Terminator {
                 "failed to delete the content of a namespace"
             ),
         }
-        ReconcileResult::RequeueAfter(RECHECK)
+        ReconcileResult::RequeueAfter(RECHECK_INTERVAL)
     }
 }
 
 /// The content that remains in a terminating namespace.
 #[derive(Default)]
-struct Remains {
+struct RemainingContent {
     /// Object counts by `plural.group`.
     objects: BTreeMap<String, usize>,
     /// Object counts by finalizer.
@@ -84,19 +84,19 @@ struct Remains {
 }
 
 /// A terminating namespace, identified by UID: at any time a client may finalize it and create another with the same name.
-struct Ending<'a> {
+struct TerminatingNamespace<'a> {
     kind: &'a Arc<Kind>,
     name: &'a str,
     uid: String,
 }
 
-impl Ending<'_> {
+impl TerminatingNamespace<'_> {
     /// Fails with code 404 unless `namespace` has the same UID and is terminating.
-    fn confirm(&self, namespace: &Value) -> Result<(), Failure> {
+    fn check_identity(&self, namespace: &Value) -> Result<(), StatusError> {
         if meta::uid(namespace) == self.uid && meta::is_terminating(namespace) {
             return Ok(());
         }
-        Err(Failure::not_found(
+        Err(StatusError::not_found(
             self.kind.group,
             self.kind.plural,
             self.name,
@@ -105,34 +105,34 @@ impl Ending<'_> {
 }
 
 /// Returns the stored namespace with this name, or null if there is none.
-fn stored(client: &Client, kind: &Kind, name: &str) -> Value {
+fn get_namespace(client: &Client, kind: &Kind, name: &str) -> Value {
     let key = Key::new(kind.resource(), None, name);
     let object = client.server().store().get(&key);
     object.map_or(Value::Null, |object| encode::decode(&object, kind))
 }
 
 /// Deletes the namespace's content, and finalizes the namespace if it is then empty. Returns whether it was finalized.
-async fn terminate(client: &Client, kind: &Arc<Kind>, name: &str) -> Result<bool, Failure> {
-    let uid = meta::uid(&stored(client, kind, name)).to_owned();
-    let ending = Ending { kind, name, uid };
-    let remains = empty(client, &ending).await?;
+async fn terminate(client: &Client, kind: &Arc<Kind>, name: &str) -> Result<bool, StatusError> {
+    let uid = meta::uid(&get_namespace(client, kind, name)).to_owned();
+    let terminating = TerminatingNamespace { kind, name, uid };
+    let remains = delete_content(client, &terminating).await?;
     if remains.objects.is_empty() {
-        let call = client.call(kind, "update", None, name, Some("finalize"));
+        let request = client.request(kind, "update", None, name, Some("finalize"));
         update::change(
             client.server(),
-            &call,
+            &request,
             &WriteOptions::default(),
-            Part::Own,
-            Source::Patch,
+            WriteTarget::Custom,
+            UpdateSource::Patch,
             |old| {
-                ending.confirm(old)?;
+                terminating.check_identity(old)?;
                 Ok(Candidate::new(without_finalizer(old)))
             },
         )
         .await?;
         return Ok(true);
     }
-    report(client, &ending, &remains).await?;
+    update_conditions(client, &terminating, &remains).await?;
     Ok(false)
 }
 
@@ -153,8 +153,11 @@ fn without_finalizer(namespace: &Value) -> Value {
 }
 
 /// Deletes all objects in a namespace, and counts those that remain.
-async fn empty(client: &Client, ending: &Ending<'_>) -> Result<Remains, Failure> {
-    let mut remains = Remains::default();
+async fn delete_content(
+    client: &Client,
+    terminating: &TerminatingNamespace<'_>,
+) -> Result<RemainingContent, StatusError> {
+    let mut remains = RemainingContent::default();
     let table = client.server().registry().table();
     let mut seen = Vec::new();
     for kind in &table.kinds {
@@ -165,12 +168,16 @@ async fn empty(client: &Client, ending: &Ending<'_>) -> Result<Remains, Failure>
         {
             continue;
         }
-        let scope = Scope::namespace(resource.clone(), ending.name);
+        let scope = Scope::namespace(resource.clone(), terminating.name);
         seen.push(resource);
         let objects = client.server().store().list_and_watch(&scope).0.objects;
         if !objects.is_empty() {
             // Checked after the list, so that no listed object can belong to a recreated namespace.
-            ending.confirm(&stored(client, ending.kind, ending.name))?;
+            terminating.check_identity(&get_namespace(
+                client,
+                terminating.kind,
+                terminating.name,
+            ))?;
         }
         for object in objects {
             if !write::is_terminating(&object) {
@@ -199,7 +206,11 @@ async fn empty(client: &Client, ending: &Ending<'_>) -> Result<Remains, Failure>
 }
 
 /// Reports the remaining content in the namespace's status, with the same conditions as kube-controller-manager.
-async fn report(client: &Client, ending: &Ending<'_>, remains: &Remains) -> Result<(), Failure> {
+async fn update_conditions(
+    client: &Client,
+    terminating: &TerminatingNamespace<'_>,
+    remains: &RemainingContent,
+) -> Result<(), StatusError> {
     let objects = remains
         .objects
         .iter()
@@ -212,7 +223,7 @@ async fn report(client: &Client, ending: &Ending<'_>, remains: &Remains) -> Resu
         .map(|(finalizer, count)| format!("{finalizer} in {count} resource instances"))
         .collect::<Vec<_>>()
         .join(", ");
-    let wanted = [
+    let desired = [
         (
             "NamespaceDeletionDiscoveryFailure",
             false,
@@ -267,18 +278,24 @@ async fn report(client: &Client, ending: &Ending<'_>, remains: &Remains) -> Resu
             )
         },
     ];
-    let now = clock::seconds(clock::now());
-    let call = client.call(ending.kind, "update", None, ending.name, Some("status"));
+    let now = clock::format_rfc3339(clock::now());
+    let request = client.request(
+        terminating.kind,
+        "update",
+        None,
+        terminating.name,
+        Some("status"),
+    );
     update::change(
         client.server(),
-        &call,
+        &request,
         &WriteOptions::default(),
-        Part::Status,
-        Source::Patch,
+        WriteTarget::Status,
+        UpdateSource::Patch,
         |old| {
-            ending.confirm(old)?;
+            terminating.check_identity(old)?;
             let mut namespace = old.clone();
-            let conditions = wanted
+            let conditions = desired
                 .iter()
                 .map(|(type_, status, reason, message)| {
                     condition(old, type_, *status, reason, message, &now)
@@ -305,7 +322,7 @@ fn condition(
     now: &str,
 ) -> Value {
     let status = if status { "True" } else { "False" };
-    let before = namespace
+    let transition_time = namespace
         .pointer("/status/conditions")
         .and_then(Value::as_array)
         .into_iter()
@@ -318,7 +335,7 @@ fn condition(
     json!({
         "type": type_,
         "status": status,
-        "lastTransitionTime": before,
+        "lastTransitionTime": transition_time,
         "reason": reason,
         "message": message,
     })

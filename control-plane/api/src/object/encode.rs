@@ -6,7 +6,7 @@
 use std::{cell::Cell, sync::Arc};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use evenkeel_shared::json::parse::{EACH, Path, below, ends, parse};
+use evenkeel_shared::json::parse::{EACH, Path, descend, parse, selects_current};
 use evenkeel_store::{Attributes, Body, Object, Resource};
 use serde_json::{Map, Value};
 
@@ -46,7 +46,7 @@ thread_local! {
 }
 
 /// The capacity in bytes above which a thread does not keep its buffer.
-const LARGEST_SCRATCH: usize = 64 * 1024;
+const MAX_SCRATCH_BYTES: usize = 64 * 1024;
 
 fn encode_as(object: &Value, kind: &Kind, head: &str, verbatim: &[Path]) -> Body {
     let mut json = SCRATCH.take();
@@ -60,7 +60,7 @@ fn encode_as(object: &Value, kind: &Kind, head: &str, verbatim: &[Path]) -> Body
         &mut json,
         metadata,
         &["resourceVersion"],
-        &below(verbatim, "metadata"),
+        &descend(verbatim, "metadata"),
     );
     json.push(b'}');
     if let Some(object) = object.as_object() {
@@ -78,7 +78,7 @@ fn encode_as(object: &Value, kind: &Kind, head: &str, verbatim: &[Path]) -> Body
     }
     json.push(b'}');
     let exact = json.clone();
-    if json.capacity() <= LARGEST_SCRATCH {
+    if json.capacity() <= MAX_SCRATCH_BYTES {
         SCRATCH.set(json);
     }
     Body {
@@ -100,23 +100,23 @@ fn fields(json: &mut Vec<u8>, object: &Map<String, Value>, without: &[&str], ver
         first = false;
         write(json, name);
         json.push(b':');
-        write_sparse(json, value, &below(verbatim, name));
+        write_sparse(json, value, &descend(verbatim, name));
     }
 }
 
 fn write_sparse(json: &mut Vec<u8>, value: &Value, verbatim: &[Path]) {
     match value {
-        Value::String(text) if ends(verbatim) => json.extend_from_slice(text.as_bytes()),
+        Value::String(text) if selects_current(verbatim) => json.extend_from_slice(text.as_bytes()),
         Value::Object(object) if !verbatim.is_empty() => {
             json.push(b'{');
             fields(json, object, &[], verbatim);
             json.push(b'}');
         }
         Value::Array(items) if !verbatim.is_empty() => {
-            let verbatim = below(verbatim, EACH);
+            let verbatim = descend(verbatim, EACH);
             json.push(b'[');
-            for (place, item) in items.iter().enumerate() {
-                json.extend((place > 0).then_some(b','));
+            for (index, item) in items.iter().enumerate() {
+                json.extend((index > 0).then_some(b','));
                 write_sparse(json, item, &verbatim);
             }
             json.push(b']');
@@ -146,10 +146,10 @@ pub fn attributes(object: &Value, kind: &Kind) -> Attributes {
         .selectable_fields
         .iter()
         .map(|name| {
-            let place = kind.field_place(name);
-            let value = field(object, place.path);
+            let source = kind.field_place(name);
+            let value = field(object, source.path);
             let value = if value.is_empty() {
-                place.absent.into()
+                source.absent.into()
             } else {
                 value.into()
             };
@@ -176,7 +176,7 @@ pub(crate) fn field(object: &Value, path: &str) -> String {
 }
 
 /// Returns the function with which the store computes the selector attributes of objects that it loads from disk.
-pub fn attributes_of(registry: Arc<Registry>) -> evenkeel_store::AttributesOf {
+pub fn attributes_of(registry: Arc<Registry>) -> evenkeel_store::AttributeExtractor {
     Arc::new(move |resource: &Resource, json: &[u8]| {
         let table = registry.table();
         let (Some(kind), Ok(object)) = (
@@ -246,10 +246,10 @@ pub fn in_version(object: &Arc<Object>, kind: &Kind) -> Bytes {
 /// Returns a stored object's bytes after `apiVersion` and `kind`, starting at `"metadata":{`.
 pub fn tail(object: &Object) -> &[u8] {
     const METADATA: &[u8] = b"\"metadata\":{";
-    let place = object
+    let offset = object
         .json
         .windows(METADATA.len())
         .position(|window| window == METADATA)
         .unwrap_or(1);
-    &object.json[place..]
+    &object.json[offset..]
 }

@@ -138,6 +138,8 @@ pub fn same_but(new: &Value, old: &Value, but: &[&str]) -> bool {
         return new == old;
     };
     // Maps are sorted by key.
-    let counts = |(field, _): &(&String, &Value)| !but.contains(&field.as_str());
-    new.iter().filter(counts).eq(old.iter().filter(counts))
+    let is_compared = |(field, _): &(&String, &Value)| !but.contains(&field.as_str());
+    new.iter()
+        .filter(is_compared)
+        .eq(old.iter().filter(is_compared))
 }

@@ -13,3 +13,5 @@ pub mod meta;
 pub mod names;
 pub mod typed;
 pub mod validate;
+
+pub use crate::compat::object::*;

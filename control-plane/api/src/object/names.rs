@@ -11,8 +11,8 @@ pub const SUFFIX: usize = 5;
 /// Validates a name and returns kube-apiserver's messages. With `prefix` it is a `generateName`, which may end in a dash.
 pub fn check(rule: NameRule, name: &str, prefix: bool) -> Vec<String> {
     match rule {
-        NameRule::DnsSubdomain => names::subdomain(&masked(name, prefix)),
-        NameRule::DnsLabel => names::dns_label(&masked(name, prefix)),
+        NameRule::DnsSubdomain => names::subdomain(&mask_trailing_dash(name, prefix)),
+        NameRule::DnsLabel => names::dns_label(&mask_trailing_dash(name, prefix)),
         // A prefix is validated as if the suffix had been appended.
         NameRule::PathSegment if prefix => names::path_segment(&format!("{name}a")),
         NameRule::PathSegment => names::path_segment(name),
@@ -20,7 +20,7 @@ pub fn check(rule: NameRule, name: &str, prefix: bool) -> Vec<String> {
 }
 
 /// Replaces the trailing dash of a prefix with a letter, because the suffix will follow it.
-fn masked(name: &str, prefix: bool) -> String {
+fn mask_trailing_dash(name: &str, prefix: bool) -> String {
     match name.strip_suffix('-') {
         Some(head) if prefix && !head.is_empty() => format!("{head}a"),
         _ => name.to_owned(),

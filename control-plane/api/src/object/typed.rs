@@ -3,34 +3,34 @@
 use serde_json::Value;
 
 use crate::json_type::expected;
-pub use crate::json_type::type_name;
+pub use crate::{compat::object_typed::*, json_type::type_name};
 
 #[derive(Clone, Copy)]
-enum Type {
-    Text,
+enum MetadataType {
+    String,
     Number,
-    Texts,
-    TextMap,
-    Objects,
+    StringList,
+    StringMap,
+    ObjectList,
     Time,
 }
 
-const FIELDS: [(&str, Type); 15] = [
-    ("annotations", Type::TextMap),
-    ("creationTimestamp", Type::Time),
-    ("deletionGracePeriodSeconds", Type::Number),
-    ("deletionTimestamp", Type::Time),
-    ("finalizers", Type::Texts),
-    ("generateName", Type::Text),
-    ("generation", Type::Number),
-    ("labels", Type::TextMap),
-    ("managedFields", Type::Objects),
-    ("name", Type::Text),
-    ("namespace", Type::Text),
-    ("ownerReferences", Type::Objects),
-    ("resourceVersion", Type::Text),
-    ("selfLink", Type::Text),
-    ("uid", Type::Text),
+const FIELDS: [(&str, MetadataType); 15] = [
+    ("annotations", MetadataType::StringMap),
+    ("creationTimestamp", MetadataType::Time),
+    ("deletionGracePeriodSeconds", MetadataType::Number),
+    ("deletionTimestamp", MetadataType::Time),
+    ("finalizers", MetadataType::StringList),
+    ("generateName", MetadataType::String),
+    ("generation", MetadataType::Number),
+    ("labels", MetadataType::StringMap),
+    ("managedFields", MetadataType::ObjectList),
+    ("name", MetadataType::String),
+    ("namespace", MetadataType::String),
+    ("ownerReferences", MetadataType::ObjectList),
+    ("resourceVersion", MetadataType::String),
+    ("selfLink", MetadataType::String),
+    ("uid", MetadataType::String),
 ];
 
 /// Checks the types of the `metadata` fields, and drops unknown and null ones. Returns the paths of the unknown fields, or an
@@ -56,9 +56,9 @@ pub fn check_metadata(object: &mut Value) -> Result<Vec<String>, String> {
             return false;
         };
         if problem.is_none() {
-            problem = wrong_type(value, *type_).map(|why| format!("metadata.{name}: {why}"));
+            problem = type_error(value, *type_).map(|why| format!("metadata.{name}: {why}"));
         }
-        if let (Type::TextMap, Value::Object(entries)) = (type_, &mut *value) {
+        if let (MetadataType::StringMap, Value::Object(entries)) = (type_, &mut *value) {
             for entry in entries.values_mut().filter(|entry| entry.is_null()) {
                 *entry = "".into();
             }
@@ -71,33 +71,33 @@ pub fn check_metadata(object: &mut Value) -> Result<Vec<String>, String> {
     }
 }
 
-fn wrong_type(value: &Value, type_: Type) -> Option<String> {
+fn type_error(value: &Value, type_: MetadataType) -> Option<String> {
     let (wanted, found) = match (type_, value) {
-        (_, Value::Null) | (Type::Text, Value::String(_)) => return None,
-        (Type::Time, Value::String(text)) => {
+        (_, Value::Null) | (MetadataType::String, Value::String(_)) => return None,
+        (MetadataType::Time, Value::String(text)) => {
             let is_valid = text.is_empty() || text.parse::<jiff::Timestamp>().is_ok();
             return (!is_valid)
                 .then(|| format!("expected a time such as 2026-01-31T15:04:05Z, got {text:?}"));
         }
-        (Type::Text | Type::Time, other) => ("a string", other),
-        (Type::Number, other) => (
+        (MetadataType::String | MetadataType::Time, other) => ("a string", other),
+        (MetadataType::Number, other) => (
             "a 64-bit integer",
             Some(other).filter(|value| !value.is_i64())?,
         ),
-        (Type::Texts, Value::Array(items)) => {
+        (MetadataType::StringList, Value::Array(items)) => {
             ("strings", items.iter().find(|item| !item.is_string())?)
         }
-        (Type::TextMap, Value::Object(entries)) => (
+        (MetadataType::StringMap, Value::Object(entries)) => (
             "strings",
             entries
                 .values()
                 .find(|item| !item.is_string() && !item.is_null())?,
         ),
-        (Type::Objects, Value::Array(items)) => {
+        (MetadataType::ObjectList, Value::Array(items)) => {
             ("objects", items.iter().find(|item| !item.is_object())?)
         }
-        (Type::Texts | Type::Objects, other) => ("a list", other),
-        (Type::TextMap, other) => ("an object", other),
+        (MetadataType::StringList | MetadataType::ObjectList, other) => ("a list", other),
+        (MetadataType::StringMap, other) => ("an object", other),
     };
     Some(expected(wanted, found))
 }
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metadata_of_the_wrong_type_is_told() {
+    fn metadata_of_the_wrong_type_is_rejected() {
         let table = [
             (
                 json!({"metadata": "str"}),
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_metadata_is_dropped_and_named() {
+    fn unknown_metadata_is_dropped_and_reported() {
         let mut object = json!({"metadata": {"name": "a", "bogus": 1, "labels": null}});
         assert_eq!(check_metadata(&mut object).unwrap(), ["metadata.bogus"]);
         assert_eq!(object, json!({"metadata": {"name": "a"}}));

@@ -7,7 +7,7 @@ use evenkeel_shared::{
 use serde_json::{Value, json};
 
 use super::{meta, names};
-use crate::{kind::Kind, status::MAX_TOLD};
+use crate::{kind::Kind, status::MAX_CAUSES_BYTES};
 
 /// The maximum total size of an object's annotation keys and values, in bytes.
 const MAX_ANNOTATIONS: usize = 256 * 1024;
@@ -38,15 +38,15 @@ pub fn metadata(object: &Value, kind: &Kind) -> Vec<FieldError> {
     }
     labels(object, &mut errors);
     annotations(object, &mut errors);
-    owner_references(object, &mut errors);
+    validate_owner_references(object, &mut errors);
     finalizers(object, kind, &mut errors);
-    managers(object, &mut errors);
-    managers(object, &mut errors);
+    validate_managers(object, &mut errors);
+    validate_managers(object, &mut errors);
     errors
 }
 
 /// Validates the length of field manager names. kube-apiserver reports this error several times, so callers repeat it.
-fn managers(object: &Value, errors: &mut Vec<FieldError>) {
+fn validate_managers(object: &Value, errors: &mut Vec<FieldError>) {
     const MAX_MANAGER: usize = 128;
     for (i, entry) in meta::list(object, "managedFields").iter().enumerate() {
         let manager = entry.get("manager").and_then(Value::as_str);
@@ -94,10 +94,10 @@ fn annotations(object: &Value, errors: &mut Vec<FieldError>) {
     }
 }
 
-fn owner_references(object: &Value, errors: &mut Vec<FieldError>) {
+fn validate_owner_references(object: &Value, errors: &mut Vec<FieldError>) {
     const PATH: &str = "metadata.ownerReferences";
     let references = meta::list(object, "ownerReferences");
-    let mut shown = 0;
+    let mut reported_bytes = 0;
     let mut controller: Option<&Value> = None;
     for reference in references {
         let text = |field: &str| {
@@ -124,7 +124,7 @@ fn owner_references(object: &Value, errors: &mut Vec<FieldError>) {
             }
         }
         if version == "v1" && text("kind") == "Event" {
-            errors.push(invalid_text(
+            errors.push(invalid_preformatted(
                 PATH,
                 &reference.to_string(),
                 "/v1, Kind=Event is disallowed from being an owner",
@@ -133,7 +133,7 @@ fn owner_references(object: &Value, errors: &mut Vec<FieldError>) {
         if reference.get("controller") == Some(&Value::Bool(true)) {
             if let Some(first) = controller {
                 // Each of these errors prints the whole list, so their total size is capped.
-                if shown >= MAX_TOLD {
+                if reported_bytes >= MAX_CAUSES_BYTES {
                     continue;
                 }
                 let named = |reference: &Value| {
@@ -148,8 +148,8 @@ fn owner_references(object: &Value, errors: &mut Vec<FieldError>) {
                     .map(Value::to_string)
                     .collect::<Vec<_>>()
                     .join(",");
-                shown += all.len();
-                errors.push(invalid_text(
+                reported_bytes += all.len();
+                errors.push(invalid_preformatted(
                     PATH,
                     &format!("[{all}]"),
                     &format!(
@@ -166,7 +166,7 @@ fn owner_references(object: &Value, errors: &mut Vec<FieldError>) {
 }
 
 /// Returns an Invalid error whose value is already formatted as JSON.
-fn invalid_text(path: &str, value: &str, why: &str) -> FieldError {
+fn invalid_preformatted(path: &str, value: &str, why: &str) -> FieldError {
     let mut error = FieldError::invalid(path, &Value::Null, why);
     error.message = format!("Invalid value: {value}: {why}");
     error
@@ -209,7 +209,7 @@ fn finalizers(object: &Value, kind: &Kind, errors: &mut Vec<FieldError>) {
 pub fn metadata_update(new: &Value, old: &Value, kind: &Kind) -> Vec<FieldError> {
     const IMMUTABLE: &str = "field is immutable";
     let mut errors = Vec::new();
-    managers(new, &mut errors);
+    validate_managers(new, &mut errors);
     if meta::is_terminating(old) {
         let before = meta::finalizers(old);
         let mut added = meta::finalizers(new)
@@ -245,16 +245,16 @@ pub fn metadata_update(new: &Value, old: &Value, kind: &Kind) -> Vec<FieldError>
             ));
         }
     }
-    let written = |errors: &mut Vec<FieldError>| {
+    let validate_mutable = |errors: &mut Vec<FieldError>| {
         labels(new, errors);
         annotations(new, errors);
-        owner_references(new, errors);
+        validate_owner_references(new, errors);
     };
-    written(&mut errors);
-    let again = errors.clone();
-    errors.extend(again);
+    validate_mutable(&mut errors);
+    let repeated = errors.clone();
+    errors.extend(repeated);
     if kind.rechecked {
-        written(&mut errors);
+        validate_mutable(&mut errors);
         finalizers(new, kind, &mut errors);
     }
     errors
@@ -264,7 +264,7 @@ pub fn metadata_update(new: &Value, old: &Value, kind: &Kind) -> Vec<FieldError>
 pub fn dedup_owners(object: &mut Value) -> Option<String> {
     let references = meta::list(object, "ownerReferences");
     let mut seen = std::collections::BTreeSet::new();
-    let mut twice: Vec<&str> = Vec::new();
+    let mut duplicates: Vec<&str> = Vec::new();
     let mut kept = Vec::new();
     for reference in references {
         let uid = reference
@@ -274,15 +274,15 @@ pub fn dedup_owners(object: &mut Value) -> Option<String> {
         if seen.insert(uid) {
             kept.push(reference.clone());
         } else {
-            twice.push(uid);
+            duplicates.push(uid);
         }
     }
-    if twice.is_empty() {
+    if duplicates.is_empty() {
         return None;
     }
     let warning = format!(
         ".metadata.ownerReferences contains duplicate entries; API server dedups owner references in 1.20+, and may reject such requests as early as 1.24; please fix your requests; duplicate UID(s) observed: {}",
-        twice.join(",")
+        duplicates.join(",")
     );
     meta::set(object, "ownerReferences", kept);
     Some(warning)

@@ -10,25 +10,25 @@ use super::{Definitions, Packed, document, hash, swagger};
 use crate::kind::{Kind, Table};
 
 /// The maximum number of cached v3 documents. The oldest is evicted first.
-const KEPT: usize = 128;
+const MAX_CACHED_DOCUMENTS: usize = 128;
 
 /// The lock that lets only one request at a time build a document.
-pub(crate) type Turn = Arc<tokio::sync::Mutex<()>>;
+pub(crate) type BuildLock = Arc<tokio::sync::Mutex<()>>;
 
 /// The OpenAPI documents of a server. Building one can take long and blocks the thread.
 pub(crate) struct Cache {
     /// Separate from the v3 lock, because v3 documents are much faster to build.
-    pub v2_turn: Turn,
-    pub v3_turn: Turn,
+    pub v2_lock: BuildLock,
+    pub v3_lock: BuildLock,
     definitions: Definitions,
-    made: Mutex<Vec<(String, Document)>>,
+    v3_documents: Mutex<Vec<(String, Document)>>,
     index: Mutex<Option<(Arc<Table>, Bytes)>>,
-    whole: Mutex<Option<(Arc<Table>, Whole)>>,
+    v2_document: Mutex<Option<(Arc<Table>, V2Document)>>,
 }
 
 /// The OpenAPI v2 document in both encodings.
 #[derive(Clone)]
-struct Whole {
+struct V2Document {
     json: Document,
     protobuf: Document,
 }
@@ -43,12 +43,12 @@ pub(crate) struct Document {
 impl Cache {
     pub fn new(definitions: Definitions) -> Self {
         Self {
-            v2_turn: Turn::default(),
-            v3_turn: Turn::default(),
+            v2_lock: BuildLock::default(),
+            v3_lock: BuildLock::default(),
             definitions,
-            made: Mutex::default(),
+            v3_documents: Mutex::default(),
             index: Mutex::default(),
-            whole: Mutex::default(),
+            v2_document: Mutex::default(),
         }
     }
 
@@ -62,7 +62,7 @@ impl Cache {
         }
         let mut paths = Map::new();
         let definitions = self.definitions.hash();
-        for ((group, version), kinds) in by_version(table) {
+        for ((group, version), kinds) in kinds_by_version(table) {
             let path = path(group, version);
             let hash = Self::hash(&definitions, &kinds);
             let url = format!("/openapi/v3/{path}?hash={hash}");
@@ -82,25 +82,25 @@ impl Cache {
         title: (&str, &str),
     ) -> Option<Document> {
         let key = format!("{group}/{version}");
-        let kinds = by_version(table).remove(&(group, version))?;
+        let kinds = kinds_by_version(table).remove(&(group, version))?;
         let hash = Self::hash(&self.definitions.hash(), &kinds);
         let known = self
-            .made
+            .v3_documents
             .lock()
             .iter()
-            .find(|(known, made)| *known == key && made.hash == hash)
-            .map(|(_, made)| made.clone());
+            .find(|(known, entry)| *known == key && entry.hash == hash)
+            .map(|(_, entry)| entry.clone());
         if known.is_some() {
             return known;
         }
-        let value = document::make(&kinds, title, &document::by_name(&self.definitions.text()));
+        let value = document::build(&kinds, title, &document::by_name(&self.definitions.text()));
         let document = Document {
             hash,
             body: Packed::of_value(&value),
         };
-        let mut all = self.made.lock();
+        let mut all = self.v3_documents.lock();
         all.retain(|(known, _)| *known != key);
-        if all.len() == KEPT {
+        if all.len() == MAX_CACHED_DOCUMENTS {
             all.remove(0);
         }
         all.push((key, document.clone()));
@@ -108,18 +108,18 @@ impl Cache {
     }
 
     /// Returns the v2 document.
-    pub fn whole(&self, table: &Arc<Table>, title: (&str, &str), protobuf: bool) -> Document {
-        let mut whole = self.whole.lock();
-        let known = whole
+    pub fn v2_document(&self, table: &Arc<Table>, title: (&str, &str), protobuf: bool) -> Document {
+        let mut v2_document = self.v2_document.lock();
+        let known = v2_document
             .as_ref()
             .filter(|(known, _)| Arc::ptr_eq(known, table))
-            .map(|(_, made)| made.clone());
-        let made = known.unwrap_or_else(|| {
-            let made = Whole::make(table, title, &self.definitions);
-            *whole = Some((Arc::clone(table), made.clone()));
-            made
+            .map(|(_, built)| built.clone());
+        let built = known.unwrap_or_else(|| {
+            let built = V2Document::build(table, title, &self.definitions);
+            *v2_document = Some((Arc::clone(table), built.clone()));
+            built
         });
-        if protobuf { made.protobuf } else { made.json }
+        if protobuf { built.protobuf } else { built.json }
     }
 
     /// Returns a hash that changes whenever the document does, without building it. `definitions` is the hash of the definitions.
@@ -127,7 +127,7 @@ impl Cache {
         let mut text = definitions.to_owned();
         text.push_str(env!("CARGO_PKG_VERSION"));
         for kind in kinds {
-            let parts = kind.subresources.iter().map(|part| part.name);
+            let subresources = kind.subresources.iter().map(|subresource| subresource.name);
             // Writing to a String does not fail.
             let _ = writeln!(
                 text,
@@ -137,7 +137,7 @@ impl Cache {
                 kind.scope,
                 kind.selectable_fields,
                 kind.list_kind(),
-                parts.collect::<Vec<_>>(),
+                subresources.collect::<Vec<_>>(),
                 kind.openapi.as_ref().map(Packed::hash),
             );
         }
@@ -145,14 +145,14 @@ impl Cache {
     }
 }
 
-impl Whole {
-    fn make(table: &Table, title: (&str, &str), definitions: &Definitions) -> Self {
+impl V2Document {
+    fn build(table: &Table, title: (&str, &str), definitions: &Definitions) -> Self {
         let text = definitions.text();
         let known = document::by_name(&text);
         let mut schemas = Map::new();
-        for kinds in by_version(table).into_values() {
-            let mut made = document::make(&kinds, title, &known);
-            if let Value::Object(found) = made["components"]["schemas"].take() {
+        for kinds in kinds_by_version(table).into_values() {
+            let mut built = document::build(&kinds, title, &known);
+            if let Value::Object(found) = built["components"]["schemas"].take() {
                 schemas.extend(found);
             }
         }
@@ -169,7 +169,7 @@ impl Whole {
 }
 
 /// Groups the kinds by API group and version.
-fn by_version(table: &Table) -> BTreeMap<(&str, &str), Vec<&Kind>> {
+fn kinds_by_version(table: &Table) -> BTreeMap<(&str, &str), Vec<&Kind>> {
     let mut all = BTreeMap::<_, Vec<&Kind>>::new();
     for kind in &table.kinds {
         all.entry((kind.group, kind.version))

@@ -23,34 +23,38 @@ pub(super) fn by_name(text: &str) -> HashMap<&str, &str> {
 }
 
 /// Builds the document for the kinds of one group version.
-pub(super) fn make(kinds: &[&Kind], title: (&str, &str), known: &HashMap<&str, &str>) -> Value {
+pub(super) fn build(
+    kinds: &[&Kind],
+    title: (&str, &str),
+    definitions_by_name: &HashMap<&str, &str>,
+) -> Value {
     let mut schemas = BTreeMap::new();
     let mut paths = Map::new();
     for kind in kinds {
         let name = name(kind);
         let list = format!("{name}List");
-        let mut schema = object(kind, &name, known);
+        let mut schema = object(kind, &name, definitions_by_name);
         schema["x-kubernetes-group-version-kind"] =
             json!([{"group": kind.group, "version": kind.version, "kind": kind.kind}]);
         schemas.insert(list.clone(), list_of(kind, &name));
         schemas.insert(name.clone(), schema);
         for name in paths::definitions(kind) {
-            add(&mut schemas, &name, known);
+            add(&mut schemas, &name, definitions_by_name);
         }
         paths::add(&mut paths, kind, &name, &list);
     }
     // Add all referenced schemas, transitively.
     loop {
-        let wanted = schemas
+        let missing = schemas
             .values()
             .flat_map(references)
             .filter(|name| !schemas.contains_key(name))
             .collect::<BTreeSet<_>>();
-        if wanted.is_empty() {
+        if missing.is_empty() {
             break;
         }
-        for name in wanted {
-            add(&mut schemas, &name, known);
+        for name in missing {
+            add(&mut schemas, &name, definitions_by_name);
         }
     }
     json!({
@@ -62,11 +66,15 @@ pub(super) fn make(kinds: &[&Kind], title: (&str, &str), known: &HashMap<&str, &
     })
 }
 
-fn add(schemas: &mut BTreeMap<String, Value>, name: &str, known: &HashMap<&str, &str>) {
+fn add(
+    schemas: &mut BTreeMap<String, Value>,
+    name: &str,
+    definitions_by_name: &HashMap<&str, &str>,
+) {
     if schemas.contains_key(name) {
         return;
     }
-    let schema = known
+    let schema = definitions_by_name
         .get(name)
         .and_then(|text| serde_json::from_str(text).ok())
         .unwrap_or_else(|| json!({"type": "object"}));
@@ -83,12 +91,12 @@ pub(super) fn name(kind: &Kind) -> String {
     format!("{}.{}.{}", parts.join("."), kind.version, kind.kind)
 }
 
-fn object(kind: &Kind, name: &str, known: &HashMap<&str, &str>) -> Value {
+fn object(kind: &Kind, name: &str, definitions_by_name: &HashMap<&str, &str>) -> Value {
     if let Some(packed) = &kind.openapi {
         let schema = serde_json::from_str(&packed.text()).unwrap_or_default();
         return structural::root(schema, kind.selectable_fields);
     }
-    known
+    definitions_by_name
         .get(name)
         .and_then(|text| serde_json::from_str(text).ok())
         .unwrap_or_else(|| structural::root(Value::Null, kind.selectable_fields))
@@ -161,11 +169,11 @@ mod tests {
             )
             .as_bytes(),
         );
-        make(&[&custom], ("t", "1"), &by_name(&definitions.text()))
+        build(&[&custom], ("t", "1"), &by_name(&definitions.text()))
     }
 
     #[test]
-    fn a_document_has_the_schema_and_all_that_it_refers_to() {
+    fn a_document_includes_all_referenced_schemas() {
         let document = document();
         let schemas = &document["components"]["schemas"];
         let thing = &schemas["org.example.things.v1.Thing"];

@@ -12,17 +12,17 @@ pub(super) fn definitions(kind: &Kind) -> Vec<String> {
     let mut names = ["DeleteOptions", "Patch", "Status", "ListMeta", "ObjectMeta"]
         .map(|name| format!("{META}.{name}"))
         .to_vec();
-    let scales = kind
+    let has_scale = kind
         .subresources
         .iter()
-        .any(|part| matches!(part.kind, SubresourceKind::Scale { .. }));
-    if scales {
+        .any(|subresource| matches!(subresource.kind, SubresourceKind::Scale { .. }));
+    if has_scale {
         names.push("io.k8s.api.autoscaling.v1.Scale".to_owned());
     }
     names.extend(
         kind.subresources
             .iter()
-            .filter_map(|part| match &part.kind {
+            .filter_map(|subresource| match &subresource.kind {
                 SubresourceKind::Action(kind) => Some(document::name(kind)),
                 _ => None,
             }),
@@ -43,36 +43,36 @@ pub(super) fn add(paths: &mut Map<String, Value>, kind: &Kind, object: &str, lis
     } else {
         format!("{base}/{}", kind.plural)
     };
-    if kind.storage.is_asked() {
-        let mut path = json!({"parameters": common(namespaced, false)});
+    if kind.storage.is_post_only() {
+        let mut path = json!({"parameters": path_parameters(namespaced, false)});
         path["post"] = operation(kind, "post", "create", object, Some(object), &WRITE);
         paths.insert(collection, path);
         return;
     }
-    let is_written = !matches!(kind.storage, Storage::Derived(_));
-    let mut path = json!({"parameters": common(namespaced, false)});
+    let is_writable = !matches!(kind.storage, Storage::Derived(_));
+    let mut path = json!({"parameters": path_parameters(namespaced, false)});
     path["get"] = operation(kind, "list", "list", list, None, &LIST);
-    if is_written {
+    if is_writable {
         path["post"] = operation(kind, "post", "create", object, Some(object), &WRITE);
     }
-    if is_written && kind.delete_collection {
-        path["delete"] = deletion(kind, "deletecollection", &LIST);
+    if is_writable && kind.delete_collection {
+        path["delete"] = delete_operation(kind, "deletecollection", &LIST);
     }
     paths.insert(collection.clone(), path);
-    let mut path = json!({"parameters": common(namespaced, true)});
+    let mut path = json!({"parameters": path_parameters(namespaced, true)});
     path["get"] = operation(kind, "get", "read", object, None, &[]);
-    if is_written {
+    if is_writable {
         path["put"] = operation(kind, "put", "replace", object, Some(object), &WRITE);
         path["patch"] = patch(kind, object);
-        path["delete"] = deletion(kind, "delete", &DELETE);
+        path["delete"] = delete_operation(kind, "delete", &DELETE);
     }
     paths.insert(format!("{collection}/{{name}}"), path);
-    for part in &kind.subresources {
-        if matches!(part.kind, SubresourceKind::Elsewhere(_)) {
+    for subresource in &kind.subresources {
+        if matches!(subresource.kind, SubresourceKind::Elsewhere(_)) {
             continue;
         }
         let action;
-        let shown = match &part.kind {
+        let schema_name = match &subresource.kind {
             SubresourceKind::Scale { .. } => "io.k8s.api.autoscaling.v1.Scale",
             SubresourceKind::Action(kind) => {
                 action = document::name(kind);
@@ -80,20 +80,41 @@ pub(super) fn add(paths: &mut Map<String, Value>, kind: &Kind, object: &str, lis
             }
             _ => object,
         };
-        let mut path = json!({"parameters": common(namespaced, true)});
-        if matches!(part.kind, SubresourceKind::Action(_)) {
-            path["post"] = operation(kind, "post", "create", shown, Some(shown), &WRITE);
-        } else if matches!(part.kind, SubresourceKind::PutPart(_)) {
-            path["put"] = operation(kind, "put", "replace", shown, Some(shown), &WRITE);
+        let mut path = json!({"parameters": path_parameters(namespaced, true)});
+        if matches!(subresource.kind, SubresourceKind::Action(_)) {
+            path["post"] = operation(
+                kind,
+                "post",
+                "create",
+                schema_name,
+                Some(schema_name),
+                &WRITE,
+            );
+        } else if matches!(subresource.kind, SubresourceKind::PutPart(_)) {
+            path["put"] = operation(
+                kind,
+                "put",
+                "replace",
+                schema_name,
+                Some(schema_name),
+                &WRITE,
+            );
         } else {
-            path["get"] = operation(kind, "get", "read", shown, None, &[]);
-            path["put"] = operation(kind, "put", "replace", shown, Some(shown), &WRITE);
-            path["patch"] = patch(kind, shown);
+            path["get"] = operation(kind, "get", "read", schema_name, None, &[]);
+            path["put"] = operation(
+                kind,
+                "put",
+                "replace",
+                schema_name,
+                Some(schema_name),
+                &WRITE,
+            );
+            path["patch"] = patch(kind, schema_name);
         }
-        paths.insert(format!("{collection}/{{name}}/{}", part.name), path);
+        paths.insert(format!("{collection}/{{name}}/{}", subresource.name), path);
     }
     if namespaced {
-        let mut path = json!({"parameters": common(false, false)});
+        let mut path = json!({"parameters": path_parameters(false, false)});
         path["get"] = operation(kind, "list", "list", list, None, &LIST);
         paths.insert(format!("{base}/{}", kind.plural), path);
     }
@@ -185,7 +206,7 @@ fn parameter((name, type_, description): Parameter) -> Value {
 }
 
 /// Returns the parameters that all operations of a path share.
-fn common(namespaced: bool, named: bool) -> Value {
+fn path_parameters(namespaced: bool, named: bool) -> Value {
     let in_path = |name: &str, description: &str| {
         json!({"name": name, "in": "path", "description": description, "required": true,
             "schema": {"type": "string", "uniqueItems": true}})
@@ -209,7 +230,7 @@ fn operation(
     kind: &Kind,
     action: &str,
     verb: &str,
-    answer: &str,
+    response: &str,
     body: Option<&str>,
     parameters: &[Parameter],
 ) -> Value {
@@ -219,7 +240,7 @@ fn operation(
         "operationId": format!("{verb}{}{}", kind.version, kind.kind),
         "parameters": parameters.iter().copied().map(parameter).collect::<Vec<_>>(),
         "responses": {"200": {"description": "OK", "content": {
-            "application/json": {"schema": {"$ref": reference(answer)}}}}},
+            "application/json": {"schema": {"$ref": reference(response)}}}}},
         "x-kubernetes-action": action,
         "x-kubernetes-group-version-kind": {"group": kind.group, "version": kind.version, "kind": kind.kind},
     });
@@ -249,7 +270,7 @@ fn patch(kind: &Kind, object: &str) -> Value {
     operation
 }
 
-fn deletion(kind: &Kind, action: &str, parameters: &[Parameter]) -> Value {
+fn delete_operation(kind: &Kind, action: &str, parameters: &[Parameter]) -> Value {
     let (status, options) = (format!("{META}.Status"), format!("{META}.DeleteOptions"));
     operation(kind, action, "delete", &status, Some(&options), parameters)
 }

@@ -9,8 +9,8 @@ pub(super) fn root(mut schema: Value, selectable: &[&str]) -> Value {
     if !schema.is_object() {
         schema = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     }
-    node(&mut schema);
-    fields(
+    publish_node(&mut schema);
+    add_resource_fields(
         &mut schema,
         "APIVersion",
         "Kind",
@@ -26,7 +26,7 @@ pub(super) fn root(mut schema: Value, selectable: &[&str]) -> Value {
 }
 
 /// Adds `apiVersion`, `kind` and `metadata` to the schema of a resource or of an embedded resource.
-fn fields(schema: &mut Value, version: &str, kind: &str, what: &str) {
+fn add_resource_fields(schema: &mut Value, version: &str, kind: &str, kind_description: &str) {
     let versions = if version == "APIVersion" {
         " Servers should convert recognized schemas to the latest internal value, and may reject unrecognized values."
     } else {
@@ -47,7 +47,7 @@ fn fields(schema: &mut Value, version: &str, kind: &str, what: &str) {
     });
     properties["kind"] = json!({
         "type": "string",
-        "description": format!("{kind} is a string value representing {what}. In CamelCase. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds"),
+        "description": format!("{kind} is a string value representing {kind_description}. In CamelCase. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds"),
     });
     properties["metadata"] = json!({
         "description": "Standard object's metadata. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#metadata",
@@ -55,14 +55,16 @@ fn fields(schema: &mut Value, version: &str, kind: &str, what: &str) {
     });
 }
 
-fn node(schema: &mut Value) {
+fn publish_node(schema: &mut Value) {
     let Some(parts) = schema.as_object_mut() else {
         return;
     };
     for (name, part) in parts.iter_mut() {
         match (name.as_str(), part) {
-            ("properties", Value::Object(properties)) => properties.values_mut().for_each(node),
-            ("items" | "additionalProperties", part) => node(part),
+            ("properties", Value::Object(properties)) => {
+                properties.values_mut().for_each(publish_node);
+            }
+            ("items" | "additionalProperties", part) => publish_node(part),
             _ => {}
         }
     }
@@ -70,8 +72,8 @@ fn node(schema: &mut Value) {
         schema["anyOf"] = json!([{"type": "integer"}, {"type": "string"}]);
     }
     if schema["x-kubernetes-embedded-resource"] == true {
-        let what = "the type of this object";
-        fields(schema, "apiVersion", "kind", what);
+        let kind_description = "the type of this object";
+        add_resource_fields(schema, "apiVersion", "kind", kind_description);
         if schema.get("required").is_none() {
             schema["required"] = json!(["kind", "apiVersion"]);
         }

@@ -4,14 +4,14 @@
 
 use serde_json::{Map, Value, json};
 
-const OLD: &str = "#/definitions/";
-const NEW: &str = "#/components/schemas/";
+const V2_REF_PREFIX: &str = "#/definitions/";
+const V3_REF_PREFIX: &str = "#/components/schemas/";
 
 /// Builds the v2 document from v3 schemas.
 pub(super) fn document(schemas: &Map<String, Value>, title: (&str, &str)) -> Value {
     let definitions = schemas
         .iter()
-        .map(|(name, schema)| (name.clone(), older(schema)))
+        .map(|(name, schema)| (name.clone(), to_v2(schema)))
         .collect::<Map<_, _>>();
     json!({
         "swagger": "2.0",
@@ -22,41 +22,41 @@ pub(super) fn document(schemas: &Map<String, Value>, title: (&str, &str)) -> Val
 }
 
 /// Converts a v3 schema to v2: drops `oneOf`, `anyOf`, `not` and `nullable`, and inlines `allOf`.
-fn older(schema: &Value) -> Value {
+fn to_v2(schema: &Value) -> Value {
     let Some(fields) = schema.as_object() else {
         return schema.clone();
     };
-    let mut made = Map::new();
+    let mut converted = Map::new();
     for (field, value) in fields {
         match (field.as_str(), value) {
             ("oneOf" | "anyOf" | "not" | "nullable", _) => {}
             ("$ref", Value::String(name)) => {
-                let name = name.strip_prefix(NEW).unwrap_or(name);
-                made.insert("$ref".into(), format!("{OLD}{name}").into());
+                let name = name.strip_prefix(V3_REF_PREFIX).unwrap_or(name);
+                converted.insert("$ref".into(), format!("{V2_REF_PREFIX}{name}").into());
             }
             ("allOf", Value::Array(parts)) => {
                 for (field, value) in parts
                     .iter()
-                    .filter_map(|part| Some(older(part).as_object()?.clone()))
+                    .filter_map(|part| Some(to_v2(part).as_object()?.clone()))
                     .flatten()
                 {
-                    made.entry(field).or_insert(value);
+                    converted.entry(field).or_insert(value);
                 }
             }
             ("properties", Value::Object(properties)) => {
                 let properties = properties
                     .iter()
-                    .map(|(name, schema)| (name.clone(), older(schema)));
-                made.insert(
+                    .map(|(name, schema)| (name.clone(), to_v2(schema)));
+                converted.insert(
                     "properties".into(),
                     properties.collect::<Map<_, _>>().into(),
                 );
             }
             ("items" | "additionalProperties", value) => {
-                made.insert(field.clone(), older(value));
+                converted.insert(field.clone(), to_v2(value));
             }
             (_, value) => {
-                made.insert(field.clone(), value.clone());
+                converted.insert(field.clone(), value.clone());
             }
         }
     }
@@ -64,9 +64,9 @@ fn older(schema: &Value) -> Value {
         .get("format")
         .is_some_and(|format| format == "int-or-string")
     {
-        made.insert("type".into(), "string".into());
+        converted.insert("type".into(), "string".into());
     }
-    made.into()
+    converted.into()
 }
 
 #[cfg(test)]
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn schemas_lose_what_v2_has_no_words_for() {
+    fn keywords_that_v2_lacks_are_dropped() {
         for (name, schema, want) in [
             (
                 "a reference with a description",
@@ -97,7 +97,7 @@ mod tests {
                 json!({"items": {"$ref": "#/definitions/B"}, "additionalProperties": {}}),
             ),
         ] {
-            assert_eq!(older(&schema), want, "{name}");
+            assert_eq!(to_v2(&schema), want, "{name}");
         }
     }
 }

@@ -17,14 +17,14 @@ use super::{
     combine::{merge, remove},
     compare::{Comparison, compare},
     fieldset::{FieldSet, PathText},
-    managed::{BEFORE_FIRST_APPLY, Entry, Manager, Operation, Owners},
+    managed::{BEFORE_FIRST_APPLY, Entry, ManagedFields, Manager, Operation},
     path::equal,
     reset,
     typed::{field_set, validate},
 };
 use crate::{
-    schema::{Form, Ty, TypeRef},
-    status::MAX_TOLD,
+    schema::{ResolvedType, Ty, TypeRef},
+    status::MAX_CAUSES_BYTES,
 };
 
 /// The annotation in which kubectl's client-side apply keeps its last configuration.
@@ -47,7 +47,7 @@ pub struct Conflict {
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ApplyError {
     /// 409 Conflict. The conflicts are sorted by manager, in kube-apiserver's order.
-    #[error("{}", conflict_text(.0))]
+    #[error("{}", conflict_message(.0))]
     Conflicts(Vec<Conflict>),
     /// The applied configuration is invalid.
     #[error(transparent)]
@@ -65,22 +65,22 @@ pub fn apply(
     default: &dyn Fn(&mut Value),
     version: &dyn Fn(&str) -> Option<TypeRef>,
 ) -> Result<Value, ApplyError> {
-    check(ty, config)?;
+    check_config(ty, config)?;
     let reset = reset::fields(ty, manager);
-    let mut state = State::new(ty, live, config, manager);
-    let own = state.owners.entry(manager, Operation::Apply);
+    let mut state = ApplyState::new(ty, live, config, manager);
+    let own_index = state.owners.entry(manager, Operation::Apply);
     let set = field_set(ty.ty(), config)
         .without(&reset)
         .difference(reset::untracked());
 
     let mut new = without_managed_fields(&state.live);
     let mut changed = merge(ty.ty(), &mut new, config);
-    let last = state.owners.entries[own].other_than(&set);
+    let last = state.owners.entries[own_index].fields_if_different(&set);
     let is_same_set = last.is_none();
     if let Some(last) = last.filter(|last| !last.is_subset(&set)) {
         let mut managed = field_set(ty.ty(), config).without(&reset);
-        for (place, entry) in state.owners.entries.iter_mut().enumerate() {
-            if place != own {
+        for (index, entry) in state.owners.entries.iter_mut().enumerate() {
+            if index != own_index {
                 managed = managed.union(entry.set());
             }
         }
@@ -101,19 +101,21 @@ pub fn apply(
         } else {
             FieldSet::default()
         };
-        let conflicts = state.conflicts(own, &differing.clone().difference(&allowed));
+        let conflicts = state.conflicts(own_index, &differing.clone().difference(&allowed));
         if !conflicts.is_empty() {
             return Err(ApplyError::Conflicts(list(conflicts)));
         }
     }
-    state.owners.take(&differing, Some(own));
-    state.owners.take(&comparison.removed, Some(own));
+    state.owners.remove_fields(&differing, Some(own_index));
+    state
+        .owners
+        .remove_fields(&comparison.removed, Some(own_index));
     if !is_same_set {
-        state.owners.entries[own].replace(set);
+        state.owners.entries[own_index].replace(set);
     }
     manager
         .api_version
-        .clone_into(&mut state.owners.entries[own].api_version);
+        .clone_into(&mut state.owners.entries[own_index].api_version);
     let differs = changed && !(differing.is_empty() && is_same(&new, &state.live));
     if changed && !differs {
         new = without_managed_fields(&state.live);
@@ -127,14 +129,14 @@ pub fn apply(
     default(&mut new);
     // A no-op apply must not update the entry's timestamp.
     if differs && !(is_same_set && is_same(&new, &state.live)) {
-        state.owners.touch(own, manager);
+        state.owners.touch(own_index, manager);
     }
     state.owners.store(&mut new);
     Ok(new)
 }
 
 /// Validates the applied configuration (rule 1).
-fn check(ty: &TypeRef, config: &Value) -> Result<(), PatchError> {
+fn check_config(ty: &TypeRef, config: &Value) -> Result<(), PatchError> {
     let metadata = &config["metadata"];
     if !metadata["managedFields"].is_null() {
         return Err(PatchError::BadRequest(
@@ -155,21 +157,21 @@ fn check(ty: &TypeRef, config: &Value) -> Result<(), PatchError> {
 }
 
 /// The live object and its managedFields.
-struct State<'a> {
+struct ApplyState<'a> {
     live: Cow<'a, Value>,
-    owners: Owners<'a>,
+    owners: ManagedFields<'a>,
 }
 
-impl<'a> State<'a> {
+impl<'a> ApplyState<'a> {
     fn new(ty: &TypeRef, live: Option<&'a Value>, config: &Value, manager: &Manager) -> Self {
         let Some(live) = live else {
             let blank = json!({"apiVersion": config["apiVersion"], "kind": config["kind"]});
             return Self {
                 live: Cow::Owned(blank),
-                owners: Owners::default(),
+                owners: ManagedFields::default(),
             };
         };
-        let mut owners = Owners::of(live);
+        let mut owners = ManagedFields::of(live);
         if owners.entries.is_empty() {
             let first = Manager {
                 name: BEFORE_FIRST_APPLY.into(),
@@ -210,10 +212,10 @@ impl<'a> State<'a> {
     }
 
     /// Returns the changed fields that other managers own, by manager.
-    fn conflicts(&mut self, own: usize, changed: &FieldSet) -> Vec<(&Entry<'a>, FieldSet)> {
+    fn conflicts(&mut self, own_index: usize, changed: &FieldSet) -> Vec<(&Entry<'a>, FieldSet)> {
         let mut found = Vec::new();
-        for (place, entry) in self.owners.entries.iter_mut().enumerate() {
-            if place != own && entry.meets(changed) {
+        for (index, entry) in self.owners.entries.iter_mut().enumerate() {
+            if index != own_index && entry.intersects(changed) {
                 let fields = entry.set().intersection(changed);
                 found.push((&*entry, fields));
             }
@@ -223,10 +225,10 @@ impl<'a> State<'a> {
 }
 
 fn without_managed_fields(object: &Value) -> Value {
-    let copy = |fields: &Map<String, Value>, leave: &str| {
+    let copy = |fields: &Map<String, Value>, excluded: &str| {
         fields
             .iter()
-            .filter(|(name, _)| *name != leave)
+            .filter(|(name, _)| *name != excluded)
             .map(|(name, value)| (name.clone(), value.clone()))
             .collect::<Map<_, _>>()
     };
@@ -276,22 +278,22 @@ fn prune(ty: Ty<'_>, merged: Value, last: &FieldSet, managed: &FieldSet) -> Valu
     let last = last.with_named_fields(ty);
     let all = field_set(ty, &merged).with_named_fields(ty);
     // Remove all fields of the last configuration, then add back the owned ones with their parents.
-    let bare = field_set(ty, &remove(ty, &merged, &last)).with_named_fields(ty);
-    let owned = bare.union(&managed.with_named_fields(ty));
+    let remaining = field_set(ty, &remove(ty, &merged, &last)).with_named_fields(ty);
+    let owned = remaining.union(&managed.with_named_fields(ty));
     let kept = remove(ty, &merged, &all.clone().difference(&owned));
     // Remove only fields that the last configuration had. The others stay, because their parent still exists.
     let kept = field_set(ty, &kept).with_named_fields(ty);
-    let gone = all.difference(&kept).intersection(&last);
-    if gone.is_empty() {
+    let removed = all.difference(&kept).intersection(&last);
+    if removed.is_empty() {
         return merged;
     }
-    remove(ty, &merged, &gone)
+    remove(ty, &merged, &removed)
 }
 
 /// Drops null struct fields, because null means absent in built-in types.
 fn drop_nulls(ty: Ty<'_>, value: &mut Value) {
-    match ty.form(value) {
-        Form::Map(map) => {
+    match ty.resolve(value) {
+        ResolvedType::Map(map) => {
             let Some(fields) = value.as_object_mut() else {
                 return;
             };
@@ -310,12 +312,12 @@ fn drop_nulls(ty: Ty<'_>, value: &mut Value) {
                 fields.retain(|_, value| !value.is_null());
             }
         }
-        Form::List(list) => {
+        ResolvedType::List(list) => {
             for item in value.as_array_mut().into_iter().flatten() {
                 drop_nulls(ty.at(list.element), item);
             }
         }
-        Form::Scalar(_) => {}
+        ResolvedType::Scalar(_) => {}
     }
 }
 
@@ -374,8 +376,8 @@ fn sync_last_applied(object: &mut Value, config: &Value) {
     }
 }
 
-fn print(entry: &Entry<'_>) -> String {
-    let through = match entry.subresource.as_str() {
+fn describe_manager(entry: &Entry<'_>) -> String {
+    let subresource_text = match entry.subresource.as_str() {
         "" => String::new(),
         subresource => format!(" with subresource {subresource:?}"),
     };
@@ -383,18 +385,18 @@ fn print(entry: &Entry<'_>) -> String {
         Operation::Apply => String::new(),
         Operation::Update => format!(" using {}", entry.api_version),
     };
-    format!("{:?}{through}{version}", entry.manager)
+    format!("{:?}{subresource_text}{version}", entry.manager)
 }
 
 fn list(mut conflicts: Vec<(&Entry<'_>, FieldSet)>) -> Vec<Conflict> {
     conflicts.sort_by_cached_key(|(entry, _)| entry.identity());
-    let (mut out, mut told) = (Vec::new(), 0);
+    let (mut out, mut reported_bytes) = (Vec::new(), 0);
     for (entry, fields) in conflicts {
-        let manager = print(entry);
+        let manager = describe_manager(entry);
         fields.for_each_path(&mut |path| {
-            if told < MAX_TOLD {
+            if reported_bytes < MAX_CAUSES_BYTES {
                 let (manager, path) = (manager.clone(), PathText(path).to_string());
-                told += manager.len() + path.len();
+                reported_bytes += manager.len() + path.len();
                 out.push(Conflict { manager, path });
             }
         });
@@ -402,7 +404,7 @@ fn list(mut conflicts: Vec<(&Entry<'_>, FieldSet)>) -> Vec<Conflict> {
     out
 }
 
-fn conflict_text(conflicts: &[Conflict]) -> String {
+fn conflict_message(conflicts: &[Conflict]) -> String {
     if let [one] = conflicts {
         return format!(
             "Apply failed with 1 conflict: conflict with {}: {}",

@@ -3,13 +3,13 @@
 use serde_json::{Map, Value};
 
 use super::{fieldset::FieldSet, path::ElementRef, typed::element_key};
-use crate::schema::{Form, ListKind, ListType, MapType, Ty};
+use crate::schema::{ListKind, ListType, MapType, ResolvedType, Ty};
 
 /// Merges `config` into `live`: maps and structs by key, map lists by their keys, and sets by value. Atomic values are replaced.
 /// Returns whether `live` changed, where 1 and 1.0 count as different.
 pub(crate) fn merge(ty: Ty<'_>, live: &mut Value, config: &Value) -> bool {
-    match ty.form(config) {
-        Form::Map(map) if !map.atomic => {
+    match ty.resolve(config) {
+        ResolvedType::Map(map) if !map.atomic => {
             match live.as_object_mut().filter(|fields| !fields.is_empty()) {
                 // A null map has no keys to add.
                 Some(_) if config.is_null() => return false,
@@ -21,7 +21,7 @@ pub(crate) fn merge(ty: Ty<'_>, live: &mut Value, config: &Value) -> bool {
                 None => {}
             }
         }
-        Form::List(list) if list.kind != ListKind::Atomic => {
+        ResolvedType::List(list) if list.kind != ListKind::Atomic => {
             match live.as_array_mut().filter(|items| !items.is_empty()) {
                 Some(_) if config.is_null() => return false,
                 Some(live) => {
@@ -34,11 +34,11 @@ pub(crate) fn merge(ty: Ty<'_>, live: &mut Value, config: &Value) -> bool {
         }
         _ => {}
     }
-    let is_another = live != config;
-    if is_another {
+    let differs = live != config;
+    if differs {
         live.clone_from(config);
     }
-    is_another
+    differs
 }
 
 fn merge_maps(
@@ -66,44 +66,46 @@ fn merge_lists(ty: Ty<'_>, list: &ListType, live: &mut Vec<Value>, config: &[Val
     if live == config {
         return false;
     }
-    if let Some(places) = places(list, live, config) {
+    if let Some(places) = live_indices(list, live, config) {
         let element = ty.at(list.element);
         let mut changed = false;
-        for (place, config) in places.into_iter().zip(config) {
-            changed |= merge(element, &mut live[place], config);
+        for (index, config) in places.into_iter().zip(config) {
+            changed |= merge(element, &mut live[index], config);
         }
         return changed;
     }
     let merged = merge_in_order(ty, list, live, config);
-    let is_another = *live != merged;
+    let differs = *live != merged;
     *live = merged;
-    is_another
+    differs
 }
 
 /// Returns the index in `live` of each element of `config`, if the merge can be done in place: all elements exist in `live` in
 /// the same order, and the keys in `live` are unique.
-fn places(list: &ListType, live: &[Value], config: &[Value]) -> Option<Vec<usize>> {
-    let indexed = Indexed::new(list, live);
+fn live_indices(list: &ListType, live: &[Value], config: &[Value]) -> Option<Vec<usize>> {
+    let indexed = KeyedList::new(list, live);
     if indexed.sorted.len() < live.len() {
         return None;
     }
-    let places = config
+    let live_indices = config
         .iter()
         .map(|item| indexed.find(&element_key(list, item).ok()?))
         .collect::<Option<Vec<_>>>()?;
-    places.is_sorted_by(|a, b| a < b).then_some(places)
+    live_indices
+        .is_sorted_by(|a, b| a < b)
+        .then_some(live_indices)
 }
 
 /// The elements of a list with their keys, for lookup by key.
-struct Indexed<'a> {
+struct KeyedList<'a> {
     items: Vec<(ElementRef<'a>, &'a Value)>,
     /// Indices into `items`, sorted by key. Of duplicates, only the first is listed.
     sorted: Vec<usize>,
     /// The indices in `sorted` whose key has duplicates.
-    repeated: Vec<usize>,
+    duplicated: Vec<usize>,
 }
 
-impl<'a> Indexed<'a> {
+impl<'a> KeyedList<'a> {
     fn new(list: &'a ListType, items: &'a [Value]) -> Self {
         let items = items
             .iter()
@@ -111,26 +113,26 @@ impl<'a> Indexed<'a> {
             .collect::<Vec<_>>();
         let mut sorted = (0..items.len()).collect::<Vec<_>>();
         sorted.sort_by(|a, b| items[*a].0.cmp(&items[*b].0));
-        let mut repeated = Vec::new();
+        let mut duplicated = Vec::new();
         sorted.dedup_by(|b, a| {
             let is_same = items[*a].0 == items[*b].0;
             if is_same {
-                repeated.push(*a);
+                duplicated.push(*a);
             }
             is_same
         });
         Self {
             items,
             sorted,
-            repeated,
+            duplicated,
         }
     }
 
     fn find(&self, element: &ElementRef<'_>) -> Option<usize> {
         self.sorted
-            .binary_search_by(|place| self.items[*place].0.cmp(element))
+            .binary_search_by(|index| self.items[*index].0.cmp(element))
             .ok()
-            .map(|place| self.sorted[place])
+            .map(|index| self.sorted[index])
     }
 }
 
@@ -138,7 +140,7 @@ impl<'a> Indexed<'a> {
 /// the next element that both have.
 fn merge_in_order(ty: Ty<'_>, list: &ListType, live: &[Value], config: &[Value]) -> Vec<Value> {
     let element = ty.at(list.element);
-    let (live, config) = (Indexed::new(list, live), Indexed::new(list, config));
+    let (live, config) = (KeyedList::new(list, live), KeyedList::new(list, config));
     let in_config = live
         .items
         .iter()
@@ -152,17 +154,17 @@ fn merge_in_order(ty: Ty<'_>, list: &ListType, live: &[Value], config: &[Value])
     let mut done = vec![false; config.items.len()];
     // The indices in the configuration of the elements that both lists have.
     let mut shared = (0..config.items.len())
-        .filter(|place| in_live[*place].is_some())
+        .filter(|index| in_live[*index].is_some())
         .peekable();
     let mut out = Vec::with_capacity(live.items.len().max(config.items.len()));
-    let take = |place: usize| match in_live[place] {
+    let take = |index: usize| match in_live[index] {
         // An element is not merged with live duplicates, because it is ambiguous which one is meant.
-        Some(live_place) if !live.repeated.contains(&live_place) => {
-            let mut item = live.items[live_place].1.clone();
-            merge(element, &mut item, config.items[place].1);
+        Some(live_index) if !live.duplicated.contains(&live_index) => {
+            let mut item = live.items[live_index].1.clone();
+            merge(element, &mut item, config.items[index].1);
             item
         }
-        _ => config.items[place].1.clone(),
+        _ => config.items[index].1.clone(),
     };
     let (mut l, mut c) = (0, 0);
     while l < live.items.len() || c < config.items.len() {
@@ -194,7 +196,7 @@ fn merge_in_order(ty: Ty<'_>, list: &ListType, live: &[Value], config: &[Value])
                     l += 1;
                     continue;
                 }
-                Some(place) if done[place] => l += 1,
+                Some(index) if done[index] => l += 1,
                 Some(_) => {}
             }
         }
@@ -215,8 +217,8 @@ pub(crate) fn remove(ty: Ty<'_>, value: &Value, fields: &FieldSet) -> Value {
     if fields.is_empty() {
         return value.clone();
     }
-    match (ty.form(value), value) {
-        (Form::Map(map), Value::Object(object)) if !map.atomic => {
+    match (ty.resolve(value), value) {
+        (ResolvedType::Map(map), Value::Object(object)) if !map.atomic => {
             let mut out = Map::new();
             for (name, value) in object {
                 match fields.field(name) {
@@ -232,7 +234,7 @@ pub(crate) fn remove(ty: Ty<'_>, value: &Value, fields: &FieldSet) -> Value {
             }
             Value::Object(out)
         }
-        (Form::List(list), Value::Array(items)) if list.kind != ListKind::Atomic => {
+        (ResolvedType::List(list), Value::Array(items)) if list.kind != ListKind::Atomic => {
             let mut out = Vec::with_capacity(items.len());
             for item in items {
                 let node = element_key(list, item)

@@ -7,7 +7,7 @@ use super::{
     path::{ElementRef, PathElement, equal},
     typed::element_key,
 };
-use crate::schema::{Form, ListKind, ListType, MapType, Ty};
+use crate::schema::{ListKind, ListType, MapType, ResolvedType, Ty};
 
 /// The fields in which two objects differ.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,14 +40,25 @@ impl Comparison {
 
     /// Records the change of the child at a path element.
     fn push(&mut self, element: &dyn Fn() -> PathElement, change: Change) {
-        let Change { own, below } = change;
-        for (set, mine, below) in [
-            (&mut self.added, own == Own::Added, below.added),
-            (&mut self.modified, own == Own::Modified, below.modified),
-            (&mut self.removed, own == Own::Removed, below.removed),
+        let Change {
+            kind,
+            children: below,
+        } = change;
+        for (set, is_member, below) in [
+            (&mut self.added, kind == ChangeKind::Added, below.added),
+            (
+                &mut self.modified,
+                kind == ChangeKind::Modified,
+                below.modified,
+            ),
+            (
+                &mut self.removed,
+                kind == ChangeKind::Removed,
+                below.removed,
+            ),
         ] {
-            if mine || !below.is_empty() {
-                set.push(element(), mine, below);
+            if is_member || !below.is_empty() {
+                set.push(element(), is_member, below);
             }
         }
     }
@@ -55,7 +66,7 @@ impl Comparison {
 
 /// How a node itself changed, apart from its children.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Own {
+enum ChangeKind {
     Same,
     Added,
     Modified,
@@ -63,42 +74,42 @@ enum Own {
 }
 
 struct Change {
-    own: Own,
-    below: Comparison,
+    kind: ChangeKind,
+    children: Comparison,
 }
 
 impl Change {
-    fn leaf(own: Own) -> Self {
+    fn leaf(kind: ChangeKind) -> Self {
         Self {
-            own,
-            below: Comparison::default(),
+            kind,
+            children: Comparison::default(),
         }
     }
 
     fn is_same(&self) -> bool {
-        self.own == Own::Same && self.below.is_same()
+        self.kind == ChangeKind::Same && self.children.is_same()
     }
 }
 
 /// Compares the old and the new version of an object.
 pub fn compare(ty: Ty<'_>, old: &Value, new: &Value) -> Comparison {
-    node(ty, Some(old), Some(new)).below
+    compare_nodes(ty, Some(old), Some(new)).children
 }
 
-fn node(ty: Ty<'_>, old: Option<&Value>, new: Option<&Value>) -> Change {
+fn compare_nodes(ty: Ty<'_>, old: Option<&Value>, new: Option<&Value>) -> Change {
     let (form, shape) = match (old, new) {
-        (None, None) => return Change::leaf(Own::Same),
-        (Some(one), None) | (None, Some(one)) => (ty.form(one), one),
+        (None, None) => return Change::leaf(ChangeKind::Same),
+        (Some(one), None) | (None, Some(one)) => (ty.resolve(one), one),
         (Some(old), Some(new)) => {
-            let form = ty.form(new);
+            let form = ty.resolve(new);
             // An untyped value changed its type: it counts as modified, its old children as removed and its new ones as added.
-            if !same_form(form, ty.form(old)) {
+            if !same_form(form, ty.resolve(old)) {
                 return Change {
-                    own: Own::Modified,
-                    below: Comparison {
-                        added: node(ty, None, Some(new)).below.added,
+                    kind: ChangeKind::Modified,
+                    children: Comparison {
+                        added: compare_nodes(ty, None, Some(new)).children.added,
                         modified: FieldSet::default(),
-                        removed: node(ty, Some(old), None).below.removed,
+                        removed: compare_nodes(ty, Some(old), None).children.removed,
                     },
                 };
             }
@@ -106,8 +117,8 @@ fn node(ty: Ty<'_>, old: Option<&Value>, new: Option<&Value>) -> Change {
         }
     };
     let below = match form {
-        Form::Scalar(_) => return leaf(old, new),
-        Form::List(list) => {
+        ResolvedType::Scalar(_) => return leaf(old, new),
+        ResolvedType::List(list) => {
             let is_empty =
                 |value: Option<&Value>| value.and_then(Value::as_array).is_none_or(Vec::is_empty);
             if list.kind == ListKind::Atomic
@@ -116,13 +127,13 @@ fn node(ty: Ty<'_>, old: Option<&Value>, new: Option<&Value>) -> Change {
             {
                 return leaf(old, new);
             }
-            lists(ty, list, old, new)
+            compare_lists(ty, list, old, new)
         }
-        Form::Map(map) => {
+        ResolvedType::Map(map) => {
             let is_empty = |value: Option<&Value>| {
-                value
-                    .and_then(Value::as_object)
-                    .is_none_or(|fields| fields.is_empty() && !(ty.builtin() && has_zeros(map)))
+                value.and_then(Value::as_object).is_none_or(|fields| {
+                    fields.is_empty() && !(ty.builtin() && has_zero_values(map))
+                })
             };
             if map.atomic
                 || (is_empty(old) && is_empty(new))
@@ -130,46 +141,49 @@ fn node(ty: Ty<'_>, old: Option<&Value>, new: Option<&Value>) -> Change {
             {
                 return leaf(old, new);
             }
-            maps(ty, map, old, new)
+            compare_maps(ty, map, old, new)
         }
     };
-    let own = match (old, new) {
-        (None, Some(_)) => Own::Added,
-        (Some(_), None) => Own::Removed,
-        _ => Own::Same,
+    let kind = match (old, new) {
+        (None, Some(_)) => ChangeKind::Added,
+        (Some(_), None) => ChangeKind::Removed,
+        _ => ChangeKind::Same,
     };
-    Change { own, below }
+    Change {
+        kind,
+        children: below,
+    }
 }
 
-fn has_zeros(map: &MapType) -> bool {
+fn has_zero_values(map: &MapType) -> bool {
     map.fields.iter().any(|(_, field)| field.zero.is_some())
 }
 
-fn same_form(a: Form<'_>, b: Form<'_>) -> bool {
+fn same_form(a: ResolvedType<'_>, b: ResolvedType<'_>) -> bool {
     matches!(
         (a, b),
-        (Form::Scalar(_), Form::Scalar(_))
-            | (Form::List(_), Form::List(_))
-            | (Form::Map(_), Form::Map(_))
+        (ResolvedType::Scalar(_), ResolvedType::Scalar(_))
+            | (ResolvedType::List(_), ResolvedType::List(_))
+            | (ResolvedType::Map(_), ResolvedType::Map(_))
     )
 }
 
 fn leaf(old: Option<&Value>, new: Option<&Value>) -> Change {
     Change::leaf(match (old, new) {
-        (None, Some(_)) => Own::Added,
-        (Some(_), None) => Own::Removed,
-        (Some(old), Some(new)) if !equal(old, new) => Own::Modified,
-        _ => Own::Same,
+        (None, Some(_)) => ChangeKind::Added,
+        (Some(_), None) => ChangeKind::Removed,
+        (Some(old), Some(new)) if !equal(old, new) => ChangeKind::Modified,
+        _ => ChangeKind::Same,
     })
 }
 
-fn maps(ty: Ty<'_>, map: &MapType, old: Option<&Value>, new: Option<&Value>) -> Comparison {
+fn compare_maps(ty: Ty<'_>, map: &MapType, old: Option<&Value>, new: Option<&Value>) -> Comparison {
     let mut out = Comparison::default();
     let (old_fields, new_fields) = (
         old.and_then(Value::as_object),
         new.and_then(Value::as_object),
     );
-    let mut one = |name: &str, old: Option<&Value>, new: Option<&Value>| {
+    let mut compare_field = |name: &str, old: Option<&Value>, new: Option<&Value>| {
         // Most values are unchanged, so compare before the schema lookup. Skip maps, or each level would compare its subtree.
         if old.is_some_and(|old| !old.is_object()) && old == new {
             return;
@@ -178,7 +192,7 @@ fn maps(ty: Ty<'_>, map: &MapType, old: Option<&Value>, new: Option<&Value>) -> 
         let zero = field.and_then(|field| field.zero.as_ref());
         let old = old.or(zero.filter(|_| old_fields.is_some()));
         let new = new.or(zero.filter(|_| new_fields.is_some()));
-        let change = node(ty.below(map, field), old, new);
+        let change = compare_nodes(ty.value_type(map, field), old, new);
         if !change.is_same() {
             out.push(&|| PathElement::Field(name.into()), change);
         }
@@ -193,20 +207,20 @@ fn maps(ty: Ty<'_>, map: &MapType, old: Option<&Value>, new: Option<&Value>) -> 
             if other == name {
                 before = Some(old);
             } else {
-                one(other, Some(old), None);
+                compare_field(other, Some(old), None);
             }
         }
-        one(name, before, Some(new));
+        compare_field(name, before, Some(new));
     }
     for (name, old) in olds {
-        one(name, Some(old), None);
+        compare_field(name, Some(old), None);
     }
     // Zero values that neither object spells out are still added and removed with their parent.
     if old_fields.is_some() != new_fields.is_some() {
         let present = old_fields.or(new_fields);
         for (name, field) in map.fields.iter() {
             if field.zero.is_some() && present.is_none_or(|fields| !fields.contains_key(&**name)) {
-                one(name, None, None);
+                compare_field(name, None, None);
             }
         }
     }
@@ -214,9 +228,14 @@ fn maps(ty: Ty<'_>, map: &MapType, old: Option<&Value>, new: Option<&Value>) -> 
     out
 }
 
-fn lists(ty: Ty<'_>, list: &ListType, old: Option<&Value>, new: Option<&Value>) -> Comparison {
-    let old = indexed(list, old);
-    let new = indexed(list, new);
+fn compare_lists(
+    ty: Ty<'_>,
+    list: &ListType,
+    old: Option<&Value>,
+    new: Option<&Value>,
+) -> Comparison {
+    let old = sorted_by_key(list, old);
+    let new = sorted_by_key(list, new);
     let mut out = Comparison::default();
     let (mut a, mut b) = (old.as_slice(), new.as_slice());
     while let Some(element) = [a.first(), b.first()]
@@ -244,14 +263,27 @@ fn lists(ty: Ty<'_>, list: &ListType, old: Option<&Value>, new: Option<&Value>) 
         );
         // Duplicates, which only stored objects can have, are compared as a whole. An element that replaces them is new.
         let changes = match (a_length, b_length) {
-            (0 | 1, 0 | 1) => [node(element_type, before, after), Change::leaf(Own::Same)],
-            (0 | 1, _) => [node(element_type, before, None), Change::leaf(Own::Added)],
-            (_, 0 | 1) => [node(element_type, None, after), Change::leaf(Own::Removed)],
+            (0 | 1, 0 | 1) => [
+                compare_nodes(element_type, before, after),
+                Change::leaf(ChangeKind::Same),
+            ],
+            (0 | 1, _) => [
+                compare_nodes(element_type, before, None),
+                Change::leaf(ChangeKind::Added),
+            ],
+            (_, 0 | 1) => [
+                compare_nodes(element_type, None, after),
+                Change::leaf(ChangeKind::Removed),
+            ],
             _ => {
                 let is_same = a_length == b_length
                     && a_run.iter().zip(b_run).all(|((_, a), (_, b))| equal(a, b));
-                let own = if is_same { Own::Same } else { Own::Modified };
-                [Change::leaf(own), Change::leaf(Own::Same)]
+                let kind = if is_same {
+                    ChangeKind::Same
+                } else {
+                    ChangeKind::Modified
+                };
+                [Change::leaf(kind), Change::leaf(ChangeKind::Same)]
             }
         };
         for change in changes.into_iter().filter(|change| !change.is_same()) {
@@ -262,7 +294,10 @@ fn lists(ty: Ty<'_>, list: &ListType, old: Option<&Value>, new: Option<&Value>) 
 }
 
 /// Returns the elements sorted by key, with duplicates in their original order. Elements without a key are skipped.
-fn indexed<'a>(list: &'a ListType, value: Option<&'a Value>) -> Vec<(ElementRef<'a>, &'a Value)> {
+fn sorted_by_key<'a>(
+    list: &'a ListType,
+    value: Option<&'a Value>,
+) -> Vec<(ElementRef<'a>, &'a Value)> {
     let mut items = value
         .and_then(Value::as_array)
         .into_iter()

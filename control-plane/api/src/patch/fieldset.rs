@@ -49,7 +49,7 @@ impl FieldSet {
         self.0
             .binary_search_by(|node| node.element.cmp(element))
             .ok()
-            .map(|place| &self.0[place])
+            .map(|index| &self.0[index])
     }
 
     /// Finds a child by field name, without allocating a path element.
@@ -60,7 +60,7 @@ impl FieldSet {
                 _ => Ordering::Greater,
             })
             .ok()
-            .map(|place| &self.0[place])
+            .map(|index| &self.0[index])
     }
 
     /// Adds a node, unless it is not a member and has no children. The caller must add in order or call [`Self::sort`].
@@ -255,16 +255,20 @@ impl FieldSet {
         self.walk(&mut Vec::new(), visit);
     }
 
-    fn walk<'a>(&'a self, lead: &mut Vec<&'a PathElement>, visit: &mut dyn FnMut(&[&PathElement])) {
+    fn walk<'a>(
+        &'a self,
+        prefix: &mut Vec<&'a PathElement>,
+        visit: &mut dyn FnMut(&[&PathElement]),
+    ) {
         for node in self.0.iter().filter(|node| node.member) {
-            lead.push(&node.element);
-            visit(lead);
-            lead.pop();
+            prefix.push(&node.element);
+            visit(prefix);
+            prefix.pop();
         }
         for node in self.0.iter().filter(|node| !node.children.is_empty()) {
-            lead.push(&node.element);
-            node.children.walk(lead, visit);
-            lead.pop();
+            prefix.push(&node.element);
+            node.children.walk(prefix, visit);
+            prefix.pop();
         }
     }
 
@@ -282,10 +286,10 @@ impl FieldSet {
             .as_object()
             .ok_or_else(|| FieldsError("not an object".into()))?;
         let mut set = Self(Vec::with_capacity(fields.len()));
-        let mut itself = fields.is_empty();
+        let mut is_member = fields.is_empty();
         for (key, below) in fields {
             if key == "." {
-                itself = true;
+                is_member = true;
                 continue;
             }
             let element = PathElement::parse(key)
@@ -294,7 +298,7 @@ impl FieldSet {
             set.push(element, member, children);
         }
         set.sort();
-        Ok((set, itself))
+        Ok((set, is_member))
     }
 
     /// Returns the set as a fieldsV1 object.
@@ -325,8 +329,8 @@ impl FieldSet {
             return text.push_str("{}");
         }
         text.push_str(if member { "{\".\":{}," } else { "{" });
-        let mut write = |lead: &str, key: &str, node: &Node| {
-            text.push_str(lead);
+        let mut write = |prefix: &str, key: &str, node: &Node| {
+            text.push_str(prefix);
             push_escaped(text, key);
             text.push_str("\":");
             node.children.write_text(node.member, text);
@@ -349,16 +353,16 @@ impl FieldSet {
     }
 
     /// Returns whether serialized fieldsV1 contains every key along one of these paths. This cheaply rules out most entries.
-    pub(crate) fn may_meet(&self, text: &str) -> bool {
+    pub(crate) fn may_intersect(&self, text: &str) -> bool {
         self.0.iter().any(|node| {
             let mut key = String::new();
             push_escaped(&mut key, &node.element.to_key());
-            text.contains(&key) && (node.member || node.children.may_meet(text))
+            text.contains(&key) && (node.member || node.children.may_intersect(text))
         })
     }
 
     /// Returns whether a fieldsV1 object written by this module has a path of this set, without parsing its keys.
-    pub(crate) fn meets(&self, fields: &Value) -> bool {
+    pub(crate) fn intersects(&self, fields: &Value) -> bool {
         let Some(fields) = fields.as_object() else {
             return false;
         };
@@ -367,7 +371,7 @@ impl FieldSet {
                 let is_member = below
                     .as_object()
                     .is_some_and(|below| below.is_empty() || below.contains_key("."));
-                (node.member && is_member) || node.children.meets(below)
+                (node.member && is_member) || node.children.intersects(below)
             })
         })
     }
@@ -389,7 +393,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_of_a_set_is_that_of_its_value() {
+    fn to_text_matches_serialized_fields_v1() {
         let fields = json!({"f:a\"\\\n\u{1}é": {}, "f:b": {
             ".": {}, "f:c": {}, "i:10": {}, "i:9": {}, "v:\"\\\"\"": {}, "v:1": {},
             "k:{\"port\":10}": {".": {}, "f:port": {}}, "k:{\"port\":9}": {"f:name": {}},

@@ -25,9 +25,9 @@ pub fn apply(object: &Value, text: &[u8]) -> Result<Value, PatchError> {
         Value::Array(operations) => operations,
         // kube-apiserver decodes null as an empty list of operations.
         Value::Null => return Ok(object.clone()),
-        other => return Err(mistyped(other, "a list of operations")),
+        other => return Err(type_error(other, "a list of operations")),
     };
-    if let Some(error) = operations.iter().find_map(misread) {
+    if let Some(error) = operations.iter().find_map(decode_error) {
         return Err(error);
     }
     if operations.len() > MAX_OPERATIONS {
@@ -42,29 +42,31 @@ pub fn apply(object: &Value, text: &[u8]) -> Result<Value, PatchError> {
     };
     for operation in operations {
         let fields = operation.as_object().ok_or(PatchError::Rejected)?;
-        document.change(fields).ok_or(PatchError::Rejected)?;
+        document
+            .apply_operation(fields)
+            .ok_or(PatchError::Rejected)?;
     }
     Ok(document.root)
 }
 
-fn mistyped(found: &Value, wanted: &str) -> PatchError {
+fn type_error(found: &Value, wanted: &str) -> PatchError {
     PatchError::BadRequest(format!("error decoding patch: {}", expected(wanted, found)))
 }
 
 /// Returns the error for an operation that cannot be decoded.
-fn misread(operation: &Value) -> Option<PatchError> {
+fn decode_error(operation: &Value) -> Option<PatchError> {
     let fields = match operation {
         Value::Object(fields) => fields,
         // kube-apiserver decodes null as an empty operation, which fails only when it is applied.
         Value::Null => return None,
-        other => return Some(mistyped(other, "an operation")),
+        other => return Some(type_error(other, "an operation")),
     };
     fields.iter().find_map(|(name, value)| {
-        let is_read = !matches!(name.as_str(), "op" | "path" | "from")
+        let is_valid = !matches!(name.as_str(), "op" | "path" | "from")
             || value.is_string()
             || value.is_null();
         let into = format!("a string in {name:?}");
-        (!is_read).then(|| mistyped(value, &into))
+        (!is_valid).then(|| type_error(value, &into))
     })
 }
 
@@ -75,11 +77,11 @@ pub(super) fn unknown_fields(text: &[u8]) -> Vec<String> {
     };
     let known = ["op", "path", "from", "value"];
     let mut unknown = Vec::new();
-    for (place, operation) in operations.iter().enumerate() {
+    for (index, operation) in operations.iter().enumerate() {
         let fields = operation.as_object().into_iter().flatten();
         let names = fields.map(|(name, _)| name.as_str());
         let others = names.filter(|name| !known.contains(name));
-        unknown.extend(others.map(|name| format!("[{place}].{name}")));
+        unknown.extend(others.map(|name| format!("[{index}].{name}")));
     }
     unknown
 }
@@ -102,16 +104,16 @@ impl Document {
         &'a mut self,
         path: &str,
         value: Value,
-        how: fn(Location<'a>, Value) -> Option<()>,
+        write: fn(Location<'a>, Value) -> Option<()>,
     ) -> Option<()> {
-        if steps(path) + Extent::of(&value).depth > MAX_DEPTH + 1 {
+        if path_depth(path) + Extent::of(&value).depth > MAX_DEPTH + 1 {
             return None;
         }
-        how(Location::of(&mut self.root, path)?, value)
+        write(Location::of(&mut self.root, path)?, value)
     }
 
     /// Applies one operation. Returns `None` if it fails.
-    fn change(&mut self, operation: &Map<String, Value>) -> Option<()> {
+    fn apply_operation(&mut self, operation: &Map<String, Value>) -> Option<()> {
         let text = |name: &str| operation.get(name).and_then(Value::as_str);
         let value = || operation.get("value").cloned().unwrap_or_default();
         let (kind, path) = (text("op")?, text("path"));
@@ -125,7 +127,7 @@ impl Document {
             "replace" => self.put(path?, value(), Location::set),
             "move" => {
                 let value = Location::of(&mut self.root, text("from")?)?.remove()?;
-                if steps(path?) <= steps(text("from")?) {
+                if path_depth(path?) <= path_depth(text("from")?) {
                     return Location::of(&mut self.root, path?)?.add(value);
                 }
                 self.copy(path?, value)
@@ -141,7 +143,7 @@ impl Document {
     }
 }
 
-fn steps(path: &str) -> usize {
+fn path_depth(path: &str) -> usize {
     path.matches('/').count()
 }
 
@@ -229,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_patch() {
+    fn malformed_patches_are_rejected() {
         let object = json!({});
         assert_eq!(
             run(&object, &json!({"op": "add"})),
@@ -269,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_do_not_nest_an_object_deeper_than_a_stack_holds() {
+    fn operations_cannot_exceed_the_depth_limit() {
         let deep = (0..50).fold(json!({}), |below, _| json!({"a": below}));
         let copies = (0..11).map(
             |round| json!({"op": "copy", "from": "/a", "path": "/a".repeat((50 << round) + 1)}),

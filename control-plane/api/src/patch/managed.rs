@@ -21,7 +21,7 @@ use crate::schema::TypeRef;
 /// The maximum number of Update entries of an object.
 pub const MAX_UPDATE_ENTRIES: usize = 10;
 /// The managedFields of a request are ignored if they have more entries, because later writes compare entries pairwise.
-const MAX_SENT_ENTRIES: usize = 1000;
+const MAX_REQUEST_ENTRIES: usize = 1000;
 /// The manager of entries that were merged because there were too many.
 pub const OLD_UPDATES: &str = "ancient-changes";
 /// The manager that gets the existing fields of an untracked object at its first apply.
@@ -76,9 +76,9 @@ impl Operation {
 
 /// The fields of an entry, parsed lazily.
 #[derive(Clone, Debug)]
-enum Fields<'a> {
+enum LazyFields<'a> {
     /// A fieldsV1 object that this module wrote.
-    Written(&'a Value),
+    Json(&'a Value),
     /// The same object, still serialized as in the store.
     Text(&'a str),
     Set(FieldSet),
@@ -96,11 +96,11 @@ pub(super) struct Entry<'a> {
     pub api_version: String,
     pub subresource: String,
     pub time: Option<String>,
-    fields: Fields<'a>,
+    fields: LazyFields<'a>,
 }
 
 impl<'a> Entry<'a> {
-    fn decode(entry: &'a Value, is_ours: bool) -> Result<Self, FieldsError> {
+    fn decode(entry: &'a Value, trusted: bool) -> Result<Self, FieldsError> {
         let Value::Object(entry) = entry else {
             return Err(FieldsError::new("an entry is not an object"));
         };
@@ -120,10 +120,10 @@ impl<'a> Entry<'a> {
             (text("manager"), text("apiVersion"), text("subresource"));
         let time = Some(text("time")).filter(|time| !time.is_empty());
         let fields = match entry.get("fieldsV1") {
-            Some(Value::String(text)) if is_ours => Fields::Text(text),
-            Some(fields) if is_ours => Fields::Written(fields),
-            Some(fields) => Fields::Set(FieldSet::from_fields_v1(fields)?),
-            None => Fields::Set(FieldSet::default()),
+            Some(Value::String(text)) if trusted => LazyFields::Text(text),
+            Some(fields) if trusted => LazyFields::Json(fields),
+            Some(fields) => LazyFields::Set(FieldSet::from_fields_v1(fields)?),
+            None => LazyFields::Set(FieldSet::default()),
         };
         Ok(Self {
             manager,
@@ -145,10 +145,10 @@ impl<'a> Entry<'a> {
         }
         out.insert("fieldsType".into(), "FieldsV1".into());
         let fields = match self.fields {
-            Fields::Written(fields) => fields.clone(),
-            Fields::Text(text) => text.into(),
-            Fields::Set(set) if as_text => set.to_text().into(),
-            Fields::Set(set) => set.to_fields_v1(),
+            LazyFields::Json(fields) => fields.clone(),
+            LazyFields::Text(text) => text.into(),
+            LazyFields::Set(set) if as_text => set.to_text().into(),
+            LazyFields::Set(set) => set.to_fields_v1(),
         };
         out.insert("fieldsV1".into(), fields);
         if !self.subresource.is_empty() {
@@ -159,51 +159,53 @@ impl<'a> Entry<'a> {
 
     /// Parses the fields if necessary and returns them. Fields that cannot be parsed become an empty set.
     pub(super) fn set(&mut self) -> &mut FieldSet {
-        if !matches!(self.fields, Fields::Set(_)) {
-            self.fields = Fields::Set(self.copied());
+        if !matches!(self.fields, LazyFields::Set(_)) {
+            self.fields = LazyFields::Set(self.to_field_set());
         }
         match &mut self.fields {
-            Fields::Set(set) => set,
-            Fields::Written(_) | Fields::Text(_) => unreachable!("parsed above"),
+            LazyFields::Set(set) => set,
+            LazyFields::Json(_) | LazyFields::Text(_) => unreachable!("parsed above"),
         }
     }
 
     /// Returns a parsed copy of the fields, and leaves the entry unchanged.
-    pub(super) fn copied(&self) -> FieldSet {
+    pub(super) fn to_field_set(&self) -> FieldSet {
         match &self.fields {
-            Fields::Written(fields) => FieldSet::from_fields_v1(fields).unwrap_or_default(),
-            Fields::Text(text) => FieldSet::from_fields_v1(&written(text)).unwrap_or_default(),
-            Fields::Set(set) => set.clone(),
+            LazyFields::Json(fields) => FieldSet::from_fields_v1(fields).unwrap_or_default(),
+            LazyFields::Text(text) => FieldSet::from_fields_v1(&written(text)).unwrap_or_default(),
+            LazyFields::Set(set) => set.clone(),
         }
     }
 
     /// Returns a parsed copy of the fields if they differ from `fields`.
-    pub(super) fn other_than(&self, fields: &FieldSet) -> Option<FieldSet> {
+    pub(super) fn fields_if_different(&self, fields: &FieldSet) -> Option<FieldSet> {
         match self.fields {
             // Serializing `fields` is faster than parsing the entry.
-            Fields::Text(text) if fields.to_text() == text => None,
-            _ => Some(self.copied()).filter(|own| own != fields),
+            LazyFields::Text(text) if fields.to_text() == text => None,
+            _ => Some(self.to_field_set()).filter(|own| own != fields),
         }
     }
 
     /// Replaces the entry's fields.
     pub(super) fn replace(&mut self, set: FieldSet) {
-        self.fields = Fields::Set(set);
+        self.fields = LazyFields::Set(set);
     }
 
-    pub(super) fn meets(&self, fields: &FieldSet) -> bool {
+    pub(super) fn intersects(&self, fields: &FieldSet) -> bool {
         match &self.fields {
-            Fields::Written(written) => fields.meets(written),
-            Fields::Text(text) => fields.may_meet(text) && fields.meets(&written(text)),
-            Fields::Set(set) => !set.intersection(fields).is_empty(),
+            LazyFields::Json(written) => fields.intersects(written),
+            LazyFields::Text(text) => {
+                fields.may_intersect(text) && fields.intersects(&written(text))
+            }
+            LazyFields::Set(set) => !set.intersection(fields).is_empty(),
         }
     }
 
     fn is_empty(&self) -> bool {
         match &self.fields {
-            Fields::Written(written) => written.as_object().is_none_or(Map::is_empty),
-            Fields::Text(text) => !text.starts_with("{\""),
-            Fields::Set(set) => set.is_empty(),
+            LazyFields::Json(written) => written.as_object().is_none_or(Map::is_empty),
+            LazyFields::Text(text) => !text.starts_with("{\""),
+            LazyFields::Set(set) => set.is_empty(),
         }
     }
 
@@ -245,19 +247,19 @@ impl<'a> Entry<'a> {
 
 /// The managedFields of an object.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Owners<'a> {
+pub(super) struct ManagedFields<'a> {
     pub entries: Vec<Entry<'a>>,
     /// Whether the fieldsV1 values were read as serialized JSON, and must be written back that way.
     as_text: bool,
 }
 
-impl<'a> Owners<'a> {
+impl<'a> ManagedFields<'a> {
     /// Decodes managedFields. With `trusted` they were written by [`ManagedFields::encode`], and their fields are parsed lazily.
-    pub(super) fn decode(list: &'a Value, is_ours: bool) -> Result<Self, FieldsError> {
+    pub(super) fn decode(list: &'a Value, trusted: bool) -> Result<Self, FieldsError> {
         let Value::Array(list) = list else {
             return Ok(Self::default());
         };
-        if !is_ours && list.len() > MAX_SENT_ENTRIES {
+        if !trusted && list.len() > MAX_REQUEST_ENTRIES {
             return Err(FieldsError::new("too many entries"));
         }
         let mut owners = Self {
@@ -265,14 +267,14 @@ impl<'a> Owners<'a> {
             as_text: false,
         };
         for entry in list {
-            let entry = Entry::decode(entry, is_ours)?;
-            owners.as_text |= matches!(entry.fields, Fields::Text(_));
+            let entry = Entry::decode(entry, trusted)?;
+            owners.as_text |= matches!(entry.fields, LazyFields::Text(_));
             match owners
                 .entries
                 .iter()
                 .position(|other| other.is_same_owner(&entry))
             {
-                Some(place) => owners.entries[place] = entry,
+                Some(index) => owners.entries[index] = entry,
                 None => owners.entries.push(entry),
             }
         }
@@ -281,19 +283,19 @@ impl<'a> Owners<'a> {
 
     /// Moves these fields out of each Update entry that owns them into a separate entry without a time. kube-apiserver does
     /// this on a no-op write to `/scale`, and later reads only the second of two entries of the same manager.
-    fn set_apart(&mut self, fields: &FieldSet) {
-        let mut apart = Vec::new();
+    fn split_off_fields(&mut self, fields: &FieldSet) {
+        let mut split = Vec::new();
         for entry in &mut self.entries {
-            if entry.operation == Operation::Update && entry.meets(fields) {
-                let rest = entry.copied().difference(fields);
+            if entry.operation == Operation::Update && entry.intersects(fields) {
+                let rest = entry.to_field_set().difference(fields);
                 let mut own = entry.clone();
                 own.replace(fields.clone());
                 own.time = None;
                 entry.replace(rest);
-                apart.push(own);
+                split.push(own);
             }
         }
-        self.entries.extend(apart);
+        self.entries.extend(split);
     }
 
     /// Decodes the managedFields of a stored object.
@@ -326,31 +328,31 @@ impl<'a> Owners<'a> {
 
     /// Returns the index of a manager's entry, after adding the entry if it is missing.
     pub(super) fn entry(&mut self, manager: &Manager, operation: Operation) -> usize {
-        let wanted = Entry {
+        let new_entry = Entry {
             manager: manager.name().into(),
             operation,
             api_version: manager.api_version.clone(),
             subresource: manager.subresource.clone().unwrap_or_default(),
             time: None,
-            fields: Fields::Set(FieldSet::default()),
+            fields: LazyFields::Set(FieldSet::default()),
         };
         let found = self
             .entries
             .iter()
-            .position(|entry| entry.is_same_owner(&wanted));
+            .position(|entry| entry.is_same_owner(&new_entry));
         found.unwrap_or_else(|| {
-            self.entries.push(wanted);
+            self.entries.push(new_entry);
             self.entries.len() - 1
         })
     }
 
     /// Removes fields from every entry but the one at index `except`.
-    pub(super) fn take(&mut self, fields: &FieldSet, except: Option<usize>) {
+    pub(super) fn remove_fields(&mut self, fields: &FieldSet, except: Option<usize>) {
         if fields.is_empty() {
             return;
         }
-        for (place, entry) in self.entries.iter_mut().enumerate() {
-            if Some(place) != except && entry.meets(fields) {
+        for (index, entry) in self.entries.iter_mut().enumerate() {
+            if Some(index) != except && entry.intersects(fields) {
                 let set = entry.set();
                 *set = std::mem::take(set).difference(fields);
             }
@@ -365,67 +367,67 @@ impl<'a> Owners<'a> {
             .added
             .union(&comparison.modified)
             .difference(untracked);
-        self.take(&comparison.removed.difference(untracked), None);
+        self.remove_fields(&comparison.removed.difference(untracked), None);
         if changed.is_empty() {
             return;
         }
         let own = self.entry(manager, Operation::Update);
-        self.take(&changed, Some(own));
+        self.remove_fields(&changed, Some(own));
         let entry = &mut self.entries[own];
         let set = entry.set();
         *set = set.union(&changed);
         entry.time = Some(manager.time());
         self.entries.retain(|entry| !entry.is_empty());
-        self.cap();
+        self.merge_oldest_updates();
     }
 
     /// Merges the oldest Update entries if there are too many (rule 4).
-    fn cap(&mut self) {
+    fn merge_oldest_updates(&mut self) {
         let mut oldest = (0..self.entries.len())
-            .filter(|place| self.entries[*place].operation == Operation::Update)
+            .filter(|index| self.entries[*index].operation == Operation::Update)
             .collect::<Vec<_>>();
         let mut length = oldest.len();
         if length <= MAX_UPDATE_ENTRIES {
             return;
         }
-        oldest.sort_by_cached_key(|place| {
-            let entry = &self.entries[*place];
+        oldest.sort_by_cached_key(|index| {
+            let entry = &self.entries[*index];
             (entry.seconds(), entry.identity())
         });
         // The oldest entry of each API version becomes the bucket into which the next ones are merged.
         let mut buckets: Vec<(String, usize)> = Vec::new();
         let mut merged = Vec::new();
-        for place in oldest {
+        for index in oldest {
             if length <= MAX_UPDATE_ENTRIES {
                 break;
             }
-            let version = self.entries[place].api_version.clone();
+            let version = self.entries[index].api_version.clone();
             let Some((_, bucket)) = buckets.iter().find(|(other, _)| *other == version) else {
-                buckets.push((version, place));
+                buckets.push((version, index));
                 continue;
             };
             let bucket = *bucket;
-            let set = self.entries[place].set().clone();
-            let time = self.entries[place].time.clone();
+            let set = self.entries[index].set().clone();
+            let time = self.entries[index].time.clone();
             let into = &mut self.entries[bucket];
             into.manager = OLD_UPDATES.into();
             into.subresource = String::new();
             into.time = time;
             let into = into.set();
             *into = into.union(&set);
-            merged.push(place);
+            merged.push(index);
             length -= 1;
         }
-        let mut place = 0;
+        let mut index = 0;
         self.entries.retain(|_| {
-            place += 1;
-            !merged.contains(&(place - 1))
+            index += 1;
+            !merged.contains(&(index - 1))
         });
     }
 
     /// Sets an entry's time to the time of the write.
-    pub(super) fn touch(&mut self, place: usize, manager: &Manager) {
-        self.entries[place].time = Some(manager.time());
+    pub(super) fn touch(&mut self, index: usize, manager: &Manager) {
+        self.entries[index].time = Some(manager.time());
     }
 
     /// Writes the entries into an object's metadata.
@@ -453,30 +455,30 @@ fn is_reset(list: &Value) -> bool {
 /// If `new` has valid managedFields from the request, they replace the stored ones, except on subresources. Call this last,
 /// with the object as it will be stored.
 pub fn track_update(ty: &TypeRef, old: Option<&Value>, new: &mut Value, manager: &Manager) {
-    let sent = new
+    let requested = new
         .get_mut("metadata")
         .and_then(Value::as_object_mut)
         .and_then(|metadata| metadata.remove("managedFields"))
         .unwrap_or(Value::Null);
     let none = Value::Null;
     let stored = old.map_or(&none, |old| &old["metadata"]["managedFields"]);
-    let of_stored = || Owners::decode(stored, true).unwrap_or_default();
-    let mut owners = if sent == *stored || manager.subresource.is_some() {
+    let of_stored = || ManagedFields::decode(stored, true).unwrap_or_default();
+    let mut owners = if requested == *stored || manager.subresource.is_some() {
         of_stored()
-    } else if is_reset(&sent) {
-        Owners::default()
+    } else if is_reset(&requested) {
+        ManagedFields::default()
     } else {
-        match Owners::decode(&sent, false) {
+        match ManagedFields::decode(&requested, false) {
             Ok(owners) if !owners.entries.is_empty() => owners,
             _ => of_stored(),
         }
     };
-    let has_past = old.is_some_and(|old| {
+    let exists = old.is_some_and(|old| {
         old["metadata"]["uid"]
             .as_str()
             .is_some_and(|uid| !uid.is_empty())
     });
-    if owners.entries.is_empty() && has_past {
+    if owners.entries.is_empty() && exists {
         return;
     }
     let empty = Value::Object(Map::new());
@@ -491,19 +493,22 @@ pub fn track_scale(old: &Value, new: &mut Value, path: &[&str], manager: &Manage
         path.iter()
             .fold(object.clone(), |at, name| at[*name].clone())
     };
-    let mut owners = Owners::of(old);
+    let mut owners = ManagedFields::of(old);
     let replicas = FieldSet::of_fields(&[path]);
-    let is_owned = owners.entries.iter().any(|entry| entry.meets(&replicas));
+    let is_owned = owners
+        .entries
+        .iter()
+        .any(|entry| entry.intersects(&replicas));
     if !is_owned {
         return;
     }
     if at(old) == at(new) {
-        owners.set_apart(&replicas);
+        owners.split_off_fields(&replicas);
         owners.store(new);
         return;
     }
     let own = owners.entry(manager, Operation::Update);
-    owners.take(&replicas, Some(own));
+    owners.remove_fields(&replicas, Some(own));
     let entry = &mut owners.entries[own];
     *entry.set() = replicas;
     entry.time = None;

@@ -24,21 +24,21 @@ use http::StatusCode;
 pub use managed::{Manager, track_scale, track_update};
 use serde_json::{Value, json as value};
 
-use crate::{request::duplicate_fields, schema::TypeRef, status::Failure};
+use crate::{request::duplicate_fields, schema::TypeRef, status::StatusError};
 
 /// Checks that an object matches the types of its merge schema. The error lists the mismatches.
-pub(crate) fn fits(schema: &TypeRef, object: &Value) -> Result<(), String> {
+pub(crate) fn check_types(schema: &TypeRef, object: &Value) -> Result<(), String> {
     typed::validate(schema.ty(), object)
 }
 
 /// Returns the `fieldValidation` messages for a patch body: duplicate fields, and unknown fields of JSON patch operations.
-pub(crate) fn complaints(is_json_patch: bool, text: &[u8]) -> Vec<String> {
+pub(crate) fn field_validation_errors(is_json_patch: bool, text: &[u8]) -> Vec<String> {
     if !is_json_patch {
-        return duplicate_fields::complaints(text, Vec::new());
+        return duplicate_fields::strict_errors(text, Vec::new());
     }
     let unknown = json::unknown_fields(text);
-    let said = duplicate_fields::complaints(text, unknown).into_iter();
-    said.map(|text| format!("json patch {text}")).collect()
+    let messages = duplicate_fields::strict_errors(text, unknown).into_iter();
+    messages.map(|text| format!("json patch {text}")).collect()
 }
 
 /// A patch that cannot be applied.
@@ -58,7 +58,7 @@ pub enum PatchError {
     Internal(String),
 }
 
-impl From<PatchError> for Failure {
+impl From<PatchError> for StatusError {
     fn from(error: PatchError) -> Self {
         let message = error.to_string();
         match error {
@@ -75,7 +75,7 @@ impl From<PatchError> for Failure {
     }
 }
 
-impl From<ApplyError> for Failure {
+impl From<ApplyError> for StatusError {
     fn from(error: ApplyError) -> Self {
         let message = error.to_string();
         match error {

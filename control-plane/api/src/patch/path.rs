@@ -60,12 +60,12 @@ impl PathElement {
                 text
             }
             Self::Value(value) => format!("v:{value}"),
-            Self::Index(place) => format!("i:{place}"),
+            Self::Index(index) => format!("i:{index}"),
             Self::Key(fields) => {
                 let mut text = String::with_capacity(64);
                 text.push_str("k:{");
-                for (place, (name, value)) in fields.iter().enumerate() {
-                    if place > 0 {
+                for (index, (name, value)) in fields.iter().enumerate() {
+                    if index > 0 {
                         text.push(',');
                     }
                     push_quoted(&mut text, name);
@@ -109,11 +109,11 @@ impl fmt::Display for PathElement {
         match self {
             Self::Field(name) => write!(f, ".{name}"),
             Self::Value(value) => write!(f, "[={value}]"),
-            Self::Index(place) => write!(f, "[{place}]"),
+            Self::Index(index) => write!(f, "[{index}]"),
             Self::Key(fields) => {
-                for (place, (name, value)) in fields.iter().enumerate() {
-                    let lead = if place == 0 { '[' } else { ',' };
-                    write!(f, "{lead}{name}={value}")?;
+                for (index, (name, value)) in fields.iter().enumerate() {
+                    let separator = if index == 0 { '[' } else { ',' };
+                    write!(f, "{separator}{name}={value}")?;
                 }
                 f.write_str("]")
             }

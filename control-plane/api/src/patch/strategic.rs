@@ -16,7 +16,7 @@ use super::{PatchError, path::ElementRef};
 use crate::{
     json_type::type_name,
     request::body,
-    schema::{Strategic, Ty, TypeRef},
+    schema::{PatchStrategy, Ty, TypeRef},
 };
 
 const PATCH: &str = "$patch";
@@ -98,14 +98,14 @@ fn merge_maps(ty: Ty<'_>, live: Value, patch: &Value) -> Result<Value, PatchErro
             }
             (Some(Value::Array(old)), Value::Array(new)) => {
                 match strategic.filter(|strategic| strategic.merge) {
-                    Some(Strategic { merge_key, .. }) => {
+                    Some(PatchStrategy { merge_key, .. }) => {
                         let key = merge_key.as_deref();
                         Some(merge_lists(element(below), old, new, key, None)?.into())
                     }
                     None => Some(value.clone()),
                 }
             }
-            _ => fresh(value),
+            _ => strip_directives(value),
         };
         if let Some(merged) = merged {
             live.insert(name.clone(), merged);
@@ -121,7 +121,7 @@ fn is_directive(name: &str) -> bool {
         || name.starts_with(DELETE_FROM)
 }
 
-fn field<'a>(ty: Ty<'a>, name: &str) -> (Ty<'a>, Option<&'a Strategic>) {
+fn field<'a>(ty: Ty<'a>, name: &str) -> (Ty<'a>, Option<&'a PatchStrategy>) {
     match ty.map() {
         Some(map) => (
             ty.child(map, name),
@@ -136,7 +136,7 @@ fn element(list: Ty<'_>) -> Ty<'_> {
         .map_or(list.at(crate::schema::ANY), |found| list.at(found.element))
 }
 
-fn list_of(value: &Value) -> Result<&Vec<Value>, PatchError> {
+fn expect_list(value: &Value) -> Result<&Vec<Value>, PatchError> {
     match value {
         Value::Array(items) => Ok(items),
         other => fail(format!("expected a list, got {}", type_name(other))),
@@ -172,9 +172,9 @@ fn delete_from(
     name: &str,
     values: &Value,
 ) -> Result<(), PatchError> {
-    let values = Places::new(list_of(values)?, None);
+    let values = ElementIndex::new(expect_list(values)?, None);
     if let Some(Value::Array(items)) = live.get_mut(name) {
-        items.retain(|item| values.of(item).is_none());
+        items.retain(|item| values.index_of(item).is_none());
     }
     Ok(())
 }
@@ -187,12 +187,12 @@ fn set_order(
     name: &str,
     order: &Value,
 ) -> Result<bool, PatchError> {
-    let order = list_of(order)?;
+    let order = expect_list(order)?;
     let (below, strategic) = field(ty, name);
     let key = strategic.and_then(|strategic| strategic.merge_key.as_deref());
     let new = match patch.get(name) {
         None | Some(Value::Null) => None,
-        Some(new) => Some(list_of(new)?),
+        Some(new) => Some(expect_list(new)?),
     };
     if let Some(new) = new {
         check_order(new, order, key)?;
@@ -202,13 +202,13 @@ fn set_order(
     }
     let old = match live.get(name) {
         None | Some(Value::Null) => None,
-        Some(old) => Some(list_of(old)?.clone()),
+        Some(old) => Some(expect_list(old)?.clone()),
     };
     if old.is_none() && new.is_none() {
         return Ok(false);
     }
     let new = match (&old, new) {
-        (None, Some(new)) => new.iter().filter_map(fresh).collect(),
+        (None, Some(new)) => new.iter().filter_map(strip_directives).collect(),
         (_, new) => new.cloned().unwrap_or_default(),
     };
     let merged = merge_lists(
@@ -232,7 +232,7 @@ fn check_order(new: &[Value], order: &[Value], key: Option<&str>) -> Result<(), 
         if item.get(PATCH).is_some() {
             continue;
         }
-        identify(item, key)?;
+        merge_key_value(item, key)?;
         if !rest.any(|other| identity(item, key) == identity(other, key)) {
             return fail(format!(
                 "The order in patch list:\n{}\n doesn't match $setElementOrder list:\n{}\n",
@@ -245,7 +245,7 @@ fn check_order(new: &[Value], order: &[Value], key: Option<&str>) -> Result<(), 
 }
 
 /// Returns the value of an element's merge key, or the element itself if the list has no merge key.
-fn identify<'a>(item: &'a Value, key: Option<&str>) -> Result<&'a Value, PatchError> {
+fn merge_key_value<'a>(item: &'a Value, key: Option<&str>) -> Result<&'a Value, PatchError> {
     match (item, key) {
         (Value::Object(_), Some(key)) => match item.get(key) {
             Some(value) => Ok(value),
@@ -263,37 +263,37 @@ type Identity<'a> = (bool, ElementRef<'a>);
 fn identity<'a>(item: &'a Value, key: Option<&str>) -> Option<Identity<'a>> {
     Some((
         item.is_object(),
-        ElementRef::Value(identify(item, key).ok()?),
+        ElementRef::Value(merge_key_value(item, key).ok()?),
     ))
 }
 
 /// The index of each element of a list, by identity. Of duplicates, the first counts.
-struct Places<'a> {
+struct ElementIndex<'a> {
     key: Option<&'a str>,
-    places: BTreeMap<Identity<'a>, usize>,
+    indices: BTreeMap<Identity<'a>, usize>,
 }
 
-impl<'a> Places<'a> {
+impl<'a> ElementIndex<'a> {
     fn new(items: impl IntoIterator<Item = &'a Value>, key: Option<&'a str>) -> Self {
         let mut all = Self {
             key,
-            places: BTreeMap::new(),
+            indices: BTreeMap::new(),
         };
-        for (place, item) in items.into_iter().enumerate() {
-            all.enter(item, place);
+        for (index, item) in items.into_iter().enumerate() {
+            all.get_or_insert(item, index);
         }
         all
     }
 
     /// Returns the index of an element, after recording it at `index` if it is new.
-    fn enter(&mut self, item: &'a Value, place: usize) -> usize {
-        identity(item, self.key).map_or(place, |identity| {
-            *self.places.entry(identity).or_insert(place)
+    fn get_or_insert(&mut self, item: &'a Value, index: usize) -> usize {
+        identity(item, self.key).map_or(index, |identity| {
+            *self.indices.entry(identity).or_insert(index)
         })
     }
 
-    fn of(&self, item: &Value) -> Option<usize> {
-        self.places.get(&identity(item, self.key)?).copied()
+    fn index_of(&self, item: &Value) -> Option<usize> {
+        self.indices.get(&identity(item, self.key)?).copied()
     }
 }
 
@@ -327,7 +327,7 @@ fn merge_lists(
                 merged.push(item.clone());
             }
         }
-        return Ok(in_order(merged, order.unwrap_or(new), &old, None));
+        return Ok(sort_merged(merged, order.unwrap_or(new), &old, None));
     }
     let Some(key) = key else {
         return fail(format!(
@@ -335,22 +335,22 @@ fn merge_lists(
             Value::from(new.to_vec())
         ));
     };
-    let (mut base, new) = without_special(old, new, key)?;
+    let (mut base, new) = apply_element_directives(old, new, key)?;
     let live = base.clone();
-    let mut places = Places::new(&live, Some(key));
+    let mut indices = ElementIndex::new(&live, Some(key));
     for item in &new {
-        identify(item, Some(key))?;
-        let place = places.enter(item, base.len());
-        match base.get_mut(place) {
+        merge_key_value(item, Some(key))?;
+        let index = indices.get_or_insert(item, base.len());
+        match base.get_mut(index) {
             Some(found) => *found = merge_maps(ty, found.take(), item)?,
             None => base.push(item.clone()),
         }
     }
-    Ok(in_order(base, order.unwrap_or(&new), &live, Some(key)))
+    Ok(sort_merged(base, order.unwrap_or(&new), &live, Some(key)))
 }
 
 /// Applies the elements with a `$patch` directive. Returns the remaining live elements and the patch's other elements.
-fn without_special(
+fn apply_element_directives(
     mut old: Vec<Value>,
     new: &[Value],
     key: &str,
@@ -361,7 +361,7 @@ fn without_special(
         match item.get(PATCH) {
             None => plain.push(item.clone()),
             Some(directive) if directive == "delete" => {
-                identify(item, Some(key))?;
+                merge_key_value(item, Some(key))?;
                 deleted.push(item);
             }
             Some(directive) if directive == "replace" => is_replaced = true,
@@ -376,25 +376,30 @@ fn without_special(
     if is_replaced {
         return Ok((plain, Vec::new()));
     }
-    let deleted = Places::new(deleted, Some(key));
-    old.retain(|item| deleted.of(item).is_none());
+    let deleted = ElementIndex::new(deleted, Some(key));
+    old.retain(|item| deleted.index_of(item).is_none());
     Ok((old, plain))
 }
 
 /// Sorts a merged list: the elements of `patch` in its order, and the rest in live order, each before its next live neighbour.
-fn in_order(merged: Vec<Value>, patch: &[Value], live: &[Value], key: Option<&str>) -> Vec<Value> {
-    let (patch, live) = (Places::new(patch, key), Places::new(live, key));
+fn sort_merged(
+    merged: Vec<Value>,
+    patch: &[Value],
+    live: &[Value],
+    key: Option<&str>,
+) -> Vec<Value> {
+    let (patch, live) = (ElementIndex::new(patch, key), ElementIndex::new(live, key));
     let (mut first, mut rest): (Vec<_>, Vec<_>) = merged
         .into_iter()
-        .partition(|item| patch.of(item).is_some());
-    first.sort_by_cached_key(|item| patch.of(item));
-    rest.sort_by_cached_key(|item| live.of(item));
+        .partition(|item| patch.index_of(item).is_some());
+    first.sort_by_cached_key(|item| patch.index_of(item));
+    rest.sort_by_cached_key(|item| live.index_of(item));
     let mut out = Vec::with_capacity(first.len() + rest.len());
     let mut rest = rest.into_iter().peekable();
     for item in first {
-        let here = live.of(&item);
+        let here = live.index_of(&item);
         while let Some(before) = rest.next_if(|other| {
-            here.is_some_and(|here| live.of(other).is_some_and(|there| there < here))
+            here.is_some_and(|here| live.index_of(other).is_some_and(|there| there < here))
         }) {
             out.push(before);
         }
@@ -405,15 +410,16 @@ fn in_order(merged: Vec<Value>, patch: &[Value], live: &[Value], key: Option<&st
 }
 
 /// Returns a patch value for a field that has nothing to merge with, without null fields and objects with a `$patch` directive.
-fn fresh(value: &Value) -> Option<Value> {
+fn strip_directives(value: &Value) -> Option<Value> {
     match value {
         Value::Object(fields) if fields.contains_key(PATCH) => None,
         Value::Object(fields) => {
             let fields = fields.iter().filter(|(_, value)| !value.is_null());
-            let fields = fields.filter_map(|(name, value)| Some((name.clone(), fresh(value)?)));
+            let fields =
+                fields.filter_map(|(name, value)| Some((name.clone(), strip_directives(value)?)));
             Some(Value::Object(fields.collect()))
         }
-        Value::Array(items) => Some(items.iter().filter_map(fresh).collect()),
+        Value::Array(items) => Some(items.iter().filter_map(strip_directives).collect()),
         other => Some(other.clone()),
     }
 }

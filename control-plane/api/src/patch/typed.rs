@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{fieldset::FieldSet, path::ElementRef};
 use crate::{
     json_type::type_name,
-    schema::{Form, ListKind, ListType, MapType, Scalar, Ty},
+    schema::{ListKind, ListType, MapType, ResolvedType, Scalar, Ty},
 };
 
 /// Returns the key of an element of a set or map list, or kube-apiserver's error message if it has none.
@@ -60,9 +60,9 @@ pub(crate) fn field_set(ty: Ty<'_>, value: &Value) -> FieldSet {
 /// Returns whether the value is a leaf, and the fields below it.
 fn fields_below(ty: Ty<'_>, value: &Value) -> (bool, FieldSet) {
     let mut set = FieldSet::default();
-    match ty.form(value) {
-        Form::Scalar(_) => return (true, set),
-        Form::List(list) => {
+    match ty.resolve(value) {
+        ResolvedType::Scalar(_) => return (true, set),
+        ResolvedType::List(list) => {
             if list.kind == ListKind::Atomic {
                 return (true, set);
             }
@@ -81,14 +81,14 @@ fn fields_below(ty: Ty<'_>, value: &Value) -> (bool, FieldSet) {
                 set.push(run[0].0.to_owned(), true, below);
             }
         }
-        Form::Map(map) => {
+        ResolvedType::Map(map) => {
             if map.atomic {
                 return (true, set);
             }
             set = FieldSet::with_capacity(value.as_object().map_or(0, serde_json::Map::len));
             for (name, value) in value.as_object().into_iter().flatten() {
                 let field = map.field(name);
-                let (leaf, below) = fields_below(ty.below(map, field), value);
+                let (leaf, below) = fields_below(ty.value_type(map, field), value);
                 let is_empty =
                     value.is_null() || value.as_object().is_some_and(serde_json::Map::is_empty);
                 set.push_field(name, leaf || is_empty || field.is_none(), below);
@@ -100,12 +100,12 @@ fn fields_below(ty: Ty<'_>, value: &Value) -> (bool, FieldSet) {
 
 /// Checks that a value matches its type. The error lists the mismatches as `.path: message`, in kube-apiserver's format.
 pub(crate) fn validate(ty: Ty<'_>, value: &Value) -> Result<(), String> {
-    let mut check = Check {
+    let mut validator = TypeValidator {
         path: Vec::with_capacity(16),
         errors: Vec::new(),
     };
-    check.value(ty, value);
-    match check.errors.as_slice() {
+    validator.value(ty, value);
+    match validator.errors.as_slice() {
         [] => Ok(()),
         [one] => Err(one.clone()),
         many => Err(format!("errors:\n  {}", many.join("\n  "))),
@@ -116,17 +116,17 @@ pub(crate) fn validate(ty: Ty<'_>, value: &Value) -> Result<(), String> {
 const MAX_ERRORS: usize = 32;
 
 /// One segment of the path that is being validated. It is formatted only when there is an error to report.
-enum Step<'a> {
+enum PathSegment<'a> {
     Field(&'a str),
-    Place(usize),
+    Index(usize),
     Element(&'a ListType, &'a Value),
 }
 
-impl fmt::Display for Step<'_> {
+impl fmt::Display for PathSegment<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Field(name) => write!(f, ".{name}"),
-            Self::Place(place) => write!(f, "[{place}]"),
+            Self::Index(index) => write!(f, "[{index}]"),
             Self::Element(list, item) => {
                 element_key(list, item).map_or(Ok(()), |key| key.to_owned().fmt(f))
             }
@@ -134,12 +134,12 @@ impl fmt::Display for Step<'_> {
     }
 }
 
-struct Check<'a> {
-    path: Vec<Step<'a>>,
+struct TypeValidator<'a> {
+    path: Vec<PathSegment<'a>>,
     errors: Vec<String>,
 }
 
-impl<'a> Check<'a> {
+impl<'a> TypeValidator<'a> {
     fn report(&mut self, text: impl fmt::Display) {
         if self.errors.len() >= MAX_ERRORS {
             return;
@@ -150,8 +150,8 @@ impl<'a> Check<'a> {
             .push(format!("{}{separator}{text}", path.collect::<String>()));
     }
 
-    fn below(&mut self, step: Step<'a>, visit: impl FnOnce(&mut Self)) {
-        self.path.push(step);
+    fn descend(&mut self, segment: PathSegment<'a>, visit: impl FnOnce(&mut Self)) {
+        self.path.push(segment);
         visit(self);
         self.path.pop();
     }
@@ -160,20 +160,20 @@ impl<'a> Check<'a> {
         if value.is_null() {
             return;
         }
-        match ty.form(value) {
-            Form::Scalar(scalar) => self.scalar(scalar, value),
-            Form::List(list) => self.list(ty, list, value),
-            Form::Map(map) => self.map(ty, map, value),
+        match ty.resolve(value) {
+            ResolvedType::Scalar(scalar) => self.scalar(scalar, value),
+            ResolvedType::List(list) => self.list(ty, list, value),
+            ResolvedType::Map(map) => self.map(ty, map, value),
         }
     }
 
     fn scalar(&mut self, scalar: Scalar, value: &Value) {
         match (scalar, value) {
-            (Scalar::Text, Value::String(_))
+            (Scalar::String, Value::String(_))
             | (Scalar::Number, Value::Number(_))
             | (Scalar::Boolean, Value::Bool(_))
             | (Scalar::Any, Value::String(_) | Value::Number(_) | Value::Bool(_)) => {}
-            (Scalar::Text, other) => {
+            (Scalar::String, other) => {
                 self.report(format_args!("expected string, got {}", type_name(other)));
             }
             (Scalar::Number, other) => self.report(format_args!(
@@ -198,16 +198,16 @@ impl<'a> Check<'a> {
             return;
         };
         let mut seen = std::collections::BTreeSet::new();
-        for (place, item) in items.iter().enumerate() {
+        for (index, item) in items.iter().enumerate() {
             if list.kind == ListKind::Atomic {
-                self.below(Step::Place(place), |check| {
-                    check.value(ty.at(list.element), item);
+                self.descend(PathSegment::Index(index), |validator| {
+                    validator.value(ty.at(list.element), item);
                 });
                 continue;
             }
             match element_key(list, item) {
                 Err(why) => {
-                    self.report(format_args!("element {place}: {why}"));
+                    self.report(format_args!("element {index}: {why}"));
                     return;
                 }
                 Ok(element) => {
@@ -215,8 +215,8 @@ impl<'a> Check<'a> {
                         let element = element.to_owned();
                         self.report(format_args!("duplicate entries for key {element}"));
                     }
-                    self.below(Step::Element(list, item), |check| {
-                        check.value(ty.at(list.element), item);
+                    self.descend(PathSegment::Element(list, item), |validator| {
+                        validator.value(ty.at(list.element), item);
                     });
                 }
             }
@@ -230,11 +230,11 @@ impl<'a> Check<'a> {
         };
         for (name, value) in fields {
             let field = map.field(name);
-            self.below(Step::Field(name), |check| {
+            self.descend(PathSegment::Field(name), |validator| {
                 if field.is_some() || map.element.is_some() {
-                    check.value(ty.below(map, field), value);
+                    validator.value(ty.value_type(map, field), value);
                 } else {
-                    check.report("field not declared in schema");
+                    validator.report("field not declared in schema");
                 }
             });
         }

@@ -6,11 +6,11 @@ use evenkeel_shared::json::{limits::Extent, parse::untrusted};
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
-use super::wire::{Fields, Wire, WireError};
-use crate::messages::{Count, Field, Form, MessageId, Table, WHOLE};
+use super::wire::{FieldReader, WireError, WireValue};
+use crate::messages::{Cardinality, Field, FieldType, MessageId, MessageTable, WHOLE_MESSAGE};
 
 /// The maximum nesting of objects and lists, the same as for a JSON body. It is needed because CRD schemas are recursive.
-const DEEPEST: usize = 127;
+const MAX_DEPTH: usize = 127;
 
 /// The reason why a message failed to decode.
 #[derive(Debug, thiserror::Error)]
@@ -29,7 +29,7 @@ impl From<WireError> for DecodeError {
 
 impl DecodeError {
     /// Prepends the name of the enclosing field to the error's path.
-    fn inside(self, name: &str) -> Self {
+    fn in_field(self, name: &str) -> Self {
         match self {
             Self::Wire(why) => Self::Field {
                 field: name.into(),
@@ -43,12 +43,12 @@ impl DecodeError {
     }
 }
 
-fn mismatch(wanted: &str) -> DecodeError {
-    DecodeError::Wire(format!("is not {wanted}"))
+fn mismatch(expected: &str) -> DecodeError {
+    DecodeError::Wire(format!("is not {expected}"))
 }
 
-fn within_depth(level: usize) -> Result<(), DecodeError> {
-    if level > DEEPEST {
+fn check_depth(level: usize) -> Result<(), DecodeError> {
+    if level > MAX_DEPTH {
         return Err(DecodeError::Wire("is nested too deep".into()));
     }
     Ok(())
@@ -62,19 +62,21 @@ pub(super) fn message(
     object: &mut Map<String, Value>,
     level: usize,
 ) -> Result<(), DecodeError> {
-    within_depth(level)?;
-    let mut fields = Fields::new(bytes);
+    check_depth(level)?;
+    let mut fields = FieldReader::new(bytes);
     while let Some((number, wire)) = fields.next()? {
-        let Some(field) = Table::get().field(id, number) else {
+        let Some(field) = MessageTable::get().field(id, number) else {
             continue;
         };
-        match (field.name, field.form, wire) {
-            (None, Form::Message(of), Wire::Bytes(bytes)) => message(of, bytes, object, level)?,
+        match (field.name, field.value_type, wire) {
+            (None, FieldType::Message(of), WireValue::Bytes(bytes)) => {
+                message(of, bytes, object, level)?;
+            }
             (None, ..) => return Err(mismatch("a message")),
-            (Some(WHOLE), ..) => one_more(WHOLE, field, wire, object, level)?,
+            (Some(WHOLE_MESSAGE), ..) => decode_field(WHOLE_MESSAGE, field, wire, object, level)?,
             (Some(name), ..) => {
-                one_more(name, field, wire, object, level + 1)
-                    .map_err(|error| error.inside(name))?;
+                decode_field(name, field, wire, object, level + 1)
+                    .map_err(|error| error.in_field(name))?;
             }
         }
     }
@@ -82,51 +84,57 @@ pub(super) fn message(
 }
 
 /// Decodes one occurrence of a field into the object. For a list or map it adds one element.
-fn one_more(
+fn decode_field(
     name: &str,
     field: &Field,
-    wire: Wire<'_>,
+    wire: WireValue<'_>,
     object: &mut Map<String, Value>,
     level: usize,
 ) -> Result<(), DecodeError> {
-    match field.count {
-        Count::List | Count::KeptList => {
+    match field.cardinality {
+        Cardinality::List | Cardinality::NullableList => {
             let items = object
                 .entry(name)
                 .or_insert_with(|| Value::Array(Vec::new()));
             let Some(items) = items.as_array_mut() else {
                 return Ok(());
             };
-            match (field.form, wire) {
-                (Form::Integer | Form::Long, Wire::Bytes(packed)) => {
-                    let mut numbers = Fields::new(packed);
-                    while let Some(number) = numbers.packed()? {
+            match (field.value_type, wire) {
+                (FieldType::Int32 | FieldType::Int64, WireValue::Bytes(packed)) => {
+                    let mut numbers = FieldReader::new(packed);
+                    while let Some(number) = numbers.next_packed()? {
                         items.push(number.cast_signed().into());
                     }
                 }
-                _ => items.push(value(field.form, wire, None, level + 1)?),
+                _ => items.push(value(field.value_type, wire, None, level + 1)?),
             }
         }
-        Count::Map | Count::KeptMap => {
-            let Wire::Bytes(entry) = wire else {
+        Cardinality::Map | Cardinality::NullableMap => {
+            let WireValue::Bytes(entry) = wire else {
                 return Err(mismatch("a map"));
             };
-            let (key, value) = entry_of(field.form, entry, level + 1)?;
+            let (key, value) = decode_map_entry(field.value_type, entry, level + 1)?;
             let entries = object.entry(name).or_insert_with(|| Map::new().into());
             if let Some(entries) = entries.as_object_mut() {
                 entries.insert(key, value);
             }
         }
-        Count::One | Count::Kept | Count::Written | Count::Optional | Count::Nullable => {
-            let value = value(field.form, wire, object.remove(name), level)?;
-            let is_left_out = match field.count {
-                Count::One | Count::Written => is_zero(&value),
-                Count::Kept => {
-                    is_zero(&value) && !value.is_object() && field.form != Form::IntOrText
+        Cardinality::OmitEmpty
+        | Cardinality::Always
+        | Cardinality::AlwaysInJson
+        | Cardinality::Optional
+        | Cardinality::Nullable => {
+            let value = value(field.value_type, wire, object.remove(name), level)?;
+            let is_omitted = match field.cardinality {
+                Cardinality::OmitEmpty | Cardinality::AlwaysInJson => is_zero(&value),
+                Cardinality::Always => {
+                    is_zero(&value)
+                        && !value.is_object()
+                        && field.value_type != FieldType::IntOrString
                 }
                 _ => value.is_null(),
             };
-            if !is_left_out {
+            if !is_omitted {
                 object.insert(name.into(), value);
             }
         }
@@ -135,9 +143,13 @@ fn one_more(
 }
 
 /// Decodes one map entry. An omitted key or value is zero.
-fn entry_of(form: Form, bytes: &[u8], level: usize) -> Result<(String, Value), DecodeError> {
+fn decode_map_entry(
+    form: FieldType,
+    bytes: &[u8],
+    level: usize,
+) -> Result<(String, Value), DecodeError> {
     let (mut key, mut found) = (String::new(), None);
-    let mut fields = Fields::new(bytes);
+    let mut fields = FieldReader::new(bytes);
     while let Some((number, wire)) = fields.next()? {
         match number {
             1 => key = text(wire)?,
@@ -145,8 +157,8 @@ fn entry_of(form: Form, bytes: &[u8], level: usize) -> Result<(String, Value), D
             _ => {}
         }
     }
-    let value = value(form, found.unwrap_or(Wire::Bytes(&[])), None, level)
-        .map_err(|error| error.inside(&key))?;
+    let value = value(form, found.unwrap_or(WireValue::Bytes(&[])), None, level)
+        .map_err(|error| error.in_field(&key))?;
     Ok((key, value))
 }
 
@@ -163,21 +175,21 @@ fn is_zero(value: &Value) -> bool {
 
 /// Decodes one value. `before` is the value of an earlier occurrence of the field, with which a message is merged.
 fn value(
-    form: Form,
-    wire: Wire<'_>,
+    form: FieldType,
+    wire: WireValue<'_>,
     before: Option<Value>,
     level: usize,
 ) -> Result<Value, DecodeError> {
     // These are separate functions so that each level of a recursive schema uses little stack.
     match form {
-        Form::Message(of) => nested(of, wire, before, level),
-        _ => anew(form, wire, level),
+        FieldType::Message(of) => decode_nested(of, wire, before, level),
+        _ => decode_unmerged(form, wire, level),
     }
 }
 
-fn nested(
+fn decode_nested(
     of: MessageId,
-    wire: Wire<'_>,
+    wire: WireValue<'_>,
     before: Option<Value>,
     level: usize,
 ) -> Result<Value, DecodeError> {
@@ -186,44 +198,54 @@ fn nested(
         _ => Map::new(),
     };
     message(of, bytes(wire)?, &mut object, level)?;
-    Ok(object.remove(WHOLE).unwrap_or_else(|| object.into()))
+    Ok(object
+        .remove(WHOLE_MESSAGE)
+        .unwrap_or_else(|| object.into()))
 }
 
 /// Decodes one value without merging.
-fn anew(form: Form, wire: Wire<'_>, level: usize) -> Result<Value, DecodeError> {
+fn decode_unmerged(
+    form: FieldType,
+    wire: WireValue<'_>,
+    level: usize,
+) -> Result<Value, DecodeError> {
     Ok(match form {
-        Form::Text => text(wire)?.into(),
-        Form::Boolean => (number(wire)? != 0).into(),
-        Form::Integer | Form::Long => number(wire)?.into(),
-        Form::Double => double(wire)?,
-        Form::Bytes => STANDARD.encode(bytes(wire)?).into(),
-        Form::Time => time(wire, "%Y-%m-%dT%H:%M:%SZ")?,
-        Form::MicroTime => time(wire, "%Y-%m-%dT%H:%M:%S.%6fZ")?,
-        Form::Quantity => match part(wire, 1)? {
+        FieldType::String => text(wire)?.into(),
+        FieldType::Boolean => (number(wire)? != 0).into(),
+        FieldType::Int32 | FieldType::Int64 => number(wire)?.into(),
+        FieldType::Double => double(wire)?,
+        FieldType::Bytes => STANDARD.encode(bytes(wire)?).into(),
+        FieldType::Time => time(wire, "%Y-%m-%dT%H:%M:%SZ")?,
+        FieldType::MicroTime => time(wire, "%Y-%m-%dT%H:%M:%S.%6fZ")?,
+        FieldType::Quantity => match last_field(wire, 1)? {
             Some(wire) => text(wire)?.into(),
             None => "".into(),
         },
-        Form::IntOrText => {
-            let is_text = part(wire, 1)?.map(number).transpose()?.unwrap_or_default() == 1;
-            match part(wire, if is_text { 3 } else { 2 })? {
+        FieldType::IntOrString => {
+            let is_text = last_field(wire, 1)?
+                .map(number)
+                .transpose()?
+                .unwrap_or_default()
+                == 1;
+            match last_field(wire, if is_text { 3 } else { 2 })? {
                 Some(wire) if is_text => text(wire)?.into(),
                 Some(wire) => number(wire)?.into(),
                 None if is_text => "".into(),
                 None => 0.into(),
             }
         }
-        Form::Json => match part(wire, 1)?.map(bytes).transpose()? {
+        FieldType::Json => match last_field(wire, 1)?.map(bytes).transpose()? {
             None | Some([]) => Value::Null,
             Some(json) => {
                 let value = untrusted(json)
                     .map_err(|error| DecodeError::Wire(format!("is not JSON: {error}")))?;
-                within_depth(level - 1 + Extent::of(&value).depth)?;
+                check_depth(level - 1 + Extent::of(&value).depth)?;
                 value
             }
         },
-        Form::Texts => {
+        FieldType::StringList => {
             let mut items = Vec::new();
-            let mut fields = Fields::new(bytes(wire)?);
+            let mut fields = FieldReader::new(bytes(wire)?);
             while let Some((number, wire)) = fields.next()? {
                 if number == 1 {
                     items.push(text(wire)?.into());
@@ -231,35 +253,35 @@ fn anew(form: Form, wire: Wire<'_>, level: usize) -> Result<Value, DecodeError> 
             }
             Value::Array(items)
         }
-        Form::Message(of) => nested(of, wire, None, level)?,
+        FieldType::Message(of) => decode_nested(of, wire, None, level)?,
     })
 }
 
-fn bytes(wire: Wire<'_>) -> Result<&[u8], DecodeError> {
+fn bytes(wire: WireValue<'_>) -> Result<&[u8], DecodeError> {
     match wire {
-        Wire::Bytes(bytes) => Ok(bytes),
+        WireValue::Bytes(bytes) => Ok(bytes),
         _ => Err(mismatch("bytes")),
     }
 }
 
-fn text(wire: Wire<'_>) -> Result<String, DecodeError> {
+fn text(wire: WireValue<'_>) -> Result<String, DecodeError> {
     let text = std::str::from_utf8(bytes(wire)?).map_err(|_| mismatch("UTF-8"))?;
     Ok(text.to_owned())
 }
 
 /// Decodes a varint, which encodes both 32-bit and 64-bit integers.
-fn number(wire: Wire<'_>) -> Result<i64, DecodeError> {
+fn number(wire: WireValue<'_>) -> Result<i64, DecodeError> {
     match wire {
-        Wire::Number(number) => Ok(number.cast_signed()),
+        WireValue::Varint(number) => Ok(number.cast_signed()),
         // The omitted value of a map entry.
-        Wire::Bytes([]) => Ok(0),
+        WireValue::Bytes([]) => Ok(0),
         _ => Err(mismatch("a number")),
     }
 }
 
 /// Decodes a double. One without a fraction becomes a JSON integer, as in Go.
-fn double(wire: Wire<'_>) -> Result<Value, DecodeError> {
-    let Wire::Double(bytes) = wire else {
+fn double(wire: WireValue<'_>) -> Result<Value, DecodeError> {
+    let WireValue::Double(bytes) = wire else {
         return Err(mismatch("a double"));
     };
     let number = f64::from_le_bytes(bytes);
@@ -268,11 +290,14 @@ fn double(wire: Wire<'_>) -> Result<Value, DecodeError> {
 }
 
 /// Returns the last field with this number in a message.
-fn part(wire: Wire<'_>, wanted: u64) -> Result<Option<Wire<'_>>, DecodeError> {
+fn last_field(
+    wire: WireValue<'_>,
+    field_number: u64,
+) -> Result<Option<WireValue<'_>>, DecodeError> {
     let mut found = None;
-    let mut fields = Fields::new(bytes(wire)?);
+    let mut fields = FieldReader::new(bytes(wire)?);
     while let Some((number, wire)) = fields.next()? {
-        if number == wanted {
+        if number == field_number {
             found = Some(wire);
         }
     }
@@ -280,15 +305,21 @@ fn part(wire: Wire<'_>, wanted: u64) -> Result<Option<Wire<'_>>, DecodeError> {
 }
 
 /// Decodes a timestamp. The zero time and out-of-range times become null.
-fn time(wire: Wire<'_>, format: &str) -> Result<Value, DecodeError> {
-    let seconds = part(wire, 1)?.map(number).transpose()?.unwrap_or_default();
-    let nanos = part(wire, 2)?.map(number).transpose()?.unwrap_or_default();
-    let moment = i32::try_from(nanos)
+fn time(wire: WireValue<'_>, format: &str) -> Result<Value, DecodeError> {
+    let seconds = last_field(wire, 1)?
+        .map(number)
+        .transpose()?
+        .unwrap_or_default();
+    let nanos = last_field(wire, 2)?
+        .map(number)
+        .transpose()?
+        .unwrap_or_default();
+    let timestamp = i32::try_from(nanos)
         .ok()
         .filter(|nanos| (seconds, *nanos) != (0, 0))
         .and_then(|nanos| Timestamp::new(seconds, nanos).ok());
-    Ok(moment.map_or(Value::Null, |moment| {
-        moment.strftime(format).to_string().into()
+    Ok(timestamp.map_or(Value::Null, |timestamp| {
+        timestamp.strftime(format).to_string().into()
     }))
 }
 

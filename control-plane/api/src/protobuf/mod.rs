@@ -8,10 +8,11 @@ mod wire;
 
 use serde_json::{Map, Value};
 
-use self::wire::{Fields, Wire, WireError};
+use self::wire::{FieldReader, WireError, WireValue};
+pub use crate::compat::protobuf::*;
 use crate::{
     builtin,
-    messages::{MessageId, Table},
+    messages::{MessageId, MessageTable},
 };
 
 /// The prefix of every Kubernetes protobuf body.
@@ -19,7 +20,7 @@ const MAGIC: &[u8] = b"k8s\0";
 
 /// The contents of a `runtime.Unknown` envelope.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Opened<'a> {
+pub struct Envelope<'a> {
     /// The API version, such as `apps/v1`.
     pub api_version: String,
     /// The kind, such as `Deployment`.
@@ -29,7 +30,7 @@ pub struct Opened<'a> {
 }
 
 /// Decodes the envelope of a protobuf body.
-pub fn open(bytes: &[u8]) -> Result<Opened<'_>, String> {
+pub fn open(bytes: &[u8]) -> Result<Envelope<'_>, String> {
     let body = bytes.strip_prefix(MAGIC).ok_or_else(|| {
         "provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]"
             .to_owned()
@@ -37,24 +38,24 @@ pub fn open(bytes: &[u8]) -> Result<Opened<'_>, String> {
     envelope(body).map_err(|error| error.to_string())?
 }
 
-fn envelope(body: &[u8]) -> Result<Result<Opened<'_>, String>, WireError> {
+fn envelope(body: &[u8]) -> Result<Result<Envelope<'_>, String>, WireError> {
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    let mut opened = Opened::default();
-    let mut fields = Fields::new(body);
+    let mut opened = Envelope::default();
+    let mut fields = FieldReader::new(body);
     while let Some((number, wire)) = fields.next()? {
         match (number, wire) {
-            (1, Wire::Bytes(bytes)) => {
-                let mut type_meta = Fields::new(bytes);
+            (1, WireValue::Bytes(bytes)) => {
+                let mut type_meta = FieldReader::new(bytes);
                 while let Some((number, wire)) = type_meta.next()? {
                     match (number, wire) {
-                        (1, Wire::Bytes(bytes)) => opened.api_version = text(bytes),
-                        (2, Wire::Bytes(bytes)) => opened.kind = text(bytes),
+                        (1, WireValue::Bytes(bytes)) => opened.api_version = text(bytes),
+                        (2, WireValue::Bytes(bytes)) => opened.kind = text(bytes),
                         _ => {}
                     }
                 }
             }
-            (2, Wire::Bytes(bytes)) => opened.raw = bytes,
-            (3, Wire::Bytes(bytes)) if !bytes.is_empty() => {
+            (2, WireValue::Bytes(bytes)) => opened.raw = bytes,
+            (3, WireValue::Bytes(bytes)) if !bytes.is_empty() => {
                 let encoding = text(bytes);
                 return Ok(Err(format!(
                     "the content encoding {encoding:?} is not supported"
@@ -82,12 +83,12 @@ impl Decoder {
                 domain.ends_with("k8s.io").then_some(package)
             })?;
         let name = format!("{package}.{version}.{kind}");
-        Table::get().find(&name).map(Self)
+        MessageTable::get().find(&name).map(Self)
     }
 
     /// Returns the kind's message, if JSON bodies are also decoded by it.
     pub(crate) fn message(self) -> Option<MessageId> {
-        Table::get().is_typed(self.0).then_some(self.0)
+        MessageTable::get().is_typed(self.0).then_some(self.0)
     }
 
     /// Normalizes JSON as a round trip through the built-in type would: drops unknown fields and adds the always-serialized
@@ -145,7 +146,7 @@ mod tests {
 
     use super::*;
 
-    fn sealed(kind: &str, raw: Vec<u8>) -> Vec<u8> {
+    fn enveloped(kind: &str, raw: Vec<u8>) -> Vec<u8> {
         let unknown = Unknown {
             type_meta: Some(TypeMeta {
                 api_version: Some("v1".into()),
@@ -168,7 +169,7 @@ mod tests {
             ..meta::DeleteOptions::default()
         };
         assert_eq!(
-            delete_options(&sealed("DeleteOptions", options.encode_to_vec())),
+            delete_options(&enveloped("DeleteOptions", options.encode_to_vec())),
             Ok(json!({
                 "apiVersion": "v1", "kind": "DeleteOptions",
                 "propagationPolicy": "Foreground", "preconditions": {"uid": "u"},
@@ -208,7 +209,7 @@ mod tests {
         /// An envelope's contents survive a round trip.
         #[test]
         fn opens(raw in proptest::collection::vec(any::<u8>(), 0..64)) {
-            let sealed = sealed("Secret", raw.clone());
+            let sealed = enveloped("Secret", raw.clone());
             let opened = open(&sealed).unwrap();
             prop_assert_eq!((opened.kind.as_str(), opened.raw), ("Secret", raw.as_slice()));
         }

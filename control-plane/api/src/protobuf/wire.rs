@@ -2,67 +2,68 @@
 
 /// A field's value by wire type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Wire<'a> {
+pub(super) enum WireValue<'a> {
     /// Integers and booleans.
-    Number(u64),
+    Varint(u64),
     /// Strings, bytes and messages.
     Bytes(&'a [u8]),
     /// The bytes of a double, little-endian.
     Double([u8; 8]),
     /// A 32-bit fixed value, which no Kubernetes field uses.
-    Other,
+    Fixed32,
 }
 
 /// The reason why bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum WireError {
     #[error("the message ends in the middle of a field")]
-    Short,
+    Truncated,
     #[error("a varint has more than 64 bits")]
-    Long,
+    VarintOverflow,
     #[error("a field has the unknown wire type {0}")]
-    Type(u64),
+    UnknownType(u64),
 }
 
 /// Reads the fields of a message in the order in which they are written.
-pub(super) struct Fields<'a> {
+pub(super) struct FieldReader<'a> {
     rest: &'a [u8],
 }
 
-impl<'a> Fields<'a> {
+impl<'a> FieldReader<'a> {
     pub fn new(message: &'a [u8]) -> Self {
         Self { rest: message }
     }
 
     /// Returns the next field's number and value, or `None` at the end.
-    pub fn next(&mut self) -> Result<Option<(u64, Wire<'a>)>, WireError> {
+    pub fn next(&mut self) -> Result<Option<(u64, WireValue<'a>)>, WireError> {
         if self.rest.is_empty() {
             return Ok(None);
         }
-        let key = self.number()?;
+        let key = self.read_varint()?;
         let value = match key & 7 {
-            0 => Wire::Number(self.number()?),
-            1 => Wire::Double(self.take(8)?.try_into().map_err(|_| WireError::Short)?),
+            0 => WireValue::Varint(self.read_varint()?),
+            1 => WireValue::Double(self.take(8)?.try_into().map_err(|_| WireError::Truncated)?),
             2 => {
-                let length = usize::try_from(self.number()?).map_err(|_| WireError::Short)?;
-                Wire::Bytes(self.take(length)?)
+                let length =
+                    usize::try_from(self.read_varint()?).map_err(|_| WireError::Truncated)?;
+                WireValue::Bytes(self.take(length)?)
             }
-            5 => self.take(4).map(|_| Wire::Other)?,
-            other => return Err(WireError::Type(other)),
+            5 => self.take(4).map(|_| WireValue::Fixed32)?,
+            other => return Err(WireError::UnknownType(other)),
         };
         Ok(Some((key >> 3, value)))
     }
 
     /// Returns the next varint of a packed list, or `None` at the end.
-    pub fn packed(&mut self) -> Result<Option<u64>, WireError> {
+    pub fn next_packed(&mut self) -> Result<Option<u64>, WireError> {
         if self.rest.is_empty() {
             return Ok(None);
         }
-        self.number().map(Some)
+        self.read_varint().map(Some)
     }
 
     /// Reads a varint: seven bits per byte, least significant first.
-    fn number(&mut self) -> Result<u64, WireError> {
+    fn read_varint(&mut self) -> Result<u64, WireError> {
         let mut number = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.take(1)?[0];
@@ -71,11 +72,14 @@ impl<'a> Fields<'a> {
                 return Ok(number);
             }
         }
-        Err(WireError::Long)
+        Err(WireError::VarintOverflow)
     }
 
     fn take(&mut self, length: usize) -> Result<&'a [u8], WireError> {
-        let (taken, rest) = self.rest.split_at_checked(length).ok_or(WireError::Short)?;
+        let (taken, rest) = self
+            .rest
+            .split_at_checked(length)
+            .ok_or(WireError::Truncated)?;
         self.rest = rest;
         Ok(taken)
     }
@@ -86,40 +90,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_and_what_is_none() {
-        type Read<'a> = Result<Option<(u64, Wire<'a>)>, WireError>;
+    fn reads_fields_and_rejects_malformed_input() {
+        type Read<'a> = Result<Option<(u64, WireValue<'a>)>, WireError>;
         let table: [(&str, &[u8], Read<'_>); 8] = [
             ("nothing", &[], Ok(None)),
             (
                 "a number",
                 &[0x08, 0x96, 0x01],
-                Ok(Some((1, Wire::Number(150)))),
+                Ok(Some((1, WireValue::Varint(150)))),
             ),
             (
                 "a text",
                 &[0x12, 2, b'h', b'i', 9],
-                Ok(Some((2, Wire::Bytes(b"hi")))),
+                Ok(Some((2, WireValue::Bytes(b"hi")))),
             ),
             (
                 "eight bytes",
                 &[0x19, 1, 2, 3, 4, 5, 6, 7, 8],
-                Ok(Some((3, Wire::Double([1, 2, 3, 4, 5, 6, 7, 8])))),
+                Ok(Some((3, WireValue::Double([1, 2, 3, 4, 5, 6, 7, 8])))),
             ),
             (
                 "a short text",
                 &[0x12, 3, b'h', b'i'],
-                Err(WireError::Short),
+                Err(WireError::Truncated),
             ),
-            ("half a number", &[0x08, 0x96], Err(WireError::Short)),
-            ("a group", &[0x0b], Err(WireError::Type(3))),
+            ("half a number", &[0x08, 0x96], Err(WireError::Truncated)),
+            ("a group", &[0x0b], Err(WireError::UnknownType(3))),
             (
                 "a long number",
                 &[0x08, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1],
-                Err(WireError::Long),
+                Err(WireError::VarintOverflow),
             ),
         ];
         for (name, bytes, want) in table {
-            assert_eq!(Fields::new(bytes).next(), want, "{name}");
+            assert_eq!(FieldReader::new(bytes).next(), want, "{name}");
         }
     }
 }

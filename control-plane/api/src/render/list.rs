@@ -5,11 +5,11 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use evenkeel_store::Object;
 
-use crate::{PIECE, kind::Kind, object::encode, render::response::Page};
+use crate::{CHUNK_SIZE, kind::Kind, object::encode, render::response::Page};
 
 /// A list response whose chunks are produced on demand, so that the response to a slow client holds references to the objects
 /// instead of a copy of all of them.
-pub(crate) struct ListBytes {
+pub(crate) struct ListEncoder {
     head: Option<Bytes>,
     tail: Option<Bytes>,
     objects: std::vec::IntoIter<Arc<Object>>,
@@ -19,7 +19,7 @@ pub(crate) struct ListBytes {
     length: u64,
 }
 
-impl ListBytes {
+impl ListEncoder {
     pub fn new(page: Page, kind: &Kind) -> Self {
         let (api_version, list_kind) = (kind.api_version(), kind.list_kind());
         let revision = page.revision;
@@ -67,13 +67,14 @@ impl ListBytes {
 
     /// Returns the next chunk, or `None` at the end.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
-        let room = usize::try_from(self.length).map_or(PIECE, |length| length.min(PIECE));
-        let mut chunk = BytesMut::with_capacity(room);
+        let capacity =
+            usize::try_from(self.length).map_or(CHUNK_SIZE, |length| length.min(CHUNK_SIZE));
+        let mut chunk = BytesMut::with_capacity(capacity);
         if let Some(head) = self.head.take() {
             chunk.put_slice(&head);
         }
         while let Some(object) = self.objects.as_slice().first() {
-            if !chunk.is_empty() && chunk.len() + object.json.len() >= PIECE {
+            if !chunk.is_empty() && chunk.len() + object.json.len() >= CHUNK_SIZE {
                 break;
             }
             if !self.first {

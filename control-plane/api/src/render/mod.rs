@@ -16,67 +16,79 @@ use serde_json::Value;
 use crate::{
     kind::Kind,
     object::encode,
-    render::response::{Answer, Page, Shown},
-    request::accept::{Accept, Encoding, Shape},
-    status::Failure,
+    render::response::{ObjectResponse, Page, Payload},
+    request::accept::{Accept, Encoding, Representation},
+    status::StatusError,
 };
 
 /// An encoded response body.
 pub(crate) enum Rendered {
     Whole(Bytes),
-    List(list::ListBytes),
+    List(list::ListEncoder),
 }
 
 /// The output format that the client requested.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct View {
+pub(crate) struct OutputFormat {
     pub accept: Accept,
     pub pretty: bool,
-    pub include: table::Include,
+    pub include: table::IncludeObject,
 }
 
 /// Encodes a response that holds one object.
-pub(crate) fn answer(
-    answer: &Answer,
+pub(crate) fn object_response(
+    object_response: &ObjectResponse,
     kind: &Kind,
-    view: View,
+    view: OutputFormat,
     now: jiff::Timestamp,
-) -> Result<Rendered, Failure> {
+) -> Result<Rendered, StatusError> {
     let plain = view.accept.encoding == Encoding::Json && !view.pretty;
-    match (view.accept.shape, &answer.shown) {
-        (Shape::Whole, Shown::Stored(object)) if plain => {
+    match (view.accept.shape, &object_response.payload) {
+        (Representation::Whole, Payload::Stored(object)) if plain => {
             Ok(Rendered::Whole(encode::in_version(object, kind)))
         }
-        (Shape::Whole, Shown::Stored(object)) => value(&encode::decode(object, kind), view),
-        (Shape::Partial(version), Shown::Stored(object)) => {
-            value(&partial::stored(object, version), view)
+        (Representation::Whole, Payload::Stored(object)) => {
+            value(&encode::decode(object, kind), view)
+        }
+        (Representation::Partial(version), Payload::Stored(object)) => {
+            value(&partial::from_stored(object, version), view)
         }
         // A Status or a review result has no other representation.
-        (Shape::Partial(version), Shown::Value(shown)) if is_of(shown, kind) => {
-            value(&partial::value(shown, version), view)
+        (Representation::Partial(version), Payload::Value(payload)) if has_kind(payload, kind) => {
+            value(&partial::from_value(payload, version), view)
         }
-        (Shape::Table(version), Shown::Stored(object)) => {
+        (Representation::Table(version), Payload::Stored(object)) => {
             let object = encode::decode(object, kind);
-            value(&table::one(&object, kind, version, view.include, now), view)
+            value(
+                &table::for_object(&object, kind, version, view.include, now),
+                view,
+            )
         }
-        (Shape::Table(version), Shown::Value(shown)) if is_of(shown, kind) => {
-            value(&table::one(shown, kind, version, view.include, now), view)
+        (Representation::Table(version), Payload::Value(payload)) if has_kind(payload, kind) => {
+            value(
+                &table::for_object(payload, kind, version, view.include, now),
+                view,
+            )
         }
-        (_, Shown::Value(shown)) => value(shown, view),
+        (_, Payload::Value(payload)) => value(payload, view),
     }
 }
 
-fn is_of(shown: &Value, kind: &Kind) -> bool {
-    shown["kind"] == kind.kind
+fn has_kind(payload: &Value, kind: &Kind) -> bool {
+    payload["kind"] == kind.kind
 }
 
 /// Encodes a value.
-pub(crate) fn value(value: &Value, view: View) -> Result<Rendered, Failure> {
-    encoded(value, view.accept.encoding, view.pretty).map(Rendered::Whole)
+pub(crate) fn value(value: &Value, view: OutputFormat) -> Result<Rendered, StatusError> {
+    serialize(value, view.accept.encoding, view.pretty).map(Rendered::Whole)
 }
 
 /// Serializes a value as JSON or YAML.
-pub(crate) fn encoded(value: &Value, encoding: Encoding, pretty: bool) -> Result<Bytes, Failure> {
+pub(crate) fn serialize(
+    value: &Value,
+    encoding: Encoding,
+    pretty: bool,
+) -> Result<Bytes, StatusError> {
     let text = match encoding {
         Encoding::Json if pretty => serde_json::to_vec_pretty(value).map(|mut text| {
             text.push(b'\n');
@@ -86,32 +98,34 @@ pub(crate) fn encoded(value: &Value, encoding: Encoding, pretty: bool) -> Result
         Encoding::Yaml => {
             return serde_saphyr::to_string(value)
                 .map(Bytes::from)
-                .map_err(|error| Failure::internal(error.to_string()));
+                .map_err(|error| StatusError::internal(error.to_string()));
         }
     };
     text.map(Bytes::from)
-        .map_err(|error| Failure::internal(error.to_string()))
+        .map_err(|error| StatusError::internal(error.to_string()))
 }
 
 /// Encodes a page of a list.
 pub(crate) fn page(
     page: Page,
     kind: &Kind,
-    view: View,
+    view: OutputFormat,
     now: jiff::Timestamp,
-) -> Result<Rendered, Failure> {
+) -> Result<Rendered, StatusError> {
     match view.accept.shape {
-        Shape::Whole => {
-            let list = list::ListBytes::new(page, kind);
+        Representation::Whole => {
+            let list = list::ListEncoder::new(page, kind);
             if view.accept.encoding == Encoding::Json && !view.pretty {
                 return Ok(Rendered::List(list));
             }
             let whole: Value = serde_json::from_slice(&list.concat())
-                .map_err(|error| Failure::internal(error.to_string()))?;
+                .map_err(|error| StatusError::internal(error.to_string()))?;
             value(&whole, view)
         }
-        Shape::Partial(version) => value(&partial::list(&page, version), view),
-        Shape::Table(version) => value(&table::list(&page, kind, version, view.include, now), view),
+        Representation::Partial(version) => value(&partial::list(&page, version), view),
+        Representation::Table(version) => {
+            value(&table::list(&page, kind, version, view.include, now), view)
+        }
     }
 }
 

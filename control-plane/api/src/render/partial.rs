@@ -6,23 +6,23 @@ use serde_json::{Value, json};
 use crate::render::response::Page;
 
 /// Returns the PartialObjectMetadata of a stored object.
-pub(crate) fn stored(object: &Object, version: &str) -> Value {
+pub(crate) fn from_stored(object: &Object, version: &str) -> Value {
     #[derive(serde::Deserialize)]
-    struct Seen {
+    struct MetadataOnly {
         metadata: Value,
     }
     let metadata = serde_json::from_slice(&object.json)
-        .map(|seen: Seen| seen.metadata)
+        .map(|decoded: MetadataOnly| decoded.metadata)
         .unwrap_or_default();
-    with(&metadata, version)
+    from_metadata(&metadata, version)
 }
 
 /// Returns the PartialObjectMetadata of a decoded object.
-pub(crate) fn value(object: &Value, version: &str) -> Value {
-    with(object.get("metadata").unwrap_or(&json!({})), version)
+pub(crate) fn from_value(object: &Value, version: &str) -> Value {
+    from_metadata(object.get("metadata").unwrap_or(&json!({})), version)
 }
 
-pub(crate) fn with(metadata: &Value, version: &str) -> Value {
+pub(crate) fn from_metadata(metadata: &Value, version: &str) -> Value {
     json!({
         "kind": "PartialObjectMetadata",
         "apiVersion": format!("meta.k8s.io/{version}"),
@@ -35,7 +35,7 @@ pub(crate) fn list(page: &Page, version: &str) -> Value {
     let items = page
         .objects
         .iter()
-        .map(|object| stored(object, version))
+        .map(|object| from_stored(object, version))
         .collect::<Vec<_>>();
     json!({
         "kind": "PartialObjectMetadataList",

@@ -10,7 +10,7 @@ use crate::kind::Kind;
 
 /// The object in a response.
 #[derive(Clone, Debug)]
-pub(crate) enum Shown {
+pub(crate) enum Payload {
     /// A stored object, whose bytes can be sent without encoding.
     Stored(Arc<Object>),
     /// A value that is not in the store, such as a dry-run result, a deleted object or a Status.
@@ -19,18 +19,18 @@ pub(crate) enum Shown {
 
 /// The response to a request for one object.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
+pub(crate) struct ObjectResponse {
     pub code: StatusCode,
-    pub shown: Shown,
+    pub payload: Payload,
     /// Texts for Warning headers.
     pub warnings: Vec<String>,
 }
 
-impl Answer {
+impl ObjectResponse {
     pub fn stored(object: Arc<Object>) -> Self {
         Self {
             code: StatusCode::OK,
-            shown: Shown::Stored(object),
+            payload: Payload::Stored(object),
             warnings: Vec::new(),
         }
     }
@@ -38,16 +38,16 @@ impl Answer {
     pub fn value(value: Value) -> Self {
         Self {
             code: StatusCode::OK,
-            shown: Shown::Value(value),
+            payload: Payload::Value(value),
             warnings: Vec::new(),
         }
     }
 
     /// Returns the object as a value, in the version of `kind`.
     pub fn into_value(self, kind: &Kind) -> Value {
-        match self.shown {
-            Shown::Stored(object) => crate::object::encode::decode(&object, kind),
-            Shown::Value(value) => value,
+        match self.payload {
+            Payload::Stored(object) => crate::object::encode::decode(&object, kind),
+            Payload::Value(value) => value,
         }
     }
 }

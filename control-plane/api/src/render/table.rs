@@ -10,18 +10,18 @@ use crate::{
     render::response::Page,
 };
 
-const NAME: &str = "Name must be unique within a namespace. Is required when creating resources, although some resources may allow a client to request the generation of an appropriate name automatically. Name is primarily intended for creation idempotence and configuration definition. Cannot be updated. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names#names";
+const NAME_DESCRIPTION: &str = "Name must be unique within a namespace. Is required when creating resources, although some resources may allow a client to request the generation of an appropriate name automatically. Name is primarily intended for creation idempotence and configuration definition. Cannot be updated. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names#names";
 
 /// The `includeObject` parameter: how much of its object a row carries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Include {
+pub(crate) enum IncludeObject {
     None,
     #[default]
     Metadata,
     Object,
 }
 
-impl Include {
+impl IncludeObject {
     /// Parses the `includeObject` parameter. Returns `None` for an unknown value.
     pub fn parse(text: &str) -> Option<Self> {
         match text {
@@ -34,7 +34,7 @@ impl Include {
 }
 
 /// Returns whether the kind lists the Name column itself.
-fn places_name(kind: &Kind) -> bool {
+fn lists_name_column(kind: &Kind) -> bool {
     !kind.custom && kind.columns.iter().any(|column| column.name == "Name")
 }
 
@@ -46,12 +46,18 @@ pub(crate) fn columns(kind: &Kind) -> Value {
         })
     };
     let mut columns = Vec::new();
-    if !places_name(kind) {
-        columns.push(definition("Name", "string", "name", NAME, 0));
+    if !lists_name_column(kind) {
+        columns.push(definition("Name", "string", "name", NAME_DESCRIPTION, 0));
     }
     columns.extend(kind.columns.iter().map(|column| {
         if column.name == "Name" && !kind.custom {
-            definition("Name", "string", &column.format, NAME, column.priority)
+            definition(
+                "Name",
+                "string",
+                &column.format,
+                NAME_DESCRIPTION,
+                column.priority,
+            )
         } else {
             definition(
                 &column.name,
@@ -70,11 +76,11 @@ pub(crate) fn row(
     object: &Value,
     kind: &Kind,
     version: &str,
-    include: Include,
+    include: IncludeObject,
     now: Timestamp,
 ) -> Value {
     let mut cells = Vec::new();
-    if !places_name(kind) {
+    if !lists_name_column(kind) {
         cells.push(Value::from(meta::name(object)));
     }
     cells.extend(
@@ -87,9 +93,9 @@ pub(crate) fn row(
         row["conditions"] = conditions;
     }
     match include {
-        Include::None => row["object"] = Value::Null,
-        Include::Metadata => row["object"] = partial::value(object, version),
-        Include::Object => row["object"] = object.clone(),
+        IncludeObject::None => row["object"] = Value::Null,
+        IncludeObject::Metadata => row["object"] = partial::from_value(object, version),
+        IncludeObject::Object => row["object"] = object.clone(),
     }
     row
 }
@@ -168,11 +174,11 @@ fn table(version: &str, metadata: &Value, columns: &Value, rows: &[Value]) -> Va
 }
 
 /// Returns the Table of a watch event. `with_columns` is set only for the first event of a watch.
-pub(crate) fn event(
+pub(crate) fn for_watch_event(
     object: &Value,
     kind: &Kind,
     version: &str,
-    include: Include,
+    include: IncludeObject,
     with_columns: bool,
     now: Timestamp,
 ) -> Value {
@@ -191,14 +197,14 @@ pub(crate) fn event(
 }
 
 /// Returns the Table of one object.
-pub(crate) fn one(
+pub(crate) fn for_object(
     object: &Value,
     kind: &Kind,
     version: &str,
-    include: Include,
+    include: IncludeObject,
     now: Timestamp,
 ) -> Value {
-    event(object, kind, version, include, true, now)
+    for_watch_event(object, kind, version, include, true, now)
 }
 
 /// Returns whether a built-in kind uses kube-apiserver's default table, which has `"rows": null` when it is empty.
@@ -211,7 +217,7 @@ pub(crate) fn list(
     page: &Page,
     kind: &Kind,
     version: &str,
-    include: Include,
+    include: IncludeObject,
     now: Timestamp,
 ) -> Value {
     let rows = page
@@ -233,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ages() {
+    fn ages_use_at_most_two_units() {
         let now = "2026-01-01T00:00:00Z".parse::<Timestamp>().unwrap();
         for (seconds, want) in [
             (-5, "<invalid>"),

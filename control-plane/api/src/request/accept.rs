@@ -3,7 +3,8 @@
 use http::StatusCode;
 use serde_json::json;
 
-use crate::status::Failure;
+pub use crate::compat::request_accept::*;
+use crate::status::StatusError;
 
 /// The serialization format of a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,7 +18,7 @@ pub enum Encoding {
 
 /// The representation of objects that the client requests with the `as` parameter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Shape {
+pub enum Representation {
     /// Complete objects.
     #[default]
     Whole,
@@ -33,12 +34,12 @@ pub struct Accept {
     /// JSON or YAML.
     pub encoding: Encoding,
     /// Whole objects, their metadata, or a table.
-    pub shape: Shape,
+    pub shape: Representation,
 }
 
 /// The format of a discovery document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Discovery {
+pub enum DiscoveryFormat {
     /// Legacy discovery: `APIGroupList` and related kinds.
     Plain,
     /// Aggregated discovery, in this version of `apidiscovery.k8s.io`.
@@ -47,7 +48,7 @@ pub enum Discovery {
 
 /// The maximum number of clauses that are read from an Accept header.
 const MAX_CLAUSES: usize = 32;
-const AVAILABLE: &str = "application/json, application/yaml, application/vnd.kubernetes.protobuf";
+const MEDIA_TYPES: &str = "application/json, application/yaml, application/vnd.kubernetes.protobuf";
 
 struct Clause<'a> {
     type_: &'a str,
@@ -102,11 +103,11 @@ fn version(text: Option<&str>) -> Option<&'static str> {
 
 impl Accept {
     /// Parses an Accept header. Protobuf clauses are skipped, because responses are always JSON or YAML.
-    pub fn parse(header: &str) -> Result<Self, Failure> {
+    pub fn parse(header: &str) -> Result<Self, StatusError> {
         if header.trim().is_empty() {
             return Ok(Self::default());
         }
-        let mut refused = false;
+        let mut unsupported_conversion = false;
         for clause in clauses(header) {
             let encoding = match clause.type_ {
                 "application/json" | "*/*" | "application/*" => Encoding::Json,
@@ -115,66 +116,66 @@ impl Accept {
             };
             let in_meta = clause.get("g") == Some("meta.k8s.io");
             let shape = match (clause.get("as"), version(clause.get("v"))) {
-                (None, _) => Shape::Whole,
-                (Some("Table"), Some(version)) if in_meta => Shape::Table(version),
+                (None, _) => Representation::Whole,
+                (Some("Table"), Some(version)) if in_meta => Representation::Table(version),
                 (Some("PartialObjectMetadata" | "PartialObjectMetadataList"), Some(version))
                     if in_meta =>
                 {
-                    Shape::Partial(version)
+                    Representation::Partial(version)
                 }
                 _ => {
-                    refused = true;
+                    unsupported_conversion = true;
                     continue;
                 }
             };
             return Ok(Self { encoding, shape });
         }
-        Err(if refused {
-            unacceptable()
+        Err(if unsupported_conversion {
+            not_acceptable_error()
         } else {
-            unproduced()
+            no_representation_error()
         })
     }
 }
 
-fn unproduced() -> Failure {
-    Failure::new(
+fn no_representation_error() -> StatusError {
+    StatusError::new(
         StatusCode::NOT_ACCEPTABLE,
         "NotAcceptable",
-        format!("406: Not Acceptable\n\nAvailable representations: {AVAILABLE}"),
+        format!("406: Not Acceptable\n\nAvailable representations: {MEDIA_TYPES}"),
     )
     .with_details(json!({}))
 }
 
 /// Checks that the header names a supported media type or `*/*`. kube-apiserver checks this first on its built-in paths.
-pub fn produced(header: &str) -> Result<(), Failure> {
+pub fn check_media_type(header: &str) -> Result<(), StatusError> {
     let is_known = |clause: &str| {
         let type_ = clause.split(';').next().unwrap_or_default().trim();
-        type_ == "*/*" || AVAILABLE.split(", ").any(|known| known == type_)
+        type_ == "*/*" || MEDIA_TYPES.split(", ").any(|known| known == type_)
     };
     if header.is_empty() || header.split(',').take(MAX_CLAUSES).any(is_known) {
         return Ok(());
     }
-    Err(unproduced())
+    Err(no_representation_error())
 }
 
 /// Returns the 406 error that lists the accepted media types, as kube-apiserver sends it for custom resources.
-pub fn unacceptable() -> Failure {
-    Failure::new(
+pub fn not_acceptable_error() -> StatusError {
+    StatusError::new(
         StatusCode::NOT_ACCEPTABLE,
         "NotAcceptable",
-        format!("only the following media types are accepted: {AVAILABLE}"),
+        format!("only the following media types are accepted: {MEDIA_TYPES}"),
     )
 }
 
-impl Discovery {
+impl DiscoveryFormat {
     /// Parses an Accept header. An empty one accepts anything. Aggregated discovery requires `is_root` (`/api` or `/apis`).
-    pub fn parse(header: &str, is_root: bool) -> Result<Self, Failure> {
+    pub fn parse(header: &str, is_root: bool) -> Result<Self, StatusError> {
         if header.trim().is_empty() {
             return Ok(Self::Plain);
         }
         // A client that accepts only YAML or protobuf gets JSON.
-        let mut is_encoded = false;
+        let mut accepts_other_encoding = false;
         for clause in clauses(header) {
             let is_json = match clause.type_ {
                 "application/json" | "application/*" | "*/*" => true,
@@ -183,7 +184,7 @@ impl Discovery {
             };
             match (clause.get("g"), clause.get("v"), clause.get("as")) {
                 (None, None, None) if is_json => return Ok(Self::Plain),
-                (None, None, None) => is_encoded = true,
+                (None, None, None) => accepts_other_encoding = true,
                 (Some("apidiscovery.k8s.io"), Some(version), Some("APIGroupDiscoveryList"))
                     if is_root && is_json =>
                 {
@@ -196,10 +197,10 @@ impl Discovery {
                 _ => {}
             }
         }
-        if is_encoded {
+        if accepts_other_encoding {
             return Ok(Self::Plain);
         }
-        Err(unacceptable())
+        Err(not_acceptable_error())
     }
 }
 
@@ -208,32 +209,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn accepts() {
+    fn parses_accept_headers() {
         let json = |shape| Accept {
             encoding: Encoding::Json,
             shape,
         };
         let table = [
-            ("", json(Shape::Whole)),
-            ("*/*", json(Shape::Whole)),
-            ("text/html, application/json;q=0.5", json(Shape::Whole)),
+            ("", json(Representation::Whole)),
+            ("*/*", json(Representation::Whole)),
+            (
+                "text/html, application/json;q=0.5",
+                json(Representation::Whole),
+            ),
             (
                 "application/vnd.kubernetes.protobuf,application/json",
-                json(Shape::Whole),
+                json(Representation::Whole),
             ),
             (
                 "application/json;as=Table;v=v1;g=meta.k8s.io,application/json",
-                json(Shape::Table("v1")),
+                json(Representation::Table("v1")),
             ),
             (
                 "application/json;q=0.1, application/json;as=PartialObjectMetadata;v=v1beta1;g=meta.k8s.io",
-                json(Shape::Partial("v1beta1")),
+                json(Representation::Partial("v1beta1")),
             ),
             (
                 "application/yaml",
                 Accept {
                     encoding: Encoding::Yaml,
-                    shape: Shape::Whole,
+                    shape: Representation::Whole,
                 },
             ),
         ];
@@ -254,37 +258,41 @@ mod tests {
     }
 
     #[test]
-    fn discovery_forms() {
+    fn negotiates_discovery_format() {
         let kubectl = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList,application/json";
         let table = [
-            (kubectl, true, Some(Discovery::Aggregated("v2"))),
-            (kubectl, false, Some(Discovery::Plain)),
-            ("application/json, */*", true, Some(Discovery::Plain)),
-            ("", true, Some(Discovery::Plain)),
+            (kubectl, true, Some(DiscoveryFormat::Aggregated("v2"))),
+            (kubectl, false, Some(DiscoveryFormat::Plain)),
+            ("application/json, */*", true, Some(DiscoveryFormat::Plain)),
+            ("", true, Some(DiscoveryFormat::Plain)),
             (
                 "application/vnd.kubernetes.protobuf",
                 true,
-                Some(Discovery::Plain),
+                Some(DiscoveryFormat::Plain),
             ),
-            ("application/*", false, Some(Discovery::Plain)),
+            ("application/*", false, Some(DiscoveryFormat::Plain)),
             ("text/html", false, None),
             ("application/json;as=Table;v=v1;g=meta.k8s.io", false, None),
         ];
         for (header, is_root, form) in table {
-            assert_eq!(Discovery::parse(header, is_root).ok(), form, "{header}");
+            assert_eq!(
+                DiscoveryFormat::parse(header, is_root).ok(),
+                form,
+                "{header}"
+            );
         }
     }
 
     #[test]
-    fn a_type_is_named_or_any_will_do() {
-        for (header, is_right) in [
+    fn builtin_paths_require_a_supported_media_type() {
+        for (header, is_accepted) in [
             ("", true),
             ("*/*;q=0.1", true),
             ("text/html, application/yaml", true),
             ("application/*", false),
             ("text/html", false),
         ] {
-            assert_eq!(produced(header).is_ok(), is_right, "{header}");
+            assert_eq!(check_media_type(header).is_ok(), is_accepted, "{header}");
         }
     }
 }

@@ -3,16 +3,17 @@
 use std::fmt::Write as _;
 
 use bytes::Bytes;
-use evenkeel_shared::json::parse::{Parsed, Untrusted, merged, parse};
+use evenkeel_shared::json::parse::{Parsed, Untrusted, parse, parse_merging_duplicates};
 use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{duplicate_fields, quote::quote};
-use crate::{json_type::expected, kind::Kind, protobuf, protobuf::Decoder, status::Failure};
+pub use crate::compat::request_body::*;
+use crate::{json_type::expected, kind::Kind, protobuf, protobuf::Decoder, status::StatusError};
 
 /// The media type of a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Media {
+pub enum MediaType {
     /// `application/json`, or no Content-Type.
     Json,
     /// `application/yaml`
@@ -31,7 +32,7 @@ pub enum Media {
     Other,
 }
 
-impl Media {
+impl MediaType {
     /// Parses a Content-Type header. A missing header means JSON.
     pub fn parse(header: Option<&str>) -> Self {
         let type_ = header.and_then(|header| header.split(';').next());
@@ -50,8 +51,8 @@ impl Media {
 }
 
 /// Returns the 415 error for a body whose media type is not supported.
-pub fn unsupported_media() -> Failure {
-    Failure::new(
+pub fn unsupported_media() -> StatusError {
+    StatusError::new(
         StatusCode::UNSUPPORTED_MEDIA_TYPE,
         "UnsupportedMediaType",
         "the body of the request was in an unknown format - accepted media types include: application/json, application/yaml, application/vnd.kubernetes.protobuf",
@@ -60,10 +61,10 @@ pub fn unsupported_media() -> Failure {
 
 /// Parses a request body as JSON.
 pub fn json(text: &[u8]) -> Result<Value, String> {
-    json_with_repeats(text).map(|parsed| parsed.value)
+    json_with_duplicates(text).map(|parsed| parsed.value)
 }
 
-fn json_with_repeats(text: &[u8]) -> Result<Parsed, String> {
+fn json_with_duplicates(text: &[u8]) -> Result<Parsed, String> {
     parse(text, &[]).map_err(|error| error.to_string())
 }
 
@@ -73,14 +74,14 @@ pub fn yaml(text: &[u8]) -> Result<Value, String> {
 }
 
 /// Like [`yaml`], but also returns the error message for duplicate keys, if there are any.
-pub(crate) fn yaml_with_repeats(text: &[u8]) -> Result<(Value, Option<String>), String> {
+pub(crate) fn yaml_with_duplicates(text: &[u8]) -> Result<(Value, Option<String>), String> {
     Ok(match as_json(text) {
         Some(Parsed {
             value,
             repeats: false,
         }) => (value, None),
-        Some(Parsed { value, .. }) => (value, repeated_key(text)),
-        None => (as_yaml(text)?, repeated_key(text)),
+        Some(Parsed { value, .. }) => (value, duplicate_key_error(text)),
+        None => (as_yaml(text)?, duplicate_key_error(text)),
     })
 }
 
@@ -107,14 +108,14 @@ fn as_yaml(text: &[u8]) -> Result<Value, String> {
         read => read,
     }
     .map(|Untrusted(value)| value)
-    .map_err(|error| format!("yaml: {}", yaml_problem(&error.to_string())))
+    .map_err(|error| format!("yaml: {}", translate_yaml_error(&error.to_string())))
 }
 
 /// Rewrites a YAML parse error in the wording of go-yaml, where an equivalent exists.
-fn yaml_problem(text: &str) -> String {
+fn translate_yaml_error(text: &str) -> String {
     let unclosed = |bracket: &str| {
-        let place = text.strip_prefix(&format!("unclosed bracket '{bracket}' at line "))?;
-        place.split(',').next()
+        let position = text.strip_prefix(&format!("unclosed bracket '{bracket}' at line "))?;
+        position.split(',').next()
     };
     for (open, close) in [("[", "]"), ("{", "}")] {
         if let Some(line) = unclosed(open) {
@@ -122,9 +123,9 @@ fn yaml_problem(text: &str) -> String {
         }
     }
     let misplaced = "mapping values are not allowed in this context";
-    if let Some(place) = text.strip_prefix(misplaced) {
-        let line = place.strip_prefix(" at line ");
-        let line = line.and_then(|place| place.split(',').next());
+    if let Some(position) = text.strip_prefix(misplaced) {
+        let line = position.strip_prefix(" at line ");
+        let line = line.and_then(|position| position.split(',').next());
         return match line.filter(|line| *line != "1") {
             Some(line) => format!("line {line}: {misplaced}"),
             None => misplaced.to_owned(),
@@ -134,7 +135,7 @@ fn yaml_problem(text: &str) -> String {
 }
 
 /// Returns go-yaml's error message for duplicate keys. It names all duplicates of single-line JSON, and otherwise the first.
-fn repeated_key(text: &[u8]) -> Option<String> {
+fn duplicate_key_error(text: &[u8]) -> Option<String> {
     if text.first() == Some(&b'{') {
         let keys = duplicate_fields::keys(text);
         if keys.is_empty() {
@@ -171,7 +172,7 @@ fn repeated_key(text: &[u8]) -> Option<String> {
 
 /// An object that was decoded from a request body.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Read {
+pub struct DecodedBody {
     /// The object as the client sent it.
     pub object: Value,
     /// The messages about duplicate fields.
@@ -180,7 +181,7 @@ pub struct Read {
     text: Bytes,
 }
 
-impl From<Value> for Read {
+impl From<Value> for DecodedBody {
     fn from(object: Value) -> Self {
         Self {
             object,
@@ -189,7 +190,7 @@ impl From<Value> for Read {
     }
 }
 
-impl Read {
+impl DecodedBody {
     /// Returns the strict decoding errors: duplicate fields, and the `unknown` field paths.
     pub fn complaints(&mut self, unknown: Vec<String>) -> Vec<String> {
         let mut complaints = std::mem::take(&mut self.repeated);
@@ -197,7 +198,7 @@ impl Read {
             return complaints;
         }
         if !self.text.is_empty() && complaints.len() + unknown.len() > 1 {
-            return duplicate_fields::complaints(&self.text, unknown);
+            return duplicate_fields::strict_errors(&self.text, unknown);
         }
         complaints.extend(unknown.iter().map(|field| unknown_field(field)));
         complaints
@@ -205,13 +206,13 @@ impl Read {
 }
 
 /// Returns the message for a body whose apiVersion and kind cannot be decoded.
-pub fn no_version(why: &str) -> String {
+pub fn version_kind_message(why: &str) -> String {
     format!("couldn't get version/kind; json parse error: {why}")
 }
 
 /// Returns the message for a body that is not an object.
-pub fn no_object(found: &Value) -> String {
-    no_version(&expected("an object", found))
+pub fn not_an_object_message(found: &Value) -> String {
+    version_kind_message(&expected("an object", found))
 }
 
 /// Returns the message for an unknown field.
@@ -221,34 +222,35 @@ pub fn unknown_field(path: &str) -> String {
 
 /// Decodes an object of `kind` from a body in any supported encoding. On success, its `apiVersion` and `kind` are set to those
 /// of `kind`. The body of a built-in kind may omit them.
-pub fn object(text: &Bytes, media: Media, kind: &Kind) -> Result<Read, Failure> {
+pub fn object(text: &Bytes, media: MediaType, kind: &Kind) -> Result<DecodedBody, StatusError> {
     let unrecognized = |why: &str| {
-        Failure::bad_request(format!(
+        StatusError::bad_request(format!(
             "the object provided is unrecognized (must be of type {}): {why} ({})",
             kind.kind,
             summary(text)
         ))
     };
     let (value, repeated) = match media {
-        Media::Json => {
-            let parsed = json_with_repeats(text).map_err(|why| unrecognized(&no_version(&why)))?;
+        MediaType::Json => {
+            let parsed = json_with_duplicates(text)
+                .map_err(|why| unrecognized(&version_kind_message(&why)))?;
             let repeated = parsed
                 .repeats
-                .then(|| duplicate_fields::complaints(text, Vec::new()));
+                .then(|| duplicate_fields::strict_errors(text, Vec::new()));
             (parsed.value, repeated.unwrap_or_default())
         }
-        Media::Yaml => {
-            let (value, repeated) = yaml_with_repeats(text).map_err(|why| unrecognized(&why))?;
+        MediaType::Yaml => {
+            let (value, repeated) = yaml_with_duplicates(text).map_err(|why| unrecognized(&why))?;
             (value, Vec::from_iter(repeated))
         }
-        Media::Protobuf => (from_protobuf(text, kind)?, Vec::new()),
+        MediaType::Protobuf => (from_protobuf(text, kind)?, Vec::new()),
         _ => return Err(unsupported_media()),
     };
     let value = match value {
         Value::Null if kind.builtin => json!({}),
         // Go decodes a duplicate field into the same struct, which merges both values.
-        _ if media == Media::Json && kind.builtin && !repeated.is_empty() => {
-            merged(text).unwrap_or(value)
+        _ if media == MediaType::Json && kind.builtin && !repeated.is_empty() => {
+            parse_merging_duplicates(text).unwrap_or(value)
         }
         value => value,
     };
@@ -257,14 +259,14 @@ pub fn object(text: &Bytes, media: Media, kind: &Kind) -> Result<Read, Failure> 
         Value::Null => {
             return Err(unrecognized("Object 'Kind' is missing in 'null'"));
         }
-        other => return Err(unrecognized(&no_object(other))),
+        other => return Err(unrecognized(&not_an_object_message(other))),
     };
     for field in ["kind", "apiVersion"] {
         if let Some(other) = fields.get(field)
             && !other.is_string()
             && !other.is_null()
         {
-            return Err(unrecognized(&no_version(&format!(
+            return Err(unrecognized(&version_kind_message(&format!(
                 "{field}: {}",
                 expected("a string", other)
             ))));
@@ -289,10 +291,10 @@ pub fn object(text: &Bytes, media: Media, kind: &Kind) -> Result<Read, Failure> 
             "unexpected GroupVersion string: {found_version}"
         )));
     }
-    Ok(Read {
-        object: identify(value, &found_version, &found_kind, kind)?,
+    Ok(DecodedBody {
+        object: check_type_meta(value, &found_version, &found_kind, kind)?,
         repeated,
-        text: if media == Media::Json && kind.builtin {
+        text: if media == MediaType::Json && kind.builtin {
             text.clone()
         } else {
             Bytes::new()
@@ -301,25 +303,25 @@ pub fn object(text: &Bytes, media: Media, kind: &Kind) -> Result<Read, Failure> 
 }
 
 /// Checks apiVersion and kind of a body, and fills them in.
-fn identify(
+fn check_type_meta(
     mut value: Value,
     found_version: &str,
     found_kind: &str,
     kind: &Kind,
-) -> Result<Value, Failure> {
+) -> Result<Value, StatusError> {
     let expected = kind.api_version();
     if kind.builtin {
         let is_version = found_version.is_empty() || found_version == expected;
         if !is_version || !(found_kind.is_empty() || found_kind == kind.kind) {
-            return Err(mistaken(found_version, found_kind, kind));
+            return Err(builtin_mismatch_error(found_version, found_kind, kind));
         }
     } else if found_version != expected {
-        let mut failure = other_version(found_version, &expected);
+        let mut failure = version_mismatch_error(found_version, &expected);
         let group = found_version
             .rsplit_once('/')
             .map_or("", |(group, _)| group);
         if group == kind.group {
-            failure.warnings = without_schema(&value).into();
+            failure.warnings = unknown_field_warnings(&value).into();
         }
         return Err(failure);
     } else if found_kind != kind.kind {
@@ -332,15 +334,15 @@ fn identify(
     Ok(value)
 }
 
-fn other_version(found: &str, expected: &str) -> Failure {
-    Failure::bad_request(format!(
+fn version_mismatch_error(found: &str, expected: &str) -> StatusError {
+    StatusError::bad_request(format!(
         "the API version in the data ({found}) does not match the expected API version ({expected})"
     ))
 }
 
 /// Returns the error for a body that does not match the built-in kind of its URL: an unknown kind, another kind, or an older
 /// version. An empty `version` or `found` stands for the expected value.
-fn mistaken(version: &str, found: &str, kind: &Kind) -> Failure {
+fn builtin_mismatch_error(version: &str, found: &str, kind: &Kind) -> StatusError {
     let expected = kind.api_version();
     let (version, found) = (
         if version.is_empty() {
@@ -351,13 +353,13 @@ fn mistaken(version: &str, found: &str, kind: &Kind) -> Failure {
         if found.is_empty() { kind.kind } else { found },
     );
     let short = version.rsplit('/').next().unwrap_or_default();
-    let is_old = OLD
+    let is_old = UNSERVED_VERSIONS
         .iter()
         .any(|(old, kinds)| *old == version && kinds.split(' ').any(|known| known == found));
     let why = if !is_old && Decoder::of(version, found).is_none() {
         not_registered(found, version)
     } else if found == kind.kind {
-        return other_version(version, &expected);
+        return version_mismatch_error(version, &expected);
     } else {
         let internal = match kind.group.split('.').next() {
             None | Some("") => "core",
@@ -368,14 +370,14 @@ fn mistaken(version: &str, found: &str, kind: &Kind) -> Failure {
             kind.kind
         )
     };
-    Failure::bad_request(format!(
+    StatusError::bad_request(format!(
         "{found} in version \"{short}\" cannot be handled as a {}: {why}",
         kind.kind
     ))
 }
 
 /// The versions that kube-apiserver recognizes but that are not served, with their kinds.
-const OLD: [(&str, &str); 24] = [
+const UNSERVED_VERSIONS: [(&str, &str); 24] = [
     (
         "admissionregistration.k8s.io/v1beta1",
         "MutatingAdmissionPolicy MutatingAdmissionPolicyBinding MutatingWebhookConfiguration ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding ValidatingWebhookConfiguration",
@@ -456,7 +458,7 @@ pub fn not_registered(kind: &str, version: &str) -> String {
 }
 
 /// Returns the warnings for an object in a version without a schema: every field but type and object metadata is unknown.
-pub fn without_schema(object: &Value) -> Vec<String> {
+pub fn unknown_field_warnings(object: &Value) -> Vec<String> {
     let fields = object.as_object().into_iter().flatten();
     fields
         .filter(|(name, _)| !matches!(name.as_str(), "apiVersion" | "kind" | "metadata"))
@@ -465,9 +467,9 @@ pub fn without_schema(object: &Value) -> Vec<String> {
 }
 
 /// Returns the error for a body whose kind does not match its URL.
-pub fn wrong_kind(value: &Value, found: &str, kind: &Kind) -> Failure {
+pub fn wrong_kind(value: &Value, found: &str, kind: &Kind) -> StatusError {
     if kind.builtin {
-        return mistaken("", found, kind);
+        return builtin_mismatch_error("", found, kind);
     }
     let mut errors = vec![evenkeel_shared::field::FieldError::invalid(
         "kind",
@@ -475,27 +477,27 @@ pub fn wrong_kind(value: &Value, found: &str, kind: &Kind) -> Failure {
         &format!("must be {}", kind.kind),
     )];
     errors.extend(kind.strategy.check_mistaken(value));
-    Failure::invalid(kind.group, found, crate::object::meta::name(value), &errors)
+    StatusError::invalid(kind.group, found, crate::object::meta::name(value), &errors)
 }
 
 /// Decodes a protobuf body. Fails with 415 if the kind has no protobuf decoder.
-fn from_protobuf(text: &[u8], kind: &Kind) -> Result<Value, Failure> {
+fn from_protobuf(text: &[u8], kind: &Kind) -> Result<Value, StatusError> {
     let Some(decoder) = kind.protobuf else {
-        return Err(Failure::new(
+        return Err(StatusError::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             "UnsupportedMediaType",
             "the body of the request was in an unknown format - accepted media types include: application/json, application/yaml",
         ));
     };
     let opened = protobuf::open(text).map_err(|why| {
-        Failure::bad_request(format!(
+        StatusError::bad_request(format!(
             "the object provided is unrecognized (must be of type {}): {why}",
             kind.kind
         ))
     })?;
-    let named = identify(json!({}), &opened.api_version, &opened.kind, kind)?;
+    let named = check_type_meta(json!({}), &opened.api_version, &opened.kind, kind)?;
     let mut fields = decoder.decode(opened.raw).map_err(|why| {
-        Failure::bad_request(format!(
+        StatusError::bad_request(format!(
             "{} in version \"{}\" cannot be handled as a {}: {why}",
             kind.kind, kind.version, kind.kind
         ))
@@ -530,7 +532,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_of_another_kind_is_told_what_it_is() {
+    fn kind_or_version_mismatch_names_the_cause() {
         let mut kind = Kind::new("apps", "v1", "Deployment", "deployments", "deployment");
         kind.builtin = true;
         for (version, found, why) in [
@@ -557,9 +559,9 @@ mod tests {
                 "Bogus in version \"v1\" cannot be handled as a Deployment: no kind \"Bogus\" is registered for version \"apps/v1\" in scheme \"evenkeel\"",
             ),
         ] {
-            let read = identify(json!({}), version, found, &kind);
-            let told = read.map_or_else(|failure| failure.message, |_| String::new());
-            assert_eq!(told, why, "{version} {found}");
+            let read = check_type_meta(json!({}), version, found, &kind);
+            let message = read.map_or_else(|failure| failure.message, |_| String::new());
+            assert_eq!(message, why, "{version} {found}");
         }
     }
 }

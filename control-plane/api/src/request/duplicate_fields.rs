@@ -14,31 +14,34 @@ use serde::{
 use super::body::unknown_field;
 
 /// The maximum number of duplicate fields that are reported.
-const NAMED: usize = 100;
+const MAX_REPORTED_FIELDS: usize = 100;
 
 /// Paths of this many bytes or more are not compared with the unknown fields, which bounds the cost.
-const LONGEST: usize = 512;
+const MAX_PATH_BYTES: usize = 512;
 
 /// Returns a message for each duplicate field and for each of the `unknown` paths. Returns none if `text` is not valid JSON.
-pub(crate) fn complaints(text: &[u8], unknown: Vec<String>) -> Vec<String> {
+pub(crate) fn strict_errors(text: &[u8], unknown: Vec<String>) -> Vec<String> {
     let mut scan = Scan {
         unknown,
         ..Scan::default()
     };
     let mut input = serde_json::Deserializer::from_slice(text);
-    if (Below { scan: &mut scan }).deserialize(&mut input).is_err() {
+    if (ScanVisitor { scan: &mut scan })
+        .deserialize(&mut input)
+        .is_err()
+    {
         return Vec::new();
     }
     let rest = scan.unknown.iter().map(|path| unknown_field(path));
-    scan.said.extend(rest);
-    scan.said
+    scan.messages.extend(rest);
+    scan.messages
 }
 
 /// Returns the duplicate keys of a JSON text, in document order.
 pub(super) fn keys(text: &[u8]) -> Vec<String> {
     let mut scan = Scan::default();
     let mut input = serde_json::Deserializer::from_slice(text);
-    match (Below { scan: &mut scan }).deserialize(&mut input) {
+    match (ScanVisitor { scan: &mut scan }).deserialize(&mut input) {
         Ok(()) => scan.keys,
         Err(_) => Vec::new(),
     }
@@ -47,27 +50,28 @@ pub(super) fn keys(text: &[u8]) -> Vec<String> {
 #[derive(Default)]
 struct Scan {
     path: String,
-    repeated: Vec<String>,
+    duplicates: Vec<String>,
     /// The unknown fields that the scan has not reached yet.
     unknown: Vec<String>,
-    said: Vec<String>,
+    messages: Vec<String>,
     /// The duplicate keys, without their paths.
     keys: Vec<String>,
 }
 
 impl Scan {
     /// Checks the field at the current path. `is_duplicate` is set if its object already has that key.
-    fn field(&mut self, again: bool) {
-        if again && self.repeated.len() < NAMED {
-            if !self.repeated.contains(&self.path) {
-                self.said.push(format!("duplicate field \"{}\"", self.path));
-                self.repeated.push(self.path.clone());
+    fn check_field(&mut self, is_duplicate: bool) {
+        if is_duplicate && self.duplicates.len() < MAX_REPORTED_FIELDS {
+            if !self.duplicates.contains(&self.path) {
+                self.messages
+                    .push(format!("duplicate field \"{}\"", self.path));
+                self.duplicates.push(self.path.clone());
             }
-        } else if self.path.len() < LONGEST
-            && let Some(place) = self.unknown.iter().position(|path| *path == self.path)
+        } else if self.path.len() < MAX_PATH_BYTES
+            && let Some(index) = self.unknown.iter().position(|path| *path == self.path)
         {
-            self.unknown.remove(place);
-            self.said.push(unknown_field(&self.path));
+            self.unknown.remove(index);
+            self.messages.push(unknown_field(&self.path));
         }
     }
 }
@@ -78,11 +82,11 @@ impl Scan {
 struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 
 /// The visitor of the value at the scan's current path.
-struct Below<'s> {
+struct ScanVisitor<'s> {
     scan: &'s mut Scan,
 }
 
-impl<'de> DeserializeSeed<'de> for Below<'_> {
+impl<'de> DeserializeSeed<'de> for ScanVisitor<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<(), D::Error> {
@@ -90,7 +94,7 @@ impl<'de> DeserializeSeed<'de> for Below<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Below<'_> {
+impl<'de> Visitor<'de> for ScanVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -105,12 +109,12 @@ impl<'de> Visitor<'de> for Below<'_> {
                 self.scan.path.push('.');
             }
             self.scan.path.push_str(&key);
-            let again = seen.replace(key);
-            self.scan.field(again.is_some());
-            if self.scan.keys.len() < NAMED {
-                self.scan.keys.extend(again.map(Cow::into_owned));
+            let duplicate = seen.replace(key);
+            self.scan.check_field(duplicate.is_some());
+            if self.scan.keys.len() < MAX_REPORTED_FIELDS {
+                self.scan.keys.extend(duplicate.map(Cow::into_owned));
             }
-            map.next_value_seed(Below {
+            map.next_value_seed(ScanVisitor {
                 scan: &mut *self.scan,
             })?;
             self.scan.path.truncate(length);
@@ -123,7 +127,7 @@ impl<'de> Visitor<'de> for Below<'_> {
         for index in 0_usize.. {
             // Writing to a String does not fail.
             let _ = write!(self.scan.path, "[{index}]");
-            let item = seq.next_element_seed(Below {
+            let item = seq.next_element_seed(ScanVisitor {
                 scan: &mut *self.scan,
             })?;
             self.scan.path.truncate(length);
@@ -164,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn repeated_fields_are_named_once() {
+    fn duplicate_fields_are_reported_once() {
         let table: [(&str, &[&str]); 5] = [
             ("{}", &[]),
             (r#"{"a":1,"b":{"a":2}}"#, &[]),
@@ -176,17 +180,17 @@ mod tests {
             let want = want
                 .iter()
                 .map(|path| format!("duplicate field \"{path}\""));
-            let got = complaints(text.as_bytes(), Vec::new());
+            let got = strict_errors(text.as_bytes(), Vec::new());
             assert_eq!(got, want.collect::<Vec<_>>(), "{text}");
         }
     }
 
     #[test]
-    fn what_is_said_keeps_the_order_of_the_text() {
+    fn errors_are_in_document_order() {
         let text = r#"{"z":{"y":[{"b":1}],"a":1},"c":1,"c":2}"#;
         let unknown = vec!["z.a".to_owned(), "z.y[0].b".to_owned()];
         assert_eq!(
-            complaints(text.as_bytes(), unknown),
+            strict_errors(text.as_bytes(), unknown),
             [
                 "unknown field \"z.y[0].b\"",
                 "unknown field \"z.a\"",

@@ -16,3 +16,5 @@ pub mod query;
 pub mod quote;
 pub mod token;
 pub mod version;
+
+pub use crate::compat::request::*;

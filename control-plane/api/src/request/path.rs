@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn paths() {
+    fn parses_paths() {
         let table = [
             ("/api", Route::Core),
             ("/api/", Route::Core),

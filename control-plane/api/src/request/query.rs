@@ -4,7 +4,8 @@ use evenkeel_shared::field::{FieldError, FieldErrorKind};
 use serde_json::json;
 
 use super::quote::quote;
-use crate::status::Failure;
+pub use crate::compat::request_query::*;
+use crate::status::StatusError;
 
 /// The query parameters of a request, in order. A name may occur more than once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,11 +59,11 @@ impl Query {
     }
 
     /// Returns an integer parameter. Fails with 400 if the value is not an integer.
-    pub fn number(&self, name: &str) -> Result<Option<i64>, Failure> {
+    pub fn number(&self, name: &str) -> Result<Option<i64>, StatusError> {
         match self.get(name) {
             None => Ok(None),
             Some(value) => value.parse().map(Some).map_err(|_| {
-                Failure::bad_request(format!(
+                StatusError::bad_request(format!(
                     "strconv.ParseInt: parsing {}: invalid syntax",
                     quote(value)
                 ))
@@ -104,7 +105,7 @@ impl Query {
 
 /// `resourceVersionMatch`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Match {
+pub enum ResourceVersionMatch {
     /// The parameter is not set.
     #[default]
     Unset,
@@ -128,7 +129,7 @@ pub struct ListOptions {
     /// `resourceVersion`. An empty one requests the most recent state.
     pub resource_version: String,
     /// `resourceVersionMatch`.
-    pub version_match: Match,
+    pub version_match: ResourceVersionMatch,
     /// Whether the request is a watch.
     pub watch: bool,
     /// `allowWatchBookmarks`.
@@ -141,7 +142,7 @@ pub struct ListOptions {
 
 impl ListOptions {
     /// Parses and validates the options of a list or a watch.
-    pub fn parse(query: &Query, watch: bool) -> Result<Self, Failure> {
+    pub fn parse(query: &Query, watch: bool) -> Result<Self, StatusError> {
         let limit = query.number("limit")?;
         let timeout = query.number("timeoutSeconds")?;
         let version_match = query.text("resourceVersionMatch");
@@ -154,9 +155,9 @@ impl ListOptions {
             continue_: query.text("continue").to_owned(),
             resource_version: query.text("resourceVersion").to_owned(),
             version_match: match version_match {
-                "Exact" => Match::Exact,
-                "NotOlderThan" => Match::NotOlderThan,
-                _ => Match::Unset,
+                "Exact" => ResourceVersionMatch::Exact,
+                "NotOlderThan" => ResourceVersionMatch::NotOlderThan,
+                _ => ResourceVersionMatch::Unset,
             },
             watch,
             bookmarks: query.flag("allowWatchBookmarks"),
@@ -175,7 +176,7 @@ impl ListOptions {
         if errors.is_empty() {
             Ok(options)
         } else {
-            Err(Failure::options("ListOptions", &errors))
+            Err(StatusError::options("ListOptions", &errors))
         }
     }
 
@@ -195,14 +196,14 @@ impl ListOptions {
                     "resourceVersionMatch is forbidden when continue is provided",
                 ));
             }
-            if self.version_match == Match::Unset {
+            if self.version_match == ResourceVersionMatch::Unset {
                 errors.push(FieldError::not_supported(
                     PATH,
                     &json!(version_match),
                     &["Exact", "NotOlderThan", ""],
                 ));
             }
-            if self.version_match == Match::Exact && self.resource_version == "0" {
+            if self.version_match == ResourceVersionMatch::Exact && self.resource_version == "0" {
                 errors.push(FieldError::forbidden(
                     PATH,
                     "resourceVersionMatch \"exact\" is forbidden for resourceVersion \"0\"",
@@ -221,7 +222,9 @@ impl ListOptions {
     fn check_watch(&self, version_match: &str) -> Vec<FieldError> {
         const PATH: &str = "resourceVersionMatch";
         let mut errors = Vec::new();
-        if self.send_initial_events.is_some() && self.version_match != Match::NotOlderThan {
+        if self.send_initial_events.is_some()
+            && self.version_match != ResourceVersionMatch::NotOlderThan
+        {
             errors.push(FieldError::forbidden(
                 PATH,
                 "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan",
@@ -234,7 +237,7 @@ impl ListOptions {
                     "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided",
                 ));
             }
-            if self.version_match != Match::NotOlderThan {
+            if self.version_match != ResourceVersionMatch::NotOlderThan {
                 errors.push(FieldError::not_supported(
                     PATH,
                     &json!(version_match),
@@ -278,11 +281,11 @@ pub struct WriteOptions {
 }
 
 /// The longest name of a field manager, in bytes.
-const MAX_MANAGER: usize = 128;
+const MAX_FIELD_MANAGER_BYTES: usize = 128;
 
 impl WriteOptions {
     /// Parses the options of `kind` (`CreateOptions`, …). For a patch, `apply` tells whether it is a server-side apply.
-    pub fn parse(query: &Query, kind: &str, apply: Option<bool>) -> Result<Self, Failure> {
+    pub fn parse(query: &Query, kind: &str, apply: Option<bool>) -> Result<Self, StatusError> {
         let mut errors = Vec::new();
         let manager = query.text("fieldManager");
         if apply == Some(false) && query.get("force").is_some() {
@@ -313,7 +316,7 @@ impl WriteOptions {
             }
         };
         if !errors.is_empty() {
-            return Err(Failure::options(kind, &errors));
+            return Err(StatusError::options(kind, &errors));
         }
         Ok(Self {
             dry_run,
@@ -325,8 +328,11 @@ impl WriteOptions {
 }
 
 fn check_manager(manager: &str, errors: &mut Vec<FieldError>) {
-    if manager.len() > MAX_MANAGER {
-        errors.push(FieldError::too_long("fieldManager", MAX_MANAGER));
+    if manager.len() > MAX_FIELD_MANAGER_BYTES {
+        errors.push(FieldError::too_long(
+            "fieldManager",
+            MAX_FIELD_MANAGER_BYTES,
+        ));
     }
     if let Some((position, letter)) = manager
         .chars()
@@ -364,7 +370,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags() {
+    fn parses_boolean_parameters() {
         for (text, want) in [
             ("", false),
             ("watch", true),
@@ -378,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn list_options_that_are_refused() {
+    fn invalid_list_options_are_rejected() {
         for (text, watch, want) in [
             (
                 "limit=abc",
@@ -412,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn write_options_that_are_refused() {
+    fn invalid_write_options_are_rejected() {
         for (text, apply, want) in [
             (
                 "dryRun=",

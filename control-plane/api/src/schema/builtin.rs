@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, io::Read, sync::Arc};
 use serde_json::{Map, Value, json};
 
 use super::{
-    ANY, Arena, Field, Fields, ListKind, ListType, MapType, Scalar, Strategic, Type, TypeId,
+    ANY, Arena, Field, Fields, ListKind, ListType, MapType, PatchStrategy, Scalar, Type, TypeId,
     TypeRef,
 };
 
@@ -117,7 +117,7 @@ pub(super) fn object_meta(arena: &mut Arena) -> TypeId {
 struct Builder<'a> {
     arena: Arena,
     definitions: &'a Map<String, Value>,
-    done: BTreeMap<&'a str, TypeId>,
+    built: BTreeMap<&'a str, TypeId>,
 }
 
 impl<'a> Builder<'a> {
@@ -125,20 +125,20 @@ impl<'a> Builder<'a> {
         Self {
             arena,
             definitions,
-            done: BTreeMap::new(),
+            built: BTreeMap::new(),
         }
     }
 
     /// Returns the type of a definition. Its ID is reserved before it is read, so that it can refer to itself.
     fn definition(&mut self, name: &str) -> TypeId {
-        if let Some(id) = self.done.get(name) {
+        if let Some(id) = self.built.get(name) {
             return *id;
         }
         let Some((name, node)) = self.definitions.get_key_value(name) else {
             return ANY;
         };
         let id = self.arena.push(Type::Any);
-        self.done.insert(name, id);
+        self.built.insert(name, id);
         let type_ = self.read(node);
         self.arena.types[id as usize] = type_;
         id
@@ -164,7 +164,7 @@ impl<'a> Builder<'a> {
 
     fn read(&mut self, node: &Value) -> Type {
         match node["type"].as_str() {
-            Some("string") => Type::Scalar(Scalar::Text),
+            Some("string") => Type::Scalar(Scalar::String),
             Some("integer" | "number") => Type::Scalar(Scalar::Number),
             Some("boolean") => Type::Scalar(Scalar::Boolean),
             Some("int-or-string") => Type::Scalar(Scalar::Any),
@@ -228,7 +228,7 @@ impl<'a> Builder<'a> {
         Field {
             type_: self.node(node),
             zero: (self.arena.builtin && is_zero).then(|| default.clone()),
-            strategic: Strategic {
+            strategic: PatchStrategy {
                 merge: strategy.split(',').any(|part| part == "merge"),
                 replace: strategy.split(',').any(|part| part == "replace"),
                 retain_keys: strategy.split(',').any(|part| part == "retainKeys"),

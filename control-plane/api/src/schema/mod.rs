@@ -30,7 +30,7 @@ const ANY_LIST: TypeId = 2;
 /// The scalar types that merging distinguishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scalar {
-    Text,
+    String,
     Number,
     Boolean,
     /// Quantities, int-or-string.
@@ -79,12 +79,12 @@ pub(crate) struct Field {
     /// The zero value (`{}`, `""`, `0`) that the field has when it is omitted. Only built-in kinds have one, because their
     /// non-pointer struct fields cannot be absent.
     pub zero: Option<Value>,
-    pub strategic: Strategic,
+    pub strategic: PatchStrategy,
 }
 
 /// A field's `patchStrategy` and `patchMergeKey`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Strategic {
+pub(crate) struct PatchStrategy {
     /// For lists: whether elements are merged instead of replaced.
     pub merge: bool,
     /// For objects: whether the patch's value replaces the live one.
@@ -142,7 +142,7 @@ pub(crate) struct Ty<'a> {
 
 /// A type resolved against a value, so that an untyped one has become a scalar, map or list.
 #[derive(Clone, Copy)]
-pub(crate) enum Form<'a> {
+pub(crate) enum ResolvedType<'a> {
     Scalar(Scalar),
     Map(&'a MapType),
     List(&'a ListType),
@@ -158,7 +158,7 @@ impl<'a> Ty<'a> {
     }
 
     /// Resolves this type against `value`.
-    pub(crate) fn form(self, value: &Value) -> Form<'a> {
+    pub(crate) fn resolve(self, value: &Value) -> ResolvedType<'a> {
         let types = &self.arena.types;
         let type_ = match (&types[self.id as usize], value) {
             (Type::Any, Value::Array(_)) => &types[ANY_LIST as usize],
@@ -166,10 +166,10 @@ impl<'a> Ty<'a> {
             (type_, _) => type_,
         };
         match type_ {
-            Type::Scalar(scalar) => Form::Scalar(*scalar),
-            Type::Map(map) => Form::Map(map),
-            Type::List(list) => Form::List(list),
-            Type::Any => Form::Scalar(Scalar::Any),
+            Type::Scalar(scalar) => ResolvedType::Scalar(*scalar),
+            Type::Map(map) => ResolvedType::Map(map),
+            Type::List(list) => ResolvedType::List(list),
+            Type::Any => ResolvedType::Scalar(Scalar::Any),
         }
     }
 
@@ -193,11 +193,11 @@ impl<'a> Ty<'a> {
 
     /// Returns the type of a field or key, which is untyped if the map does not describe it.
     pub(crate) fn child(self, map: &MapType, name: &str) -> Self {
-        self.below(map, map.field(name))
+        self.value_type(map, map.field(name))
     }
 
     /// Returns the type of a field like [`Self::child`], for a field that was already looked up.
-    pub(crate) fn below(self, map: &MapType, field: Option<&Field>) -> Self {
+    pub(crate) fn value_type(self, map: &MapType, field: Option<&Field>) -> Self {
         self.at(match field {
             Some(field) => field.type_,
             None => map.element.unwrap_or(ANY),
@@ -266,7 +266,7 @@ impl Field {
         Self {
             type_,
             zero: None,
-            strategic: Strategic::default(),
+            strategic: PatchStrategy::default(),
         }
     }
 }

@@ -6,12 +6,12 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde_json::{Map, Value};
 
 use super::{
-    ANY, Arena, Field, Fields, ListKind, ListType, MapType, Scalar, Strategic, Type, TypeId,
+    ANY, Arena, Field, Fields, ListKind, ListType, MapType, PatchStrategy, Scalar, Type, TypeId,
     TypeRef, builtin,
 };
 use crate::{
     messages,
-    messages::{Count, Form, MessageId, Table},
+    messages::{Cardinality, FieldType, MessageId, MessageTable},
     protobuf::Decoder,
 };
 
@@ -23,7 +23,7 @@ impl TypeRef {
         let mut builder = Builder {
             arena,
             metadata,
-            done: BTreeMap::new(),
+            built: BTreeMap::new(),
         };
         let id = builder.message(decoder.message()?);
         Some(Self {
@@ -36,19 +36,19 @@ impl TypeRef {
 struct Builder {
     arena: Arena,
     metadata: TypeId,
-    done: BTreeMap<&'static str, TypeId>,
+    built: BTreeMap<&'static str, TypeId>,
 }
 
 impl Builder {
     fn message(&mut self, message: MessageId) -> TypeId {
-        let name = Table::get().name(message);
+        let name = MessageTable::get().name(message);
         if name == "meta.v1.ObjectMeta" {
             return self.metadata;
         }
-        if let Some(id) = self.done.get(name) {
+        if let Some(id) = self.built.get(name) {
             return *id;
         }
-        let fields = Table::get()
+        let fields = MessageTable::get()
             .fields(message)
             .map(|(name, field)| (name, self.field(field)))
             .collect();
@@ -57,40 +57,46 @@ impl Builder {
             element: None,
             atomic: false,
         }));
-        self.done.insert(name, id);
+        self.built.insert(name, id);
         id
     }
 
     fn field(&mut self, field: &messages::Field) -> Field {
-        let one = match field.form {
-            Form::Text | Form::Bytes | Form::Time | Form::MicroTime => {
-                self.arena.push(Type::Scalar(Scalar::Text))
+        let value_type = match field.value_type {
+            FieldType::String | FieldType::Bytes | FieldType::Time | FieldType::MicroTime => {
+                self.arena.push(Type::Scalar(Scalar::String))
             }
-            Form::Boolean => self.arena.push(Type::Scalar(Scalar::Boolean)),
-            Form::Integer | Form::Long | Form::Double => {
+            FieldType::Boolean => self.arena.push(Type::Scalar(Scalar::Boolean)),
+            FieldType::Int32 | FieldType::Int64 | FieldType::Double => {
                 self.arena.push(Type::Scalar(Scalar::Number))
             }
-            Form::Quantity | Form::IntOrText => self.arena.push(Type::Scalar(Scalar::Any)),
-            Form::Json => ANY,
-            Form::Texts => {
-                let element = self.arena.push(Type::Scalar(Scalar::Text));
+            FieldType::Quantity | FieldType::IntOrString => {
+                self.arena.push(Type::Scalar(Scalar::Any))
+            }
+            FieldType::Json => ANY,
+            FieldType::StringList => {
+                let element = self.arena.push(Type::Scalar(Scalar::String));
                 self.list_of(element)
             }
-            Form::Message(of) => self.message(of),
+            FieldType::Message(of) => self.message(of),
         };
-        let type_ = match field.count {
-            Count::List | Count::KeptList => self.list_of(one),
-            Count::Map | Count::KeptMap => self.arena.push(Type::Map(MapType {
+        let type_ = match field.cardinality {
+            Cardinality::List | Cardinality::NullableList => self.list_of(value_type),
+            Cardinality::Map | Cardinality::NullableMap => self.arena.push(Type::Map(MapType {
                 fields: Fields::default(),
-                element: Some(one),
+                element: Some(value_type),
                 atomic: false,
             })),
-            Count::One | Count::Kept | Count::Written | Count::Optional | Count::Nullable => one,
+            Cardinality::OmitEmpty
+            | Cardinality::Always
+            | Cardinality::AlwaysInJson
+            | Cardinality::Optional
+            | Cardinality::Nullable => value_type,
         };
         Field {
             type_,
-            zero: zero(field),
-            strategic: Strategic::default(),
+            zero: zero_value(field),
+            strategic: PatchStrategy::default(),
         }
     }
 
@@ -103,16 +109,22 @@ impl Builder {
 }
 
 /// Returns the value with which an unset field is serialized, if it is always serialized.
-fn zero(field: &messages::Field) -> Option<Value> {
-    match (field.count, field.form) {
-        (Count::KeptList | Count::KeptMap, _) => Some(Value::Null),
-        (Count::Kept | Count::Written, form) => Some(match form {
-            Form::Text => "".into(),
-            Form::Boolean => false.into(),
-            Form::Integer | Form::Long | Form::Double | Form::IntOrText => 0.into(),
-            Form::Quantity => "0".into(),
-            Form::Message(_) => Map::new().into(),
-            Form::Bytes | Form::Time | Form::MicroTime | Form::Json | Form::Texts => Value::Null,
+fn zero_value(field: &messages::Field) -> Option<Value> {
+    match (field.cardinality, field.value_type) {
+        (Cardinality::NullableList | Cardinality::NullableMap, _) => Some(Value::Null),
+        (Cardinality::Always | Cardinality::AlwaysInJson, form) => Some(match form {
+            FieldType::String => "".into(),
+            FieldType::Boolean => false.into(),
+            FieldType::Int32 | FieldType::Int64 | FieldType::Double | FieldType::IntOrString => {
+                0.into()
+            }
+            FieldType::Quantity => "0".into(),
+            FieldType::Message(_) => Map::new().into(),
+            FieldType::Bytes
+            | FieldType::Time
+            | FieldType::MicroTime
+            | FieldType::Json
+            | FieldType::StringList => Value::Null,
         }),
         _ => None,
     }
@@ -126,7 +138,7 @@ mod tests {
     use crate::patch::{Manager, track_update};
 
     #[test]
-    fn a_review_owns_what_was_asked_and_no_structs_that_always_are() {
+    fn a_review_owns_the_sent_fields_but_not_the_always_present_structs() {
         let decoder = Decoder::of("authorization.k8s.io/v1", "SubjectAccessReview").unwrap();
         let mut new = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "metadata": {},
             "spec": {"user": "a", "groups": ["g"], "resourceAttributes": {"verb": "get"}}});

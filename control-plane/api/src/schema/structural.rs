@@ -15,14 +15,14 @@ pub(super) fn build(schema: &Value) -> TypeRef {
     let mut arena = Arena::new(false);
     let metadata = builtin::object_meta(&mut arena);
     let mut reader = Reader { arena, metadata };
-    let mut root = match reader.read(schema, Place::default()) {
+    let mut root = match reader.read(schema, SchemaPosition::default()) {
         Type::Map(map) => map,
         _ => MapType {
             element: Some(ANY),
             ..MapType::default()
         },
     };
-    reader.resource(&mut root);
+    reader.add_resource_fields(&mut root);
     let id = reader.arena.push(Type::Map(root));
     TypeRef {
         arena: Arc::new(reader.arena),
@@ -32,14 +32,14 @@ pub(super) fn build(schema: &Value) -> TypeRef {
 
 /// The position of a node in a schema.
 #[derive(Clone, Copy, Default)]
-struct Place {
+struct SchemaPosition {
     depth: usize,
     /// Whether this node or an ancestor preserves unknown fields. A merge then accepts them, though pruning may drop them later.
-    is_open: bool,
+    preserves_unknown: bool,
 }
 
-impl Place {
-    fn below(self) -> Self {
+impl SchemaPosition {
+    fn child(self) -> Self {
         Self {
             depth: self.depth + 1,
             ..self
@@ -55,8 +55,8 @@ struct Reader {
 
 impl Reader {
     /// Adds `apiVersion`, `kind` and `metadata` to a map.
-    fn resource(&mut self, map: &mut MapType) {
-        let text = self.arena.push(Type::Scalar(Scalar::Text));
+    fn add_resource_fields(&mut self, map: &mut MapType) {
+        let text = self.arena.push(Type::Scalar(Scalar::String));
         for (name, id) in [
             ("apiVersion", text),
             ("kind", text),
@@ -66,42 +66,42 @@ impl Reader {
         }
     }
 
-    fn node(&mut self, schema: &Value, place: Place) -> TypeId {
-        match self.read(schema, place) {
+    fn node(&mut self, schema: &Value, position: SchemaPosition) -> TypeId {
+        match self.read(schema, position) {
             Type::Any => ANY,
             type_ => self.arena.push(type_),
         }
     }
 
-    fn read(&mut self, schema: &Value, mut place: Place) -> Type {
-        if place.depth > MAX_DEPTH {
+    fn read(&mut self, schema: &Value, mut position: SchemaPosition) -> Type {
+        if position.depth > MAX_DEPTH {
             return Type::Any;
         }
-        place.is_open |= schema["x-kubernetes-preserve-unknown-fields"] == true;
+        position.preserves_unknown |= schema["x-kubernetes-preserve-unknown-fields"] == true;
         match schema["type"].as_str() {
-            Some("string") => Type::Scalar(Scalar::Text),
+            Some("string") => Type::Scalar(Scalar::String),
             Some("integer" | "number") => Type::Scalar(Scalar::Number),
             Some("boolean") => Type::Scalar(Scalar::Boolean),
             Some("array") => Type::List(ListType {
-                element: self.node(&schema["items"], place.below()),
+                element: self.node(&schema["items"], position.child()),
                 kind: list_kind(schema),
             }),
-            Some("object") => Type::Map(self.map(schema, place)),
+            Some("object") => Type::Map(self.map(schema, position)),
             _ => Type::Any,
         }
     }
 
-    fn map(&mut self, schema: &Value, place: Place) -> MapType {
+    fn map(&mut self, schema: &Value, position: SchemaPosition) -> MapType {
         let mut fields = Vec::new();
         for (name, field) in schema["properties"].as_object().into_iter().flatten() {
-            let id = self.node(field, place.below());
+            let id = self.node(field, position.child());
             fields.push((name.as_str(), Field::plain(id)));
         }
         let fields = Fields::from_iter(fields);
         let element = match &schema["additionalProperties"] {
-            Value::Object(_) => Some(self.node(&schema["additionalProperties"], place.below())),
+            Value::Object(_) => Some(self.node(&schema["additionalProperties"], position.child())),
             Value::Bool(true) => Some(ANY),
-            _ if fields.is_empty() || place.is_open => Some(ANY),
+            _ if fields.is_empty() || position.preserves_unknown => Some(ANY),
             _ => None,
         };
         let mut map = MapType {
@@ -110,7 +110,7 @@ impl Reader {
             atomic: schema["x-kubernetes-map-type"] == "atomic",
         };
         if schema["x-kubernetes-embedded-resource"] == true {
-            self.resource(&mut map);
+            self.add_resource_fields(&mut map);
         }
         map
     }

@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use super::{Form, Ty, TypeRef};
+use super::{ResolvedType, Ty, TypeRef};
 
 /// The maximum number of unknown fields that are reported.
-const NAMED: usize = 512;
+const MAX_REPORTED_FIELDS: usize = 512;
 
 /// Drops the fields that a built-in kind's schema lacks, except in the object's own `metadata`, and returns their paths in order.
 /// Untyped values keep all their fields.
@@ -19,38 +19,44 @@ pub(crate) fn drop(ty: &TypeRef, object: &mut Value) -> Vec<String> {
             if matches!(name.as_str(), "metadata" | "apiVersion" | "kind") {
                 return true;
             }
-            field(ty, name, value, name, &mut dropped)
+            prune_field(ty, name, value, name, &mut dropped)
         });
     }
     dropped
 }
 
 /// Returns whether a field is known, and prunes its children if so.
-fn field(ty: Ty<'_>, name: &str, value: &mut Value, path: &str, dropped: &mut Vec<String>) -> bool {
+fn prune_field(
+    ty: Ty<'_>,
+    name: &str,
+    value: &mut Value,
+    path: &str,
+    dropped: &mut Vec<String>,
+) -> bool {
     let Some(map) = ty.map() else {
         return true;
     };
     if map.field(name).is_none() && map.element.is_none() {
-        if dropped.len() < NAMED {
+        if dropped.len() < MAX_REPORTED_FIELDS {
             dropped.push(path.to_owned());
         }
         return false;
     }
-    below(ty.child(map, name), value, path, dropped);
+    prune_children(ty.child(map, name), value, path, dropped);
     true
 }
 
-fn below(ty: Ty<'_>, value: &mut Value, path: &str, dropped: &mut Vec<String>) {
-    match (ty.form(value), value) {
-        (Form::Map(_), Value::Object(fields)) => {
+fn prune_children(ty: Ty<'_>, value: &mut Value, path: &str, dropped: &mut Vec<String>) {
+    match (ty.resolve(value), value) {
+        (ResolvedType::Map(_), Value::Object(fields)) => {
             fields.retain(|name, value| {
                 let path = format!("{path}.{name}");
-                field(ty, name, value, &path, dropped)
+                prune_field(ty, name, value, &path, dropped)
             });
         }
-        (Form::List(list), Value::Array(items)) => {
+        (ResolvedType::List(list), Value::Array(items)) => {
             for (index, item) in items.iter_mut().enumerate() {
-                below(
+                prune_children(
                     ty.at(list.element),
                     item,
                     &format!("{path}[{index}]"),
@@ -70,7 +76,7 @@ mod tests {
     use crate::schema::Schemas;
 
     #[test]
-    fn what_the_schema_does_not_have_is_dropped_and_named() {
+    fn unknown_fields_are_dropped_and_reported() {
         let schemas = Schemas::from_value(&json!({
             "definitions": {"Thing": {"type": "object", "fields": {
                 "metadata": {"type": "object", "fields": {"name": {"type": "string"}}},

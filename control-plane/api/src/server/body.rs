@@ -13,9 +13,9 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Server, handle::authenticate, peer::Peer};
 use crate::{
-    audit::Ending,
+    audit::WatchAuditGuard,
     auth::{UserInfo, chain},
-    render::list::ListBytes,
+    render::list::ListEncoder,
 };
 
 /// The body of a response.
@@ -23,41 +23,42 @@ pub struct Body {
     content: Content,
     server: Arc<Server>,
     /// Logs the end of a watch in the audit log when the body is dropped.
-    ending: Option<Ending>,
+    audit_guard: Option<WatchAuditGuard>,
 }
 
 enum Content {
     Whole(Bytes),
-    List(Box<ListBytes>),
+    List(Box<ListEncoder>),
     Watch(Watch),
 }
 
 /// A watch stream, with the permit that counts it against `max_watches` until it is dropped.
 struct Watch {
     events: Pin<Box<dyn Stream<Item = Bytes> + Send>>,
-    asker: Option<Box<Asker>>,
-    _place: OwnedSemaphorePermit,
+    identity: Option<Box<WatchIdentity>>,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// The user who opened a watch with a client certificate. The watch ends once the certificate stops authenticating that user.
-struct Asker {
+struct WatchIdentity {
     peer: Arc<Peer>,
     user: Arc<UserInfo>,
     /// The generation of the authenticators at the last check.
-    edition: Option<u64>,
+    generation: Option<u64>,
 }
 
-impl Asker {
-    fn is_still(&mut self, server: &Server) -> bool {
-        let edition = Some(chain::edition(&server.authenticators));
-        if edition == self.edition {
+impl WatchIdentity {
+    fn is_authenticated(&mut self, server: &Server) -> bool {
+        let generation = Some(chain::edition(&server.authenticators));
+        if generation == self.generation {
             return true;
         }
-        let is_still = authenticate(server, &self.peer, None).is_ok_and(|user| user == self.user);
-        if is_still {
-            self.edition = edition;
+        let is_authenticated =
+            authenticate(server, &self.peer, None).is_ok_and(|user| user == self.user);
+        if is_authenticated {
+            self.generation = generation;
         }
-        is_still
+        is_authenticated
     }
 }
 
@@ -66,20 +67,20 @@ impl Body {
         Self::new(server, Content::Whole(bytes.into()))
     }
 
-    pub(super) fn list(server: &Arc<Server>, list: ListBytes) -> Self {
+    pub(super) fn list(server: &Arc<Server>, list: ListEncoder) -> Self {
         Self::new(server, Content::List(Box::new(list)))
     }
 
     pub(super) fn watch(
         server: &Arc<Server>,
         events: impl Stream<Item = Bytes> + Send + 'static,
-        place: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
     ) -> Self {
         server.metrics.watches.inc();
         let watch = Watch {
             events: Box::pin(events),
-            asker: None,
-            _place: place,
+            identity: None,
+            _permit: permit,
         };
         Self::new(server, Content::Watch(watch))
     }
@@ -88,7 +89,7 @@ impl Body {
         Self {
             content,
             server: Arc::clone(server),
-            ending: None,
+            audit_guard: None,
         }
     }
 
@@ -97,19 +98,19 @@ impl Body {
     }
 
     /// Binds a watch to its user: it continues only while the connection's certificate authenticates as `user`.
-    pub(super) fn opened_by(&mut self, peer: Arc<Peer>, user: Arc<UserInfo>) {
+    pub(super) fn set_watch_identity(&mut self, peer: Arc<Peer>, user: Arc<UserInfo>) {
         if let Content::Watch(watch) = &mut self.content {
-            watch.asker = Some(Box::new(Asker {
+            watch.identity = Some(Box::new(WatchIdentity {
                 peer,
                 user,
-                edition: None,
+                generation: None,
             }));
         }
     }
 
     /// Attaches the guard that logs the end of a watch when the body is dropped.
-    pub(crate) fn when_it_ends(&mut self, ending: Ending) {
-        self.ending = Some(ending);
+    pub(crate) fn set_audit_guard(&mut self, audit_guard: WatchAuditGuard) {
+        self.audit_guard = Some(audit_guard);
     }
 }
 
@@ -135,11 +136,11 @@ impl HttpBody for Body {
             Content::List(list) => list.next_chunk(),
             Content::Watch(watch) => {
                 let events = std::task::ready!(watch.events.as_mut().poll_next(context));
-                let asker = &mut watch.asker;
+                let identity = &mut watch.identity;
                 events.filter(|_| {
-                    asker
+                    identity
                         .as_mut()
-                        .is_none_or(|asker| asker.is_still(&this.server))
+                        .is_none_or(|identity| identity.is_authenticated(&this.server))
                 })
             }
         };

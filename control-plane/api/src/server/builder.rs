@@ -9,8 +9,8 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Check, Lane, LaneOf, Limits, Role, Route, Server, VersionInfo, discovery, metrics::Metrics,
-    priority::Lanes, user_limits::Shares,
+    Limits, NonResourceHandler, PriorityClassifier, PriorityLevel, ReadinessCheck, RoleFn, Server,
+    VersionInfo, discovery, metrics::Metrics, priority::PriorityLevels, user_limits::UserLimiter,
 };
 use crate::{
     audit::Audit,
@@ -29,7 +29,7 @@ impl ServerBuilder {
         let limits = Limits::default();
         let mut metrics_registry = MetricsRegistry::default();
         let metrics = Metrics::register(&mut metrics_registry);
-        let ending = CancellationToken::new();
+        let shutdown = CancellationToken::new();
         Self {
             server: Server {
                 store,
@@ -39,9 +39,9 @@ impl ServerBuilder {
                 admissions: Vec::new(),
                 observers: Vec::new(),
                 audit: None,
-                lanes: Lanes::new(&limits),
-                shares: Shares::new(&limits),
-                lane_of: Arc::new(|_, _| Lane::Others),
+                priority_levels: PriorityLevels::new(&limits),
+                user_limiter: UserLimiter::new(&limits),
+                classify_priority: Arc::new(|_, _| PriorityLevel::Others),
                 watches: Arc::new(Semaphore::new(limits.max_watches)),
                 limits,
                 namespaces: None,
@@ -57,8 +57,8 @@ impl ServerBuilder {
                 metrics,
                 discovery: discovery::Cache::default(),
                 openapi: cache::Cache::new(Packed::pack(b"")),
-                season: Mutex::new(ending.child_token()),
-                ending,
+                drain_token: Mutex::new(shutdown.child_token()),
+                shutdown,
             },
         }
     }
@@ -101,8 +101,8 @@ impl ServerBuilder {
     /// Sets the limits on connections and requests.
     #[must_use]
     pub fn limits(mut self, limits: Limits) -> Self {
-        self.server.lanes = Lanes::new(&limits);
-        self.server.shares = Shares::new(&limits);
+        self.server.priority_levels = PriorityLevels::new(&limits);
+        self.server.user_limiter = UserLimiter::new(&limits);
         self.server.watches = Arc::new(Semaphore::new(limits.max_watches));
         self.server.limits = limits;
         self
@@ -110,8 +110,8 @@ impl ServerBuilder {
 
     /// Sets the function that assigns a request to a priority level. By default, all requests share one level.
     #[must_use]
-    pub fn lane_of(mut self, lane_of: LaneOf) -> Self {
-        self.server.lane_of = lane_of;
+    pub fn lane_of(mut self, lane_of: PriorityClassifier) -> Self {
+        self.server.classify_priority = lane_of;
         self
     }
 
@@ -131,14 +131,14 @@ impl ServerBuilder {
 
     /// Adds a named check to `/readyz` and `/healthz`.
     #[must_use]
-    pub fn readiness(mut self, name: impl Into<String>, check: Check) -> Self {
+    pub fn readiness(mut self, name: impl Into<String>, check: ReadinessCheck) -> Self {
         self.server.readiness.push((name.into(), check));
         self
     }
 
     /// Sets the function that reports this replica's role in `/readyz?verbose`.
     #[must_use]
-    pub fn role(mut self, role: Role) -> Self {
+    pub fn role(mut self, role: RoleFn) -> Self {
         self.server.role = Some(role);
         self
     }
@@ -152,7 +152,7 @@ impl ServerBuilder {
 
     /// Adds a non-resource endpoint. A path that ends in `/` also matches every path below it.
     #[must_use]
-    pub fn route(mut self, path: impl Into<String>, route: Arc<dyn Route>) -> Self {
+    pub fn route(mut self, path: impl Into<String>, route: Arc<dyn NonResourceHandler>) -> Self {
         self.server.routes.push((path.into(), route));
         self
     }

@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     kind::{Kind, KindScope, Storage, Subresource, SubresourceKind, Table},
-    request::{accept::Discovery, path::Route, version::priority},
+    request::{accept::DiscoveryFormat, path::Route, version::priority},
 };
 
 /// A discovery document.
@@ -25,17 +25,17 @@ pub(crate) struct Document {
 /// The discovery documents of the current registry snapshot, each built on first use.
 #[derive(Default)]
 pub(crate) struct Cache {
-    made: Mutex<Made>,
+    state: Mutex<CacheState>,
 }
 
 #[derive(Default)]
-struct Made {
+struct CacheState {
     table: Option<Arc<Table>>,
-    documents: Vec<(Route, Discovery, Document)>,
+    documents: Vec<(Route, DiscoveryFormat, Document)>,
 }
 
 /// The maximum number of cached documents.
-const KEPT: usize = 512;
+const MAX_CACHED_DOCUMENTS: usize = 512;
 
 impl Cache {
     /// Returns the document of a route, or `None` if the group or version does not exist. `host` is the address at which the
@@ -44,48 +44,50 @@ impl Cache {
         &self,
         table: &Arc<Table>,
         route: &Route,
-        form: Discovery,
+        form: DiscoveryFormat,
         host: &str,
     ) -> Option<Document> {
-        let form = form_of(route, form);
-        if *route == Route::Core && form == Discovery::Plain {
-            return make(table, route, form, host).map(|value| encode(&value, form));
+        let form = effective_format(route, form);
+        if *route == Route::Core && form == DiscoveryFormat::Plain {
+            return build_document(table, route, form, host).map(|value| encode(&value, form));
         }
-        let mut made = self.made.lock();
-        if made
+        let mut state = self.state.lock();
+        if state
             .table
             .as_ref()
             .is_none_or(|known| !Arc::ptr_eq(known, table))
         {
-            *made = Made {
+            *state = CacheState {
                 table: Some(Arc::clone(table)),
                 documents: Vec::new(),
             };
         }
-        let known = made
+        let known = state
             .documents
             .iter()
             .find(|(known, known_form, _)| known == route && *known_form == form);
         if let Some((_, _, document)) = known {
             return Some(document.clone());
         }
-        let document = encode(&make(table, route, form, host)?, form);
-        if made.documents.len() < KEPT {
-            made.documents.push((route.clone(), form, document.clone()));
+        let document = encode(&build_document(table, route, form, host)?, form);
+        if state.documents.len() < MAX_CACHED_DOCUMENTS {
+            state
+                .documents
+                .push((route.clone(), form, document.clone()));
         }
         Some(document)
     }
 }
 
 /// Returns the format to use: only `/api` and `/apis` have an aggregated one.
-fn form_of(route: &Route, form: Discovery) -> Discovery {
+fn effective_format(route: &Route, form: DiscoveryFormat) -> DiscoveryFormat {
     match route {
         Route::Core | Route::Groups => form,
-        _ => Discovery::Plain,
+        _ => DiscoveryFormat::Plain,
     }
 }
 
-fn encode(value: &Value, form: Discovery) -> Document {
+fn encode(value: &Value, form: DiscoveryFormat) -> Document {
     let body = serde_json::to_vec(value).unwrap_or_default();
     let hash = Sha256::digest(&body)
         .iter()
@@ -96,11 +98,11 @@ fn encode(value: &Value, form: Discovery) -> Document {
     Document {
         body: body.into(),
         content_type: match form {
-            Discovery::Plain => "application/json",
-            Discovery::Aggregated("v2beta1") => {
+            DiscoveryFormat::Plain => "application/json",
+            DiscoveryFormat::Aggregated("v2beta1") => {
                 "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList"
             }
-            Discovery::Aggregated(_) => {
+            DiscoveryFormat::Aggregated(_) => {
                 "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
             }
         },
@@ -108,26 +110,33 @@ fn encode(value: &Value, form: Discovery) -> Document {
     }
 }
 
-fn make(table: &Table, route: &Route, form: Discovery, host: &str) -> Option<Value> {
+fn build_document(
+    table: &Table,
+    route: &Route,
+    form: DiscoveryFormat,
+    host: &str,
+) -> Option<Value> {
     let groups = groups(table);
     match (route, form) {
-        (Route::Core, Discovery::Plain) => Some(json!({
+        (Route::Core, DiscoveryFormat::Plain) => Some(json!({
             "kind": "APIVersions",
             "versions": versions(table, "").iter().map(|(version, _)| version).collect::<Vec<_>>(),
             "serverAddressByClientCIDRs": [{"clientCIDR": "0.0.0.0/0", "serverAddress": host}],
         })),
-        (Route::Groups, Discovery::Plain) => Some(json!({
+        (Route::Groups, DiscoveryFormat::Plain) => Some(json!({
             "kind": "APIGroupList",
             "apiVersion": "v1",
-            "groups": groups.iter().map(|group| plain_group(table, group, false)).collect::<Vec<_>>(),
+            "groups": groups.iter().map(|group| api_group(table, group, false)).collect::<Vec<_>>(),
         })),
-        (Route::Core, Discovery::Aggregated(version)) => Some(aggregated(table, &[""], version)),
-        (Route::Groups, Discovery::Aggregated(version)) => {
+        (Route::Core, DiscoveryFormat::Aggregated(version)) => {
+            Some(aggregated(table, &[""], version))
+        }
+        (Route::Groups, DiscoveryFormat::Aggregated(version)) => {
             Some(aggregated(table, &groups, version))
         }
         (Route::Group(group), _) => groups
             .contains(&group.as_str())
-            .then(|| plain_group(table, group, true)),
+            .then(|| api_group(table, group, true)),
         (Route::GroupVersion { group, version }, _) => resources(table, group, version),
         _ => None,
     }
@@ -165,7 +174,7 @@ fn versions<'a>(table: &'a Table, group: &str) -> Vec<(&'a str, Vec<&'a Kind>)> 
     versions
 }
 
-fn plain_group(table: &Table, group: &str, whole: bool) -> Value {
+fn api_group(table: &Table, group: &str, with_type_meta: bool) -> Value {
     let versions = versions(table, group)
         .iter()
         .map(|(version, _)| {
@@ -177,7 +186,7 @@ fn plain_group(table: &Table, group: &str, whole: bool) -> Value {
         "preferredVersion": versions.first(),
         "versions": versions,
     });
-    if whole {
+    if with_type_meta {
         value["kind"] = "APIGroup".into();
         value["apiVersion"] = "v1".into();
     }
@@ -199,7 +208,7 @@ fn resources(table: &Table, group: &str, version: &str) -> Option<Value> {
                 "kind": kind.kind,
                 "verbs": subresource_verbs(&subresource.kind),
             });
-            if let Some((group, version, other)) = other_kind(&subresource.kind) {
+            if let Some((group, version, other)) = response_kind(&subresource.kind) {
                 if (group, version) != (kind.group, kind.version) {
                     value["group"] = group.into();
                     value["version"] = version.into();
@@ -236,7 +245,7 @@ fn subresources(kind: &Kind) -> Vec<&Subresource> {
     parts
 }
 
-fn named(kind: &Kind, mut value: Value) -> Value {
+fn with_verbs_and_aliases(kind: &Kind, mut value: Value) -> Value {
     value["verbs"] = json!(verbs(kind));
     if !kind.short_names.is_empty() {
         value["shortNames"] = json!(kind.short_names);
@@ -264,14 +273,16 @@ fn resource(kind: &Kind) -> Value {
         let hash = Sha256::digest(format!("{stored}/{}", kind.kind));
         value["storageVersionHash"] = STANDARD.encode(&hash[..8]).into();
     }
-    named(kind, value)
+    with_verbs_and_aliases(kind, value)
 }
 
 /// Returns the verbs of a kind in the order of kube-apiserver, which differs between built-in and custom kinds.
 fn verbs(kind: &Kind) -> Vec<&'static str> {
     let all: &[&str] = match (&kind.storage, kind.builtin) {
         (Storage::Review(_) | Storage::Deed(_), _) => &["create"],
-        (Storage::Derived(made), _) if made.is_watched() => &["get", "list", "watch"],
+        (Storage::Derived(virtual_resource), _) if virtual_resource.is_watched() => {
+            &["get", "list", "watch"]
+        }
         (Storage::Derived(_), _) => &["get", "list"],
         (Storage::Stored, true) => &[
             "create",
@@ -301,7 +312,7 @@ fn verbs(kind: &Kind) -> Vec<&'static str> {
 }
 
 /// Returns the group, version and kind of a subresource's response, if that is not the parent object.
-fn other_kind(kind: &SubresourceKind) -> Option<(&'static str, &'static str, &'static str)> {
+fn response_kind(kind: &SubresourceKind) -> Option<(&'static str, &'static str, &'static str)> {
     match kind {
         SubresourceKind::Scale { .. } => Some(("autoscaling", "v1", "Scale")),
         SubresourceKind::Action(review) => Some((review.group, review.version, review.kind)),
@@ -373,7 +384,7 @@ fn aggregated_resource(kind: &Kind) -> Value {
         value["subresources"] = subresources(kind)
             .into_iter()
             .map(|subresource| {
-                let mut response = match other_kind(&subresource.kind) {
+                let mut response = match response_kind(&subresource.kind) {
                     Some((group, version, other))
                         if (group, version) != (kind.group, kind.version) =>
                     {
@@ -393,5 +404,5 @@ fn aggregated_resource(kind: &Kind) -> Value {
             })
             .collect();
     }
-    named(kind, value)
+    with_verbs_and_aliases(kind, value)
 }

@@ -18,36 +18,36 @@ use super::{
     metrics::{LatencyLabels, RequestLabels},
     non_resource,
     peer::Peer,
-    priority::{Lane, Place},
+    priority::{PriorityLevel, Seat},
     resource,
-    user_limits::Share,
+    user_limits::UserPermit,
     verb::select,
 };
 use crate::{
     audit,
-    audit::{Level, Record},
+    audit::{AuditContext, Level},
     auth::{Attributes, Credentials, UserInfo, chain, denial, impersonation},
     clock,
     request::{path, path::Route, query::Query},
-    status::Failure,
+    status::StatusError,
 };
 
 pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json");
 pub(super) const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
 /// The facts about a request that are collected for metrics, observers and the audit log.
-pub(super) struct Seen {
+pub(super) struct RequestInfo {
     /// The authenticated user.
-    pub asker: Arc<UserInfo>,
+    pub authenticated_user: Arc<UserInfo>,
     /// The effective user, which differs from the authenticated one under impersonation.
     pub user: Arc<UserInfo>,
     pub attributes: Attributes,
-    pub lane: Lane,
+    pub priority_level: PriorityLevel,
     pub verb: &'static str,
     pub group: &'static str,
     pub resource: &'static str,
     /// The audit context, or `None` if the audit log is disabled.
-    pub record: Option<Record>,
+    pub audit_context: Option<AuditContext>,
 }
 
 /// Handles a request. No client input should cause a panic. If one happens anyway, the response is a 500, and other requests on
@@ -63,40 +63,40 @@ where
 {
     let started = Instant::now();
     let (parts, body) = request.into_parts();
-    let nobody = Arc::new(UserInfo::default());
-    let mut seen = Seen {
-        asker: Arc::clone(&nobody),
-        user: nobody,
+    let anonymous = Arc::new(UserInfo::default());
+    let mut info = RequestInfo {
+        authenticated_user: Arc::clone(&anonymous),
+        user: anonymous,
         attributes: Attributes::default(),
-        lane: Lane::Others,
+        priority_level: PriorityLevel::Others,
         verb: "",
         group: "",
         resource: "",
-        record: server
+        audit_context: server
             .audit
             .as_ref()
-            .map(|_| Record::new(&parts.headers, clock::now())),
+            .map(|_| AuditContext::new(&parts.headers, clock::now())),
     };
-    let answer = tokio::time::timeout(
+    let result = tokio::time::timeout(
         server.limits.request_timeout,
-        AssertUnwindSafe(answer(&server, &peer, &parts, body, &mut seen)).catch_unwind(),
+        AssertUnwindSafe(answer(&server, &peer, &parts, body, &mut info)).catch_unwind(),
     )
     .await;
-    let mut response = match answer {
+    let mut response = match result {
         Ok(Ok(Ok(response))) => response,
-        Ok(Ok(Err(failure))) => fail(&server, &mut seen, failure),
+        Ok(Ok(Err(status_error))) => record_error(&server, &mut info, status_error),
         Ok(Err(_panic)) => {
             tracing::error!(path = parts.uri.path(), "a request handler panicked");
-            if let Some(record) = &mut seen.record {
+            if let Some(record) = &mut info.audit_context {
                 record.panicked = true;
             }
-            let failure = Failure::internal("an unexpected error on the server");
-            fail(&server, &mut seen, failure)
+            let status_error = StatusError::internal("an unexpected error on the server");
+            record_error(&server, &mut info, status_error)
         }
-        Err(_elapsed) => fail(
+        Err(_elapsed) => record_error(
             &server,
-            &mut seen,
-            Failure::new(
+            &mut info,
+            StatusError::new(
                 StatusCode::GATEWAY_TIMEOUT,
                 "Timeout",
                 "Timeout: request did not complete within the allotted timeout",
@@ -106,56 +106,66 @@ where
     if response.body().is_watch() && peer.certificate.is_some() && bearer(&parts.headers).is_none()
     {
         let body = response.body_mut();
-        body.opened_by(Arc::clone(&peer), Arc::clone(&seen.asker));
+        body.set_watch_identity(Arc::clone(&peer), Arc::clone(&info.authenticated_user));
     }
-    put_on_record(&server, &peer, &parts, &seen, &mut response);
-    tell(&server, &parts, &seen, &response, started);
+    write_audit_event(&server, &peer, &parts, &info, &mut response);
+    observe_request(&server, &parts, &info, &response, started);
     response
 }
 
-fn fail(server: &Arc<Server>, seen: &mut Seen, failure: Failure) -> Response<Body> {
-    let response = failed(server, &failure);
-    if let Some(record) = &mut seen.record {
-        record.failure = Some(failure);
+fn record_error(
+    server: &Arc<Server>,
+    info: &mut RequestInfo,
+    status_error: StatusError,
+) -> Response<Body> {
+    let response = error_response(server, &status_error);
+    if let Some(record) = &mut info.audit_context {
+        record.error = Some(status_error);
     }
     response
 }
 
 /// Writes the audit event of a request, or the first event of a watch.
-fn put_on_record(
+fn write_audit_event(
     server: &Server,
     peer: &Peer,
     parts: &Parts,
-    seen: &Seen,
+    info: &RequestInfo,
     response: &mut Response<Body>,
 ) {
-    let (Some(audit), Some(record)) = (&server.audit, &seen.record) else {
+    let (Some(audit), Some(record)) = (&server.audit, &info.audit_context) else {
         return;
     };
     // The request failed before its attributes were parsed.
-    let guessed = seen.verb.is_empty().then(|| Attributes {
+    let fallback = info.verb.is_empty().then(|| Attributes {
         verb: method_verb(&parts.method).to_owned(),
         path: parts.uri.path().to_owned(),
         ..Attributes::default()
     });
-    let request = audit::Request {
+    let request = audit::AuditedRequest {
         parts,
         address: peer.address,
-        asker: &seen.asker,
-        user: &seen.user,
-        attributes: guessed.as_ref().unwrap_or(&seen.attributes),
-        confidential: audit.is_confidential(&seen.attributes),
+        authenticated_user: &info.authenticated_user,
+        user: &info.user,
+        attributes: fallback.as_ref().unwrap_or(&info.attributes),
+        confidential: audit.is_confidential(&info.attributes),
         record,
     };
     let is_watch = response.body().is_watch();
-    if let Some(ending) = audit.put(&request, response, is_watch) {
-        response.body_mut().when_it_ends(ending);
+    if let Some(audit_guard) = audit.log_request(&request, response, is_watch) {
+        response.body_mut().set_audit_guard(audit_guard);
     }
 }
 
-fn tell(server: &Server, parts: &Parts, seen: &Seen, response: &Response<Body>, started: Instant) {
+fn observe_request(
+    server: &Server,
+    parts: &Parts,
+    info: &RequestInfo,
+    response: &Response<Body>,
+    started: Instant,
+) {
     let code = response.status().as_u16();
-    let (verb, group, resource) = (seen.verb, seen.group, seen.resource);
+    let (verb, group, resource) = (info.verb, info.group, info.resource);
     server
         .metrics
         .requests
@@ -169,7 +179,7 @@ fn tell(server: &Server, parts: &Parts, seen: &Seen, response: &Response<Body>, 
     if verb != "watch" {
         server
             .metrics
-            .seconds
+            .request_duration
             .get_or_create(&LatencyLabels {
                 verb,
                 group,
@@ -178,10 +188,10 @@ fn tell(server: &Server, parts: &Parts, seen: &Seen, response: &Response<Body>, 
             .observe(started.elapsed().as_secs_f64());
     }
     for observer in &server.observers {
-        observer.served(&seen.asker, &seen.attributes, code);
+        observer.served(&info.authenticated_user, &info.attributes, code);
     }
     tracing::debug!(
-        user = seen.user.name,
+        user = info.user.name,
         method = %parts.method,
         path = parts.uri.path(),
         code,
@@ -190,27 +200,27 @@ fn tell(server: &Server, parts: &Parts, seen: &Seen, response: &Response<Body>, 
 }
 
 /// Returns the response that carries an error's Status.
-pub(super) fn failed(server: &Arc<Server>, failure: &Failure) -> Response<Body> {
+pub(super) fn error_response(server: &Arc<Server>, status_error: &StatusError) -> Response<Body> {
     let mut response = Response::new(Body::whole(
         server,
-        serde_json::to_vec(&failure.body()).unwrap_or_default(),
+        serde_json::to_vec(&status_error.body()).unwrap_or_default(),
     ));
-    *response.status_mut() = failure.code;
+    *response.status_mut() = status_error.code;
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, JSON);
     headers.insert(
         header::CACHE_CONTROL,
         HeaderValue::from_static("no-cache, private"),
     );
-    if let Some(seconds) = failure.retry_after {
+    if let Some(seconds) = status_error.retry_after {
         headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds));
     }
-    warn(headers, failure.warnings.iter().map(String::as_str));
+    add_warnings(headers, status_error.warnings.iter().map(String::as_str));
     response
 }
 
 /// Adds Warning headers.
-pub(super) fn warn<'w>(headers: &mut HeaderMap, warnings: impl Iterator<Item = &'w str>) {
+pub(super) fn add_warnings<'w>(headers: &mut HeaderMap, warnings: impl Iterator<Item = &'w str>) {
     for warning in warnings {
         let escaped = warning.replace('\\', "\\\\").replace('"', "\\\"");
         if let Ok(value) = HeaderValue::from_str(&format!("299 - \"{escaped}\"")) {
@@ -232,8 +242,8 @@ async fn answer<B>(
     peer: &Peer,
     parts: &Parts,
     body: B,
-    seen: &mut Seen,
-) -> Result<Response<Body>, Failure>
+    info: &mut RequestInfo,
+) -> Result<Response<Body>, StatusError>
 where
     B: http_body::Body<Data = Bytes> + Send + Unpin,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
@@ -243,7 +253,7 @@ where
         .path_and_query()
         .map_or(0, |text| text.as_str().len());
     if length > server.limits.max_url {
-        return Err(Failure::new(
+        return Err(StatusError::new(
             StatusCode::URI_TOO_LONG,
             "RequestURITooLong",
             format!(
@@ -252,66 +262,73 @@ where
             ),
         ));
     }
-    seen.asker = authenticate(server, peer, bearer(&parts.headers))?;
-    seen.user = Arc::clone(&seen.asker);
+    info.authenticated_user = authenticate(server, peer, bearer(&parts.headers))?;
+    info.user = Arc::clone(&info.authenticated_user);
     let query = Query::parse(parts.uri.query().unwrap_or_default());
     query.duration("timeout").map_err(|why| {
         let what = "invalid timeout specified in the request URL";
-        Failure::bad_request(format!("{what} - {why}"))
+        StatusError::bad_request(format!("{what} - {why}"))
     })?;
     let path = parts.uri.path();
-    let route = path::parse(path)
-        .ok_or_else(|| Failure::bad_request(format!("the path {path} is not properly escaped")))?;
+    let route = path::parse(path).ok_or_else(|| {
+        StatusError::bad_request(format!("the path {path} is not properly escaped"))
+    })?;
     if let Route::Resource(resource) = route {
         let watch = query.flag("watch");
         let Some(verb) = path::verb(&parts.method, &resource, watch) else {
-            return Err(Failure::method_not_allowed());
+            return Err(StatusError::method_not_allowed());
         };
-        seen.verb = verb;
-        seen.attributes = attributes(verb, &resource, &query);
-        set_level(server, seen);
-        impersonate(server, &parts.headers, seen)?;
-        let lane = (server.lane_of)(&seen.user, &seen.attributes);
-        seen.lane = lane;
-        let _share = share(server, peer, seen, lane)?;
-        authorize_seen(server, seen)?;
+        info.verb = verb;
+        info.attributes = attributes(verb, &resource, &query);
+        set_audit_level(server, info);
+        impersonate(server, &parts.headers, info)?;
+        let priority_level = (server.classify_priority)(&info.user, &info.attributes);
+        info.priority_level = priority_level;
+        let _share = acquire_user_permit(server, peer, info, priority_level)?;
+        authorize_and_audit(server, info)?;
         let _place = if verb == "watch" {
             None
         } else {
-            Some(place(server, lane).await?)
+            Some(acquire_seat(server, priority_level).await?)
         };
-        return resource::answer(server, parts, &query, resource, body, seen).await;
+        return resource::answer(server, parts, &query, resource, body, info).await;
     }
-    seen.verb = method_verb(&parts.method);
-    seen.attributes = Attributes {
-        verb: seen.verb.to_owned(),
+    info.verb = method_verb(&parts.method);
+    info.attributes = Attributes {
+        verb: info.verb.to_owned(),
         path: path.to_owned(),
         ..Attributes::default()
     };
-    set_level(server, seen);
-    impersonate(server, &parts.headers, seen)?;
-    let lane = (server.lane_of)(&seen.user, &seen.attributes);
-    let _share = share(server, peer, seen, lane)?;
+    set_audit_level(server, info);
+    impersonate(server, &parts.headers, info)?;
+    let priority_level = (server.classify_priority)(&info.user, &info.attributes);
+    let _share = acquire_user_permit(server, peer, info, priority_level)?;
     if !is_public(server, path, &parts.method) {
-        authorize_seen(server, seen)?;
+        authorize_and_audit(server, info)?;
     }
-    let _place = place(server, lane).await?;
-    non_resource::answer(server, parts, &query, &route, body, seen).await
+    let _place = acquire_seat(server, priority_level).await?;
+    non_resource::serve(server, parts, &query, &route, body, info).await
 }
 
 /// Counts the request against the limits of its effective user.
-fn share<'a>(
+fn acquire_user_permit<'a>(
     server: &'a Server,
     peer: &Peer,
-    seen: &Seen,
-    lane: Lane,
-) -> Result<Option<Share<'a>>, Failure> {
-    let shares = &server.shares;
-    shares.take(&seen.user, peer.address, lane, &server.metrics)
+    info: &RequestInfo,
+    priority_level: PriorityLevel,
+) -> Result<Option<UserPermit<'a>>, StatusError> {
+    let shares = &server.user_limiter;
+    shares.try_acquire(&info.user, peer.address, priority_level, &server.metrics)
 }
 
-async fn place(server: &Server, lane: Lane) -> Result<Place<'_>, Failure> {
-    server.lanes.enter(lane, &server.metrics).await
+async fn acquire_seat(
+    server: &Server,
+    priority_level: PriorityLevel,
+) -> Result<Seat<'_>, StatusError> {
+    server
+        .priority_levels
+        .acquire_seat(priority_level, &server.metrics)
+        .await
 }
 
 fn method_verb(method: &Method) -> &'static str {
@@ -340,7 +357,7 @@ fn attributes(verb: &str, path: &path::ResourcePath, query: &Query) -> Attribute
     let name = match (&path.name, verb) {
         (Some(name), _) => name.clone(),
         (None, "list" | "watch" | "deletecollection") => {
-            select::named(field_selector).unwrap_or_default()
+            select::selected_name(field_selector).unwrap_or_default()
         }
         _ => String::new(),
     };
@@ -379,10 +396,10 @@ pub(super) fn authenticate(
     server: &Server,
     peer: &Peer,
     bearer: Option<&str>,
-) -> Result<Arc<UserInfo>, Failure> {
-    let edition = chain::edition(&server.authenticators);
+) -> Result<Arc<UserInfo>, StatusError> {
+    let generation = chain::edition(&server.authenticators);
     if bearer.is_none()
-        && let Some(user) = peer.known(edition)
+        && let Some(user) = peer.cached_user(generation)
     {
         return Ok(user);
     }
@@ -395,54 +412,58 @@ pub(super) fn authenticate(
         Ok(user) => {
             let user = Arc::new(user);
             if bearer.is_none() {
-                peer.know(&user, edition);
+                peer.cache_user(&user, generation);
             }
             Ok(user)
         }
         Err(error) => {
             tracing::debug!(%error, "failed to authenticate request");
-            Err(Failure::unauthorized())
+            Err(StatusError::unauthorized())
         }
     }
 }
 
 /// Applies the impersonation headers, if there are any. Fails unless the authenticated user may impersonate that identity.
-fn impersonate(server: &Server, headers: &HeaderMap, seen: &mut Seen) -> Result<(), Failure> {
-    let Some(wanted) = impersonation::wanted(headers)? else {
+fn impersonate(
+    server: &Server,
+    headers: &HeaderMap,
+    info: &mut RequestInfo,
+) -> Result<(), StatusError> {
+    let Some(requested) = impersonation::requested_user(headers)? else {
         return Ok(());
     };
-    impersonation::check(&wanted, &seen.attributes, &|part| {
-        authorize(server, &seen.asker, part)
+    impersonation::check(&requested, &info.attributes, &|part| {
+        authorize(server, &info.authenticated_user, part)
     })?;
-    seen.user = Arc::new(impersonation::complete(wanted));
+    info.user = Arc::new(impersonation::add_implicit_groups(requested));
     Ok(())
 }
 
 /// Sets the audit level from the request's attributes.
-fn set_level(server: &Server, seen: &mut Seen) {
-    if let (Some(audit), Some(record)) = (&server.audit, &mut seen.record) {
-        record.level = audit.level_of(&seen.attributes);
+fn set_audit_level(server: &Server, info: &mut RequestInfo) {
+    if let (Some(audit), Some(record)) = (&server.audit, &mut info.audit_context) {
+        record.level = audit.level_of(&info.attributes);
     }
 }
 
 /// Authorizes the request, and records the decision and its reason for the audit log.
-fn authorize_seen(server: &Server, seen: &mut Seen) -> Result<(), Failure> {
-    let Some(record) = seen
-        .record
+fn authorize_and_audit(server: &Server, info: &mut RequestInfo) -> Result<(), StatusError> {
+    let Some(record) = info
+        .audit_context
         .as_mut()
         .filter(|record| record.level > Level::None)
     else {
-        return authorize(server, &seen.user, &seen.attributes);
+        return authorize(server, &info.user, &info.attributes);
     };
-    let verdict = chain::review(&server.authorizers, &seen.user, &seen.attributes);
-    record.decision = Some((verdict.allowed, verdict.reason.clone()));
-    if verdict.allowed {
+    let decision = chain::review(&server.authorizers, &info.user, &info.attributes);
+    record.decision = Some((decision.allowed, decision.reason.clone()));
+    if decision.allowed {
         return Ok(());
     }
     Err(denial::forbidden(
-        &seen.user,
-        &seen.attributes,
-        &verdict.reason,
+        &info.user,
+        &info.attributes,
+        &decision.reason,
     ))
 }
 
@@ -451,23 +472,27 @@ pub(crate) fn authorize(
     server: &Server,
     user: &UserInfo,
     attributes: &Attributes,
-) -> Result<(), Failure> {
-    let verdict = chain::authorize(&server.authorizers, user, attributes);
-    if verdict.allowed {
+) -> Result<(), StatusError> {
+    let decision = chain::authorize(&server.authorizers, user, attributes);
+    if decision.allowed {
         return Ok(());
     }
-    Err(denial::forbidden(user, attributes, &verdict.reason))
+    Err(denial::forbidden(user, attributes, &decision.reason))
 }
 
 /// Reads a request body of at most `max_body` bytes.
-pub(super) async fn read<B>(server: &Server, parts: &Parts, body: B) -> Result<Bytes, Failure>
+pub(super) async fn read_body<B>(
+    server: &Server,
+    parts: &Parts,
+    body: B,
+) -> Result<Bytes, StatusError>
 where
     B: http_body::Body<Data = Bytes> + Send + Unpin,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     let limit = server.limits.max_body;
     let too_large = || {
-        Failure::new(
+        StatusError::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             "RequestEntityTooLarge",
             format!("Request entity too large: limit is {limit}"),
@@ -483,7 +508,7 @@ where
         Ok(collected) => collected.to_bytes(),
         Err(error) if error.is::<LengthLimitError>() => return Err(too_large()),
         Err(error) => {
-            return Err(Failure::bad_request(format!(
+            return Err(StatusError::bad_request(format!(
                 "the body of the request could not be read: {error}"
             )));
         }

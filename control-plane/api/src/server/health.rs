@@ -9,16 +9,16 @@ use crate::request::query::Query;
 
 /// The plain-text response of a health endpoint.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Health {
+pub(crate) struct HealthResponse {
     pub code: StatusCode,
     pub text: String,
 }
 
-type Outcome<'a> = (&'a str, Result<(), String>);
+type CheckResult<'a> = (&'a str, Result<(), String>);
 
 impl Server {
     /// Serves a health path. Returns `None` if the path names an unknown check.
-    pub(crate) fn health(&self, path: &str, query: &Query) -> Option<Health> {
+    pub(crate) fn health(&self, path: &str, query: &Query) -> Option<HealthResponse> {
         let path = path.trim_matches('/');
         let (endpoint, name) = match path.split_once('/') {
             Some((endpoint, name)) => (endpoint, Some(name)),
@@ -30,11 +30,11 @@ impl Server {
             let all = checks.into_iter().chain(self.checks("readyz"));
             let (_, outcome) = all.into_iter().find(|(found, _)| *found == name)?;
             return Some(match outcome {
-                Ok(()) => Health {
+                Ok(()) => HealthResponse {
                     code: StatusCode::OK,
                     text: "ok".into(),
                 },
-                Err(why) => Health {
+                Err(why) => HealthResponse {
                     code: StatusCode::INTERNAL_SERVER_ERROR,
                     text: format!("internal server error: {why}\n"),
                 },
@@ -53,7 +53,7 @@ impl Server {
     }
 
     /// Runs the checks of an endpoint. `/livez` has only `ping`. The others add the readiness checks and `shutdown`.
-    fn checks(&self, endpoint: &str) -> Vec<Outcome<'_>> {
+    fn checks(&self, endpoint: &str) -> Vec<CheckResult<'_>> {
         let mut checks = vec![("ping", Ok(()))];
         if endpoint != "livez" {
             checks.extend(
@@ -61,7 +61,7 @@ impl Server {
                     .iter()
                     .map(|(name, check)| (name.as_str(), check())),
             );
-            let running = if self.ending.is_cancelled() {
+            let running = if self.shutdown.is_cancelled() {
                 Err("the server is shutting down".to_owned())
             } else {
                 Ok(())
@@ -72,10 +72,15 @@ impl Server {
     }
 }
 
-fn report(endpoint: &str, checks: &[Outcome<'_>], role: Option<&str>, verbose: bool) -> Health {
+fn report(
+    endpoint: &str,
+    checks: &[CheckResult<'_>],
+    role: Option<&str>,
+    verbose: bool,
+) -> HealthResponse {
     let healthy = checks.iter().all(|(_, outcome)| outcome.is_ok());
     if healthy && !verbose {
-        return Health {
+        return HealthResponse {
             code: StatusCode::OK,
             text: "ok".into(),
         };
@@ -90,13 +95,13 @@ fn report(endpoint: &str, checks: &[Outcome<'_>], role: Option<&str>, verbose: b
     if let Some(role) = role {
         let _ = writeln!(text, "role: {role}");
     }
-    let (code, verdict) = if healthy {
+    let (code, summary) = if healthy {
         (StatusCode::OK, "passed")
     } else {
         (StatusCode::INTERNAL_SERVER_ERROR, "failed")
     };
-    let _ = writeln!(text, "{endpoint} check {verdict}");
-    Health { code, text }
+    let _ = writeln!(text, "{endpoint} check {summary}");
+    HealthResponse { code, text }
 }
 
 #[cfg(test)]
@@ -106,14 +111,17 @@ mod tests {
     #[test]
     fn reports() {
         let bad = || ("store", Err("closed".to_owned()));
-        let well = || [("ping", Ok(()))];
-        assert_eq!(report("readyz", &well(), Some("leader"), false).text, "ok");
+        let passing = || [("ping", Ok(()))];
         assert_eq!(
-            report("livez", &well(), None, true).text,
+            report("readyz", &passing(), Some("leader"), false).text,
+            "ok"
+        );
+        assert_eq!(
+            report("livez", &passing(), None, true).text,
             "[+]ping ok\nlivez check passed\n"
         );
         assert_eq!(
-            report("readyz", &well(), Some("leader"), true).text,
+            report("readyz", &passing(), Some("leader"), true).text,
             "[+]ping ok\nrole: leader\nreadyz check passed\n"
         );
         let health = report("readyz", &[("ping", Ok(())), bad()], None, false);

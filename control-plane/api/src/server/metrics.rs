@@ -19,13 +19,13 @@ pub(crate) struct RequestLabels {
 
 /// The labels of the in-flight gauge. `lane` is the priority level.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub(crate) struct LaneLabels {
+pub(crate) struct PriorityLabels {
     pub lane: &'static str,
 }
 
 /// The labels of the counter of rejected requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub(crate) struct RefusalLabels {
+pub(crate) struct RejectionLabels {
     pub lane: &'static str,
     /// `full` if the priority level was saturated; `concurrency` or `rate` if a per-user limit was exceeded.
     pub reason: &'static str,
@@ -47,12 +47,12 @@ const BUCKETS: [f64; 11] = [
 #[derive(Clone)]
 pub(crate) struct Metrics {
     pub requests: Family<RequestLabels, Counter>,
-    pub seconds: Family<LatencyLabels, Histogram, fn() -> Histogram>,
-    pub in_flight: Family<LaneLabels, Gauge>,
-    pub refused_requests: Family<RefusalLabels, Counter>,
+    pub request_duration: Family<LatencyLabels, Histogram, fn() -> Histogram>,
+    pub in_flight: Family<PriorityLabels, Gauge>,
+    pub rejected_requests: Family<RejectionLabels, Counter>,
     pub watches: Gauge,
     pub connections: Gauge,
-    pub refused_connections: Counter,
+    pub rejected_connections: Counter,
     pub failed_handshakes: Counter,
     pub received_bytes: Counter<u64, AtomicU64>,
     pub sent_bytes: Counter<u64, AtomicU64>,
@@ -62,12 +62,12 @@ impl Metrics {
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self {
             requests: Family::default(),
-            seconds: Family::new_with_constructor(|| Histogram::new(BUCKETS)),
+            request_duration: Family::new_with_constructor(|| Histogram::new(BUCKETS)),
             in_flight: Family::default(),
-            refused_requests: Family::default(),
+            rejected_requests: Family::default(),
             watches: Gauge::default(),
             connections: Gauge::default(),
-            refused_connections: Counter::default(),
+            rejected_connections: Counter::default(),
             failed_handshakes: Counter::default(),
             received_bytes: Counter::default(),
             sent_bytes: Counter::default(),
@@ -80,7 +80,7 @@ impl Metrics {
         registry.register(
             "evenkeel_api_request_seconds",
             "Time until the response headers are sent, in seconds, excluding watches",
-            metrics.seconds.clone(),
+            metrics.request_duration.clone(),
         );
         registry.register(
             "evenkeel_api_requests_in_flight",
@@ -90,7 +90,7 @@ impl Metrics {
         registry.register(
             "evenkeel_api_requests_refused",
             "Requests rejected with 429, by priority level (lane) and reason: the level was full, or a user exceeded its concurrency or rate limit",
-            metrics.refused_requests.clone(),
+            metrics.rejected_requests.clone(),
         );
         registry.register(
             "evenkeel_api_watches",
@@ -105,7 +105,7 @@ impl Metrics {
         registry.register(
             "evenkeel_api_connections_refused",
             "Connections closed because too many were open",
-            metrics.refused_connections.clone(),
+            metrics.rejected_connections.clone(),
         );
         registry.register(
             "evenkeel_api_tls_handshakes_failed",

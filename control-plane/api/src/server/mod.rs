@@ -37,12 +37,13 @@ use evenkeel_store::{Resource, Store};
 use futures::future::BoxFuture;
 use http::{Response, request::Parts};
 use parking_lot::Mutex;
-pub use priority::{Lane, LaneOf};
+pub use priority::{PriorityClassifier, PriorityLevel};
 use prometheus_client::registry::Registry as MetricsRegistry;
 use tokio::sync::Semaphore;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use self::{builder::ServerBuilder, limits::Limits, version::VersionInfo};
+pub use crate::compat::server::*;
 use crate::{
     audit::Audit,
     auth::{Admission, Authenticator, Authorizer, Observer, UserInfo},
@@ -50,13 +51,13 @@ use crate::{
 };
 
 /// A readiness check, which returns the reason if a component is not ready.
-pub type Check = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
+pub type ReadinessCheck = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// A function that returns this replica's role in one word, such as `leader`.
-pub type Role = Arc<dyn Fn() -> &'static str + Send + Sync>;
+pub type RoleFn = Arc<dyn Fn() -> &'static str + Send + Sync>;
 
 /// The handler of a non-resource endpoint. Requests are authorized by path, with the lower-case HTTP method as the verb.
-pub trait Route: Send + Sync {
+pub trait NonResourceHandler: Send + Sync {
     /// Handles one authorized request whose body has been read.
     fn answer(
         &self,
@@ -78,25 +79,25 @@ pub struct Server {
     limits: Limits,
     namespaces: Option<Resource>,
     version: VersionInfo,
-    readiness: Vec<(String, Check)>,
-    role: Option<Role>,
+    readiness: Vec<(String, ReadinessCheck)>,
+    role: Option<RoleFn>,
     public_paths: Vec<String>,
-    routes: Vec<(String, Arc<dyn Route>)>,
+    routes: Vec<(String, Arc<dyn NonResourceHandler>)>,
     metrics_registry: Arc<Mutex<MetricsRegistry>>,
     metrics: metrics::Metrics,
     controller_metrics: evenkeel_runtime::Metrics,
     discovery: discovery::Cache,
     openapi: crate::openapi::cache::Cache,
     /// The concurrency limits of the priority levels. They do not apply to watches.
-    lanes: priority::Lanes,
-    lane_of: LaneOf,
-    shares: user_limits::Shares,
+    priority_levels: priority::PriorityLevels,
+    classify_priority: PriorityClassifier,
+    user_limiter: user_limits::UserLimiter,
     /// One permit for each watch that may be open.
     watches: Arc<Semaphore>,
     /// Cancelled when the server shuts down.
-    ending: CancellationToken,
+    shutdown: CancellationToken,
     /// A child of `shutdown`. Cancelling it drains the current connections, and a fresh token then replaces it.
-    season: Mutex<CancellationToken>,
+    drain_token: Mutex<CancellationToken>,
 }
 
 impl Server {
@@ -150,7 +151,7 @@ impl Server {
         B: http_body::Body<Data = Bytes> + Send + Unpin,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let peer = Arc::new(peer::Peer::inside(user));
+        let peer = Arc::new(peer::Peer::in_process(user));
         handle::handle(Arc::clone(self), peer, request).await
     }
 
@@ -159,7 +160,7 @@ impl Server {
         &self,
         user: &UserInfo,
         attributes: &crate::auth::Attributes,
-    ) -> Result<(), crate::status::Failure> {
+    ) -> Result<(), crate::status::StatusError> {
         handle::authorize(self, user, attributes)
     }
 
@@ -174,13 +175,13 @@ impl Server {
     /// Drains all current connections while accepting new ones, so that clients can move to another replica. Watches end,
     /// clients get a GOAWAY, and in-flight requests may finish within the drain timeout.
     pub fn dismiss(&self) {
-        let next = self.ending.child_token();
-        let season = std::mem::replace(&mut *self.season.lock(), next);
-        season.cancel();
+        let next = self.shutdown.child_token();
+        let drain_token = std::mem::replace(&mut *self.drain_token.lock(), next);
+        drain_token.cancel();
     }
 
     /// Returns the token that is cancelled when the connections and watches that start now must drain.
-    pub(crate) fn season(&self) -> CancellationToken {
-        self.season.lock().clone()
+    pub(crate) fn drain_token(&self) -> CancellationToken {
+        self.drain_token.lock().clone()
     }
 }

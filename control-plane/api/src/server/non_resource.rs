@@ -12,15 +12,15 @@ use http::{
 use super::{
     Server,
     body::Body,
-    handle::{JSON, Seen, TEXT, failed, header_text, read},
+    handle::{JSON, RequestInfo, TEXT, error_response, header_text, read_body},
     openapi, resource,
 };
 use crate::{
-    request::{accept, accept::Discovery, path::Route, query::Query},
-    status::Failure,
+    request::{accept, accept::DiscoveryFormat, path::Route, query::Query},
+    status::StatusError,
 };
 
-const METRICS: HeaderValue =
+const METRICS_CONTENT_TYPE: HeaderValue =
     HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
 
 /// Returns a plain-text response.
@@ -36,19 +36,19 @@ fn text(server: &Arc<Server>, code: StatusCode, text: impl Into<Bytes>) -> Respo
 }
 
 /// Returns the plain-text 404 response for an unknown path.
-pub(super) fn nothing_there(server: &Arc<Server>) -> Response<Body> {
+pub(super) fn page_not_found(server: &Arc<Server>) -> Response<Body> {
     text(server, StatusCode::NOT_FOUND, "404 page not found\n")
 }
 
 /// Handles a non-resource request that is authorized or goes to a public path.
-pub(super) async fn answer<B>(
+pub(super) async fn serve<B>(
     server: &Arc<Server>,
     parts: &Parts,
     query: &Query,
     route: &Route,
     body: B,
-    seen: &Seen,
-) -> Result<Response<Body>, Failure>
+    info: &RequestInfo,
+) -> Result<Response<Body>, StatusError>
 where
     B: http_body::Body<Data = Bytes> + Send + Unpin,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
@@ -58,9 +58,9 @@ where
         path == pattern || (pattern.ends_with('/') && path.starts_with(pattern.as_str()))
     });
     if let Some((_, route)) = found {
-        let bytes = read(server, parts, body).await?;
+        let bytes = read_body(server, parts, body).await?;
         let response = route
-            .answer(Arc::clone(&seen.user), parts.clone(), bytes)
+            .answer(Arc::clone(&info.user), parts.clone(), bytes)
             .await;
         return Ok(response.map(|bytes| Body::whole(server, bytes)));
     }
@@ -71,7 +71,7 @@ where
     if health && read_only {
         return Ok(match server.health(path, query) {
             Some(health) => text(server, health.code, health.text),
-            None => nothing_there(server),
+            None => page_not_found(server),
         });
     }
     match path {
@@ -83,28 +83,30 @@ where
         }
         "/metrics" if read_only => return metrics(server),
         "/openapi/v3" | "/openapi/v3/" if read_only => return openapi::index(server).await,
-        "/openapi/v2" if read_only => return openapi::whole(server, parts).await,
+        "/openapi/v2" if read_only => return openapi::v2_document(server, parts).await,
         _ if path.starts_with("/openapi/v3/") && read_only => {
             return openapi::document(server, parts, query, path).await;
         }
-        "/version" | "/metrics" => return Err(Failure::method_not_allowed()),
+        "/version" | "/metrics" => return Err(StatusError::method_not_allowed()),
         _ => {}
     }
     match route {
-        Route::Other | Route::Resource(_) => Ok(nothing_there(server)),
+        Route::Other | Route::Resource(_) => Ok(page_not_found(server)),
         // kube-apiserver returns the group list for any method.
         Route::Groups => Ok(discovery(server, parts, route)),
-        _ if !read_only => Err(Failure::method_not_allowed()),
+        _ if !read_only => Err(StatusError::method_not_allowed()),
         route => Ok(discovery(server, parts, route)),
     }
 }
 
-fn metrics(server: &Arc<Server>) -> Result<Response<Body>, Failure> {
+fn metrics(server: &Arc<Server>) -> Result<Response<Body>, StatusError> {
     let mut text = String::new();
     prometheus_client::encoding::text::encode(&mut text, &server.metrics_registry.lock())
-        .map_err(|error| Failure::internal(error.to_string()))?;
+        .map_err(|error| StatusError::internal(error.to_string()))?;
     let mut response = Response::new(Body::whole(server, text));
-    response.headers_mut().insert(header::CONTENT_TYPE, METRICS);
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, METRICS_CONTENT_TYPE);
     Ok(response)
 }
 
@@ -115,34 +117,36 @@ fn discovery(server: &Arc<Server>, parts: &Parts, route: &Route) -> Response<Bod
         host => host,
     };
     let table = server.registry.table();
-    let is_own = match route {
+    let is_builtin = match route {
         Route::Core => true,
         Route::GroupVersion { group, .. } => resource::is_builtin(&table, group),
         _ => false,
     };
     let is_root = matches!(route, Route::Core | Route::Groups);
-    let produced = if is_own {
-        accept::produced(accept)
+    let produced = if is_builtin {
+        accept::check_media_type(accept)
     } else {
         Ok(())
     };
-    let wanted = produced.and_then(|()| Discovery::parse(accept, is_root));
-    let form = wanted.as_ref().map_or(Discovery::Plain, |form| *form);
+    let negotiated = produced.and_then(|()| DiscoveryFormat::parse(accept, is_root));
+    let form = negotiated
+        .as_ref()
+        .map_or(DiscoveryFormat::Plain, |form| *form);
     let Some(document) = server.discovery.document(&table, route, form, host) else {
         let builtin = matches!(route, Route::GroupVersion { group, .. } if resource::is_builtin(&table, group));
         return if builtin {
-            failed(server, &Failure::unknown_path())
+            error_response(server, &StatusError::unknown_path())
         } else {
-            nothing_there(server)
+            page_not_found(server)
         };
     };
-    if let Err(failure) = wanted {
-        return failed(server, &failure);
+    if let Err(failure) = negotiated {
+        return error_response(server, &failure);
     }
-    let known = header_text(&parts.headers, &header::IF_NONE_MATCH)
+    let not_modified = header_text(&parts.headers, &header::IF_NONE_MATCH)
         .split(',')
         .any(|tag| tag.trim() == document.etag);
-    let mut response = if known {
+    let mut response = if not_modified {
         let mut response = Response::new(Body::whole(server, Bytes::new()));
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         response

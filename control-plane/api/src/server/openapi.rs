@@ -9,35 +9,35 @@ use super::{
     Server,
     body::Body,
     handle::{JSON, TEXT, header_text},
-    non_resource::nothing_there,
+    non_resource::page_not_found,
 };
 use crate::{
-    openapi::cache::{Document, Turn},
+    openapi::cache::{BuildLock, Document},
     request::query::Query,
-    status::Failure,
+    status::StatusError,
 };
 
 /// The prefix of the Accept header that requests protobuf, and the Content-Type of that response.
-const ASKED: &str = "application/com.github.proto-openapi.spec.v2";
-const MESSAGE: HeaderValue =
+const PROTOBUF_ACCEPT: &str = "application/com.github.proto-openapi.spec.v2";
+const PROTOBUF_CONTENT_TYPE: HeaderValue =
     HeaderValue::from_static("application/com.github.proto-openapi.spec.v2.v1.0+protobuf");
 
 /// Runs `work` on a blocking thread, one request at a time. Waiting requests hold no thread. The lock moves into the blocking
 /// task, because that task outlives a cancelled request.
-async fn in_turn<T: Send + 'static>(
+async fn run_serialized<T: Send + 'static>(
     server: &Arc<Server>,
-    turn: &Turn,
+    lock: &BuildLock,
     work: impl FnOnce(&Server) -> T + Send + 'static,
-) -> Result<T, Failure> {
-    let turn = Arc::clone(turn).lock_owned().await;
+) -> Result<T, StatusError> {
+    let lock = Arc::clone(lock).lock_owned().await;
     let server = Arc::clone(server);
     let done = tokio::task::spawn_blocking(move || {
-        let made = work(&server);
-        drop(turn);
-        made
+        let output = work(&server);
+        drop(lock);
+        output
     });
     done.await
-        .map_err(|error| Failure::internal(error.to_string()))
+        .map_err(|error| StatusError::internal(error.to_string()))
 }
 
 fn title(server: &Server) -> (&str, &str) {
@@ -45,9 +45,9 @@ fn title(server: &Server) -> (&str, &str) {
 }
 
 /// Serves the index of OpenAPI v3 documents. kube-apiserver sends it as plain text.
-pub(super) async fn index(server: &Arc<Server>) -> Result<Response<Body>, Failure> {
-    let make = |server: &Server| server.openapi.index(&server.registry.table());
-    let body = in_turn(server, &server.openapi.v3_turn, make).await?;
+pub(super) async fn index(server: &Arc<Server>) -> Result<Response<Body>, StatusError> {
+    let build = |server: &Server| server.openapi.index(&server.registry.table());
+    let body = run_serialized(server, &server.openapi.v3_lock, build).await?;
     let mut response = Response::new(Body::whole(server, body));
     response.headers_mut().insert(header::CONTENT_TYPE, TEXT);
     Ok(response)
@@ -60,7 +60,7 @@ pub(super) async fn document(
     parts: &Parts,
     query: &Query,
     path: &str,
-) -> Result<Response<Body>, Failure> {
+) -> Result<Response<Body>, StatusError> {
     let named = path
         .strip_prefix("/openapi/v3/")
         .map(|path| path.trim_end_matches('/'))
@@ -72,51 +72,59 @@ pub(super) async fn document(
             },
         );
     let Some((group, version)) = named else {
-        return Ok(nothing_there(server));
+        return Ok(page_not_found(server));
     };
     let (group, version) = (group.to_owned(), version.to_owned());
-    let make = move |server: &Server| {
+    let build = move |server: &Server| {
         let table = server.registry.table();
         server
             .openapi
             .document(&table, &group, &version, title(server))
     };
-    let Some(document) = in_turn(server, &server.openapi.v3_turn, make).await? else {
-        return Ok(nothing_there(server));
+    let Some(document) = run_serialized(server, &server.openapi.v3_lock, build).await? else {
+        return Ok(page_not_found(server));
     };
-    let asked = query.text("hash");
-    if !asked.is_empty() && asked != document.hash {
+    let requested_hash = query.text("hash");
+    if !requested_hash.is_empty() && requested_hash != document.hash {
         let mut response = Response::new(Body::whole(server, Bytes::new()));
         *response.status_mut() = StatusCode::MOVED_PERMANENTLY;
-        if let Ok(place) = HeaderValue::from_str(&format!("{path}?hash={}", document.hash)) {
-            response.headers_mut().insert(header::LOCATION, place);
+        if let Ok(location) = HeaderValue::from_str(&format!("{path}?hash={}", document.hash)) {
+            response.headers_mut().insert(header::LOCATION, location);
         }
         return Ok(response);
     }
     let mut response = send(server, parts, &document, JSON);
-    let keeping = if asked.is_empty() {
+    let cache_control = if requested_hash.is_empty() {
         "no-cache, private"
     } else {
         "public, immutable, max-age=31536000"
     };
-    response
-        .headers_mut()
-        .insert(header::CACHE_CONTROL, HeaderValue::from_static(keeping));
+    response.headers_mut().insert(
+        header::CACHE_CONTROL,
+        HeaderValue::from_static(cache_control),
+    );
     Ok(response)
 }
 
 /// Serves the OpenAPI v2 document as protobuf or JSON.
-pub(super) async fn whole(server: &Arc<Server>, parts: &Parts) -> Result<Response<Body>, Failure> {
+pub(super) async fn v2_document(
+    server: &Arc<Server>,
+    parts: &Parts,
+) -> Result<Response<Body>, StatusError> {
     let protobuf = header_text(&parts.headers, &header::ACCEPT)
         .split(',')
         .next()
-        .is_some_and(|first| first.trim().starts_with(ASKED));
-    let make = move |server: &Server| {
+        .is_some_and(|first| first.trim().starts_with(PROTOBUF_ACCEPT));
+    let build = move |server: &Server| {
         let table = server.registry.table();
-        server.openapi.whole(&table, title(server), protobuf)
+        server.openapi.v2_document(&table, title(server), protobuf)
     };
-    let document = in_turn(server, &server.openapi.v2_turn, make).await?;
-    let content_type = if protobuf { MESSAGE } else { JSON };
+    let document = run_serialized(server, &server.openapi.v2_lock, build).await?;
+    let content_type = if protobuf {
+        PROTOBUF_CONTENT_TYPE
+    } else {
+        JSON
+    };
     let mut response = send(server, parts, &document, content_type);
     response.headers_mut().insert(
         header::VARY,
@@ -133,25 +141,25 @@ fn send(
     content_type: HeaderValue,
 ) -> Response<Body> {
     let etag = format!("\"{}\"", document.hash);
-    let known = header_text(&parts.headers, &header::IF_NONE_MATCH)
+    let not_modified = header_text(&parts.headers, &header::IF_NONE_MATCH)
         .split(',')
         .any(|tag| tag.trim() == etag);
     let zipped = header_text(&parts.headers, &header::ACCEPT_ENCODING)
         .split(',')
         .any(|coding| coding.trim().starts_with("gzip"));
-    let body = match (known, zipped) {
+    let body = match (not_modified, zipped) {
         (true, _) => Bytes::new(),
         (false, true) => Bytes::copy_from_slice(document.body.bytes()),
         (false, false) => document.body.unpacked().into(),
     };
     let mut response = Response::new(Body::whole(server, body));
-    if known {
+    if not_modified {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
     }
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, content_type);
     headers.insert(header::VARY, HeaderValue::from_static("Accept-Encoding"));
-    if zipped && !known {
+    if zipped && !not_modified {
         headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
     if let Ok(etag) = HeaderValue::from_str(&etag) {

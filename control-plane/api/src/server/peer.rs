@@ -14,22 +14,22 @@ pub(crate) struct Peer {
     pub certificate: Option<Vec<u8>>,
     /// The source address. Forwarding headers are ignored, because this server terminates TLS itself.
     pub address: Option<IpAddr>,
-    user: Mutex<Option<Known>>,
+    user: Mutex<Option<CachedIdentity>>,
     /// The identity of an in-process client, which needs no authentication.
-    inside: Option<Arc<UserInfo>>,
+    in_process: Option<Arc<UserInfo>>,
 }
 
 /// The cached result of authenticating the connection.
-struct Known {
+struct CachedIdentity {
     user: Arc<UserInfo>,
-    asked: Instant,
+    authenticated_at: Instant,
     /// The generation of the authenticators at that time.
-    edition: u64,
+    generation: u64,
 }
 
 /// How long an authentication result is cached. A connection's certificate cannot change, but it can expire. A revocation takes
 /// effect at once, because it changes the generation of the authenticators.
-const REMEMBERED: Duration = Duration::from_mins(1);
+const CACHE_TTL: Duration = Duration::from_mins(1);
 
 impl Peer {
     pub fn new(certificate: Option<Vec<u8>>, address: IpAddr) -> Self {
@@ -37,36 +37,38 @@ impl Peer {
             certificate,
             address: Some(address),
             user: Mutex::default(),
-            inside: None,
+            in_process: None,
         }
     }
 
     /// Returns the peer of an in-process client.
-    pub fn inside(user: Arc<UserInfo>) -> Self {
+    pub fn in_process(user: Arc<UserInfo>) -> Self {
         Self {
-            inside: Some(user),
+            in_process: Some(user),
             ..Self::default()
         }
     }
 
     /// Returns the cached user, unless the entry has expired or belongs to another generation of the authenticators.
-    pub fn known(&self, edition: u64) -> Option<Arc<UserInfo>> {
-        if self.inside.is_some() {
-            return self.inside.clone();
+    pub fn cached_user(&self, generation: u64) -> Option<Arc<UserInfo>> {
+        if self.in_process.is_some() {
+            return self.in_process.clone();
         }
         self.user
             .lock()
             .as_ref()
-            .filter(|known| known.edition == edition && known.asked.elapsed() < REMEMBERED)
+            .filter(|known| {
+                known.generation == generation && known.authenticated_at.elapsed() < CACHE_TTL
+            })
             .map(|known| Arc::clone(&known.user))
     }
 
     /// Caches the user. `generation` must have been read before authenticating.
-    pub fn know(&self, user: &Arc<UserInfo>, edition: u64) {
-        *self.user.lock() = Some(Known {
+    pub fn cache_user(&self, user: &Arc<UserInfo>, generation: u64) {
+        *self.user.lock() = Some(CachedIdentity {
             user: Arc::clone(user),
-            asked: Instant::now(),
-            edition,
+            authenticated_at: Instant::now(),
+            generation,
         });
     }
 }

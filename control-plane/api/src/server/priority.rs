@@ -18,16 +18,16 @@ use tokio::{
 
 use super::{
     limits::Limits,
-    metrics::{LaneLabels, Metrics, RefusalLabels},
+    metrics::{Metrics, PriorityLabels, RejectionLabels},
 };
 use crate::{
     auth::{Attributes, UserInfo},
-    status::Failure,
+    status::StatusError,
 };
 
 /// The priority level of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lane {
+pub enum PriorityLevel {
     /// Heartbeats, which must get through for clusters to stay Ready.
     Heartbeats,
     /// All other requests of agents.
@@ -36,11 +36,11 @@ pub enum Lane {
     Others,
 }
 
-impl Lane {
+impl PriorityLevel {
     const ALL: [Self; 3] = [Self::Heartbeats, Self::Agents, Self::Others];
 
     /// Returns the number of CPU slots that the level has for each processor.
-    fn turns(self) -> usize {
+    fn cpu_slots_per_core(self) -> usize {
         match self {
             // Backlogged levels progress in the ratio of their slots. Heartbeats are cheap, and must keep up even if other
             // requests do not.
@@ -60,31 +60,31 @@ impl Lane {
 }
 
 /// A function that assigns a request to a priority level.
-pub type LaneOf = Arc<dyn Fn(&UserInfo, &Attributes) -> Lane + Send + Sync>;
+pub type PriorityClassifier = Arc<dyn Fn(&UserInfo, &Attributes) -> PriorityLevel + Send + Sync>;
 
 /// The seats, queues and CPU slots of all priority levels.
-pub(super) struct Lanes {
-    lanes: [Places; Lane::ALL.len()],
+pub(super) struct PriorityLevels {
+    levels: [LevelState; PriorityLevel::ALL.len()],
 }
 
-struct Places {
-    handled: Semaphore,
-    waiting: Semaphore,
-    turns: Semaphore,
+struct LevelState {
+    seats: Semaphore,
+    queue: Semaphore,
+    cpu_slots: Semaphore,
     max_wait: Duration,
 }
 
-impl Lanes {
+impl PriorityLevels {
     pub fn new(limits: &Limits) -> Self {
         let processors = available_parallelism().map_or(1, NonZeroUsize::get);
         Self {
-            lanes: Lane::ALL.map(|lane| Places {
-                handled: Semaphore::new(limits.max_in_flight),
-                waiting: Semaphore::new(limits.max_waiting),
-                turns: Semaphore::new(lane.turns() * processors),
-                max_wait: match lane {
-                    Lane::Agents => limits.max_wait_of_agents,
-                    Lane::Heartbeats | Lane::Others => limits.max_wait,
+            levels: PriorityLevel::ALL.map(|level| LevelState {
+                seats: Semaphore::new(limits.max_in_flight),
+                queue: Semaphore::new(limits.max_waiting),
+                cpu_slots: Semaphore::new(level.cpu_slots_per_core() * processors),
+                max_wait: match level {
+                    PriorityLevel::Agents => limits.max_wait_of_agents,
+                    PriorityLevel::Heartbeats | PriorityLevel::Others => limits.max_wait,
                 },
             }),
         }
@@ -94,19 +94,19 @@ impl Lanes {
     ///
     /// # Errors
     /// Fails with 429 if the queue is full or the wait times out.
-    pub async fn enter<'a>(
+    pub async fn acquire_seat<'a>(
         &'a self,
-        lane: Lane,
+        level: PriorityLevel,
         metrics: &'a Metrics,
-    ) -> Result<Place<'a>, Failure> {
-        let places = &self.lanes[lane as usize];
-        let labels = LaneLabels {
-            lane: lane.as_str(),
+    ) -> Result<Seat<'a>, StatusError> {
+        let state = &self.levels[level as usize];
+        let labels = PriorityLabels {
+            lane: level.as_str(),
         };
-        let permit = match places.handled.try_acquire() {
+        let permit = match state.seats.try_acquire() {
             Ok(permit) => Some(permit),
-            Err(_) => match places.waiting.try_acquire() {
-                Ok(_waits) => timeout(places.max_wait, places.handled.acquire())
+            Err(_) => match state.queue.try_acquire() {
+                Ok(_waits) => timeout(state.max_wait, state.seats.acquire())
                     .await
                     .ok()
                     .and_then(Result::ok),
@@ -114,17 +114,17 @@ impl Lanes {
             },
         };
         let Some(permit) = permit else {
-            let refusal = RefusalLabels {
-                lane: lane.as_str(),
+            let rejection = RejectionLabels {
+                lane: level.as_str(),
                 reason: "full",
             };
-            metrics.refused_requests.get_or_create(&refusal).inc();
-            return Err(Failure::busy(
+            metrics.rejected_requests.get_or_create(&rejection).inc();
+            return Err(StatusError::busy(
                 "too many requests are in flight, please try again later",
             ));
         };
         metrics.in_flight.get_or_create(&labels).inc();
-        Ok(Place {
+        Ok(Seat {
             labels,
             metrics,
             _permit: permit,
@@ -133,13 +133,17 @@ impl Lanes {
 
     /// Runs `work`, holding a CPU slot of the priority level for its first poll. That poll does nearly all of a request's
     /// computation.
-    pub async fn take_turn<F: Future>(&self, lane: Lane, mut work: Pin<&mut F>) -> F::Output {
+    pub async fn run_with_cpu_slot<F: Future>(
+        &self,
+        level: PriorityLevel,
+        mut work: Pin<&mut F>,
+    ) -> F::Output {
         // The semaphore is never closed.
-        let turn = self.lanes[lane as usize].turns.acquire().await;
-        queue_up().await;
-        let begun = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
-        drop(turn);
-        match begun {
+        let cpu_slot = self.levels[level as usize].cpu_slots.acquire().await;
+        yield_to_run_queue().await;
+        let first_poll = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
+        drop(cpu_slot);
+        match first_poll {
             Poll::Ready(output) => output,
             Poll::Pending => work.await,
         }
@@ -148,10 +152,10 @@ impl Lanes {
 
 /// Yields to the back of the run queue. Requests that are polled meanwhile find no free CPU slot and wait, which costs nothing.
 /// Without the yield, a slot would be released before any other request could compete for it.
-async fn queue_up() {
-    let mut is_last = false;
+async fn yield_to_run_queue() {
+    let mut has_yielded = false;
     poll_fn(|context| {
-        if std::mem::replace(&mut is_last, true) {
+        if std::mem::replace(&mut has_yielded, true) {
             return Poll::Ready(());
         }
         context.waker().wake_by_ref();
@@ -161,13 +165,13 @@ async fn queue_up() {
 }
 
 /// The seat of an in-flight request, which is released on drop.
-pub(super) struct Place<'a> {
-    labels: LaneLabels,
+pub(super) struct Seat<'a> {
+    labels: PriorityLabels,
     metrics: &'a Metrics,
     _permit: SemaphorePermit<'a>,
 }
 
-impl Drop for Place<'_> {
+impl Drop for Seat<'_> {
     fn drop(&mut self) {
         self.metrics.in_flight.get_or_create(&self.labels).dec();
     }
@@ -186,62 +190,74 @@ mod tests {
 
     use super::*;
 
-    fn lanes(max_in_flight: usize, max_waiting: usize) -> (Lanes, Metrics) {
+    fn levels(max_in_flight: usize, max_waiting: usize) -> (PriorityLevels, Metrics) {
         let limits = Limits {
             max_in_flight,
             max_waiting,
             ..Limits::default()
         };
         (
-            Lanes::new(&limits),
+            PriorityLevels::new(&limits),
             Metrics::register(&mut Registry::default()),
         )
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_full_lane_makes_wait_and_leaves_the_others_free() {
-        let (lanes, metrics) = lanes(1, 1);
-        let first = lanes.enter(Lane::Agents, &metrics).await.unwrap();
-        let second = lanes.enter(Lane::Agents, &metrics);
+    async fn full_level_queues_without_blocking_other_levels() {
+        let (lanes, metrics) = levels(1, 1);
+        let first = lanes
+            .acquire_seat(PriorityLevel::Agents, &metrics)
+            .await
+            .unwrap();
+        let second = lanes.acquire_seat(PriorityLevel::Agents, &metrics);
         tokio::pin!(second);
         assert!(futures::poll!(second.as_mut()).is_pending());
-        let third = lanes.enter(Lane::Agents, &metrics).await;
+        let third = lanes.acquire_seat(PriorityLevel::Agents, &metrics).await;
         assert_eq!(
             third.err().unwrap().code,
             http::StatusCode::TOO_MANY_REQUESTS
         );
-        lanes.enter(Lane::Heartbeats, &metrics).await.unwrap();
+        lanes
+            .acquire_seat(PriorityLevel::Heartbeats, &metrics)
+            .await
+            .unwrap();
         drop(first);
         second.await.unwrap();
-        let agents = LaneLabels { lane: "agents" };
+        let agents = PriorityLabels { lane: "agents" };
         assert_eq!(metrics.in_flight.get_or_create(&agents).get(), 0);
-        let refused = RefusalLabels {
+        let refused = RejectionLabels {
             lane: "agents",
             reason: "full",
         };
-        assert_eq!(metrics.refused_requests.get_or_create(&refused).get(), 1);
+        assert_eq!(metrics.rejected_requests.get_or_create(&refused).get(), 1);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn waiting_ends() {
-        let (lanes, metrics) = lanes(1, 10);
-        let _first = lanes.enter(Lane::Others, &metrics).await.unwrap();
+    async fn queued_request_times_out() {
+        let (lanes, metrics) = levels(1, 10);
+        let _first = lanes
+            .acquire_seat(PriorityLevel::Others, &metrics)
+            .await
+            .unwrap();
         let started = tokio::time::Instant::now();
-        let second = lanes.enter(Lane::Others, &metrics).await;
+        let second = lanes.acquire_seat(PriorityLevel::Others, &metrics).await;
         assert_eq!(second.err().unwrap().reason, "TooManyRequests");
         assert_eq!(started.elapsed(), Limits::default().max_wait);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn under_overload_the_work_that_is_done_is_still_waited_for() {
-        const PATIENCE: Duration = Duration::from_secs(15);
+    async fn overload_completes_requests_before_clients_time_out() {
+        const CLIENT_TIMEOUT: Duration = Duration::from_secs(15);
         // The duration of a request when a thousand share the processors. Ten seats serve 100 a minute, and 300 arrive.
         const WORK: Duration = Duration::from_secs(6);
-        let (lanes, metrics) = &lanes(10, 1000);
+        let (lanes, metrics) = &levels(10, 1000);
         let requests = (0..300).map(async |count| {
             tokio::time::sleep(Duration::from_millis(200) * count).await;
-            timeout(PATIENCE, async {
-                let _place = lanes.enter(Lane::Agents, metrics).await.ok()?;
+            timeout(CLIENT_TIMEOUT, async {
+                let _place = lanes
+                    .acquire_seat(PriorityLevel::Agents, metrics)
+                    .await
+                    .ok()?;
                 tokio::time::sleep(WORK).await;
                 Some(())
             })
@@ -255,11 +271,11 @@ mod tests {
     /// An administrator's request takes several steps, each of which waits for another task. A step must not have to wait for
     /// all runnable requests of agents.
     #[tokio::test]
-    async fn an_administrator_gets_an_answer_from_a_server_without_time() {
+    async fn administrator_is_served_under_cpu_overload() {
         const AGENTS: usize = 2_000;
         const REQUESTS: usize = 20;
         const STEPS: usize = 10;
-        let (lanes, _) = lanes(AGENTS, AGENTS);
+        let (lanes, _) = levels(AGENTS, AGENTS);
         let (lanes, done) = (Arc::new(lanes), Arc::new(AtomicUsize::new(0)));
         let tasks = TaskTracker::new();
         for _ in 0..AGENTS {
@@ -267,16 +283,18 @@ mod tests {
             tasks.spawn(async move {
                 for _ in 0..REQUESTS {
                     let work = async { done.fetch_add(1, Ordering::Relaxed) };
-                    lanes.take_turn(Lane::Agents, pin!(work)).await;
+                    lanes
+                        .run_with_cpu_slot(PriorityLevel::Agents, pin!(work))
+                        .await;
                     tokio::task::yield_now().await;
                 }
             });
         }
-        let (ask, mut asked) = mpsc::channel(1);
-        let (answer, mut answered) = mpsc::channel(1);
+        let (ask, mut requested) = mpsc::channel(1);
+        let (response, mut answered) = mpsc::channel(1);
         tasks.spawn(async move {
-            while let Some(step) = asked.recv().await {
-                answer.send(step).await.unwrap();
+            while let Some(step) = requested.recv().await {
+                response.send(step).await.unwrap();
             }
         });
         let mut first = 0;
@@ -297,19 +315,22 @@ mod tests {
 
     #[tokio::test]
     async fn heartbeats_keep_up_when_status_writes_do_not() {
-        let lanes = Arc::new(Lanes::new(&Limits::default()));
-        let agents = 500 * lanes.lanes[Lane::Agents as usize].turns.available_permits();
+        let levels = Arc::new(PriorityLevels::new(&Limits::default()));
+        let agents = 500
+            * levels.levels[PriorityLevel::Agents as usize]
+                .cpu_slots
+                .available_permits();
         let written = Arc::new(AtomicUsize::new(0));
         let (writes, heartbeats) = (TaskTracker::new(), TaskTracker::new());
         for _ in 0..agents {
-            for (lane, tasks, count) in [
-                (Lane::Agents, &writes, 1),
-                (Lane::Heartbeats, &heartbeats, 0),
+            for (level, tasks, count) in [
+                (PriorityLevel::Agents, &writes, 1),
+                (PriorityLevel::Heartbeats, &heartbeats, 0),
             ] {
-                let (lanes, written) = (Arc::clone(&lanes), Arc::clone(&written));
+                let (levels, written) = (Arc::clone(&levels), Arc::clone(&written));
                 tasks.spawn(async move {
                     let work = async { written.fetch_add(count, Ordering::Relaxed) };
-                    lanes.take_turn(lane, pin!(work)).await;
+                    levels.run_with_cpu_slot(level, pin!(work)).await;
                 });
             }
         }
@@ -320,14 +341,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_waits_for_the_disk_has_no_turn() {
-        let (lanes, _) = lanes(10, 10);
-        let turns = lanes.lanes[Lane::Agents as usize].turns.available_permits();
+    async fn request_waiting_for_io_holds_no_cpu_slot() {
+        let (lanes, _) = levels(10, 10);
+        let turns = lanes.levels[PriorityLevel::Agents as usize]
+            .cpu_slots
+            .available_permits();
         let mut waiting = Vec::new();
         for _ in 0..2 * turns {
             let mut work = Box::pin(async {
                 let mut work = pin!(std::future::pending::<()>());
-                lanes.take_turn(Lane::Agents, work.as_mut()).await;
+                lanes
+                    .run_with_cpu_slot(PriorityLevel::Agents, work.as_mut())
+                    .await;
             });
             // The first poll yields, and the second starts the work.
             for _ in 0..2 {
@@ -336,7 +361,7 @@ mod tests {
             waiting.push(work);
         }
         let mut work = pin!(async { 1 });
-        let last = lanes.take_turn(Lane::Agents, work.as_mut());
+        let last = lanes.run_with_cpu_slot(PriorityLevel::Agents, work.as_mut());
         assert_eq!(timeout(Duration::from_secs(1), last).await, Ok(1));
     }
 }

@@ -17,31 +17,31 @@ use super::{
     Server,
     body::Body,
     handle,
-    handle::Seen,
+    handle::RequestInfo,
     non_resource,
-    priority::Lane,
+    priority::PriorityLevel,
     verb::{
-        Answer, Call, Shown, create, delete, delete::DeleteOptions, list, managed, patch, read,
-        scale, update, virtual_read, watch, write,
+        ObjectResponse, Payload, ResourceRequest, create, delete, delete::DeleteOptions, list,
+        managed, patch, read, scale, update, virtual_read, watch, write,
     },
 };
 use crate::{
-    audit::Record,
+    audit::AuditContext,
     clock,
-    kind::{Derivation, Elsewhere, Kind, KindScope, Storage, SubresourceKind, Table},
+    kind::{ConnectSubresource, Kind, KindScope, Storage, SubresourceKind, Table, VirtualResource},
     loopback::Client,
     object::{encode, meta},
     render,
-    render::{Rendered, View, table::Include},
+    render::{OutputFormat, Rendered, table::IncludeObject},
     request::{
         accept,
-        accept::{Accept, Encoding, Shape},
+        accept::{Accept, Encoding, Representation},
         body,
-        body::Media,
+        body::MediaType,
         path::ResourcePath,
         query::{ListOptions, Query, WriteOptions},
     },
-    status::Failure,
+    status::StatusError,
 };
 
 /// Returns whether a group has built-in kinds. kube-apiserver sends different 404 responses for such groups.
@@ -59,8 +59,8 @@ pub(super) async fn answer<B>(
     query: &Query,
     path: ResourcePath,
     body: B,
-    seen: &mut Seen,
-) -> Result<Response<Body>, Failure>
+    info: &mut RequestInfo,
+) -> Result<Response<Body>, StatusError>
 where
     B: http_body::Body<Data = Bytes> + Send + Unpin,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
@@ -72,30 +72,30 @@ where
         .cloned();
     let Some(kind) = kind else {
         return if is_builtin(&table, &path.group) {
-            Err(Failure::unknown_path())
+            Err(StatusError::unknown_path())
         } else {
-            Ok(non_resource::nothing_there(server))
+            Ok(non_resource::page_not_found(server))
         };
     };
-    (seen.group, seen.resource) = (kind.group, kind.plural);
+    (info.group, info.resource) = (kind.group, kind.plural);
     let namespaced = kind.scope == KindScope::Namespaced;
-    let reviewed = kind.storage.is_asked();
+    let post_only = kind.storage.is_post_only();
     if (path.namespace.is_some() && !namespaced)
-        || (path.name.is_some() && (reviewed || (path.namespace.is_none() && namespaced)))
+        || (path.name.is_some() && (post_only || (path.namespace.is_none() && namespaced)))
     {
         return if kind.builtin {
-            Err(Failure::unknown_path())
+            Err(StatusError::unknown_path())
         } else {
-            Ok(non_resource::nothing_there(server))
+            Ok(non_resource::page_not_found(server))
         };
     }
     if let Some(subresource) = &path.subresource
         && kind.subresource(subresource).is_none()
     {
         return Err(if kind.builtin {
-            Failure::unknown_path()
+            StatusError::unknown_path()
         } else {
-            Failure::not_found(
+            StatusError::not_found(
                 kind.group,
                 kind.plural,
                 path.name.as_deref().unwrap_or_default(),
@@ -103,55 +103,55 @@ where
         });
     }
     let deprecation = kind.deprecation.clone();
-    let call = Call {
-        user: Arc::clone(&seen.user),
-        attributes: seen.attributes.clone(),
+    let call = ResourceRequest {
+        user: Arc::clone(&info.user),
+        attributes: info.attributes.clone(),
         namespace: path.namespace,
         name: path.name.unwrap_or_default(),
         subresource: path.subresource,
         manager: manager(&parts.headers),
         now: clock::now(),
-        restricted: true,
+        is_external: true,
         leader: None,
         kind,
     };
     let accept = handle::header_text(&parts.headers, &header::ACCEPT);
     if call.kind.builtin {
-        accept::produced(accept)?;
+        accept::check_media_type(accept)?;
     }
     let accept = Accept::parse(accept).map_err(|failure| {
         if call.kind.builtin {
             failure
         } else {
-            accept::unacceptable()
+            accept::not_acceptable_error()
         }
     })?;
     let include = query.text("includeObject");
-    let include = match Include::parse(include) {
-        None if matches!(accept.shape, Shape::Table(_)) => {
-            return Err(Failure::bad_request(format!(
+    let include = match IncludeObject::parse(include) {
+        None if matches!(accept.shape, Representation::Table(_)) => {
+            return Err(StatusError::bad_request(format!(
                 "Unable to convert to Table as requested: includeObject: Invalid value: {include:?}: must be 'Metadata', 'Object', 'None', or empty"
             )));
         }
-        include => include.unwrap_or(Include::Metadata),
+        include => include.unwrap_or(IncludeObject::Metadata),
     };
-    let view = View {
+    let view = OutputFormat {
         accept,
         pretty: query
             .get("pretty")
             .is_some_and(|value| value == "true" || value == "1"),
         include,
     };
-    Request {
+    ResourceHandler {
         server,
         parts,
         query,
         call,
         view,
-        lane: seen.lane,
-        record: seen.record.as_ref(),
+        priority_level: info.priority_level,
+        audit_context: info.audit_context.as_ref(),
     }
-    .answer(seen.verb, body)
+    .dispatch(info.verb, body)
     .await
     .map_err(|failure| failure.with_warnings(deprecation.map(|text| text.as_ref().to_owned())))
 }
@@ -167,18 +167,18 @@ fn manager(headers: &HeaderMap) -> String {
     }
 }
 
-struct Request<'a> {
+struct ResourceHandler<'a> {
     server: &'a Arc<Server>,
     parts: &'a Parts,
     query: &'a Query,
-    call: Call,
-    view: View,
-    lane: Lane,
-    record: Option<&'a Record>,
+    call: ResourceRequest,
+    view: OutputFormat,
+    priority_level: PriorityLevel,
+    audit_context: Option<&'a AuditContext>,
 }
 
-impl Request<'_> {
-    async fn answer<B>(self, verb: &str, body: B) -> Result<Response<Body>, Failure>
+impl ResourceHandler<'_> {
+    async fn dispatch<B>(self, verb: &str, body: B) -> Result<Response<Body>, StatusError>
     where
         B: http_body::Body<Data = Bytes> + Send + Unpin,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
@@ -191,52 +191,52 @@ impl Request<'_> {
             .and_then(|name| self.call.kind.subresource(name))
             .map(|subresource| &subresource.kind);
         // A namespaced collection is read-only across all namespaces.
-        let everywhere = self.call.is_namespaced() && self.call.namespace.is_none();
+        let all_namespaces = self.call.is_namespaced() && self.call.namespace.is_none();
         let stored = matches!(self.call.kind.storage, Storage::Stored);
-        let derived = virtual_read::derivation(&self.call.kind);
-        let reads = stored || derived.is_some();
-        let watched = stored || derived.is_some_and(Derivation::is_watched);
-        let reviewed = self.call.kind.storage.is_asked();
+        let virtual_resource = virtual_read::virtual_resource(&self.call.kind);
+        let reads = stored || virtual_resource.is_some();
+        let watched = stored || virtual_resource.is_some_and(VirtualResource::is_watched);
+        let post_only = self.call.kind.storage.is_post_only();
         let action = matches!(part, Some(SubresourceKind::Action(_)));
         let put_only = matches!(part, Some(SubresourceKind::PutPart(_)));
         if let Some(SubresourceKind::Elsewhere(part)) = part {
-            return self.elsewhere(part, verb);
+            return self.connect(part, verb);
         }
         // For built-in kinds, kube-apiserver has separate routes for paths with and without a name. For custom resources, one
         // handler inspects the request, which gives different errors.
-        let custom = !self.call.kind.builtin && part.is_none() && !everywhere;
+        let custom = !self.call.kind.builtin && part.is_none() && !all_namespaces;
         match verb {
             "get" if reads && !action && !put_only => self.get().await,
             "list" if reads => self.list().await,
             "watch" if watched && part.is_none() => self.watch().await,
-            "create" if action || (!named && reviewed && !everywhere) => {
-                let bytes = self.read(body).await?;
+            "create" if action || (!named && post_only && !all_namespaces) => {
+                let bytes = self.read_body(body).await?;
                 self.review(&bytes).await
             }
-            "create" if stored && ((!named && !everywhere) || custom) => {
-                let bytes = self.read(body).await?;
-                self.surely(|| self.create(&bytes)).await
+            "create" if stored && ((!named && !all_namespaces) || custom) => {
+                let bytes = self.read_body(body).await?;
+                self.write_with_stale_retry(|| self.create(&bytes)).await
             }
             "update" if stored && named && !action => {
-                let bytes = self.read(body).await?;
-                self.surely(|| self.update(&bytes)).await
+                let bytes = self.read_body(body).await?;
+                self.write_with_stale_retry(|| self.update(&bytes)).await
             }
-            "update" if stored && custom => Err(Failure::bad_request("name must be provided")),
+            "update" if stored && custom => Err(StatusError::bad_request("name must be provided")),
             "patch" if stored && custom && !named => {
-                patch::supports(&self.call, self.media())?;
-                Err(Failure::bad_request("name must be provided"))
+                patch::check_patch_type(&self.call, self.media())?;
+                Err(StatusError::bad_request("name must be provided"))
             }
             "patch" if stored && named && !action && !put_only => {
-                patch::supports(&self.call, self.media())?;
-                let bytes = self.read(body).await?;
-                self.surely(|| self.patch(&bytes)).await
+                patch::check_patch_type(&self.call, self.media())?;
+                let bytes = self.read_body(body).await?;
+                self.write_with_stale_retry(|| self.patch(&bytes)).await
             }
             "delete" if stored && part.is_none() => {
-                let bytes = self.read(body).await?;
-                self.surely(|| self.delete(&bytes)).await
+                let bytes = self.read_body(body).await?;
+                self.write_with_stale_retry(|| self.delete(&bytes)).await
             }
-            "deletecollection" if stored && self.call.kind.delete_collection && !everywhere => {
-                let bytes = self.read(body).await?;
+            "deletecollection" if stored && self.call.kind.delete_collection && !all_namespaces => {
+                let bytes = self.read_body(body).await?;
                 self.delete_collection(&bytes).await
             }
             verb => Err(not_allowed(&self.call.kind, verb)),
@@ -244,9 +244,13 @@ impl Request<'_> {
     }
 
     /// Handles a subresource that needs a kubelet: returns an error, or an empty response for an object that is not scheduled.
-    fn elsewhere(&self, part: &Elsewhere, verb: &str) -> Result<Response<Body>, Failure> {
+    fn connect(
+        &self,
+        part: &ConnectSubresource,
+        verb: &str,
+    ) -> Result<Response<Body>, StatusError> {
         if !part.verbs.contains(&verb) {
-            return Err(Failure::method_not_allowed());
+            return Err(StatusError::method_not_allowed());
         }
         let parameter = |name: &str| self.query.get(name).map(str::to_owned);
         (part.check)(&self.call.name, &parameter)?;
@@ -260,59 +264,65 @@ impl Request<'_> {
         Ok(response)
     }
 
-    async fn read<B>(&self, body: B) -> Result<Bytes, Failure>
+    async fn read_body<B>(&self, body: B) -> Result<Bytes, StatusError>
     where
         B: http_body::Body<Data = Bytes> + Send + Unpin,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let bytes = handle::read(self.server, self.parts, body).await?;
-        if let Some(record) = self.record {
-            record.request(&bytes);
+        let bytes = handle::read_body(self.server, self.parts, body).await?;
+        if let Some(record) = self.audit_context {
+            record.set_request_body(&bytes);
         }
         Ok(bytes)
     }
 
     /// For a read without a resourceVersion or continue token, waits for all writes that any replica has acknowledged.
-    async fn newest(&self) -> Result<(), Failure> {
+    async fn ensure_consistent_read(&self) -> Result<(), StatusError> {
         if self.query.text("resourceVersion").is_empty() && self.query.text("continue").is_empty() {
             self.catch_up().await?;
         }
         Ok(())
     }
 
-    async fn catch_up(&self) -> Result<(), Failure> {
+    async fn catch_up(&self) -> Result<(), StatusError> {
         let caught_up = self.server.store().catch_up().await;
-        caught_up.map_err(write::not_committed)
+        caught_up.map_err(write::commit_error)
     }
 
     /// Runs a write. A rejection may be due to this replica's stale cache, so it catches up and retries once if it was behind.
-    async fn surely<F>(&self, write: impl Fn() -> F) -> Result<Response<Body>, Failure>
+    async fn write_with_stale_retry<F>(
+        &self,
+        write: impl Fn() -> F,
+    ) -> Result<Response<Body>, StatusError>
     where
-        F: Future<Output = Result<Response<Body>, Failure>>,
+        F: Future<Output = Result<Response<Body>, StatusError>>,
     {
         let store = self.server.store();
-        let known = store.revision();
-        let outcome = self.in_turn(pin!(write())).await;
-        let is_refused = outcome
+        let revision_before = store.revision();
+        let outcome = self.with_cpu_slot(pin!(write())).await;
+        let is_rejected = outcome
             .as_ref()
             .is_err_and(|failure| matches!(failure.code.as_u16(), 403 | 404 | 409 | 422));
-        if !is_refused || !store.is_shared() {
+        if !is_rejected || !store.is_shared() {
             return outcome;
         }
         self.catch_up().await?;
-        if store.revision() == known {
+        if store.revision() == revision_before {
             return outcome;
         }
-        self.in_turn(pin!(write())).await
+        self.with_cpu_slot(pin!(write())).await
     }
 
     /// Runs `work` with a CPU slot of the request's priority level.
-    async fn in_turn<F: Future>(&self, work: Pin<&mut F>) -> F::Output {
-        self.server.lanes.take_turn(self.lane, work).await
+    async fn with_cpu_slot<F: Future>(&self, work: Pin<&mut F>) -> F::Output {
+        self.server
+            .priority_levels
+            .run_with_cpu_slot(self.priority_level, work)
+            .await
     }
 
-    fn media(&self) -> Media {
-        Media::parse(
+    fn media(&self) -> MediaType {
+        MediaType::parse(
             self.parts
                 .headers
                 .get(header::CONTENT_TYPE)
@@ -320,14 +330,14 @@ impl Request<'_> {
         )
     }
 
-    async fn get(&self) -> Result<Response<Body>, Failure> {
-        self.newest().await?;
+    async fn get(&self) -> Result<Response<Body>, StatusError> {
+        self.ensure_consistent_read().await?;
         let part = self
             .call
             .subresource
             .as_deref()
             .and_then(|name| self.call.kind.subresource(name));
-        let answer = if matches!(
+        let response = if matches!(
             part.map(|part| &part.kind),
             Some(SubresourceKind::Scale { .. })
         ) {
@@ -335,29 +345,29 @@ impl Request<'_> {
         } else {
             read::get(self.server, &self.call, self.query.text("resourceVersion")).await?
         };
-        self.show(&answer)
+        self.read_response(&response)
     }
 
-    async fn list(&self) -> Result<Response<Body>, Failure> {
+    async fn list(&self) -> Result<Response<Body>, StatusError> {
         let options = ListOptions::parse(self.query, false)?;
-        self.newest().await?;
-        self.in_turn(pin!(self.page(&options))).await
+        self.ensure_consistent_read().await?;
+        self.with_cpu_slot(pin!(self.list_page(&options))).await
     }
 
-    async fn page(&self, options: &ListOptions) -> Result<Response<Body>, Failure> {
+    async fn list_page(&self, options: &ListOptions) -> Result<Response<Body>, StatusError> {
         let page = list::list(self.server, &self.call, options).await?;
         let rendered = render::page(page, &self.call.kind, self.view, self.call.now)?;
         Ok(self.respond(StatusCode::OK, rendered, &[]))
     }
 
-    async fn watch(&self) -> Result<Response<Body>, Failure> {
+    async fn watch(&self) -> Result<Response<Body>, StatusError> {
         let options = ListOptions::parse(self.query, true)?;
-        let place = Arc::clone(&self.server.watches)
+        let permit = Arc::clone(&self.server.watches)
             .try_acquire_owned()
-            .map_err(|_| Failure::busy("too many watches are open, please try again later"))?;
-        self.newest().await?;
+            .map_err(|_| StatusError::busy("too many watches are open, please try again later"))?;
+        self.ensure_consistent_read().await?;
         let events = watch::watch(self.server, &self.call, &options, self.view).await?;
-        let mut response = Response::new(Body::watch(self.server, events, place));
+        let mut response = Response::new(Body::watch(self.server, events, permit));
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, handle::JSON);
         headers.insert(
@@ -367,24 +377,24 @@ impl Request<'_> {
         Ok(response)
     }
 
-    async fn create(&self, bytes: &Bytes) -> Result<Response<Body>, Failure> {
+    async fn create(&self, bytes: &Bytes) -> Result<Response<Body>, StatusError> {
         let options = WriteOptions::parse(self.query, "CreateOptions", None)?;
         let object = body::object(bytes, self.media(), &self.call.kind)?;
-        let answer = create::create(self.server, &self.call, &options, object).await?;
-        if let (Some(record), Shown::Stored(object)) = (self.record, &answer.shown) {
-            record.created(object.key.name());
+        let response = create::create(self.server, &self.call, &options, object).await?;
+        if let (Some(record), Payload::Stored(object)) = (self.audit_context, &response.payload) {
+            record.set_created_name(object.key.name());
         }
-        self.write(&answer)
+        self.write_response(&response)
     }
 
-    async fn update(&self, bytes: &Bytes) -> Result<Response<Body>, Failure> {
+    async fn update(&self, bytes: &Bytes) -> Result<Response<Body>, StatusError> {
         let options = WriteOptions::parse(self.query, "UpdateOptions", None)?;
         let part = self
             .call
             .subresource
             .as_deref()
             .and_then(|name| self.call.kind.subresource(name));
-        let answer = if matches!(
+        let response = if matches!(
             part.map(|part| &part.kind),
             Some(SubresourceKind::Scale { .. })
         ) {
@@ -393,24 +403,24 @@ impl Request<'_> {
             let object = body::object(bytes, self.media(), &self.call.kind)?;
             update::update(self.server, &self.call, &options, object).await?
         };
-        self.write(&answer)
+        self.write_response(&response)
     }
 
-    async fn patch(&self, bytes: &[u8]) -> Result<Response<Body>, Failure> {
+    async fn patch(&self, bytes: &[u8]) -> Result<Response<Body>, StatusError> {
         let media = self.media();
-        let apply = media == Media::ApplyYaml;
+        let apply = media == MediaType::ApplyYaml;
         let options = WriteOptions::parse(self.query, "PatchOptions", Some(apply))?;
-        let answer = patch::patch(self.server, &self.call, &options, media, bytes).await?;
-        self.write(&answer)
+        let response = patch::patch(self.server, &self.call, &options, media, bytes).await?;
+        self.write_response(&response)
     }
 
-    async fn delete(&self, bytes: &[u8]) -> Result<Response<Body>, Failure> {
+    async fn delete(&self, bytes: &[u8]) -> Result<Response<Body>, StatusError> {
         let options = DeleteOptions::parse(self.query, self.media(), bytes)?;
-        let answer = delete::delete(self.server, &self.call, &options).await?;
-        self.write(&answer)
+        let response = delete::delete(self.server, &self.call, &options).await?;
+        self.write_response(&response)
     }
 
-    async fn delete_collection(&self, bytes: &[u8]) -> Result<Response<Body>, Failure> {
+    async fn delete_collection(&self, bytes: &[u8]) -> Result<Response<Body>, StatusError> {
         let options = DeleteOptions::parse(self.query, self.media(), bytes)?;
         let selection = ListOptions::parse(self.query, false)?;
         let (page, warnings) =
@@ -420,7 +430,7 @@ impl Request<'_> {
     }
 
     /// Handles a POST to a review or an action, which stores nothing itself.
-    async fn review(&self, bytes: &Bytes) -> Result<Response<Body>, Failure> {
+    async fn review(&self, bytes: &Bytes) -> Result<Response<Body>, StatusError> {
         let options = WriteOptions::parse(self.query, "CreateOptions", None)?;
         let context = self.call.context(options.dry_run);
         let part = self
@@ -433,46 +443,48 @@ impl Request<'_> {
             _ => &self.call.kind,
         };
         let mut read = body::object(bytes, self.media(), kind)?;
-        let warnings = write::take_in(&mut read, kind, options.field_validation)?;
+        let warnings = write::prune_and_check_fields(&mut read, kind, options.field_validation)?;
         let mut object = read.object;
         meta::drop_empty(&mut object);
         managed::track(&self.call, &options, None, &mut object);
-        let answer = match &kind.storage {
+        let response = match &kind.storage {
             Storage::Review(review) => review.review(context, object).await?,
-            Storage::Deed(deed) => {
+            Storage::Deed(action) => {
                 let client = Client::new(Arc::clone(self.server), Arc::clone(&self.call.user));
-                deed.perform(client, context, object).await?
+                action.perform(client, context, object).await?
             }
-            Storage::Stored | Storage::Derived(_) => return Err(Failure::method_not_allowed()),
+            Storage::Stored | Storage::Derived(_) => return Err(StatusError::method_not_allowed()),
         };
-        self.write(&Answer {
+        self.write_response(&ObjectResponse {
             code: StatusCode::CREATED,
             warnings,
-            ..Answer::value(answer)
+            ..ObjectResponse::value(response)
         })
     }
 
-    fn shown_as(&self) -> &Kind {
+    fn response_kind(&self) -> &Kind {
         let part = self
             .call
             .subresource
             .as_deref()
             .and_then(|name| self.call.kind.subresource(name));
-        scale::shown_as(&self.call.kind, part.map(|part| &part.kind))
+        scale::table_kind(&self.call.kind, part.map(|part| &part.kind))
     }
 
     /// Renders the response to a write, and records it for the audit log.
-    fn write(&self, answer: &Answer) -> Result<Response<Body>, Failure> {
-        let rendered = render::answer(answer, self.shown_as(), self.view, self.call.now)?;
-        if let (Some(record), Rendered::Whole(bytes)) = (self.record, &rendered) {
-            record.answer(bytes);
+    fn write_response(&self, response: &ObjectResponse) -> Result<Response<Body>, StatusError> {
+        let rendered =
+            render::object_response(response, self.response_kind(), self.view, self.call.now)?;
+        if let (Some(record), Rendered::Whole(bytes)) = (self.audit_context, &rendered) {
+            record.set_response_body(bytes);
         }
-        Ok(self.respond(answer.code, rendered, &answer.warnings))
+        Ok(self.respond(response.code, rendered, &response.warnings))
     }
 
-    fn show(&self, answer: &Answer) -> Result<Response<Body>, Failure> {
-        let rendered = render::answer(answer, self.shown_as(), self.view, self.call.now)?;
-        Ok(self.respond(answer.code, rendered, &answer.warnings))
+    fn read_response(&self, response: &ObjectResponse) -> Result<Response<Body>, StatusError> {
+        let rendered =
+            render::object_response(response, self.response_kind(), self.view, self.call.now)?;
+        Ok(self.respond(response.code, rendered, &response.warnings))
     }
 
     fn respond(&self, code: StatusCode, rendered: Rendered, warnings: &[String]) -> Response<Body> {
@@ -494,16 +506,16 @@ impl Request<'_> {
         );
         let deprecation = self.call.kind.deprecation.as_deref();
         let warnings = warnings.iter().map(String::as_str);
-        handle::warn(headers, deprecation.into_iter().chain(warnings));
+        handle::add_warnings(headers, deprecation.into_iter().chain(warnings));
         response
     }
 }
 
-fn not_allowed(kind: &Kind, verb: &str) -> Failure {
+fn not_allowed(kind: &Kind, verb: &str) -> StatusError {
     if kind.builtin {
-        return Failure::method_not_allowed();
+        return StatusError::method_not_allowed();
     }
-    Failure::new(
+    StatusError::new(
         StatusCode::METHOD_NOT_ALLOWED,
         "MethodNotAllowed",
         format!(

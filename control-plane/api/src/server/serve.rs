@@ -22,7 +22,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use super::{Server, body::Body, handle::handle, limits::Limits, peer::Peer};
 
 /// The backoff after a failed accept, for example when the process has run out of file descriptors.
-const REST: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 /// The HTTP/2 flow-control windows: how much of a body a client may send before it is read. They are small because they bound
 /// the memory that ten thousand connections can occupy. A typical status of 7 kB fits easily.
 const STREAM_WINDOW: u32 = 64 * 1024;
@@ -43,7 +43,7 @@ impl Server {
         tls: Option<watch::Receiver<Arc<ServerConfig>>>,
         shutdown: CancellationToken,
     ) -> io::Result<()> {
-        let places = Arc::new(Semaphore::new(self.limits.max_connections));
+        let permits = Arc::new(Semaphore::new(self.limits.max_connections));
         let connections = TaskTracker::new();
         let killed = CancellationToken::new();
         let outcome = loop {
@@ -57,28 +57,28 @@ impl Server {
                 Err(error) if is_fatal(&error) => break Err(error),
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept a connection");
-                    tokio::time::sleep(REST).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                     continue;
                 }
             };
-            let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
-                self.metrics.refused_connections.inc();
+            let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
+                self.metrics.rejected_connections.inc();
                 drop(stream);
                 continue;
             };
             let connection = Connection {
                 server: Arc::clone(&self),
                 address,
-                closing: self.season(),
+                closing: self.drain_token(),
                 killed: killed.clone(),
                 tasks: connections.clone(),
-                _place: place,
+                _permit: permit,
             };
             let tls = tls.as_ref().map(|tls| Arc::clone(&tls.borrow()));
             connection.spawn(|connection| connection.run(stream, tls));
         };
         drop(listener);
-        self.ending.cancel();
+        self.shutdown.cancel();
         connections.close();
         if timeout(self.limits.drain_timeout, connections.wait())
             .await
@@ -104,7 +104,7 @@ fn is_fatal(error: &io::Error) -> bool {
 }
 
 /// The future of a response. It is boxed, because a connection holds one for each open stream.
-type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
 struct Connection {
     server: Arc<Server>,
@@ -112,7 +112,7 @@ struct Connection {
     closing: CancellationToken,
     killed: CancellationToken,
     tasks: TaskTracker,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Drop for Connection {
@@ -124,14 +124,14 @@ impl Drop for Connection {
 impl Connection {
     /// Runs the next phase of the connection as its own task. The handshake and the serving are separate tasks, because a task
     /// keeps the memory for its largest state, and the handshake is only a short part of a connection's life.
-    fn spawn<F>(self, life: impl FnOnce(Self) -> F)
+    fn spawn<F>(self, phase: impl FnOnce(Self) -> F)
     where
         F: Future<Output = Result<(), String>> + Send + 'static,
     {
         let (tasks, killed, address) = (self.tasks.clone(), self.killed.clone(), self.address);
-        let life = life(self);
+        let phase = phase(self);
         tasks.spawn(async move {
-            if let Some(Err(error)) = killed.run_until_cancelled_owned(life).await {
+            if let Some(Err(error)) = killed.run_until_cancelled_owned(phase).await {
                 tracing::debug!(%address, %error, "connection failed");
             }
         });
@@ -141,12 +141,12 @@ impl Connection {
         self.server.metrics.connections.inc();
         let _ = stream.set_nodelay(true);
         match tls {
-            Some(tls) => self.secure(stream, tls).await,
-            None => self.plain(stream).await,
+            Some(tls) => self.serve_tls(stream, tls).await,
+            None => self.serve_plaintext(stream).await,
         }
     }
 
-    async fn secure(self, stream: TcpStream, tls: Arc<ServerConfig>) -> Result<(), String> {
+    async fn serve_tls(self, stream: TcpStream, tls: Arc<ServerConfig>) -> Result<(), String> {
         let handshake = TlsAcceptor::from(tls).accept(stream);
         let stream = match timeout(self.server.limits.handshake_timeout, handshake).await {
             Ok(Ok(stream)) => stream,
@@ -174,14 +174,14 @@ impl Connection {
     }
 
     /// Serves a connection without TLS, and so without ALPN. An HTTP/2 client starts with `PRI`, which no HTTP/1.1 method does.
-    async fn plain(self, stream: TcpStream) -> Result<(), String> {
+    async fn serve_plaintext(self, stream: TcpStream) -> Result<(), String> {
         let mut head = [0; 3];
-        let seen = timeout(self.server.limits.header_timeout, stream.peek(&mut head))
+        let peeked = timeout(self.server.limits.header_timeout, stream.peek(&mut head))
             .await
             .map_err(|_| "timed out waiting for a request".to_owned())?
             .map_err(|error| error.to_string())?;
         let peer = Arc::new(Peer::new(None, self.address.ip()));
-        if &head[..seen] == b"PRI" {
+        if &head[..peeked] == b"PRI" {
             self.spawn(|connection| connection.http2(stream, peer));
         } else {
             self.spawn(|connection| connection.http1(stream, peer));
@@ -190,7 +190,7 @@ impl Connection {
     }
 
     /// Waits for in-flight requests to finish, up to the drain timeout.
-    async fn drained<E: ToString>(
+    async fn drain<E: ToString>(
         &self,
         connection: impl Future<Output = Result<(), E>>,
     ) -> Result<(), String> {
@@ -200,7 +200,10 @@ impl Connection {
         }
     }
 
-    fn service(&self, peer: Arc<Peer>) -> impl Fn(Request<Incoming>) -> Answer + Clone + use<> {
+    fn service(
+        &self,
+        peer: Arc<Peer>,
+    ) -> impl Fn(Request<Incoming>) -> ResponseFuture + Clone + use<> {
         let server = Arc::clone(&self.server);
         move |request| {
             let (server, peer) = (Arc::clone(&server), Arc::clone(&peer));
@@ -237,12 +240,12 @@ impl Connection {
             .serve_connection(TokioIo::new(stream), service_fn(self.service(peer)));
         let mut connection = Box::pin(connection);
         async move {
-            let life = self;
+            let this = self;
             tokio::select! {
                 ended = connection.as_mut() => return ended.map_err(|error| error.to_string()),
-                () = life.closing.cancelled() => connection.as_mut().graceful_shutdown(),
+                () = this.closing.cancelled() => connection.as_mut().graceful_shutdown(),
             }
-            life.drained(connection).await
+            this.drain(connection).await
         }
     }
 
@@ -262,12 +265,12 @@ impl Connection {
             .serve_connection(TokioIo::new(stream), service_fn(self.service(peer)));
         let mut connection = Box::pin(connection);
         async move {
-            let life = self;
+            let this = self;
             tokio::select! {
                 ended = connection.as_mut() => return ended.map_err(|error| error.to_string()),
-                () = life.closing.cancelled() => connection.as_mut().graceful_shutdown(),
+                () = this.closing.cancelled() => connection.as_mut().graceful_shutdown(),
             }
-            life.drained(connection).await
+            this.drain(connection).await
         }
     }
 }
@@ -284,7 +287,7 @@ mod tests {
 
     /// Each of ten thousand connections holds such a future. With inline copies of the connection it would take 17 kB.
     #[test]
-    fn the_future_of_a_connection_holds_no_copies_of_it() {
+    fn connection_future_stays_small() {
         assert!(size(Connection::http2) < 512);
         assert!(size(Connection::http1) < 512);
     }

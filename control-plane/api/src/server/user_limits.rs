@@ -16,47 +16,47 @@ use tokio::time::Instant;
 
 use super::{
     limits::Limits,
-    metrics::{Metrics, RefusalLabels},
-    priority::Lane,
+    metrics::{Metrics, RejectionLabels},
+    priority::PriorityLevel,
 };
 use crate::{
     auth::{ANONYMOUS, MASTERS, UserInfo},
-    status::Failure,
+    status::StatusError,
 };
 
 /// The burst allowance: after a pause, a user may send this duration's worth of requests at once.
-const AHEAD: Duration = Duration::from_secs(4);
+const BURST: Duration = Duration::from_secs(4);
 /// The maximum number of tracked users, at 24 bytes each. Further users share the limits of one entry.
-const MOST: usize = 1 << 17;
+const MAX_TRACKED_USERS: usize = 1 << 17;
 /// Idle entries are swept when the table has grown to this size, or to twice its size after the last sweep if that is more.
-const LEAST: usize = 1 << 10;
+const MIN_SWEEP_SIZE: usize = 1 << 10;
 /// The minimum interval between sweeps of a full table.
-const REST: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// The key of the entry that new users share while the table is full.
-const CROWD: u64 = 0;
+const OVERFLOW_KEY: u64 = 0;
 
 /// The limiter of per-user concurrency and request rate.
-pub(super) struct Shares {
+pub(super) struct UserLimiter {
     hasher: RandomState,
     max_in_flight: Option<u32>,
     /// The interval between two requests at the sustained rate.
     interval: Option<Duration>,
-    table: Mutex<Table>,
+    table: Mutex<UsageTable>,
 }
 
-struct Table {
-    taken: HashMap<u64, Taken>,
-    look_at: usize,
-    looked: Instant,
+struct UsageTable {
+    usage: HashMap<u64, Usage>,
+    sweep_at_size: usize,
+    last_sweep: Instant,
 }
 
-struct Taken {
+struct Usage {
     in_flight: u32,
     /// The time at which the user's burst allowance is fully restored if it sends nothing more.
-    even_at: Instant,
+    refilled_at: Instant,
 }
 
-impl Shares {
+impl UserLimiter {
     pub fn new(limits: &Limits) -> Self {
         let positive = |count: usize| u32::try_from(count).ok().filter(|count| *count > 0);
         Self {
@@ -64,10 +64,10 @@ impl Shares {
             max_in_flight: positive(limits.max_in_flight_per_identity),
             interval: positive(limits.max_rate_per_identity)
                 .map(|rate| Duration::from_secs(1) / rate),
-            table: Mutex::new(Table {
-                taken: HashMap::new(),
-                look_at: LEAST,
-                looked: Instant::now(),
+            table: Mutex::new(UsageTable {
+                usage: HashMap::new(),
+                sweep_at_size: MIN_SWEEP_SIZE,
+                last_sweep: Instant::now(),
             }),
         }
     }
@@ -76,20 +76,20 @@ impl Shares {
     ///
     /// # Errors
     /// Fails with 429 and a Retry-After if the user has exceeded a limit.
-    pub fn take<'a>(
+    pub fn try_acquire<'a>(
         &'a self,
         user: &UserInfo,
         address: Option<IpAddr>,
-        lane: Lane,
+        lane: PriorityLevel,
         metrics: &Metrics,
-    ) -> Result<Option<Share<'a>>, Failure> {
-        let is_free = self.max_in_flight.is_none() && self.interval.is_none();
+    ) -> Result<Option<UserPermit<'a>>, StatusError> {
+        let is_unlimited = self.max_in_flight.is_none() && self.interval.is_none();
         let is_anonymous = matches!(user.name.as_str(), "" | ANONYMOUS);
-        let heartbeats = lane == Lane::Heartbeats;
+        let heartbeats = lane == PriorityLevel::Heartbeats;
         // A request without an address comes from this process. Anonymous requests at heartbeat priority are health probes: the
         // process must not be restarted because another client behind the same address sends too many requests.
         let is_exempt = is_anonymous && (heartbeats || address.is_none());
-        if is_free || is_exempt || user.is_in(MASTERS) {
+        if is_unlimited || is_exempt || user.is_in(MASTERS) {
             return Ok(None);
         }
         let key = if is_anonymous {
@@ -98,76 +98,81 @@ impl Shares {
             self.hasher.hash_one((heartbeats, &user.name))
         };
         let now = Instant::now();
-        let refused = match self.table.lock().take(key, self, now) {
-            Ok(key) => return Ok(Some(Share { shares: self, key })),
-            Err(refused) => refused,
+        let rejection = match self.table.lock().try_acquire(key, self, now) {
+            Ok(key) => return Ok(Some(UserPermit { limiter: self, key })),
+            Err(rejection) => rejection,
         };
         let lane = lane.as_str();
-        let (reason, wait) = match refused {
-            Refused::Concurrency => ("concurrency", Duration::ZERO),
-            Refused::Rate(wait) => ("rate", wait),
+        let (reason, wait) = match rejection {
+            Rejection::Concurrency => ("concurrency", Duration::ZERO),
+            Rejection::Rate(wait) => ("rate", wait),
         };
         metrics
-            .refused_requests
-            .get_or_create(&RefusalLabels { lane, reason })
+            .rejected_requests
+            .get_or_create(&RejectionLabels { lane, reason })
             .inc();
         // Retry-After is in whole seconds and at least 1, because clients retry at once if it is 0.
         let seconds = u32::try_from(wait.as_secs() + 1).unwrap_or(u32::MAX);
-        Err(Failure::busy_for(
+        Err(StatusError::busy_for(
             "you have sent too many requests, please try again later",
             seconds,
         ))
     }
 }
 
-enum Refused {
+enum Rejection {
     Concurrency,
     /// The rate limit is exceeded. The value is the time until the next request is allowed.
     Rate(Duration),
 }
 
-impl Table {
-    fn take(&mut self, key: u64, shares: &Shares, now: Instant) -> Result<u64, Refused> {
-        let key = if self.taken.contains_key(&key) || self.has_room(now) {
+impl UsageTable {
+    fn try_acquire(
+        &mut self,
+        key: u64,
+        limiter: &UserLimiter,
+        now: Instant,
+    ) -> Result<u64, Rejection> {
+        let key = if self.usage.contains_key(&key) || self.has_capacity(now) {
             key
         } else {
-            CROWD
+            OVERFLOW_KEY
         };
-        let taken = self.taken.entry(key).or_insert(Taken {
+        let usage = self.usage.entry(key).or_insert(Usage {
             in_flight: 0,
-            even_at: now,
+            refilled_at: now,
         });
-        if shares
+        if limiter
             .max_in_flight
-            .is_some_and(|most| taken.in_flight >= most)
+            .is_some_and(|limit| usage.in_flight >= limit)
         {
-            return Err(Refused::Concurrency);
+            return Err(Rejection::Concurrency);
         }
-        if let Some(interval) = shares.interval {
-            let even_at = taken.even_at.max(now) + interval;
-            let ahead = even_at - now;
-            if ahead > AHEAD {
-                return Err(Refused::Rate(ahead.saturating_sub(AHEAD)));
+        if let Some(interval) = limiter.interval {
+            let refilled_at = usage.refilled_at.max(now) + interval;
+            let ahead = refilled_at - now;
+            if ahead > BURST {
+                return Err(Rejection::Rate(ahead.saturating_sub(BURST)));
             }
-            taken.even_at = even_at;
+            usage.refilled_at = refilled_at;
         }
-        taken.in_flight += 1;
+        usage.in_flight += 1;
         Ok(key)
     }
 
     /// Returns whether the table can track another user, after sweeping idle entries if a sweep is due.
-    fn has_room(&mut self, now: Instant) -> bool {
-        let is_full = self.taken.len() >= MOST;
-        let looks = self.taken.len() >= self.look_at
-            && (!is_full || now.saturating_duration_since(self.looked) >= REST);
-        if looks {
-            self.looked = now;
-            self.taken
-                .retain(|_, taken| taken.in_flight > 0 || taken.even_at > now);
-            self.look_at = (self.taken.len() * 2).clamp(LEAST, MOST);
-            self.taken.shrink_to(self.look_at);
+    fn has_capacity(&mut self, now: Instant) -> bool {
+        let is_full = self.usage.len() >= MAX_TRACKED_USERS;
+        let should_sweep = self.usage.len() >= self.sweep_at_size
+            && (!is_full || now.saturating_duration_since(self.last_sweep) >= SWEEP_INTERVAL);
+        if should_sweep {
+            self.last_sweep = now;
+            self.usage
+                .retain(|_, usage| usage.in_flight > 0 || usage.refilled_at > now);
+            self.sweep_at_size = (self.usage.len() * 2).clamp(MIN_SWEEP_SIZE, MAX_TRACKED_USERS);
+            self.usage.shrink_to(self.sweep_at_size);
         }
-        self.taken.len() < MOST
+        self.usage.len() < MAX_TRACKED_USERS
     }
 }
 
@@ -180,15 +185,15 @@ fn network(address: IpAddr) -> u64 {
 }
 
 /// The permit of a request that counts against its user's concurrency limit until it is dropped.
-pub(super) struct Share<'a> {
-    shares: &'a Shares,
+pub(super) struct UserPermit<'a> {
+    limiter: &'a UserLimiter,
     key: u64,
 }
 
-impl Drop for Share<'_> {
+impl Drop for UserPermit<'_> {
     fn drop(&mut self) {
-        if let Some(taken) = self.shares.table.lock().taken.get_mut(&self.key) {
-            taken.in_flight = taken.in_flight.saturating_sub(1);
+        if let Some(usage) = self.limiter.table.lock().usage.get_mut(&self.key) {
+            usage.in_flight = usage.in_flight.saturating_sub(1);
         }
     }
 }
@@ -199,12 +204,12 @@ mod tests {
 
     use super::*;
 
-    struct Bench {
-        shares: Shares,
+    struct Fixture {
+        limiter: UserLimiter,
         metrics: Metrics,
     }
 
-    impl Bench {
+    impl Fixture {
         fn new(in_flight: usize, rate: usize) -> Self {
             let limits = Limits {
                 max_in_flight_per_identity: in_flight,
@@ -212,14 +217,18 @@ mod tests {
                 ..Limits::default()
             };
             Self {
-                shares: Shares::new(&limits),
+                limiter: UserLimiter::new(&limits),
                 metrics: Metrics::register(&mut Registry::default()),
             }
         }
 
-        fn take(&self, user: &UserInfo, lane: Lane) -> Result<Option<Share<'_>>, Failure> {
+        fn try_acquire(
+            &self,
+            user: &UserInfo,
+            lane: PriorityLevel,
+        ) -> Result<Option<UserPermit<'_>>, StatusError> {
             let address = "192.0.2.1".parse().ok();
-            self.shares.take(user, address, lane, &self.metrics)
+            self.limiter.try_acquire(user, address, lane, &self.metrics)
         }
     }
 
@@ -231,82 +240,122 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_has_too_many_at_a_time_waits_and_nobody_else_does() {
-        let bench = Bench::new(2, 0);
+    async fn concurrency_limit_applies_per_user() {
+        let fixture = Fixture::new(2, 0);
         let alice = user("alice");
-        let first = bench.take(&alice, Lane::Others).unwrap();
-        let _second = bench.take(&alice, Lane::Others).unwrap();
-        let refused = bench.take(&alice, Lane::Others).err().unwrap();
-        assert_eq!((refused.code.as_u16(), refused.retry_after), (429, Some(1)));
-        assert!(bench.take(&alice, Lane::Heartbeats).is_ok());
-        assert!(bench.take(&user("bob"), Lane::Others).is_ok());
+        let first = fixture.try_acquire(&alice, PriorityLevel::Others).unwrap();
+        let _second = fixture.try_acquire(&alice, PriorityLevel::Others).unwrap();
+        let rejection = fixture
+            .try_acquire(&alice, PriorityLevel::Others)
+            .err()
+            .unwrap();
+        assert_eq!(
+            (rejection.code.as_u16(), rejection.retry_after),
+            (429, Some(1))
+        );
+        assert!(
+            fixture
+                .try_acquire(&alice, PriorityLevel::Heartbeats)
+                .is_ok()
+        );
+        assert!(
+            fixture
+                .try_acquire(&user("bob"), PriorityLevel::Others)
+                .is_ok()
+        );
         drop(first);
-        assert!(bench.take(&alice, Lane::Others).is_ok());
-        let labels = RefusalLabels {
+        assert!(fixture.try_acquire(&alice, PriorityLevel::Others).is_ok());
+        let labels = RejectionLabels {
             lane: "others",
             reason: "concurrency",
         };
-        let refused = &bench.metrics.refused_requests;
-        assert_eq!(refused.get_or_create(&labels).get(), 1);
+        let rejection = &fixture.metrics.rejected_requests;
+        assert_eq!(rejection.get_or_create(&labels).get(), 1);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_rate_is_kept_with_some_seconds_ahead() {
-        let bench = Bench::new(0, 10);
+    async fn rate_limit_allows_a_burst() {
+        let fixture = Fixture::new(0, 10);
         let alice = user("alice");
-        let burst = (0..100).filter(|_| bench.take(&alice, Lane::Others).is_ok());
+        let burst = (0..100).filter(|_| fixture.try_acquire(&alice, PriorityLevel::Others).is_ok());
         assert_eq!(burst.count(), 40);
-        let refused = bench.take(&alice, Lane::Others).err().unwrap();
-        assert_eq!(refused.retry_after, Some(1));
-        assert!(bench.take(&alice, Lane::Heartbeats).is_ok());
+        let rejection = fixture
+            .try_acquire(&alice, PriorityLevel::Others)
+            .err()
+            .unwrap();
+        assert_eq!(rejection.retry_after, Some(1));
+        assert!(
+            fixture
+                .try_acquire(&alice, PriorityLevel::Heartbeats)
+                .is_ok()
+        );
         tokio::time::advance(Duration::from_secs(1)).await;
-        let later = (0..100).filter(|_| bench.take(&alice, Lane::Others).is_ok());
+        let later = (0..100).filter(|_| fixture.try_acquire(&alice, PriorityLevel::Others).is_ok());
         assert_eq!(later.count(), 10);
         // A client that honours Retry-After is admitted.
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert!(bench.take(&alice, Lane::Others).is_ok());
+        assert!(fixture.try_acquire(&alice, PriorityLevel::Others).is_ok());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn masters_probes_and_this_very_process_are_exempt() {
-        let bench = Bench::new(1, 1);
+    async fn masters_probes_and_in_process_clients_are_exempt() {
+        let fixture = Fixture::new(1, 1);
         let master = UserInfo {
             groups: vec![MASTERS.into()],
             ..user("root")
         };
         for _ in 0..100 {
-            assert!(bench.take(&master, Lane::Others).unwrap().is_none());
-            let nobody = UserInfo::default();
-            let share = bench
-                .shares
-                .take(&nobody, None, Lane::Others, &bench.metrics);
-            assert!(share.unwrap().is_none());
-            assert!(bench.take(&nobody, Lane::Heartbeats).unwrap().is_none());
+            assert!(
+                fixture
+                    .try_acquire(&master, PriorityLevel::Others)
+                    .unwrap()
+                    .is_none()
+            );
+            let anonymous = UserInfo::default();
+            let permit = fixture.limiter.try_acquire(
+                &anonymous,
+                None,
+                PriorityLevel::Others,
+                &fixture.metrics,
+            );
+            assert!(permit.unwrap().is_none());
+            assert!(
+                fixture
+                    .try_acquire(&anonymous, PriorityLevel::Heartbeats)
+                    .unwrap()
+                    .is_none()
+            );
         }
-        let _first = bench.take(&UserInfo::default(), Lane::Others).unwrap();
-        assert!(bench.take(&UserInfo::default(), Lane::Others).is_err());
+        let _first = fixture
+            .try_acquire(&UserInfo::default(), PriorityLevel::Others)
+            .unwrap();
+        assert!(
+            fixture
+                .try_acquire(&UserInfo::default(), PriorityLevel::Others)
+                .is_err()
+        );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn memory_of_identities_is_bounded() {
-        let bench = Bench::new(1, 100);
-        for number in 0..10 * LEAST {
-            drop(bench.take(&user(&format!("u{number}")), Lane::Others));
+    async fn tracked_users_are_bounded() {
+        let fixture = Fixture::new(1, 100);
+        for number in 0..10 * MIN_SWEEP_SIZE {
+            drop(fixture.try_acquire(&user(&format!("u{number}")), PriorityLevel::Others));
             tokio::time::advance(Duration::from_millis(10)).await;
         }
-        let remembered = bench.shares.table.lock().taken.len();
-        assert!(remembered <= LEAST, "{remembered}");
+        let remembered = fixture.limiter.table.lock().usage.len();
+        assert!(remembered <= MIN_SWEEP_SIZE, "{remembered}");
 
         // No entry is idle, so the last users share the overflow entry.
-        let held: Vec<_> = (0..MOST + 10)
-            .map(|number| bench.take(&user(&format!("v{number}")), Lane::Others))
+        let held: Vec<_> = (0..MAX_TRACKED_USERS + 10)
+            .map(|number| fixture.try_acquire(&user(&format!("v{number}")), PriorityLevel::Others))
             .collect();
-        assert!(bench.shares.table.lock().taken.len() <= MOST + 1);
-        assert!(held.iter().filter(|share| share.is_err()).count() >= 9);
+        assert!(fixture.limiter.table.lock().usage.len() <= MAX_TRACKED_USERS + 1);
+        assert!(held.iter().filter(|permit| permit.is_err()).count() >= 9);
     }
 
     #[test]
-    fn whoever_has_an_address_of_a_network_has_them_all() {
+    fn ipv6_addresses_are_grouped_by_prefix() {
         let network = |text: &str| network(text.parse().unwrap());
         assert_eq!(network("2001:db8::1"), network("2001:db8::ffff:1"));
         assert_ne!(network("2001:db8::1"), network("2001:db8:0:1::1"));

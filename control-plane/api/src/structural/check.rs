@@ -7,7 +7,8 @@ use evenkeel_shared::field::{FieldError, FieldErrorKind};
 use serde_json::{Map, Number, Value};
 
 use super::{
-    Additional, Bound, Checks, JsonType, ListKind, Props, format, push_field, push_index, type_of,
+    Additional, Bound, JsonType, ListKind, Props, ValueValidations, format, push_field, push_index,
+    type_of,
 };
 
 /// The maximum number of errors that are collected.
@@ -56,8 +57,11 @@ impl Checker {
         self.report(FieldError::invalid(self.path.clone(), value, &text));
     }
 
-    fn wrong_type(&mut self, wanted: &str, found: &str) {
-        let text = format!("{} in body must be of type {wanted}: {found:?}", self.path);
+    fn wrong_type(&mut self, expected: &str, found: &str) {
+        let text = format!(
+            "{} in body must be of type {expected}: {found:?}",
+            self.path
+        );
         self.report(FieldError::type_invalid(
             self.path.clone(),
             &found.into(),
@@ -66,14 +70,14 @@ impl Checker {
     }
 
     fn node(&mut self, props: &Props, value: &Value, old: Option<&Value>) {
-        let mark = self.errors.len();
+        let errors_before = self.errors.len();
         let checks = props.checks.as_deref();
         self.type_(props, checks, value);
         if let Value::Number(number) = value {
             self.range(props, checks, number);
         }
         if let Some(checks) = checks {
-            self.composites(checks, value, old);
+            self.check_junctors(checks, value, old);
             self.scalar(checks, value);
         }
         match value {
@@ -81,21 +85,21 @@ impl Checker {
             Value::Array(items) => self.items(props, checks, items, old),
             _ => {}
         }
-        if self.errors.len() > mark && old == Some(value) {
-            self.errors.truncate(mark);
+        if self.errors.len() > errors_before && old == Some(value) {
+            self.errors.truncate(errors_before);
         }
     }
 
-    fn type_(&mut self, props: &Props, checks: Option<&Checks>, value: &Value) {
+    fn type_(&mut self, props: &Props, checks: Option<&ValueValidations>, value: &Value) {
         let found = type_of(value);
-        let wanted = match props.type_ {
+        let expected = match props.type_ {
             _ if props.int_or_string => "integer,string",
             Some(type_) => type_.as_str(),
             None => return,
         };
         if value.is_null() {
             if !props.nullable {
-                self.wrong_type(wanted, found);
+                self.wrong_type(expected, found);
             }
             return;
         }
@@ -111,7 +115,7 @@ impl Checker {
         }
         // If the schema has a format, kube-apiserver names the format as the expected type.
         match checks.and_then(|checks| checks.format.as_deref()) {
-            Some(format) if props.type_ == Some(JsonType::Text) && !value.is_array() => {
+            Some(format) if props.type_ == Some(JsonType::String) && !value.is_array() => {
                 let found = match value {
                     Value::Number(number) if number.is_f64() => "double",
                     Value::Number(_) => "int64",
@@ -122,12 +126,12 @@ impl Checker {
             Some(format) if props.type_ == Some(JsonType::Integer) && value.is_number() => {
                 self.wrong_type(format, "float64");
             }
-            _ => self.wrong_type(wanted, found),
+            _ => self.wrong_type(expected, found),
         }
     }
 
-    fn scalar(&mut self, checks: &Checks, value: &Value) {
-        if let Some(values) = &checks.values
+    fn scalar(&mut self, checks: &ValueValidations, value: &Value) {
+        if let Some(values) = &checks.enum_values
             && !values.iter().any(|allowed| is_equal(allowed, value))
         {
             let names = values
@@ -148,7 +152,7 @@ impl Checker {
     }
 
     /// Validates a string. Of the length and pattern errors, only the first is reported.
-    fn text(&mut self, checks: &Checks, text: &str) {
+    fn text(&mut self, checks: &ValueValidations, text: &str) {
         let value = || Value::from(text);
         let length = text.chars().count() as u64;
         if let Some(max) = checks.max_length.filter(|max| length > *max) {
@@ -159,10 +163,10 @@ impl Checker {
             });
         } else if let Some(min) = checks.min_length.filter(|min| length < *min) {
             self.invalid(&value(), &format!("should be at least {min} chars long"));
-        } else if let Some((text_of, pattern)) = &checks.pattern
+        } else if let Some((source, pattern)) = &checks.pattern
             && !pattern.is_match(text)
         {
-            self.invalid(&value(), &format!("should match '{text_of}'"));
+            self.invalid(&value(), &format!("should match '{source}'"));
         }
         if let Some(name) = &checks.format
             && !format::is_valid(name, text)
@@ -172,7 +176,7 @@ impl Checker {
     }
 
     /// Checks that a number is in the range of its type and format. kube-apiserver puts the path only in the message.
-    fn range(&mut self, props: &Props, checks: Option<&Checks>, number: &Number) {
+    fn range(&mut self, props: &Props, checks: Option<&ValueValidations>, number: &Number) {
         let format = checks.and_then(|checks| checks.format.as_deref());
         let whole = || whole(number);
         let (type_, fits) = match (props.type_, format) {
@@ -182,8 +186,8 @@ impl Checker {
             }
             (Some(JsonType::Integer), _) => ("integer", whole().is_some()),
             (Some(JsonType::Number), Some("float")) => {
-                let most = f64::from(f32::MAX);
-                let small = number.as_f64().is_some_and(|number| number.abs() <= most);
+                let max = f64::from(f32::MAX);
+                let small = number.as_f64().is_some_and(|number| number.abs() <= max);
                 ("number", small)
             }
             _ => return,
@@ -198,13 +202,16 @@ impl Checker {
         }
     }
 
-    fn number(&mut self, checks: &Checks, number: &Number) {
+    fn number(&mut self, checks: &ValueValidations, number: &Number) {
         let value = Value::Number(number.clone());
         let found = number.as_f64().unwrap_or_default();
         if let Some(factor) = &checks.multiple_of {
             let parts = found / factor.as_f64().unwrap_or(1.0);
             if parts.fract() != 0.0 {
-                self.invalid(&value, &format!("should be a multiple of {}", show(factor)));
+                self.invalid(
+                    &value,
+                    &format!("should be a multiple of {}", format_limit(factor)),
+                );
             }
         }
         // For an integer value, the limit is truncated to an integer.
@@ -233,7 +240,7 @@ impl Checker {
     fn fields(
         &mut self,
         props: &Props,
-        checks: Option<&Checks>,
+        checks: Option<&ValueValidations>,
         fields: &Map<String, Value>,
         old: Option<&Value>,
     ) {
@@ -275,13 +282,13 @@ impl Checker {
     fn items(
         &mut self,
         props: &Props,
-        checks: Option<&Checks>,
+        checks: Option<&ValueValidations>,
         items: &[Value],
         old: Option<&Value>,
     ) {
         let count = items.len() as u64;
         if let Some(below) = &props.items {
-            for (index, (item, old)) in with_counterparts(props, items, old).enumerate() {
+            for (index, (item, old)) in with_old_items(props, items, old).enumerate() {
                 let length = push_index(&mut self.path, index);
                 self.node(below, item, old);
                 self.path.truncate(length);
@@ -306,12 +313,12 @@ impl Checker {
         self.report(FieldError::too_many(self.path.clone(), count, max));
     }
 
-    fn composites(&mut self, checks: &Checks, value: &Value, old: Option<&Value>) {
+    fn check_junctors(&mut self, checks: &ValueValidations, value: &Value, old: Option<&Value>) {
         let mut try_all = |alternatives: &[Props]| {
             let mut valid = 0;
             let mut best: Option<Vec<FieldError>> = None;
             for props in alternatives {
-                let errors = self.attempt(props, value, old);
+                let errors = self.try_schema(props, value, old);
                 if errors.is_empty() {
                     valid += 1;
                 } else if best.as_ref().is_none_or(|best| errors.len() < best.len()) {
@@ -326,23 +333,25 @@ impl Checker {
             let failures = checks
                 .all_of
                 .iter()
-                .map(|props| self.attempt(props, value, old))
+                .map(|props| self.try_schema(props, value, old))
                 .collect::<Vec<_>>();
             let valid = failures.iter().filter(|errors| errors.is_empty()).count();
             (valid, failures.concat())
         });
         if let Some((0, best)) = any {
-            self.composite("must validate at least one schema (anyOf)");
+            self.report_junctor("must validate at least one schema (anyOf)");
             self.errors.extend(best);
         }
         if let Some((valid, best)) = one
             && valid != 1
         {
             let found = if valid == 0 {
-                self.composite("must validate one and only one schema (oneOf). Found none valid");
+                self.report_junctor(
+                    "must validate one and only one schema (oneOf). Found none valid",
+                );
                 best
             } else {
-                self.composite(&format!(
+                self.report_junctor(&format!(
                     "must validate one and only one schema (oneOf). Found {valid} valid alternatives"
                 ));
                 Vec::new()
@@ -352,7 +361,7 @@ impl Checker {
         if let Some((valid, failures)) = all
             && !failures.is_empty()
         {
-            self.composite(if valid == 0 {
+            self.report_junctor(if valid == 0 {
                 "must validate all the schemas (allOf). None validated"
             } else {
                 "must validate all the schemas (allOf)"
@@ -360,22 +369,22 @@ impl Checker {
             self.errors.extend(failures);
         }
         if let Some(not) = &checks.not
-            && self.attempt(not, value, old).is_empty()
+            && self.try_schema(not, value, old).is_empty()
         {
-            self.composite("must not validate the schema (not)");
+            self.report_junctor("must not validate the schema (not)");
         }
         self.errors.truncate(MAX_ERRORS);
     }
 
     /// Validates a value against an alternative schema at the same path, and returns the errors instead of recording them.
-    fn attempt(&mut self, props: &Props, value: &Value, old: Option<&Value>) -> Vec<FieldError> {
-        let mark = self.errors.len();
+    fn try_schema(&mut self, props: &Props, value: &Value, old: Option<&Value>) -> Vec<FieldError> {
+        let errors_before = self.errors.len();
         self.node(props, value, old);
-        self.errors.split_off(mark)
+        self.errors.split_off(errors_before)
     }
 
     /// Reports a junctor error, which has its path only in the message.
-    fn composite(&mut self, text: &str) {
+    fn report_junctor(&mut self, text: &str) {
         self.report(FieldError::invalid(
             "<nil>",
             &"".into(),
@@ -385,7 +394,7 @@ impl Checker {
 }
 
 /// Pairs each list element with the old element that has the same keys. Elements of lists without keys have none.
-pub(crate) fn with_counterparts<'a>(
+pub(crate) fn with_old_items<'a>(
     props: &'a Props,
     items: &'a [Value],
     old: Option<&'a Value>,
@@ -423,7 +432,7 @@ pub(super) fn has_duplicates(items: &[Value]) -> bool {
 }
 
 /// Formats a limit as kube-apiserver does.
-fn show(number: &Number) -> String {
+fn format_limit(number: &Number) -> String {
     match number.as_f64() {
         Some(float) if number.is_f64() => float.to_string(),
         _ => number.to_string(),

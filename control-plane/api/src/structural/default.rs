@@ -31,7 +31,7 @@ fn fill(value: &mut Value, props: &Props, added: &mut usize) {
                 };
                 let absent = match fields.get(name) {
                     None => true,
-                    Some(value) => value.is_null() && !props.takes_null(),
+                    Some(value) => value.is_null() && !props.is_nullable(),
                 };
                 if absent {
                     *added += name.len() + Extent::of(default).weight();
@@ -39,7 +39,7 @@ fn fill(value: &mut Value, props: &Props, added: &mut usize) {
                 }
             }
             for (name, value) in fields {
-                if let Some(props) = below(props, name) {
+                if let Some(props) = field_with_defaults(props, name) {
                     fill_element(value, props, added);
                 }
             }
@@ -55,14 +55,14 @@ fn fill(value: &mut Value, props: &Props, added: &mut usize) {
     }
 }
 
-fn below<'a>(props: &'a Props, name: &str) -> Option<&'a Props> {
+fn field_with_defaults<'a>(props: &'a Props, name: &str) -> Option<&'a Props> {
     props.field(name).filter(|props| props.has_defaults)
 }
 
 fn fill_element(value: &mut Value, props: &Props, added: &mut usize) {
     if let Some(default) = &props.default
         && value.is_null()
-        && !props.takes_null()
+        && !props.is_nullable()
         && *added <= MAX_WEIGHT
     {
         *added += Extent::of(default).weight();
@@ -79,9 +79,9 @@ fn drop_nulls(value: &mut Value, props: &Props) {
         Value::Object(fields) => fields.retain(|name, value| {
             if value.is_null() {
                 return match props.properties.get(name) {
-                    Some(props) => props.takes_null(),
+                    Some(props) => props.is_nullable(),
                     None => match &props.additional {
-                        Additional::Schema(props) => props.takes_null(),
+                        Additional::Schema(props) => props.is_nullable(),
                         _ => true,
                     },
                 };
@@ -110,7 +110,7 @@ mod tests {
 
     /// The expected values come from the recorded scenario `crd-defaulting-pruning`.
     #[test]
-    fn objects_are_completed_as_the_reference_server_does() {
+    fn pruning_and_defaulting_match_kube_apiserver() {
         let props = read(&json!({"type": "object", "properties": {"spec": {
             "type": "object", "default": {"a": 1}, "properties": {
                 "a": {"type": "integer", "default": 5},

@@ -9,7 +9,7 @@ use crate::object::typed;
 /// Validates the `apiVersion`, `kind` and `metadata` of an object's embedded resources.
 pub(crate) fn object(props: &Props, value: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    node(props, value, &mut String::new(), &mut errors);
+    validate_node(props, value, &mut String::new(), &mut errors);
     errors
 }
 
@@ -51,16 +51,16 @@ fn prune_node(props: &Props, value: &mut Value, path: &mut String, unknown: &mut
     }
 }
 
-fn node(props: &Props, value: &Value, path: &mut String, errors: &mut Vec<FieldError>) {
+fn validate_node(props: &Props, value: &Value, path: &mut String, errors: &mut Vec<FieldError>) {
     match value {
         Value::Object(fields) => {
             if props.embedded {
-                resource(value, path, errors);
+                validate_resource(value, path, errors);
             }
             for (name, value) in fields {
                 if let Some(props) = props.field(name) {
                     let length = push_field(path, name);
-                    node(props, value, path, errors);
+                    validate_node(props, value, path, errors);
                     path.truncate(length);
                 }
             }
@@ -69,7 +69,7 @@ fn node(props: &Props, value: &Value, path: &mut String, errors: &mut Vec<FieldE
             if let Some(props) = &props.items {
                 for (index, item) in items.iter().enumerate() {
                     let length = push_index(path, index);
-                    node(props, item, path, errors);
+                    validate_node(props, item, path, errors);
                     path.truncate(length);
                 }
             }
@@ -78,7 +78,7 @@ fn node(props: &Props, value: &Value, path: &mut String, errors: &mut Vec<FieldE
     }
 }
 
-fn resource(value: &Value, path: &str, errors: &mut Vec<FieldError>) {
+fn validate_resource(value: &Value, path: &str, errors: &mut Vec<FieldError>) {
     for field in ["apiVersion", "kind"] {
         match &value[field] {
             Value::String(text) if !text.is_empty() => {}

@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-const OF_TEXTS: [&str; 27] = [
+const STRING_FORMATS: [&str; 27] = [
     "bsonobjectid",
     "uri",
     "email",
@@ -35,7 +35,7 @@ const OF_TEXTS: [&str; 27] = [
 /// Returns whether a format is validated for values of this type.
 pub(crate) fn is_known(type_: Option<&str>, name: &str) -> bool {
     match type_ {
-        None | Some("string") => OF_TEXTS.contains(&name),
+        None | Some("string") => STRING_FORMATS.contains(&name),
         Some("integer") => ["int32", "int64"].contains(&name),
         Some("number") => ["float", "double"].contains(&name),
         Some(_) => false,
@@ -69,10 +69,10 @@ pub(crate) fn is_valid(name: &str, text: &str) -> bool {
         "isbn" => is_isbn10(text) || is_isbn13(text),
         "isbn10" => is_isbn10(text),
         "isbn13" => is_isbn13(text),
-        "creditcard" => is_card(text),
-        "ssn" => is_social(text),
-        "k8s-short-name" => text.len() <= 63 && is_name(text),
-        "k8s-long-name" => text.len() <= 253 && text.split('.').all(is_name),
+        "creditcard" => is_credit_card(text),
+        "ssn" => is_ssn(text),
+        "k8s-short-name" => text.len() <= 63 && is_dns_label(text),
+        "k8s-long-name" => text.len() <= 253 && text.split('.').all(is_dns_label),
         _ => true,
     }
 }
@@ -194,7 +194,7 @@ fn is_hostname(text: &str) -> bool {
                 && text.len() <= 63
                 && letters
                     .enumerate()
-                    .all(|(place, c)| c.is_alphanumeric() || (c == '-' && place == 0))
+                    .all(|(index, c)| c.is_alphanumeric() || (c == '-' && index == 0))
         }
         Some((labels, last)) => {
             text.len() <= 255
@@ -206,7 +206,7 @@ fn is_hostname(text: &str) -> bool {
 }
 
 /// Accepts a lower-case DNS label, as in Kubernetes names.
-fn is_name(text: &str) -> bool {
+fn is_dns_label(text: &str) -> bool {
     !text.is_empty()
         && !text.starts_with('-')
         && !text.ends_with('-')
@@ -244,13 +244,13 @@ fn is_isbn13(text: &str) -> bool {
 }
 
 /// Accepts a credit card number by its length and Luhn checksum, and ignores all characters but digits.
-fn is_card(text: &str) -> bool {
+fn is_credit_card(text: &str) -> bool {
     let digits = digits(text);
     let sum = digits
         .iter()
         .rev()
         .enumerate()
-        .map(|(place, digit)| match place % 2 {
+        .map(|(index, digit)| match index % 2 {
             0 => *digit,
             _ => digit * 2 / 10 + digit * 2 % 10,
         });
@@ -258,10 +258,10 @@ fn is_card(text: &str) -> bool {
 }
 
 /// Accepts a US social security number such as `123-45-6789`, separated by dashes, spaces or nothing.
-fn is_social(text: &str) -> bool {
+fn is_ssn(text: &str) -> bool {
     let mut rest = text;
-    for (place, length) in [3, 2, 4].into_iter().enumerate() {
-        if place > 0 {
+    for (index, length) in [3, 2, 4].into_iter().enumerate() {
+        if index > 0 {
             rest = rest.strip_prefix(['-', ' ']).unwrap_or(rest);
         }
         match rest.split_at_checked(length) {
@@ -306,7 +306,7 @@ mod tests {
     use super::is_valid;
 
     #[test]
-    fn formats_are_told_apart() {
+    fn formats_accept_valid_and_reject_invalid_strings() {
         for (format, good, bad) in [
             ("date-time", "2024-01-01T00:00:00Z", "2024-01-01"),
             ("date", "2024-02-29", "2023-02-29"),

@@ -10,27 +10,27 @@ use super::{ListKind, Props, push_field, push_index};
 /// Returns an error for each duplicated element or key in an object's lists.
 pub(crate) fn object(props: &Props, value: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    node(props, value, &mut String::new(), &mut errors);
+    validate_node(props, value, &mut String::new(), &mut errors);
     errors
 }
 
-fn node(props: &Props, value: &Value, path: &mut String, errors: &mut Vec<FieldError>) {
+fn validate_node(props: &Props, value: &Value, path: &mut String, errors: &mut Vec<FieldError>) {
     match value {
         Value::Object(fields) => {
             for (name, value) in fields {
                 if let Some(props) = props.field(name) {
                     let length = push_field(path, name);
-                    node(props, value, path, errors);
+                    validate_node(props, value, path, errors);
                     path.truncate(length);
                 }
             }
         }
         Value::Array(items) => {
-            duplicates(props, items, path, errors);
+            report_duplicates(props, items, path, errors);
             if let Some(props) = &props.items {
                 for (index, item) in items.iter().enumerate() {
                     let length = push_index(path, index);
-                    node(props, item, path, errors);
+                    validate_node(props, item, path, errors);
                     path.truncate(length);
                 }
             }
@@ -39,12 +39,17 @@ fn node(props: &Props, value: &Value, path: &mut String, errors: &mut Vec<FieldE
     }
 }
 
-fn duplicates(props: &Props, items: &[Value], path: &mut String, errors: &mut Vec<FieldError>) {
+fn report_duplicates(
+    props: &Props,
+    items: &[Value],
+    path: &mut String,
+    errors: &mut Vec<FieldError>,
+) {
     if props.list == ListKind::Atomic {
         return;
     }
     let mut seen = HashSet::new();
-    let mut told = HashSet::new();
+    let mut reported = HashSet::new();
     for (index, item) in items.iter().enumerate() {
         let key = match &props.list {
             ListKind::Map(keys) => {
@@ -60,7 +65,7 @@ fn duplicates(props: &Props, items: &[Value], path: &mut String, errors: &mut Ve
             _ => item.clone(),
         };
         let text = key.to_string();
-        if !seen.insert(text.clone()) && told.insert(text) {
+        if !seen.insert(text.clone()) && reported.insert(text) {
             let length = push_index(path, index);
             errors.push(FieldError::duplicate(path.clone(), &key));
             path.truncate(length);
@@ -75,7 +80,7 @@ mod tests {
     use super::{super::read::read, *};
 
     #[test]
-    fn an_element_is_named_once_and_by_its_key() {
+    fn a_duplicate_is_reported_once_by_its_key() {
         let props = read(&json!({"type": "object", "properties": {
             "tags": {"type": "array", "x-kubernetes-list-type": "set", "items": {"type": "string"}},
             "ports": {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["port", "protocol"],

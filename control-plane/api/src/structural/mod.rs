@@ -34,7 +34,7 @@ use self::cel::compile::Rule;
 pub(crate) enum JsonType {
     Object,
     Array,
-    Text,
+    String,
     Integer,
     Number,
     Boolean,
@@ -45,7 +45,7 @@ impl JsonType {
         Some(match text {
             "object" => Self::Object,
             "array" => Self::Array,
-            "string" => Self::Text,
+            "string" => Self::String,
             "integer" => Self::Integer,
             "number" => Self::Number,
             "boolean" => Self::Boolean,
@@ -57,7 +57,7 @@ impl JsonType {
         match self {
             Self::Object => "object",
             Self::Array => "array",
-            Self::Text => "string",
+            Self::String => "string",
             Self::Integer => "integer",
             Self::Number => "number",
             Self::Boolean => "boolean",
@@ -83,7 +83,7 @@ pub(crate) fn type_of(value: &Value) -> &'static str {
 pub(crate) enum Additional {
     /// Not specified, so fields outside `properties` are unknown.
     #[default]
-    Unsaid,
+    Unspecified,
     /// Additional fields may have any value.
     Any,
     Schema(Box<Props>),
@@ -105,7 +105,7 @@ pub(crate) struct Props {
     pub type_: Option<JsonType>,
     pub int_or_string: bool,
     pub nullable: bool,
-    pub preserve: bool,
+    pub preserve_unknown_fields: bool,
     pub embedded: bool,
     pub properties: BTreeMap<String, Props>,
     pub additional: Additional,
@@ -113,7 +113,7 @@ pub(crate) struct Props {
     pub default: Option<Value>,
     pub list: ListKind,
     pub atomic_map: bool,
-    pub checks: Option<Box<Checks>>,
+    pub checks: Option<Box<ValueValidations>>,
     pub rules: Vec<Rule>,
     /// Whether this node or a descendant has CEL rules.
     pub has_rules: bool,
@@ -123,9 +123,9 @@ pub(crate) struct Props {
 
 /// The value validations of a schema node, beyond its type.
 #[derive(Debug, Default)]
-pub(crate) struct Checks {
+pub(crate) struct ValueValidations {
     pub required: Vec<String>,
-    pub values: Option<Vec<Value>>,
+    pub enum_values: Option<Vec<Value>>,
     pub format: Option<String>,
     pub pattern: Option<(String, Regex)>,
     pub min_length: Option<u64>,
@@ -162,7 +162,7 @@ impl Props {
     }
 
     /// Returns the direct subschemas.
-    pub fn below(&self) -> impl Iterator<Item = &Self> {
+    pub fn children(&self) -> impl Iterator<Item = &Self> {
         let additional = match &self.additional {
             Additional::Schema(schema) => Some(&**schema),
             _ => None,
@@ -172,13 +172,13 @@ impl Props {
     }
 
     /// Returns whether null is a valid value here, and does not count as absent.
-    pub fn takes_null(&self) -> bool {
+    pub fn is_nullable(&self) -> bool {
         self.nullable
     }
 }
 
 /// Returns whether a field is one that every resource has, whatever its schema says.
-pub(crate) fn is_object_field(name: &str) -> bool {
+pub(crate) fn is_resource_field(name: &str) -> bool {
     matches!(name, "apiVersion" | "kind" | "metadata")
 }
 

@@ -11,19 +11,19 @@ pub(crate) fn compile(text: &str) -> Result<Regex, String> {
     RegexBuilder::new(text)
         .size_limit(MAX_SIZE)
         .build()
-        .map_err(|error| format!("error parsing regexp: {}", explain(text, &error)))
+        .map_err(|error| format!("error parsing regexp: {}", error_message(text, &error)))
 }
 
-fn explain(text: &str, error: &regex::Error) -> String {
+fn error_message(text: &str, error: &regex::Error) -> String {
     if matches!(error, regex::Error::CompiledTooBig(_)) {
         return format!("expression too large: `{text}`");
     }
     let Err(error) = Parser::new().parse(text) else {
         return error.to_string();
     };
-    let place = error.span().start.offset;
-    let rest = text.get(place..).unwrap_or_default();
-    let part = match text.get(place..error.span().end.offset) {
+    let offset = error.span().start.offset;
+    let rest = text.get(offset..).unwrap_or_default();
+    let part = match text.get(offset..error.span().end.offset) {
         None | Some("") => rest.get(..1).unwrap_or_default(),
         Some(part) => part,
     };
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_wrong_is_said_in_gos_words() {
+    fn errors_have_go_regexp_messages() {
         for (pattern, want) in [
             ("(", "error parsing regexp: missing closing ): `(`"),
             ("a)", "error parsing regexp: unexpected ): `a)`"),

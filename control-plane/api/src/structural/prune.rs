@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use super::{Additional, Props, is_object_field, push_field, push_index};
+use super::{Additional, Props, is_resource_field, push_field, push_index};
 
 /// The maximum number of pruned fields that are reported.
-const NAMED: usize = 512;
+const MAX_REPORTED_FIELDS: usize = 512;
 
 /// Drops the unknown fields of a resource, and returns their sorted paths.
 pub(crate) fn object(value: &mut Value, props: &Props) -> Vec<String> {
@@ -13,7 +13,7 @@ pub(crate) fn object(value: &mut Value, props: &Props) -> Vec<String> {
         path: String::new(),
         dropped: Vec::new(),
     };
-    pruner.fields(value, props, true);
+    pruner.prune_value(value, props, true);
     pruner.dropped.sort();
     pruner.dropped
 }
@@ -24,7 +24,7 @@ pub(crate) fn value(value: &mut Value, props: &Props) -> Vec<String> {
         path: String::new(),
         dropped: Vec::new(),
     };
-    pruner.fields(value, props, false);
+    pruner.prune_value(value, props, false);
     pruner.dropped
 }
 
@@ -35,17 +35,17 @@ struct Pruner {
 
 impl Pruner {
     /// Prunes a value. With `is_resource` it keeps `apiVersion`, `kind` and `metadata`, whatever the schema says.
-    fn fields(&mut self, value: &mut Value, props: &Props, is_object: bool) {
+    fn prune_value(&mut self, value: &mut Value, props: &Props, is_resource: bool) {
         match value {
             Value::Object(fields) => {
-                let is_object = is_object || props.embedded;
+                let is_resource = is_resource || props.embedded;
                 fields.retain(|name, value| {
-                    if is_object && is_object_field(name) {
+                    if is_resource && is_resource_field(name) {
                         return true;
                     }
                     let length = push_field(&mut self.path, name);
-                    let kept = self.field(name, value, props);
-                    if !kept && self.dropped.len() < NAMED {
+                    let kept = self.prune_field(name, value, props);
+                    if !kept && self.dropped.len() < MAX_REPORTED_FIELDS {
                         self.dropped.push(self.path.clone());
                     }
                     self.path.truncate(length);
@@ -56,9 +56,9 @@ impl Pruner {
                 for (index, item) in items.iter_mut().enumerate() {
                     let length = push_index(&mut self.path, index);
                     match &props.items {
-                        Some(props) => self.fields(item, props, false),
-                        None if props.preserve => {}
-                        None => self.nothing(item),
+                        Some(props) => self.prune_value(item, props, false),
+                        None if props.preserve_unknown_fields => {}
+                        None => self.prune_without_schema(item),
                     }
                     self.path.truncate(length);
                 }
@@ -68,24 +68,24 @@ impl Pruner {
     }
 
     /// Returns whether a field is known, and prunes its children if so.
-    fn field(&mut self, name: &str, value: &mut Value, props: &Props) -> bool {
+    fn prune_field(&mut self, name: &str, value: &mut Value, props: &Props) -> bool {
         match (props.field(name), &props.additional) {
             (Some(props), _) => {
-                self.fields(value, props, false);
+                self.prune_value(value, props, false);
                 true
             }
             (None, Additional::Any) => {
-                if !props.preserve {
-                    self.nothing(value);
+                if !props.preserve_unknown_fields {
+                    self.prune_without_schema(value);
                 }
                 true
             }
-            (None, _) => props.preserve,
+            (None, _) => props.preserve_unknown_fields,
         }
     }
 
     /// Prunes a value that has no schema, which drops all its fields.
-    fn nothing(&mut self, value: &mut Value) {
-        self.fields(value, &Props::default(), false);
+    fn prune_without_schema(&mut self, value: &mut Value) {
+        self.prune_value(value, &Props::default(), false);
     }
 }

@@ -2,28 +2,30 @@
 
 use serde_json::{Number, Value};
 
-use super::{Additional, Bound, Checks, JsonType, ListKind, Props, cel::compile, pattern};
+use super::{
+    Additional, Bound, JsonType, ListKind, Props, ValueValidations, cel::compile, pattern,
+};
 
 /// The depth below which a schema is not parsed. CRD validation rejects deeper schemas.
 pub(crate) const MAX_DEPTH: usize = 64;
 
 /// Parses a schema and compiles its CEL rules.
 pub(crate) fn read(schema: &Value) -> Props {
-    let mut props = node(schema, 0);
-    rules(&mut props, schema, true);
+    let mut props = parse_node(schema, 0);
+    compile_rules(&mut props, schema, true);
     props
 }
 
 /// Compiles the rules of a schema and its subschemas, innermost first.
-fn rules(props: &mut Props, schema: &Value, root: bool) {
-    for (name, below) in &mut props.properties {
-        rules(below, &schema["properties"][name], false);
+fn compile_rules(props: &mut Props, schema: &Value, root: bool) {
+    for (name, child) in &mut props.properties {
+        compile_rules(child, &schema["properties"][name], false);
     }
-    if let Additional::Schema(below) = &mut props.additional {
-        rules(below, &schema["additionalProperties"], false);
+    if let Additional::Schema(child) = &mut props.additional {
+        compile_rules(child, &schema["additionalProperties"], false);
     }
-    if let Some(below) = &mut props.items {
-        rules(below, &schema["items"], false);
+    if let Some(child) = &mut props.items {
+        compile_rules(child, &schema["items"], false);
     }
     props.rules = schema["x-kubernetes-validations"]
         .as_array()
@@ -31,13 +33,13 @@ fn rules(props: &mut Props, schema: &Value, root: bool) {
         .flatten()
         .filter_map(|rule| compile::rule(rule, props, root).ok())
         .collect();
-    props.has_rules = !props.rules.is_empty() || props.below().any(|below| below.has_rules);
+    props.has_rules = !props.rules.is_empty() || props.children().any(|child| child.has_rules);
 }
 
-fn node(schema: &Value, depth: usize) -> Props {
+fn parse_node(schema: &Value, depth: usize) -> Props {
     if depth > MAX_DEPTH {
         return Props {
-            preserve: true,
+            preserve_unknown_fields: true,
             ..Props::default()
         };
     }
@@ -46,7 +48,7 @@ fn node(schema: &Value, depth: usize) -> Props {
         type_: schema["type"].as_str().and_then(JsonType::parse),
         int_or_string: flag("x-kubernetes-int-or-string"),
         nullable: flag("nullable"),
-        preserve: flag("x-kubernetes-preserve-unknown-fields"),
+        preserve_unknown_fields: flag("x-kubernetes-preserve-unknown-fields"),
         embedded: flag("x-kubernetes-embedded-resource"),
         default: schema.get("default").cloned(),
         list: match schema["x-kubernetes-list-type"].as_str() {
@@ -60,20 +62,21 @@ fn node(schema: &Value, depth: usize) -> Props {
     for (name, field) in schema["properties"].as_object().into_iter().flatten() {
         props
             .properties
-            .insert(name.clone(), node(field, depth + 1));
+            .insert(name.clone(), parse_node(field, depth + 1));
     }
     props.additional = match &schema["additionalProperties"] {
-        Value::Object(_) => {
-            Additional::Schema(Box::new(node(&schema["additionalProperties"], depth + 1)))
-        }
+        Value::Object(_) => Additional::Schema(Box::new(parse_node(
+            &schema["additionalProperties"],
+            depth + 1,
+        ))),
         Value::Bool(true) => Additional::Any,
-        _ => Additional::Unsaid,
+        _ => Additional::Unspecified,
     };
     if schema["items"].is_object() {
-        props.items = Some(Box::new(node(&schema["items"], depth + 1)));
+        props.items = Some(Box::new(parse_node(&schema["items"], depth + 1)));
     }
-    props.checks = checks(schema, depth).map(Box::new);
-    let defaults = props.below().any(|props| props.has_defaults);
+    props.checks = parse_validations(schema, depth).map(Box::new);
+    let defaults = props.children().any(|props| props.has_defaults);
     props.has_defaults = defaults || props.default.is_some();
     props
 }
@@ -87,7 +90,7 @@ fn texts(list: &Value) -> Vec<String> {
 }
 
 /// Parses the value validations of a node, or returns `None` if it has none.
-fn checks(schema: &Value, depth: usize) -> Option<Checks> {
+fn parse_validations(schema: &Value, depth: usize) -> Option<ValueValidations> {
     const CHECKS: [&str; 20] = [
         "required",
         "enum",
@@ -127,12 +130,12 @@ fn checks(schema: &Value, depth: usize) -> Option<Checks> {
             .as_array()
             .into_iter()
             .flatten()
-            .map(|nested| node(nested, depth + 1))
+            .map(|nested| parse_node(nested, depth + 1))
             .collect::<Vec<_>>()
     };
-    Some(Checks {
+    Some(ValueValidations {
         required: texts(&schema["required"]),
-        values: schema["enum"].as_array().cloned(),
+        enum_values: schema["enum"].as_array().cloned(),
         format: schema["format"]
             .as_str()
             .filter(|format| super::format::is_known(schema["type"].as_str(), format))
@@ -156,6 +159,6 @@ fn checks(schema: &Value, depth: usize) -> Option<Checks> {
         one_of: nested("oneOf"),
         not: schema["not"]
             .is_object()
-            .then(|| Box::new(node(&schema["not"], depth + 1))),
+            .then(|| Box::new(parse_node(&schema["not"], depth + 1))),
     })
 }

@@ -11,7 +11,7 @@ use evenkeel_api::{
         Cell, Column, Kind, KindScope, NameRule, Registry, RequestContext, Strategy, Subresource,
         SubresourceKind,
     },
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::field::FieldError;
 use evenkeel_store::{Store, StoreOptions};
@@ -25,7 +25,7 @@ impl Strategy for Namespaces {
         object["metadata"]["labels"]["kubernetes.io/metadata.name"] = name;
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         object["spec"] = json!({"finalizers": ["kubernetes"]});
         object["status"] = json!({"phase": "Active"});
         Ok(())
@@ -36,15 +36,15 @@ impl Strategy for Namespaces {
         _: &RequestContext,
         new: &mut Value,
         old: &Value,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         new["spec"] = old["spec"].clone();
         Ok(())
     }
 
-    fn validate_delete(&self, _: &RequestContext, object: &Value) -> Result<(), Failure> {
+    fn validate_delete(&self, _: &RequestContext, object: &Value) -> Result<(), StatusError> {
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
         if matches!(name, "default" | "kube-system" | "kube-public") {
-            return Err(Failure::forbidden(
+            return Err(StatusError::forbidden(
                 "",
                 "namespaces",
                 name,

@@ -10,40 +10,40 @@ use parking_lot::Mutex;
 use crate::{
     Clock,
     aks::Aks,
-    aws::{Aws, Credential, Endpoints, Shared, credential::Source},
-    azure::{Azure, Identity, Place},
-    eks::{Eks, Memory},
-    env::Surroundings,
+    aws::{Aws, AwsTransport, Credential, Endpoints, credential::Source},
+    azure::{Azure, AzureEnvironment, Identity},
+    eks::{Eks, EksCache},
+    env::EnvVars,
     gke::Gke,
     google,
     google::Google,
-    transport::{Http, Limits, Proxy, ProxyError, Trust},
+    transport::{HttpClient, Limits, Proxy, ProxyError, TrustStore},
 };
 
 /// The shared state of a credential is dropped after it has been unused for this long.
-const UNUSED: SignedDuration = SignedDuration::from_mins(30);
+const IDLE_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 
 /// The factory for the EKS, GKE and AKS clients of this process.
 pub struct Providers {
-    trust: Trust,
+    trust: TrustStore,
     proxy: Option<Proxy>,
-    surroundings: Surroundings,
+    env: EnvVars,
     clock: Clock,
-    accounts: Mutex<BTreeMap<Key, Account>>,
+    accounts: Mutex<BTreeMap<AccountKey, Account>>,
 }
 
 /// The cache key: provider, location and Secret data. A changed Secret yields a new key, so old state is never reused.
-type Key = (Provider, String, Option<BTreeMap<String, Vec<u8>>>);
+type AccountKey = (Provider, String, Option<BTreeMap<String, Vec<u8>>>);
 
 struct Account {
-    shared: Common,
-    used: Timestamp,
+    shared: AccountClient,
+    last_used: Timestamp,
 }
 
 /// The state that all clusters with one credential share.
 #[derive(Clone)]
-enum Common {
-    Aws(Aws, Arc<Memory>),
+enum AccountClient {
+    Aws(Aws, Arc<EksCache>),
     Google(Google),
     Azure(Azure),
 }
@@ -59,95 +59,99 @@ impl fmt::Debug for Providers {
 impl Providers {
     /// Creates the factory. The environment variables supply endpoint overrides, ambient credentials and the proxy
     /// (`HTTPS_PROXY`, `NO_PROXY`).
-    pub fn new(trust: Trust, surroundings: Surroundings, clock: Clock) -> Result<Self, ProxyError> {
-        let either = |names: [&str; 2]| names.into_iter().find_map(|name| surroundings.get(name));
+    pub fn new(trust: TrustStore, env: EnvVars, clock: Clock) -> Result<Self, ProxyError> {
+        let either = |names: [&str; 2]| names.into_iter().find_map(|name| env.get(name));
         let direct = either(["NO_PROXY", "no_proxy"]).unwrap_or_default();
         let proxy = either(["HTTPS_PROXY", "https_proxy"]);
         let proxy = proxy.map(|url| Proxy::new(url, direct)).transpose()?;
         Ok(Self {
             trust,
             proxy,
-            surroundings,
+            env,
             clock,
             accounts: Mutex::default(),
         })
     }
 
     /// Returns the shared state for the target's credential, and creates it with `make` if it is not cached.
-    fn common(
+    fn account_client(
         &self,
         target: &Target,
-        make: impl FnOnce(Http) -> Result<Common, CloudError>,
-    ) -> Result<Common, CloudError> {
+        make: impl FnOnce(HttpClient) -> Result<AccountClient, CloudError>,
+    ) -> Result<AccountClient, CloudError> {
         let now = (self.clock)();
-        let key = (target.provider, place(target), target.credential.clone());
+        let key = (
+            target.provider,
+            location_key(target),
+            target.credential.clone(),
+        );
         {
             let mut accounts = self.accounts.lock();
-            accounts.retain(|_, account| now.duration_since(account.used) < UNUSED);
+            accounts.retain(|_, account| now.duration_since(account.last_used) < IDLE_TIMEOUT);
             if let Some(account) = accounts.get_mut(&key) {
-                account.used = now;
+                account.last_used = now;
                 return Ok(account.shared.clone());
             }
         }
-        let http = Http::new(&self.trust, self.proxy.as_ref(), Limits::default());
+        let http = HttpClient::new(&self.trust, self.proxy.as_ref(), Limits::default());
         let shared = make(http)?;
         let account = Account {
             shared: shared.clone(),
-            used: now,
+            last_used: now,
         };
         self.accounts.lock().insert(key, account);
         Ok(shared)
     }
 
-    fn aws(&self, target: &Target, http: Http) -> Result<Common, CloudError> {
+    fn aws(&self, target: &Target, http: HttpClient) -> Result<AccountClient, CloudError> {
         let region = target.provider.location(&target.config);
-        let endpoints = Endpoints::new(region, &self.surroundings)?;
-        let source = Source::new(target.credential.as_ref(), &self.surroundings)?;
-        let shared = Shared::new(http, endpoints, self.clock.clone());
-        Ok(Common::Aws(
+        let endpoints = Endpoints::new(region, &self.env)?;
+        let source = Source::new(target.credential.as_ref(), &self.env)?;
+        let shared = AwsTransport::new(http, endpoints, self.clock.clone());
+        Ok(AccountClient::Aws(
             Aws::new(shared, Credential::new(source)),
             Arc::default(),
         ))
     }
 
-    fn google(&self, target: &Target, http: Http) -> Result<Common, CloudError> {
-        let source = google::Source::new(target.credential.as_ref(), &self.surroundings)?;
-        let google = Google::new(http, &self.surroundings, source, self.clock.clone())?;
-        Ok(Common::Google(google))
+    fn google(&self, target: &Target, http: HttpClient) -> Result<AccountClient, CloudError> {
+        let source = google::Source::new(target.credential.as_ref(), &self.env)?;
+        let google = Google::new(http, &self.env, source, self.clock.clone())?;
+        Ok(AccountClient::Google(google))
     }
 
-    fn azure(&self, target: &Target, http: Http) -> Result<Common, CloudError> {
-        let identity = Identity::new(target.credential.as_ref(), &self.surroundings)?;
-        let place = Place::new(&target.config, &identity.environment, &self.surroundings)?;
-        let azure = Azure::new(http, place, identity, self.clock.clone());
-        Ok(Common::Azure(azure))
+    fn azure(&self, target: &Target, http: HttpClient) -> Result<AccountClient, CloudError> {
+        let identity = Identity::new(target.credential.as_ref(), &self.env)?;
+        let location_key = AzureEnvironment::new(&target.config, &identity.environment, &self.env)?;
+        let azure = Azure::new(http, location_key, identity, self.clock.clone());
+        Ok(AccountClient::Azure(azure))
     }
 }
 
 /// Returns the location part of the cache key. For AKS it includes the endpoint URLs that the config names.
-fn place(target: &Target) -> String {
-    let mut place = target.provider.location(&target.config).to_owned();
+fn location_key(target: &Target) -> String {
+    let mut location_key = target.provider.location(&target.config).to_owned();
     if target.provider == Provider::Aks {
         for field in ["baseUrl", "authBaseUrl"] {
-            place.push(' ');
-            place.push_str(target.config[field].as_str().unwrap_or_default());
+            location_key.push(' ');
+            location_key.push_str(target.config[field].as_str().unwrap_or_default());
         }
     }
-    place
+    location_key
 }
 
 impl Clouds for Providers {
     fn connect(&self, target: &Target) -> Result<Box<dyn Cloud>, CloudError> {
         let config = target.config.clone();
         let common = match target.provider {
-            Provider::Eks => self.common(target, |http| self.aws(target, http))?,
-            Provider::Gke => self.common(target, |http| self.google(target, http))?,
-            Provider::Aks => self.common(target, |http| self.azure(target, http))?,
+            Provider::Eks => self.account_client(target, |http| self.aws(target, http))?,
+            Provider::Gke => self.account_client(target, |http| self.google(target, http))?,
+            Provider::Aks => self.account_client(target, |http| self.azure(target, http))?,
         };
         Ok(match common {
-            Common::Aws(aws, memory) => Box::new(Eks::new(aws, memory, config)?),
-            Common::Google(google) => Box::new(Gke::new(google, config)?),
-            Common::Azure(azure) => Box::new(Aks::new(azure, config)?),
+            AccountClient::Aws(aws, memory) => Box::new(Eks::new(aws, memory, config)?),
+            AccountClient::Google(google) => Box::new(Gke::new(google, config)?),
+            AccountClient::Azure(azure) => Box::new(Aks::new(azure, config)?),
         })
     }
 }
@@ -186,17 +190,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shared_is_of_one_credential_and_goes_when_unused() {
+    fn clients_are_cached_per_credential_until_idle() {
         let now = Arc::new(Mutex::new(
             "2026-01-01T00:00:00Z".parse::<Timestamp>().unwrap(),
         ));
         let clock = now.clone();
-        let trust = Trust::new(None).unwrap();
-        let clouds = Providers::new(
-            trust,
-            Surroundings::default(),
-            Arc::new(move || *clock.lock()),
-        );
+        let trust = TrustStore::new(None).unwrap();
+        let clouds = Providers::new(trust, EnvVars::default(), Arc::new(move || *clock.lock()));
         let clouds = clouds.unwrap();
         let table = [
             ("00:00:00", target("eu-west-1", "one"), 1),
@@ -213,10 +213,10 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_connected_to() {
-        let trust = Trust::new(None).unwrap();
+    fn invalid_targets_are_rejected() {
+        let trust = TrustStore::new(None).unwrap();
         let now = "2026-01-01T00:00:00Z".parse::<Timestamp>().unwrap();
-        let clouds = Providers::new(trust, Surroundings::default(), Arc::new(move || now)).unwrap();
+        let clouds = Providers::new(trust, EnvVars::default(), Arc::new(move || now)).unwrap();
         let mut nameless = target("eu-west-1", "k");
         nameless.config["displayName"] = json!("");
         let table = [

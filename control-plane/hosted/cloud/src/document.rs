@@ -3,28 +3,28 @@
 use serde_json::{Map, Value, json};
 
 /// The tag or label that holds the token of the request that created a cluster. It never appears in a config.
-pub const MARK: &str = "evenkeel-made-by";
+pub const CREATOR_TAG: &str = "evenkeel-made-by";
 
 /// Returns tags or labels without the creator tag. Null becomes `{}`.
-pub fn unmarked(tags: &Value) -> Value {
-    let mut tags = or(tags, json!({}));
+pub fn without_creator_tag(tags: &Value) -> Value {
+    let mut tags = value_or(tags, json!({}));
     if let Some(tags) = tags.as_object_mut() {
-        tags.remove(MARK);
+        tags.remove(CREATOR_TAG);
     }
     tags
 }
 
 /// Copies the creator tag from `before` into the tags or labels that replace them.
-pub fn marked(mut tags: Value, before: &Value) -> Value {
-    if let Some(mark) = before.get(MARK) {
-        tags[MARK] = mark.clone();
+pub fn with_creator_tag(mut tags: Value, before: &Value) -> Value {
+    if let Some(mark) = before.get(CREATOR_TAG) {
+        tags[CREATOR_TAG] = mark.clone();
     }
     tags
 }
 
 /// Returns the token in the creator tag, or an empty string if the tag is missing.
-pub fn made_by(tags: &Value) -> String {
-    tags[MARK].as_str().unwrap_or_default().to_owned()
+pub fn creator_token(tags: &Value) -> String {
+    tags[CREATOR_TAG].as_str().unwrap_or_default().to_owned()
 }
 
 /// Inserts `value` unless it is null.
@@ -35,7 +35,7 @@ pub fn put(out: &mut Map<String, Value>, field: &str, value: Value) {
 }
 
 /// Returns `value`, or `absent` if it is null.
-pub fn or(value: &Value, absent: Value) -> Value {
+pub fn value_or(value: &Value, absent: Value) -> Value {
     if value.is_null() {
         absent
     } else {
@@ -56,16 +56,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_mark_stays_there_and_is_not_shown() {
-        let there = json!({"a": "1", MARK: "t"});
-        assert_eq!(made_by(&there), "t");
-        assert_eq!(made_by(&json!(null)), "");
-        assert_eq!(unmarked(&there), json!({"a": "1"}));
-        assert_eq!(unmarked(&json!(null)), json!({}));
+    fn the_creator_tag_is_preserved_and_hidden() {
+        let there = json!({"a": "1", CREATOR_TAG: "t"});
+        assert_eq!(creator_token(&there), "t");
+        assert_eq!(creator_token(&json!(null)), "");
+        assert_eq!(without_creator_tag(&there), json!({"a": "1"}));
+        assert_eq!(without_creator_tag(&json!(null)), json!({}));
         assert_eq!(
-            marked(json!({"b": "2"}), &there),
-            json!({"b": "2", MARK: "t"})
+            with_creator_tag(json!({"b": "2"}), &there),
+            json!({"b": "2", CREATOR_TAG: "t"})
         );
-        assert_eq!(marked(json!({}), &json!(null)), json!({}));
+        assert_eq!(with_creator_tag(json!({}), &json!(null)), json!({}));
     }
 }

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 /// Environment variables by name. They are passed in explicitly; this crate never reads the process environment itself.
 #[derive(Clone, Default)]
-pub struct Surroundings(BTreeMap<String, String>);
+pub struct EnvVars(BTreeMap<String, String>);
 
-impl std::fmt::Debug for Surroundings {
+impl std::fmt::Debug for EnvVars {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
     }
 }
 
-impl Surroundings {
+impl EnvVars {
     /// Creates a snapshot from name and value pairs, such as `std::env::vars()`. An empty value counts as unset.
     pub fn new(variables: impl IntoIterator<Item = (String, String)>) -> Self {
         let given = variables.into_iter().filter(|(_, value)| !value.is_empty());

@@ -8,6 +8,7 @@ pub mod aks;
 pub mod aws;
 pub mod azure;
 pub mod clouds;
+mod compat;
 mod document;
 pub mod eks;
 pub mod env;
@@ -21,11 +22,13 @@ use std::sync::Arc;
 use evenkeel_hosted::provider::{Class, CloudError};
 use jiff::Timestamp;
 
+pub use crate::compat::root::*;
+
 /// The wall clock, for request signatures and token expiry.
 pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
 /// Returns an error for a config field that would make the request invalid.
-pub(crate) fn invalid(field: &str, why: &str) -> CloudError {
+pub(crate) fn invalid_config(field: &str, why: &str) -> CloudError {
     CloudError {
         class: Class::Invalid,
         code: "InvalidConfig".into(),
@@ -35,7 +38,7 @@ pub(crate) fn invalid(field: &str, why: &str) -> CloudError {
 }
 
 /// Returns an error for a part of a credential that cannot be used.
-pub(crate) fn unusable(part: &str, why: &str) -> CloudError {
+pub(crate) fn invalid_credential(part: &str, why: &str) -> CloudError {
     CloudError {
         class: Class::Credentials,
         code: "InvalidCredential".into(),
@@ -45,7 +48,7 @@ pub(crate) fn unusable(part: &str, why: &str) -> CloudError {
 }
 
 /// Returns an error for an HTTP request that could not be built.
-pub(crate) fn unmade(error: &http::Error) -> CloudError {
+pub(crate) fn invalid_request(error: &http::Error) -> CloudError {
     CloudError {
         class: Class::Invalid,
         code: "request".into(),
@@ -55,7 +58,7 @@ pub(crate) fn unmade(error: &http::Error) -> CloudError {
 }
 
 /// Returns an error for a malformed response.
-pub(crate) fn unreadable(why: &str) -> CloudError {
+pub(crate) fn invalid_response(why: &str) -> CloudError {
     CloudError {
         class: Class::Unavailable,
         code: "answer".into(),

@@ -9,37 +9,37 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use crate::{
-    transport::{self, Budget, Http, Kind, Redactor},
-    unreadable,
+    invalid_response,
+    transport::{self, HttpClient, Redactor, RequestKind, RetryBudget},
 };
 
 /// A token is refreshed this long before it expires.
-const EARLY: SignedDuration = SignedDuration::from_mins(5);
+const REFRESH_MARGIN: SignedDuration = SignedDuration::from_mins(5);
 /// The upper limit on a token's lifetime, whatever the issuer reports.
-const LONGEST: SignedDuration = SignedDuration::from_hours(24);
+const MAX_LIFETIME: SignedDuration = SignedDuration::from_hours(24);
 /// The timeout of a token request, including all retries.
-const DEADLINE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An access token and its expiry time.
 #[derive(Clone)]
 pub struct Token {
     text: String,
-    end: Timestamp,
+    expires_at: Timestamp,
 }
 
 impl Token {
     /// Creates a token that expires at the given time, or in 24 hours if that is sooner.
-    pub fn new(text: &str, end: Timestamp, now: Timestamp) -> Self {
-        let longest = now.checked_add(LONGEST).unwrap_or(now);
+    pub fn new(text: &str, expires_at: Timestamp, now: Timestamp) -> Self {
+        let latest = now.checked_add(MAX_LIFETIME).unwrap_or(now);
         Self {
             text: text.to_owned(),
-            end: end.min(longest),
+            expires_at: expires_at.min(latest),
         }
     }
 
     /// Returns the token unless it is due for a refresh.
-    pub fn good(&self, now: Timestamp) -> Option<&str> {
-        (self.end.duration_since(now) > EARLY).then_some(&self.text)
+    pub fn if_fresh(&self, now: Timestamp) -> Option<&str> {
+        (self.expires_at.duration_since(now) > REFRESH_MARGIN).then_some(&self.text)
     }
 
     /// Returns the token without checking its expiry.
@@ -49,9 +49,9 @@ impl Token {
 }
 
 /// Sends a token request and parses the response.
-pub async fn ask(
-    http: &Http,
-    budget: &Budget,
+pub async fn fetch_token(
+    http: &HttpClient,
+    budget: &RetryBudget,
     redactor: &Redactor,
     request: &Request<Bytes>,
     now: Timestamp,
@@ -64,36 +64,36 @@ pub async fn ask(
     let seconds = &document["expires_in"];
     let written = seconds.as_str().and_then(|text| text.parse().ok());
     let (Some(text), Some(seconds)) = (text, seconds.as_i64().or(written)) else {
-        return Err(unreadable("access_token or expires_in is missing"));
+        return Err(invalid_response("access_token or expires_in is missing"));
     };
     redactor.learn(text);
-    let lasts = SignedDuration::from_secs(seconds.clamp(0, LONGEST.as_secs()));
-    let end = now.checked_add(lasts).unwrap_or(now);
-    Ok(Token::new(text, end, now))
+    let lifetime = SignedDuration::from_secs(seconds.clamp(0, MAX_LIFETIME.as_secs()));
+    let expires_at = now.checked_add(lifetime).unwrap_or(now);
+    Ok(Token::new(text, expires_at, now))
 }
 
 /// Sends a request to a token endpoint, with retries, and returns the JSON response.
 pub async fn document(
-    http: &Http,
-    budget: &Budget,
+    http: &HttpClient,
+    budget: &RetryBudget,
     redactor: &Redactor,
     request: &Request<Bytes>,
 ) -> Result<Value, CloudError> {
-    transport::call(budget, Kind::Read, DEADLINE, || {
-        Box::pin(once(http, request, redactor))
+    transport::with_retries(budget, RequestKind::Read, REQUEST_TIMEOUT, || {
+        Box::pin(send_once(http, request, redactor))
     })
     .await
 }
 
-async fn once(
-    http: &Http,
+async fn send_once(
+    http: &HttpClient,
     request: &Request<Bytes>,
     redactor: &Redactor,
 ) -> Result<Value, CloudError> {
-    let answer = http.send(request.clone()).await;
-    let answer = answer.map_err(|failure| failure.told(Kind::Read))?;
-    let document = serde_json::from_slice::<Value>(&answer.body).unwrap_or_default();
-    let status = answer.status;
+    let response = http.send(request.clone()).await;
+    let response = response.map_err(|failure| failure.told(RequestKind::Read))?;
+    let document = serde_json::from_slice::<Value>(&response.body).unwrap_or_default();
+    let status = response.status;
     if status.is_success() {
         return Ok(document);
     }
@@ -106,15 +106,15 @@ async fn once(
         (410 | 500..=599, _) | (_, Some("temporarily_unavailable")) => Class::Unavailable,
         _ => Class::Credentials,
     };
-    let words = document["error_description"]
+    let description = document["error_description"]
         .as_str()
         .or(wrapped["message"].as_str())
-        .map(|words| redactor.clean(words));
+        .map(|description| redactor.clean(description));
     let code = code.map(|code| redactor.clean(code));
     Err(CloudError {
         class,
         code: code.unwrap_or_else(|| format!("http-{}", status.as_u16())),
-        message: words.unwrap_or_else(|| format!("failed to get an access token: {status}")),
-        retry_after: answer.retry_after(),
+        message: description.unwrap_or_else(|| format!("failed to get an access token: {status}")),
+        retry_after: response.retry_after(),
     })
 }

@@ -6,86 +6,87 @@ use evenkeel_shared::hosted::{
 };
 use serde_json::{Map, Value};
 
-use super::{Merge, Place, Push, Resolution, Verdict, difference, dispute, verdict};
+use super::{Merge, MergeAction, Push, Resolution, Scope, classify, difference, mark_disputed};
 use crate::{
     change::{Change, Path},
-    equality::{given, is_left, is_older, same},
+    equality::{defers_to_cloud, is_older, non_null, values_equal},
 };
 
 /// The reason reported for a conflict.
-pub(super) const BOTH: &str = "changed in both the spec and the cloud";
+pub(super) const CHANGED_ON_BOTH_SIDES: &str = "changed in both the spec and the cloud";
 /// The reason reported for a leaf that is pushed.
-pub(super) const HERE: &str = "changed in the spec";
+pub(super) const CHANGED_IN_SPEC: &str = "changed in the spec";
 /// The reason reported for a leaf that is adopted.
-pub(super) const THERE: &str = "changed in the cloud";
+pub(super) const CHANGED_IN_CLOUD: &str = "changed in the cloud";
 
 /// A field of an atomic group with its desired, upstream and base values.
-type Member<'a> = (
+type GroupMember<'a> = (
     &'static Field,
     &'a Value,
     Option<&'a Value>,
     Option<&'a Value>,
 );
 /// The merged values of the config and of the base.
-type Pair = (Option<Value>, Option<Value>);
+type ConfigAndBase = (Option<Value>, Option<Value>);
 
 impl Merge<'_> {
     /// Merges a field that is a single leaf.
-    pub(super) fn leaf(
+    pub(super) fn merge_leaf(
         &mut self,
         field: &'static Field,
         path: &Path,
-        place: &Place<'_>,
+        scope: &Scope<'_>,
         desired: &Value,
         upstream: Option<&Value>,
         synced: Option<&Value>,
-    ) -> Pair {
+    ) -> ConfigAndBase {
         self.outcome.managed.push(path.to_string());
         if !field.reported {
             return (Some(desired.clone()), None);
         }
-        if is_left(field, desired) {
+        if defers_to_cloud(field, desired) {
             return (Some(desired.clone()), upstream.or(synced).cloned());
         }
-        let equal = |a, b| same(field, a, b);
+        let equal = |a, b| values_equal(field, a, b);
         let Some(upstream) = upstream else {
             // The cloud does not report the field. Assume the base value or, for a create-only field, the requested one.
-            let known = synced.or((field.usage == Use::Fixed).then_some(desired));
-            if known.is_none_or(|known| !equal(Some(desired), Some(known))) {
-                let difference = difference(path, Some(desired), None, synced, HERE);
-                self.push(field, path, Some(desired.clone()), difference);
+            let old_base = synced.or((field.usage == Use::Fixed).then_some(desired));
+            if old_base.is_none_or(|old_base| !equal(Some(desired), Some(old_base))) {
+                let difference = difference(path, Some(desired), None, synced, CHANGED_IN_SPEC);
+                self.push_with_drift(field, path, Some(desired.clone()), difference);
             }
-            return (Some(desired.clone()), known.cloned());
+            return (Some(desired.clone()), old_base.cloned());
         };
-        let is_as_agreed = synced.is_none_or(|synced| equal(Some(upstream), Some(synced)));
-        let base = match (place.added, is_as_agreed) {
+        let upstream_unchanged = synced.is_none_or(|synced| equal(Some(upstream), Some(synced)));
+        let base = match (scope.added, upstream_unchanged) {
             (true, _) => None,
             // The cloud's value may be more precise (`1.34.2` for `1.34`), so edits are detected against it.
             (false, true) => Some(upstream),
             (false, false) => synced,
         };
-        if !is_as_agreed && equal(Some(desired), base) && equal(Some(desired), Some(upstream)) {
+        if !upstream_unchanged && equal(Some(desired), base) && equal(Some(desired), Some(upstream))
+        {
             // The cloud changed within the range that the config allows, for example by a patch version.
             return (Some(desired.clone()), Some(upstream.clone()));
         }
-        let case = Case {
+        let case = LeafValues {
             field,
             path,
             desired,
             upstream,
             base,
-            owner: self.owner(field, place.upstream),
+            owner: self.owning_switch(field, scope.upstream),
         };
-        let verdict = verdict(
+        let action = classify(
             equal(Some(desired), base),
             equal(Some(upstream), base),
             equal(Some(desired), Some(upstream)),
         );
-        self.judged(&case, verdict)
+        self.apply_action(&case, action)
     }
 
-    fn judged(&mut self, case: &Case<'_>, verdict: Verdict) -> Pair {
-        let Case {
+    fn apply_action(&mut self, case: &LeafValues<'_>, action: MergeAction) -> ConfigAndBase {
+        let LeafValues {
             field,
             path,
             desired,
@@ -95,36 +96,36 @@ impl Merge<'_> {
         } = *case;
         let both = |value: &Value| (Some(value.clone()), Some(value.clone()));
         let shown = |reason: &str| difference(path, Some(desired), Some(upstream), base, reason);
-        match verdict {
-            Verdict::InStep => (Some(desired.clone()), base.cloned()),
-            Verdict::Agree => (
+        match action {
+            MergeAction::InStep => (Some(desired.clone()), base.cloned()),
+            MergeAction::Agree => (
                 Some(desired.clone()),
-                self.agreed(Some(desired), base).cloned(),
+                self.advance_base(Some(desired), base).cloned(),
             ),
-            Verdict::Adopt => {
-                if self.adopts(shown(THERE)) {
+            MergeAction::Adopt => {
+                if self.try_adopt(shown(CHANGED_IN_CLOUD)) {
                     both(upstream)
                 } else {
                     (Some(desired.clone()), base.cloned())
                 }
             }
-            Verdict::Push | Verdict::Conflict => {
-                let refusal = refusal(field, desired, upstream, owner);
-                let resolution = match (verdict, &refusal) {
-                    (Verdict::Push, None) => {
-                        self.outcome.drift.push(shown(HERE));
+            MergeAction::Push | MergeAction::Conflict => {
+                let rejection = rejection_reason(field, desired, upstream, owner);
+                let resolution = match (action, &rejection) {
+                    (MergeAction::Push, None) => {
+                        self.outcome.drift.push(shown(CHANGED_IN_SPEC));
                         Resolution::Push
                     }
-                    (_, refusal) => {
-                        let reason = refusal.as_deref().unwrap_or(BOTH);
-                        self.resolve(shown(reason), refusal.is_none())
+                    (_, rejection) => {
+                        let reason = rejection.as_deref().unwrap_or(CHANGED_ON_BOTH_SIDES);
+                        self.resolve_conflict(shown(reason), rejection.is_none())
                     }
                 };
                 match resolution {
                     Resolution::Adopt => both(upstream),
                     Resolution::Hold => (Some(desired.clone()), base.cloned()),
                     Resolution::Push => {
-                        self.send(field, path, Some(desired.clone()));
+                        self.queue_push(field, path, Some(desired.clone()));
                         (Some(desired.clone()), base.cloned())
                     }
                 }
@@ -133,10 +134,10 @@ impl Merge<'_> {
     }
 
     /// Merges the fields of an atomic group as one value. Only fields that the config sets take part.
-    pub(super) fn group(
+    pub(super) fn merge_group(
         &mut self,
         members: &[&'static Field],
-        place: &Place<'_>,
+        scope: &Scope<'_>,
         desired: &Map<String, Value>,
         synced: Option<&Map<String, Value>>,
         config: &mut Map<String, Value>,
@@ -144,24 +145,25 @@ impl Merge<'_> {
     ) {
         let members = members
             .iter()
-            .filter(|field| given(desired.get(field.name)).is_some())
+            .filter(|field| non_null(desired.get(field.name)).is_some())
             .copied()
             .collect::<Vec<_>>();
-        let disputed = place.disputed(&members, synced);
-        let place = disputed.as_ref().unwrap_or(place);
+        let disputed = scope.if_disputed(&members, synced);
+        let scope = disputed.as_ref().unwrap_or(scope);
         let first = match members[..] {
             [] => return,
             [only] => {
-                let path = place.path.field(only.name);
-                let of = |fields: &Map<String, Value>| given(fields.get(only.name)).cloned();
-                let (upstream, known) = (given(place.upstream.get(only.name)), synced.and_then(of));
+                let path = scope.path.field(only.name);
+                let of = |fields: &Map<String, Value>| non_null(fields.get(only.name)).cloned();
+                let (upstream, old_base) =
+                    (non_null(scope.upstream.get(only.name)), synced.and_then(of));
                 let value = &desired[only.name];
                 let (value, agreed) =
-                    self.leaf(only, &path, place, value, upstream, known.as_ref());
+                    self.merge_leaf(only, &path, scope, value, upstream, old_base.as_ref());
                 config.extend(value.map(|value| (only.name.to_owned(), value)));
                 match agreed {
                     Some(agreed) => drop(base.insert(only.name.to_owned(), agreed)),
-                    None if place.added => dispute(base, only.name),
+                    None if scope.added => mark_disputed(base, only.name),
                     None => {}
                 }
                 return;
@@ -169,31 +171,31 @@ impl Merge<'_> {
             [first, ..] => first,
         };
         let names = members.iter().map(|field| field.name).collect::<Vec<_>>();
-        let path = place.path.field(&names.join("+"));
+        let path = scope.path.field(&names.join("+"));
         self.outcome.managed.push(path.to_string());
         let values = members
             .iter()
             .filter_map(|field| {
-                let d = given(desired.get(field.name))?;
-                let b = synced.and_then(|synced| given(synced.get(field.name)));
-                let u = given(place.upstream.get(field.name)).or(b);
-                let b = if place.added { None } else { b.or(u) };
+                let d = non_null(desired.get(field.name))?;
+                let b = synced.and_then(|synced| non_null(synced.get(field.name)));
+                let u = non_null(scope.upstream.get(field.name)).or(b);
+                let b = if scope.added { None } else { b.or(u) };
                 Some((*field, d, u, b))
             })
             .collect::<Vec<_>>();
-        let all = |equal: &dyn Fn(&Member<'_>) -> bool| values.iter().all(equal);
+        let all = |equal: &dyn Fn(&GroupMember<'_>) -> bool| values.iter().all(equal);
         // Clouds omit the autoscaling bounds while autoscaling is off.
-        let d_is_u = all(&|(field, d, u, _)| u.is_none() || same(field, Some(d), *u));
-        let verdict = verdict(
-            all(&|(field, d, _, b)| same(field, Some(d), *b)),
-            all(&|(field, _, u, b)| same(field, *u, *b)),
+        let d_is_u = all(&|(field, d, u, _)| u.is_none() || values_equal(field, Some(d), *u));
+        let action = classify(
+            all(&|(field, d, _, b)| values_equal(field, Some(d), *b)),
+            all(&|(field, _, u, b)| values_equal(field, *u, *b)),
             d_is_u,
         );
-        let verdict = match verdict {
-            Verdict::Push if d_is_u => Verdict::Agree,
-            verdict => verdict,
+        let action = match action {
+            MergeAction::Push if d_is_u => MergeAction::Agree,
+            action => action,
         };
-        let object = |pick: &dyn Fn(&Member<'_>) -> Option<Value>| {
+        let object = |pick: &dyn Fn(&GroupMember<'_>) -> Option<Value>| {
             Value::Object(
                 values
                     .iter()
@@ -201,30 +203,30 @@ impl Merge<'_> {
                     .collect(),
             )
         };
-        let known = object(&|(_, _, _, b)| b.cloned());
-        let case = Case {
+        let old_base = object(&|(_, _, _, b)| b.cloned());
+        let case = LeafValues {
             field: first,
             path: &path,
             desired: &object(&|(_, d, _, _)| Some((*d).clone())),
             upstream: &object(&|(_, _, u, _)| u.cloned()),
-            base: Some(&known),
+            base: Some(&old_base),
             owner: None,
         };
-        let (value, agreed) = self.judged(&case, verdict);
+        let (value, agreed) = self.apply_action(&case, action);
         for (into, from) in [(config, value), (&mut *base, agreed)] {
             if let Some(Value::Object(from)) = from {
                 into.extend(from);
             }
         }
-        for name in names.iter().filter(|_| place.added) {
+        for name in names.iter().filter(|_| scope.added) {
             if !base.contains_key(*name) {
-                dispute(base, name);
+                mark_disputed(base, name);
             }
         }
     }
 
     /// Queues a push and records the drift. A change to a create-only field becomes a conflict instead.
-    pub(super) fn push(
+    pub(super) fn push_with_drift(
         &mut self,
         field: &'static Field,
         path: &Path,
@@ -237,11 +239,11 @@ impl Merge<'_> {
             return;
         }
         self.outcome.drift.push(shown);
-        self.send(field, path, to);
+        self.queue_push(field, path, to);
     }
 
     /// Queues a push without recording drift.
-    pub(super) fn send(&mut self, field: &'static Field, path: &Path, to: Option<Value>) {
+    pub(super) fn queue_push(&mut self, field: &'static Field, path: &Path, to: Option<Value>) {
         if let Use::Call(call) = field.usage {
             self.outcome.pushes.push(Push {
                 change: Change {
@@ -255,19 +257,23 @@ impl Merge<'_> {
     }
 
     /// Returns the enabled upstream switch, if any, that makes the cloud manage this field.
-    pub(super) fn owner(&self, field: &'static Field, item: &Value) -> Option<&'static str> {
+    pub(super) fn owning_switch(
+        &self,
+        field: &'static Field,
+        item: &Value,
+    ) -> Option<&'static str> {
         field.owners.iter().find_map(|owner| {
             let (pointer, switch) = match owner {
                 Owner::Item(pointer) => (*pointer, item.pointer(pointer)),
                 Owner::Cluster(pointer) => (*pointer, self.input.upstream.pointer(pointer)),
             };
-            is_on(switch?).then_some(&pointer[1..])
+            is_switch_on(switch?).then_some(&pointer[1..])
         })
     }
 }
 
 /// The inputs for merging one leaf.
-struct Case<'a> {
+struct LeafValues<'a> {
     field: &'static Field,
     path: &'a Path,
     desired: &'a Value,
@@ -277,7 +283,7 @@ struct Case<'a> {
 }
 
 /// Returns why the cloud would reject the desired value, if it would.
-fn refusal(
+fn rejection_reason(
     field: &Field,
     desired: &Value,
     upstream: &Value,
@@ -296,7 +302,7 @@ fn refusal(
 }
 
 /// Returns whether a switch is on: `true`, an upgrade channel that changes the version, or a tag value other than `false`.
-pub fn is_on(switch: &Value) -> bool {
+pub fn is_switch_on(switch: &Value) -> bool {
     match switch {
         Value::Bool(on) => *on,
         Value::String(channel) => {

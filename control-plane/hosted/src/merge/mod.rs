@@ -20,20 +20,21 @@ use evenkeel_shared::hosted::{
     ConflictPolicy, Difference, Provider,
     table::{Field, Form},
 };
-pub use leaf::is_on;
-pub use overlay::{fill, overlay};
+pub use leaf::is_switch_on;
+pub use overlay::{fill_from_upstream, overlay};
 use serde_json::{Map, Value};
-pub use settle::{is_shown, settle};
-pub use three_way::{Verdict, verdict};
+pub use settle::{apply_to_base, is_visible_upstream};
+pub use three_way::{MergeAction, classify};
 
+pub use crate::compat::merge::*;
 use crate::{
     change::{Change, Path},
-    equality::given,
+    equality::non_null,
 };
 
 /// The inputs of a merge.
 #[derive(Clone, Copy, Debug)]
-pub struct Input<'a> {
+pub struct MergeInput<'a> {
     /// The cloud provider.
     pub provider: Provider,
     /// The desired config (d), from the spec.
@@ -64,7 +65,7 @@ pub struct Push {
 
 /// The result of a merge.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Outcome {
+pub struct MergeOutcome {
     /// The config, including adopted values.
     pub config: Value,
     /// The new base.
@@ -88,31 +89,31 @@ pub struct Outcome {
 }
 
 /// Merges the desired and upstream configs against their base.
-pub fn merge(input: &Input<'_>) -> Outcome {
-    merged(input, None)
+pub fn merge(input: &MergeInput<'_>) -> MergeOutcome {
+    run_merge(input, None)
 }
 
 /// Merges like [`merge`], for when the spec cannot be updated. Leaves that would be adopted become conflicts with the reason
 /// `why`, and the other leaves are merged as usual.
-pub fn merge_without_adopting(input: &Input<'_>, why: &str) -> Outcome {
-    merged(input, Some(why))
+pub fn merge_without_adopting(input: &MergeInput<'_>, why: &str) -> MergeOutcome {
+    run_merge(input, Some(why))
 }
 
-fn merged(input: &Input<'_>, held: Option<&str>) -> Outcome {
+fn run_merge(input: &MergeInput<'_>, adoption_error: Option<&str>) -> MergeOutcome {
     let mut merge = Merge {
         input: *input,
-        held,
-        outcome: Outcome::default(),
+        adoption_error,
+        outcome: MergeOutcome::default(),
     };
     let empty = Map::new();
-    let place = Place {
+    let scope = Scope {
         path: Path::default(),
         upstream: input.upstream,
         added: false,
     };
-    let (config, synced) = merge.fields(
+    let (config, synced) = merge.merge_fields(
         input.provider.fields(),
-        &place,
+        &scope,
         input.desired.as_object().unwrap_or(&empty),
         input.synced.as_object(),
     );
@@ -123,14 +124,14 @@ fn merged(input: &Input<'_>, held: Option<&str>) -> Outcome {
 }
 
 struct Merge<'a> {
-    input: Input<'a>,
+    input: MergeInput<'a>,
     /// The reason why adoption is impossible, if it is.
-    held: Option<&'a str>,
-    outcome: Outcome,
+    adoption_error: Option<&'a str>,
+    outcome: MergeOutcome,
 }
 
 /// The position of the struct that is being merged.
-struct Place<'a> {
+struct Scope<'a> {
     path: Path,
     /// The upstream value of the struct.
     upstream: &'a Value,
@@ -138,9 +139,9 @@ struct Place<'a> {
     added: bool,
 }
 
-impl Place<'_> {
+impl Scope<'_> {
     /// Returns this scope with `added` set if any of the fields is disputed.
-    fn disputed(&self, fields: &[&Field], synced: Option<&Map<String, Value>>) -> Option<Self> {
+    fn if_disputed(&self, fields: &[&Field], synced: Option<&Map<String, Value>>) -> Option<Self> {
         let base = synced?;
         let mut fields = fields.iter();
         let is_any = fields.any(|field| is_disputed(base, field.name));
@@ -158,10 +159,10 @@ const DISPUTED: &str = "disputed";
 fn is_disputed(base: &Map<String, Value>, field: &str) -> bool {
     let names = base.get(DISPUTED).and_then(Value::as_array);
     let mut names = names.into_iter().flatten();
-    given(base.get(field)).is_none() && names.any(|name| name == field)
+    non_null(base.get(field)).is_none() && names.any(|name| name == field)
 }
 
-fn dispute(base: &mut Map<String, Value>, field: &str) {
+fn mark_disputed(base: &mut Map<String, Value>, field: &str) {
     let names = base
         .entry(DISPUTED)
         .or_insert_with(|| Value::Array(Vec::new()));
@@ -172,10 +173,10 @@ fn dispute(base: &mut Map<String, Value>, field: &str) {
 
 impl Merge<'_> {
     /// Merges one struct and returns its new config and its new base.
-    fn fields(
+    fn merge_fields(
         &mut self,
         fields: &'static [Field],
-        place: &Place<'_>,
+        scope: &Scope<'_>,
         desired: &Map<String, Value>,
         synced: Option<&Map<String, Value>>,
     ) -> (Map<String, Value>, Map<String, Value>) {
@@ -186,52 +187,52 @@ impl Merge<'_> {
                 let members = fields.iter().filter(|other| other.group == Some(group));
                 let members = members.collect::<Vec<_>>();
                 if members[0].name == field.name {
-                    self.group(&members, place, desired, synced, &mut config, &mut base);
+                    self.merge_group(&members, scope, desired, synced, &mut config, &mut base);
                 }
                 continue;
             }
-            let Some(value) = given(desired.get(field.name)) else {
+            let Some(value) = non_null(desired.get(field.name)) else {
                 continue;
             };
-            let disputed = place.disputed(&[field], synced);
-            let place = disputed.as_ref().unwrap_or(place);
-            let path = place.path.field(field.name);
-            let upstream = given(place.upstream.get(field.name));
-            let known = synced.and_then(|synced| given(synced.get(field.name)));
+            let disputed = scope.if_disputed(&[field], synced);
+            let scope = disputed.as_ref().unwrap_or(scope);
+            let path = scope.path.field(field.name);
+            let upstream = non_null(scope.upstream.get(field.name));
+            let old_base = synced.and_then(|synced| non_null(synced.get(field.name)));
             let (value, synced) = match (field.form, value) {
                 (Form::Struct(fields), Value::Object(members)) => {
-                    let place = Place {
+                    let scope = Scope {
                         path,
                         upstream: upstream.unwrap_or(&Value::Null),
-                        added: place.added,
+                        added: scope.added,
                     };
-                    let known = known.and_then(Value::as_object);
-                    let (config, base) = self.fields(fields, &place, members, known);
+                    let old_base = old_base.and_then(Value::as_object);
+                    let (config, base) = self.merge_fields(fields, &scope, members, old_base);
                     (Some(config.into()), Some(base.into()))
                 }
                 (Form::Map, Value::Object(members)) => {
-                    self.map(field, &path, members, upstream, known, place.added)
+                    self.merge_map(field, &path, members, upstream, old_base, scope.added)
                 }
                 (Form::Keyed(key, fields), Value::Array(items)) => {
-                    let list = collection::List {
+                    let list = collection::KeyedList {
                         field,
                         key,
                         fields,
                         path,
-                        pools: place.path.0.is_empty()
+                        pools: scope.path.0.is_empty()
                             && field.name == self.input.provider.pools_field(),
-                        added: place.added,
+                        added: scope.added,
                     };
-                    self.list(&list, items, upstream, known)
+                    self.merge_list(&list, items, upstream, old_base)
                 }
-                _ => self.leaf(field, &path, place, value, upstream, known),
+                _ => self.merge_leaf(field, &path, scope, value, upstream, old_base),
             };
             if let Some(value) = value {
                 config.insert(field.name.to_owned(), value);
             }
             match synced {
                 Some(synced) => drop(base.insert(field.name.to_owned(), synced)),
-                None if place.added && field.reported => dispute(&mut base, field.name),
+                None if scope.added && field.reported => mark_disputed(&mut base, field.name),
                 None => {}
             }
         }
@@ -239,21 +240,21 @@ impl Merge<'_> {
     }
 
     /// Returns the new base of a leaf that both sides changed alike. The old base stays if the upstream read may be stale.
-    fn agreed<'v>(
+    fn advance_base<'v>(
         &mut self,
         value: Option<&'v Value>,
-        known: Option<&'v Value>,
+        old_base: Option<&'v Value>,
     ) -> Option<&'v Value> {
         if self.input.is_current {
             return value;
         }
         self.outcome.is_open = true;
-        known
+        old_base
     }
 
     /// Records the adoption of an upstream value. If adoption is impossible, records a conflict and returns false.
-    fn adopts(&mut self, difference: Difference) -> bool {
-        let Some(why) = self.held else {
+    fn try_adopt(&mut self, difference: Difference) -> bool {
+        let Some(why) = self.adoption_error else {
             self.outcome.adopted.push(difference);
             return true;
         };
@@ -267,10 +268,10 @@ impl Merge<'_> {
 
     /// Applies the conflict policy to a leaf that both sides changed, and records the result. `may_push` says whether the
     /// cloud would accept the desired value.
-    fn resolve(&mut self, difference: Difference, may_push: bool) -> Resolution {
+    fn resolve_conflict(&mut self, difference: Difference, may_push: bool) -> Resolution {
         match self.input.policy {
             ConflictPolicy::PreferUpstream => {
-                if self.adopts(difference) {
+                if self.try_adopt(difference) {
                     Resolution::Adopt
                 } else {
                     Resolution::Hold
@@ -290,11 +291,11 @@ impl Merge<'_> {
     /// Turns the deletion of all remaining pools into conflicts, unless the annotation allows it.
     fn guard_last_pool(&mut self) {
         let provider = self.input.provider;
-        let there = self.input.upstream[provider.pools_field()]
+        let upstream_pools = self.input.upstream[provider.pools_field()]
             .as_array()
             .map_or(0, Vec::len);
         let delete = &self.outcome.delete;
-        if self.input.allow_last_pool || delete.is_empty() || delete.len() < there {
+        if self.input.allow_last_pool || delete.is_empty() || delete.len() < upstream_pools {
             return;
         }
         for name in std::mem::take(&mut self.outcome.delete) {
@@ -329,9 +330,9 @@ fn difference(
 ) -> Difference {
     Difference {
         path: path.to_string(),
-        desired: given(desired).cloned(),
-        upstream: given(upstream).cloned(),
-        synced: given(synced).cloned(),
+        desired: non_null(desired).cloned(),
+        upstream: non_null(upstream).cloned(),
+        synced: non_null(synced).cloned(),
         reason: reason.into(),
     }
 }

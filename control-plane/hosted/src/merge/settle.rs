@@ -7,15 +7,15 @@ use evenkeel_shared::hosted::{
 use serde_json::{Map, Value, json};
 
 use crate::{
-    change::{Change, Path, Step},
-    equality::{given, same},
+    change::{Change, Path, PathSegment},
+    equality::{non_null, values_equal},
     operation::Operation,
 };
 
 /// Returns the base with the values that a successful operation sent, regardless of the current config and cloud state. An
 /// upstream value that then differs was changed in the cloud afterwards. Do not call this for a failed or rejected
 /// operation: a value that looks like its effect may be a user's edit.
-pub fn settle(provider: Provider, synced: &Value, operation: &Operation) -> Value {
+pub fn apply_to_base(provider: Provider, synced: &Value, operation: &Operation) -> Value {
     let mut base = match synced {
         Value::Object(_) => synced.clone(),
         _ => json!({}),
@@ -24,17 +24,17 @@ pub fn settle(provider: Provider, synced: &Value, operation: &Operation) -> Valu
     match operation {
         // If the base already has the pool, that entry is newer.
         Operation::CreatePool { name, .. }
-            if find(provider.fields(), &base, &pool(name).0).is_some() => {}
+            if get_leaf(provider.fields(), &base, &pool(name).0).is_some() => {}
         Operation::CreatePool { name, config } => {
-            put(provider.fields(), &mut base, &pool(name).0, Some(config));
+            set_leaf(provider.fields(), &mut base, &pool(name).0, Some(config));
         }
         Operation::DeletePool { name } => {
-            put(provider.fields(), &mut base, &pool(name).0, None);
+            set_leaf(provider.fields(), &mut base, &pool(name).0, None);
         }
         _ => {
             for change in changes(operation) {
                 let to = change.to.as_ref();
-                put(provider.fields(), &mut base, &change.path.0, to);
+                set_leaf(provider.fields(), &mut base, &change.path.0, to);
             }
         }
     }
@@ -42,22 +42,24 @@ pub fn settle(provider: Provider, synced: &Value, operation: &Operation) -> Valu
 }
 
 /// Returns whether the upstream config reflects an operation. Fields that the cloud does not report count as applied.
-pub fn is_shown(provider: Provider, operation: &Operation, upstream: &Value) -> bool {
+pub fn is_visible_upstream(provider: Provider, operation: &Operation, upstream: &Value) -> bool {
     let fields = provider.fields();
     let pool = |name: &str| {
         let path = Path::default().field(provider.pools_field()).key(name);
-        find(fields, upstream, &path.0)
+        get_leaf(fields, upstream, &path.0)
     };
     match operation {
         Operation::CreatePool { name, .. } => pool(name).is_some(),
         Operation::DeletePool { name } => pool(name).is_none(),
         _ => changes(operation).iter().all(|change| {
-            let steps = &change.path.0;
-            match find(fields, upstream, steps) {
-                None => change.to.is_none() || matches!(steps.last(), Some(Step::Field(_))),
-                shown => match field_of(fields, steps) {
-                    Some(field) => same(field, shown.as_ref(), change.to.as_ref()),
-                    None => shown == change.to,
+            let segments = &change.path.0;
+            match get_leaf(fields, upstream, segments) {
+                None => {
+                    change.to.is_none() || matches!(segments.last(), Some(PathSegment::Field(_)))
+                }
+                observed => match field_at(fields, segments) {
+                    Some(field) => values_equal(field, observed.as_ref(), change.to.as_ref()),
+                    None => observed == change.to,
                 },
             }
         }),
@@ -79,46 +81,45 @@ fn changes(operation: &Operation) -> Vec<Change> {
 }
 
 /// Returns the field at a path, or `None` for a map key, a list item or an atomic group.
-fn field_of(fields: &'static [Field], steps: &[Step]) -> Option<&'static Field> {
-    let (Step::Field(name), rest) = steps.split_first()? else {
+fn field_at(fields: &'static [Field], segments: &[PathSegment]) -> Option<&'static Field> {
+    let (PathSegment::Field(name), rest) = segments.split_first()? else {
         return None;
     };
     let field = fields.iter().find(|field| field.name == name)?;
     match (rest, field.form) {
         ([], _) => Some(field),
-        (rest, Form::Struct(fields)) | ([Step::Key(_), rest @ ..], Form::Keyed(_, fields)) => {
-            field_of(fields, rest)
-        }
+        (rest, Form::Struct(fields))
+        | ([PathSegment::Key(_), rest @ ..], Form::Keyed(_, fields)) => field_at(fields, rest),
         _ => None,
     }
 }
 
 /// Returns the value at a path in a config.
-fn find(fields: &'static [Field], config: &Value, steps: &[Step]) -> Option<Value> {
-    let (Step::Field(name), rest) = steps.split_first()? else {
+fn get_leaf(fields: &'static [Field], config: &Value, segments: &[PathSegment]) -> Option<Value> {
+    let (PathSegment::Field(name), rest) = segments.split_first()? else {
         return None;
     };
     if name.contains('+') {
         let members = name.split('+').filter_map(|name| {
-            let value = given(config.get(name))?;
+            let value = non_null(config.get(name))?;
             Some((name.to_owned(), value.clone()))
         });
         let members = members.collect::<Map<_, _>>();
         return (!members.is_empty()).then_some(members.into());
     }
     let field = fields.iter().find(|field| field.name == name)?;
-    let value = given(config.get(name.as_str()))?;
+    let value = non_null(config.get(name.as_str()))?;
     match (rest, field.form) {
         ([], _) => Some(value.clone()),
-        (rest, Form::Struct(fields)) => find(fields, value, rest),
-        ([Step::Key(key)], Form::Map) => given(value.get(key)).cloned(),
-        ([Step::Key(key), rest @ ..], Form::Keyed(by, fields)) => {
+        (rest, Form::Struct(fields)) => get_leaf(fields, value, rest),
+        ([PathSegment::Key(key)], Form::Map) => non_null(value.get(key)).cloned(),
+        ([PathSegment::Key(key), rest @ ..], Form::Keyed(by, fields)) => {
             let mut items = value.as_array()?.iter();
             let item = items.find(|item| item[by] == key.as_str())?;
             if rest.is_empty() {
                 Some(item.clone())
             } else {
-                find(fields, item, rest)
+                get_leaf(fields, item, rest)
             }
         }
         _ => None,
@@ -126,8 +127,13 @@ fn find(fields: &'static [Field], config: &Value, steps: &[Step]) -> Option<Valu
 }
 
 /// Sets the value at a path in a config, creating missing parents.
-fn put(fields: &'static [Field], config: &mut Value, steps: &[Step], to: Option<&Value>) {
-    let Some((Step::Field(name), rest)) = steps.split_first() else {
+fn set_leaf(
+    fields: &'static [Field],
+    config: &mut Value,
+    segments: &[PathSegment],
+    to: Option<&Value>,
+) {
+    let Some((PathSegment::Field(name), rest)) = segments.split_first() else {
         return;
     };
     if !config.is_object() {
@@ -146,8 +152,8 @@ fn put(fields: &'static [Field], config: &mut Value, steps: &[Step], to: Option<
     let value = &mut config[name.as_str()];
     match (rest, field.form) {
         ([], _) => *value = to.cloned().unwrap_or_default(),
-        (rest, Form::Struct(fields)) => put(fields, value, rest, to),
-        ([Step::Key(key)], Form::Map) => {
+        (rest, Form::Struct(fields)) => set_leaf(fields, value, rest, to),
+        ([PathSegment::Key(key)], Form::Map) => {
             if !value.is_object() {
                 *value = json!({});
             }
@@ -157,23 +163,23 @@ fn put(fields: &'static [Field], config: &mut Value, steps: &[Step], to: Option<
                 (None, None) => {}
             }
         }
-        ([Step::Key(key), rest @ ..], Form::Keyed(by, fields)) => {
+        ([PathSegment::Key(key), rest @ ..], Form::Keyed(by, fields)) => {
             if !value.is_array() {
                 *value = json!([]);
             }
             let Some(items) = value.as_array_mut() else {
                 return;
             };
-            let place = items.iter().position(|item| item[by] == key.as_str());
-            match (rest, to, place) {
-                ([], None, Some(place)) => drop(items.remove(place)),
-                ([], Some(to), Some(place)) => items[place] = to.clone(),
+            let index = items.iter().position(|item| item[by] == key.as_str());
+            match (rest, to, index) {
+                ([], None, Some(index)) => drop(items.remove(index)),
+                ([], Some(to), Some(index)) => items[index] = to.clone(),
                 ([], Some(to), None) => items.push(to.clone()),
                 ([], None, None) => {}
-                (rest, to, Some(place)) => put(fields, &mut items[place], rest, to),
+                (rest, to, Some(index)) => set_leaf(fields, &mut items[index], rest, to),
                 (rest, to, None) => {
                     let mut item = json!({by: key});
-                    put(fields, &mut item, rest, to);
+                    set_leaf(fields, &mut item, rest, to);
                     items.push(item);
                 }
             }

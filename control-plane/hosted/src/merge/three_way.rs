@@ -2,7 +2,7 @@
 
 /// The action that the merge takes for a leaf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum MergeAction {
     /// Neither side changed the leaf, so it is in sync.
     InStep,
     /// Only the cloud changed the leaf. Its value is copied to the config.
@@ -16,12 +16,12 @@ pub enum Verdict {
 }
 
 /// Chooses the action from the pairwise equality of the desired (d), upstream (u) and base (b) values.
-pub fn verdict(d_is_b: bool, u_is_b: bool, d_is_u: bool) -> Verdict {
+pub fn classify(d_is_b: bool, u_is_b: bool, d_is_u: bool) -> MergeAction {
     match (d_is_b, u_is_b) {
-        (true, true) => Verdict::InStep,
-        (true, false) => Verdict::Adopt,
-        (false, true) => Verdict::Push,
-        (false, false) if d_is_u => Verdict::Agree,
-        (false, false) => Verdict::Conflict,
+        (true, true) => MergeAction::InStep,
+        (true, false) => MergeAction::Adopt,
+        (false, true) => MergeAction::Push,
+        (false, false) if d_is_u => MergeAction::Agree,
+        (false, false) => MergeAction::Conflict,
     }
 }

@@ -20,27 +20,27 @@ use serde_json::{Map, Value, json};
 
 use self::state::State;
 use crate::{
-    merge::{self, Input, Outcome},
-    operation::{LONGEST_PATIENCE, Operation},
+    merge::{self, MergeInput, MergeOutcome},
+    operation::{MAX_OVERDUE_HOURS, Operation},
     plan,
     provider::{Activity, Class, Cloud, CloudError, Observation},
 };
 
 /// The polling interval of a running operation.
-const POLL: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// The requeue delay while the cloud is busy.
-const BUSY: Duration = Duration::from_secs(30);
+const BUSY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The requeue delay while the cloud does not yet reflect a completed operation.
-const AGAIN: Duration = Duration::from_secs(5);
+const STALE_READ_DELAY: Duration = Duration::from_secs(5);
 /// A refresh that finds no change is only written if the stored `lastRefreshTime` is older than this.
-const STALE_REFRESH: SignedDuration = SignedDuration::from_mins(15);
+const REFRESH_WRITE_INTERVAL: SignedDuration = SignedDuration::from_mins(15);
 /// Replaces `REFRESH_WRITE_INTERVAL` while an operation is pending, and is also how often the cloud is read during it.
-const WATCH: SignedDuration = SignedDuration::from_mins(5);
+const OPERATION_REFRESH_INTERVAL: SignedDuration = SignedDuration::from_mins(5);
 
 /// The part of the object that a write updates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum ObjectPart {
     /// Metadata and spec.
     Main,
     /// The status subresource.
@@ -59,18 +59,18 @@ pub enum WriteError {
 }
 
 /// Persists the HostedCluster that is being reconciled.
-pub trait Ledger: Send {
+pub trait ObjectWriter: Send {
     /// Writes one part of the object, conditional on its `resourceVersion`, and returns the stored object.
     fn save<'a>(
         &'a mut self,
         object: &'a Value,
-        part: Part,
+        part: ObjectPart,
     ) -> BoxFuture<'a, Result<Value, WriteError>>;
 }
 
 /// An Event to record on the HostedCluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct HostedEvent {
     /// The CamelCase reason.
     pub reason: &'static str,
     /// The human-readable message.
@@ -81,107 +81,109 @@ pub struct Told {
 
 /// The result of a reconcile.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Turn {
+pub struct ReconcileOutcome {
     /// The requeue delay. `None` waits for the next periodic refresh.
     pub again: Option<Duration>,
     /// The Events to record, even if the reconcile ended with an error.
-    pub told: Vec<Told>,
+    pub told: Vec<HostedEvent>,
 }
 
 /// Reconciles one HostedCluster, and also returns the write error that interrupted it, if any. `token` must be unique per call
 /// and becomes the idempotency token of a new operation. `cloud` is the client, or the error from building it.
-pub async fn turn(
+pub async fn reconcile(
     object: Value,
     cloud: Result<Box<dyn Cloud>, CloudError>,
-    ledger: &mut dyn Ledger,
+    writer: &mut dyn ObjectWriter,
     token: &str,
     now: Timestamp,
-) -> (Turn, Result<(), WriteError>) {
+) -> (ReconcileOutcome, Result<(), WriteError>) {
     let Some((provider, _)) = Provider::of(&object["spec"]) else {
-        return (Turn::default(), Ok(()));
+        return (ReconcileOutcome::default(), Ok(()));
     };
-    let mut pass = Pass {
-        state: State::of(object, provider),
-        ledger,
+    let mut reconciler = Reconciler {
+        state: State::new(object, provider),
+        writer,
         token,
         now,
-        turn: Turn::default(),
+        outcome: ReconcileOutcome::default(),
     };
-    let ended = match cloud {
-        Ok(cloud) => pass.run(cloud.as_ref()).await,
+    let result = match cloud {
+        Ok(cloud) => reconciler.run(cloud.as_ref()).await,
         // Without a client, the finalizer can only be removed if nothing has to be deleted in the cloud.
-        Err(_) if pass.state.is_ending() && pass.is_only_forgotten() => pass.release().await,
-        Err(error) => pass.refused(&error).await,
+        Err(_) if reconciler.state.is_deleting() && reconciler.skips_cloud_deletion() => {
+            reconciler.remove_finalizer().await
+        }
+        Err(error) => reconciler.report_read_error(&error).await,
     };
-    (pass.turn, ended)
+    (reconciler.outcome, result)
 }
 
-struct Pass<'a> {
+struct Reconciler<'a> {
     state: State,
-    ledger: &'a mut dyn Ledger,
+    writer: &'a mut dyn ObjectWriter,
     token: &'a str,
     now: Timestamp,
-    turn: Turn,
+    outcome: ReconcileOutcome,
 }
 
-impl Pass<'_> {
+impl Reconciler<'_> {
     async fn run(&mut self, cloud: &dyn Cloud) -> Result<(), WriteError> {
-        if self.state.is_ending() && self.is_only_forgotten() {
-            return self.release().await;
+        if self.state.is_deleting() && self.skips_cloud_deletion() {
+            return self.remove_finalizer().await;
         }
-        if !self.state.is_ending() && self.state.hold(FINALIZER) {
-            self.save(Part::Main).await?;
+        if !self.state.is_deleting() && self.state.add_finalizer(FINALIZER) {
+            self.save(ObjectPart::Main).await?;
         }
-        if !self.follow(cloud).await? {
+        if !self.poll_operation(cloud).await? {
             return Ok(());
         }
-        let seen = match cloud.observe().await {
-            Ok(seen) => seen,
-            Err(error) => return self.refused(&error).await,
+        let observation = match cloud.observe().await {
+            Ok(observation) => observation,
+            Err(error) => return self.report_read_error(&error).await,
         };
-        self.state.credentials(
+        self.state.set_credentials_valid(
             true,
             "Accepted",
             "the cloud accepts the credential",
             self.now,
         );
         self.state.status.last_refresh_time = Some(self.now.to_string());
-        self.state.saw_request(self.now);
-        let account = match &seen {
-            Some(seen) => Ok(seen.account.clone()),
+        self.state.observe_spec(self.now);
+        let account = match &observation {
+            Some(observation) => Ok(observation.account.clone()),
             None => cloud.account().await,
         };
         let account = match account {
-            Ok(account) if self.state.is_ours() && !self.state.is_in(&account) => {
-                return self.elsewhere(&account).await;
+            Ok(account) if self.state.owns_cluster() && !self.state.is_in_account(&account) => {
+                return self.report_other_account(&account).await;
             }
             Ok(account) => account,
-            Err(error) => return self.refused(&error).await,
+            Err(error) => return self.report_read_error(&error).await,
         };
-        if seen
+        if observation
             .as_ref()
-            .is_some_and(|seen| self.state.is_replaced(seen))
+            .is_some_and(|observation| self.state.is_replaced(observation))
         {
-            self.state.forget();
+            self.state.forget_cluster();
         }
-        if let Some(seen) = &seen {
-            self.state.recognize(seen);
+        if let Some(observation) = &observation {
+            self.state.claim_if_created(observation);
         }
-        if self.state.is_ending() {
-            if seen.is_some() && !self.state.is_ours() {
-                return self.release().await;
+        if self.state.is_deleting() {
+            if observation.is_some() && !self.state.owns_cluster() {
+                return self.remove_finalizer().await;
             }
-            return self.end(cloud, seen).await;
+            return self.delete_cluster(cloud, observation).await;
         }
-        match seen {
+        match observation {
             None => self.create(cloud, account).await,
-            Some(_) if !self.state.is_ours() => self.leave_alone().await,
-            Some(seen) => self.sync(cloud, &seen).await,
+            Some(_) if !self.state.owns_cluster() => self.report_name_taken().await,
+            Some(observation) => self.sync(cloud, &observation).await,
         }
     }
 
     /// Reports that the credential belongs to another account, where the presence or absence of the cluster proves nothing.
-    async fn elsewhere(&mut self, account: &str) -> Result<(), WriteError> {
+    async fn report_other_account(&mut self, account: &str) -> Result<(), WriteError> {
         let provider = self.state.provider;
         let message = format!(
             "spec.{}.{}: the cluster is in account {}, but the credential is for account {account}",
@@ -189,13 +191,14 @@ impl Pass<'_> {
             provider.secret_field(),
             self.state.known_account()
         );
-        self.state.phase(Phase::Failed);
-        self.state.synced(false, "OtherAccount", &message, self.now);
-        self.save(Part::Status).await
+        self.state.set_phase(Phase::Failed);
+        self.state
+            .set_synced(false, "OtherAccount", &message, self.now);
+        self.save(ObjectPart::Status).await
     }
 
     /// Reports that a cluster of this name exists but was not created for this object. Its state is not recorded.
-    async fn leave_alone(&mut self) -> Result<(), WriteError> {
+    async fn report_name_taken(&mut self) -> Result<(), WriteError> {
         let (provider, config) = (self.state.provider, self.state.config());
         let message = format!(
             "spec.{}.{}: cluster {} already exists in {}; set imported: true to adopt it",
@@ -204,9 +207,9 @@ impl Pass<'_> {
             provider.cluster_name(config),
             provider.location(config)
         );
-        self.state.phase(Phase::Failed);
-        self.state.synced(false, "Exists", &message, self.now);
-        self.save(Part::Status).await
+        self.state.set_phase(Phase::Failed);
+        self.state.set_synced(false, "Exists", &message, self.now);
+        self.save(ObjectPart::Status).await
     }
 
     /// Creates the missing cluster. A cluster that is imported or was synced before is reported as not found instead.
@@ -222,35 +225,39 @@ impl Pass<'_> {
                 provider.cluster_name(config),
                 provider.location(config)
             );
-            self.state.phase(Phase::Failed);
-            self.state.synced(false, "NotFound", &message, self.now);
-            return self.save(Part::Status).await;
+            self.state.set_phase(Phase::Failed);
+            self.state.set_synced(false, "NotFound", &message, self.now);
+            return self.save(ObjectPart::Status).await;
         }
         let message = format!("creating the cluster in {}", provider.name());
-        self.state.phase(Phase::Creating);
-        self.state.synced(false, "Creating", &message, self.now);
-        self.state.was_not_made(self.now);
-        self.state.begin_in(account);
+        self.state.set_phase(Phase::Creating);
+        self.state.set_synced(false, "Creating", &message, self.now);
+        self.state.expire_create_request(self.now);
+        self.state.reset_provider_status(account);
         let config = self.state.config().clone();
-        self.begin(cloud, Operation::CreateCluster { config }, None)
+        self.start_operation(cloud, Operation::CreateCluster { config }, None)
             .await
     }
 
     /// Merges the spec with the existing cluster and starts the next operation, if any.
-    async fn sync(&mut self, cloud: &dyn Cloud, seen: &Observation) -> Result<(), WriteError> {
-        self.state.observed(seen);
-        if let Activity::Busy(what) = &seen.activity {
+    async fn sync(
+        &mut self,
+        cloud: &dyn Cloud,
+        observation: &Observation,
+    ) -> Result<(), WriteError> {
+        self.state.record_observation(observation);
+        if let Activity::Busy(what) = &observation.activity {
             let phase = if self.state.is_new() {
                 Phase::Creating
             } else {
                 Phase::Updating
             };
-            self.state.phase(phase);
-            self.busy(what);
-            return self.save(Part::Status).await;
+            self.state.set_phase(phase);
+            self.report_busy(what);
+            return self.save(ObjectPart::Status).await;
         }
-        if let Some(operation) = self.state.unsettled()
-            && !merge::is_shown(self.state.provider, &operation, &seen.upstream)
+        if let Some(operation) = self.state.unsettled_operation()
+            && !merge::is_visible_upstream(self.state.provider, &operation, &observation.upstream)
             && self.state.may_lag(self.now)
         {
             // Either this read is stale or the change was reverted in the cloud. Later reads will show which.
@@ -258,78 +265,86 @@ impl Pass<'_> {
                 "{}: succeeded, waiting for the cloud to report the change",
                 operation.title()
             );
-            self.state.updating(true, &message, self.now);
-            self.turn.again = Some(AGAIN);
-            return self.save(Part::Status).await;
+            self.state.set_updating(true, &message, self.now);
+            self.outcome.again = Some(STALE_READ_DELAY);
+            return self.save(ObjectPart::Status).await;
         }
         self.state
-            .updating(false, "no operation is running", self.now);
-        let mut outcome = self.merge(seen, None);
+            .set_updating(false, "no operation is running", self.now);
+        let mut outcome = self.merge(observation, None);
         if outcome.is_open {
-            self.turn.again = self.state.edit_settles(self.now);
+            self.outcome.again = self.state.remaining_edit_lag(self.now);
         }
         if outcome.config != *self.state.config() {
-            match self.take_over(&outcome.config).await {
-                Err(WriteError::Failed(words)) => {
-                    let why = format!("failed to write the cloud's values to the spec: {words}");
+            match self.write_adopted_config(&outcome.config).await {
+                Err(WriteError::Failed(error)) => {
+                    let why = format!("failed to write the cloud's values to the spec: {error}");
                     if self.state.is_new() {
-                        return self.not_taken_over(why).await;
+                        return self.report_not_adopted(why).await;
                     }
-                    outcome = self.merge(seen, Some(&why));
+                    outcome = self.merge(observation, Some(&why));
                 }
                 written => {
                     written?;
-                    self.state.saw_own_edit();
+                    self.state.observe_own_write();
                 }
             }
         }
         for adopted in &outcome.adopted {
-            self.tell(
+            self.record_event(
                 "Adopted",
                 false,
                 format!("{}: adopted from the cloud", adopted.path),
             );
         }
-        let news = self.state.merged(&outcome);
-        for conflict in news {
+        let new_conflicts = self.state.record_merge(&outcome);
+        for conflict in new_conflicts {
             let message = format!("{}: {}", conflict.path, conflict.reason);
-            self.tell("Conflict", true, message);
+            self.record_event("Conflict", true, message);
         }
-        let plan = plan::plan(self.state.provider, &seen.upstream, &outcome);
-        let mut wanted = plan.operations.clone();
-        wanted.extend(self.state.unfinished(seen));
-        self.state.standing(&plan, &wanted, seen, self.now);
+        let plan = plan::plan(self.state.provider, &observation.upstream, &outcome);
+        let mut pending = plan.operations.clone();
+        pending.extend(self.state.operations_to_resend(observation));
+        self.state
+            .update_sync_status(&plan, &pending, observation, self.now);
         // An operation in backoff must not block the others.
-        let wait = |one: &Operation| self.state.holds_back(one, self.now).unwrap_or_default();
-        match wanted.into_iter().min_by_key(wait) {
-            Some(operation) => self.begin(cloud, operation, Some(seen)).await,
-            None => self.save(Part::Status).await,
+        let wait = |one: &Operation| {
+            self.state
+                .remaining_backoff(one, self.now)
+                .unwrap_or_default()
+        };
+        match pending.into_iter().min_by_key(wait) {
+            Some(operation) => {
+                self.start_operation(cloud, operation, Some(observation))
+                    .await
+            }
+            None => self.save(ObjectPart::Status).await,
         }
     }
 
     /// Records that the cloud is running an operation whose start time it does not report.
-    fn busy(&mut self, what: &str) {
-        if let Some(standing) = &mut self.state.status.operation {
+    fn report_busy(&mut self, what: &str) {
+        if let Some(current) = &mut self.state.status.operation {
             // The cloud really is busy, so its earlier rejections do not count towards a failure.
-            standing.refused_since = None;
+            current.refused_since = None;
         }
         let since = self.state.updating_since(self.now);
-        self.running(what, since, LONGEST_PATIENCE, BUSY);
+        self.report_running(what, since, MAX_OVERDUE_HOURS, BUSY_INTERVAL);
     }
 
     /// Writes the config with the adopted values. Validation lets a create-only field change only to the value in the stored
     /// `upstreamSpec`, so after a rejection the status is written first and the write is retried.
-    async fn take_over(&mut self, config: &Value) -> Result<(), WriteError> {
+    async fn write_adopted_config(&mut self, config: &Value) -> Result<(), WriteError> {
         let before = self.state.config().clone();
         self.state.set_config(config.clone());
-        match self.save(Part::Main).await {
+        match self.save(ObjectPart::Main).await {
             Err(WriteError::Failed(_)) => {}
             written => return written,
         }
         self.state.set_config(before.clone());
-        self.save(Part::Status).await?;
+        self.save(ObjectPart::Status).await?;
         self.state.set_config(config.clone());
-        let written = self.save(Part::Main).await;
+        let written = self.save(ObjectPart::Main).await;
         if written.is_err() {
             self.state.set_config(before);
         }
@@ -337,32 +352,33 @@ impl Pass<'_> {
     }
 
     /// Reports that a new cluster's config cannot be filled in from the cloud. Nothing is pushed.
-    async fn not_taken_over(&mut self, message: String) -> Result<(), WriteError> {
-        self.tell("NotAdopted", true, message.clone());
-        self.state.synced(false, "NotAdopted", &message, self.now);
-        self.save(Part::Status).await
+    async fn report_not_adopted(&mut self, message: String) -> Result<(), WriteError> {
+        self.record_event("NotAdopted", true, message.clone());
+        self.state
+            .set_synced(false, "NotAdopted", &message, self.now);
+        self.save(ObjectPart::Status).await
     }
 
     /// Merges the spec with an observation. `why`, if set, is the reason that upstream values cannot be adopted.
-    fn merge(&self, seen: &Observation, why: Option<&str>) -> Outcome {
+    fn merge(&self, observation: &Observation, why: Option<&str>) -> MergeOutcome {
         let provider = self.state.provider;
         let mut config = self.state.config().clone();
         if self.state.is_new() {
-            config = merge::fill(provider.fields(), &config, &seen.upstream);
+            config = merge::fill_from_upstream(provider.fields(), &config, &observation.upstream);
         }
         let mut synced = self.state.synced_spec().clone();
-        if let Some(operation) = self.state.unsettled() {
-            synced = merge::settle(provider, &synced, &operation);
+        if let Some(operation) = self.state.unsettled_operation() {
+            synced = merge::apply_to_base(provider, &synced, &operation);
         }
         let policy = self.state.object["spec"]["conflictPolicy"].as_str();
-        let input = Input {
+        let input = MergeInput {
             provider,
             desired: &config,
-            upstream: &seen.upstream,
+            upstream: &observation.upstream,
             synced: &synced,
             policy: &ConflictPolicy::from(policy.unwrap_or("Hold")),
             allow_last_pool: self.state.allows_last_pool(),
-            is_current: self.state.edit_settles(self.now).is_none(),
+            is_current: self.state.remaining_edit_lag(self.now).is_none(),
         };
         match why {
             Some(why) => merge::merge_without_adopting(&input, why),
@@ -371,25 +387,28 @@ impl Pass<'_> {
     }
 
     /// Reports an error from reading the cloud or from building its client.
-    async fn refused(&mut self, error: &CloudError) -> Result<(), WriteError> {
+    async fn report_read_error(&mut self, error: &CloudError) -> Result<(), WriteError> {
         let message = error.to_string();
         match &error.class {
-            Class::Credentials => self.credentials_refused(error),
+            Class::Credentials => self.report_rejected_credential(error),
             Class::Forbidden(permission) => {
                 let message = format!("the credential lacks {permission}: {message}");
-                self.state.synced(false, "Forbidden", &message, self.now);
+                self.state
+                    .set_synced(false, "Forbidden", &message, self.now);
             }
             Class::Busy | Class::Stale => {}
-            _ => self.state.synced(false, "Unreadable", &message, self.now),
+            _ => self
+                .state
+                .set_synced(false, "Unreadable", &message, self.now),
         }
         // Retry before the next refresh if an operation is running or its effect has not been observed yet.
-        let pause = self.state.is_open().then_some(BUSY);
-        self.turn.again = error.retry_after.or(pause);
-        self.save(Part::Status).await
+        let delay = self.state.has_pending_operation().then_some(BUSY_INTERVAL);
+        self.outcome.again = error.retry_after.or(delay);
+        self.save(ObjectPart::Status).await
     }
 
     /// Reports a rejected credential, with the path of the field that names its Secret.
-    fn credentials_refused(&mut self, error: &CloudError) {
+    fn report_rejected_credential(&mut self, error: &CloudError) {
         let provider = self.state.provider;
         let field = format!(
             "spec.{}.{}",
@@ -400,29 +419,30 @@ impl Pass<'_> {
         if !message.contains(&field) {
             message = format!("{field}: {message}");
         }
-        if !self.state.is_refused() {
-            self.tell("CredentialsRefused", true, message.clone());
+        if !self.state.is_credential_rejected() {
+            self.record_event("CredentialsRefused", true, message.clone());
         }
-        self.state.credentials(false, "Refused", &message, self.now);
+        self.state
+            .set_credentials_valid(false, "Refused", &message, self.now);
     }
 
-    async fn save(&mut self, part: Part) -> Result<(), WriteError> {
+    async fn save(&mut self, part: ObjectPart) -> Result<(), WriteError> {
         let mut object = self.state.object.clone();
-        if part == Part::Status {
+        if part == ObjectPart::Status {
             let status = serde_json::to_value(&self.state.status)
                 .map_err(|error| WriteError::Failed(error.to_string()))?;
-            if self.is_old_news(&object["status"], &status) {
+            if self.can_skip_status_write(&object["status"], &status) {
                 return Ok(());
             }
             object["status"] = status;
         }
-        self.state.object = self.ledger.save(&object, part).await?;
+        self.state.object = self.writer.save(&object, part).await?;
         Ok(())
     }
 
     /// Returns whether the status differs only by a slightly newer `lastRefreshTime`. Skipping such writes means that
     /// thousands of idle clusters cause almost no writes.
-    fn is_old_news(&self, stored: &Value, status: &Value) -> bool {
+    fn can_skip_status_write(&self, stored: &Value, status: &Value) -> bool {
         const TIME: &str = "lastRefreshTime";
         let (Some(before), Some(after)) = (stored.as_object(), status.as_object()) else {
             return stored == status;
@@ -433,17 +453,17 @@ impl Pass<'_> {
             rest
         };
         let since: Option<Timestamp> = stored[TIME].as_str().and_then(|time| time.parse().ok());
-        let span = if self.state.is_open() {
-            WATCH
+        let span = if self.state.has_pending_operation() {
+            OPERATION_REFRESH_INTERVAL
         } else {
-            STALE_REFRESH
+            REFRESH_WRITE_INTERVAL
         };
         let is_fresh = since.is_some_and(|since| self.now.duration_since(since) < span);
         (is_fresh || stored[TIME] == status[TIME]) && rest(before) == rest(after)
     }
 
-    fn tell(&mut self, reason: &'static str, warning: bool, message: String) {
-        self.turn.told.push(Told {
+    fn record_event(&mut self, reason: &'static str, warning: bool, message: String) {
+        self.outcome.told.push(HostedEvent {
             reason,
             message,
             warning,
@@ -451,11 +471,11 @@ impl Pass<'_> {
     }
 
     /// Removes the finalizer.
-    async fn release(&mut self) -> Result<(), WriteError> {
+    async fn remove_finalizer(&mut self) -> Result<(), WriteError> {
         let finalizers = &mut self.state.object["metadata"]["finalizers"];
         if let Some(list) = finalizers.as_array_mut() {
             list.retain(|name| *name != json!(FINALIZER));
         }
-        self.save(Part::Main).await
+        self.save(ObjectPart::Main).await
     }
 }

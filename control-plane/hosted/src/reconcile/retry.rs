@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::{
     operation::{FAILED, SUCCEEDED},
-    state::{State, left, read},
+    state::{State, decode_operation, time_until},
 };
 use crate::{
     merge,
@@ -17,44 +17,44 @@ use crate::{
 };
 
 /// The maximum number of failed operations that a condition message lists.
-const TOLD: usize = 3;
+const MAX_REPORTED_FAILURES: usize = 3;
 /// The maximum length of `status.failedOperations`.
-const KEPT: usize = 20;
+const MAX_FAILED_OPERATIONS: usize = 20;
 
 impl State {
     /// Iterates over the current operation and the earlier failed ones. Callers filter by outcome.
-    fn failed(&self) -> impl Iterator<Item = (&OperationStatus, Operation)> {
+    fn recorded_operations(&self) -> impl Iterator<Item = (&OperationStatus, Operation)> {
         let last = self.status.operation.iter();
         let failed = last.chain(&self.status.failed_operations);
-        failed.filter_map(|one| Some((one, read(one)?)))
+        failed.filter_map(|record| Some((record, decode_operation(record)?)))
     }
 
     /// Returns a message with the fields and the error of each failed operation that the predicate accepts.
-    pub fn failure(&self, is_wanted: impl Fn(&Operation) -> bool) -> Option<String> {
-        let told = self
-            .failed()
-            .filter(|(one, operation)| !one.failure.is_empty() && is_wanted(operation));
-        let told = told.map(|(one, operation)| {
+    pub fn failure_message(&self, is_pending: impl Fn(&Operation) -> bool) -> Option<String> {
+        let messages = self
+            .recorded_operations()
+            .filter(|(record, operation)| !record.failure.is_empty() && is_pending(operation));
+        let messages = messages.map(|(record, operation)| {
             let fields = operation.fields(self.provider);
             let about = if fields.is_empty() {
                 operation.title()
             } else {
                 fields.join(", ")
             };
-            format!("{about}: {}", one.failure)
+            format!("{about}: {}", record.failure)
         });
-        let mut told = told.collect::<Vec<_>>();
-        let left = told.len().saturating_sub(TOLD);
-        if left > 0 {
-            told.truncate(TOLD);
-            told.push(format!("and {left} more"));
+        let mut messages = messages.collect::<Vec<_>>();
+        let omitted = messages.len().saturating_sub(MAX_REPORTED_FAILURES);
+        if omitted > 0 {
+            messages.truncate(MAX_REPORTED_FAILURES);
+            messages.push(format!("and {omitted} more"));
         }
-        (!told.is_empty()).then(|| told.join("; "))
+        (!messages.is_empty()).then(|| messages.join("; "))
     }
 
     /// Clears `status.operation` for `request`, moving a different failed operation to `status.failedOperations`. Returns the
     /// number of earlier failures of `request`, and since when the cloud has been rejecting it as busy.
-    pub fn set_aside(&mut self, request: &Value) -> (i64, Option<String>) {
+    pub fn rotate_operation(&mut self, request: &Value) -> (i64, Option<String>) {
         let last = self.status.operation.take();
         let same = last
             .as_ref()
@@ -65,17 +65,19 @@ impl State {
         failed.extend(last);
         let known = failed
             .iter()
-            .position(|one| one.request.as_ref() == Some(request));
-        let failures = known.map_or(0, |place| failed.remove(place).failures);
-        if failed.len() > KEPT {
+            .position(|record| record.request.as_ref() == Some(request));
+        let failures = known.map_or(0, |index| failed.remove(index).failures);
+        if failed.len() > MAX_FAILED_OPERATIONS {
             failed.remove(0);
         }
         (failures, refused_since)
     }
 
     /// Returns failed operations whose values the cloud reports as applied. The resource stays failed until they are resent.
-    pub fn unfinished(&self, seen: &Observation) -> Vec<Operation> {
-        let failed = self.failed().filter(|(one, _)| one.outcome == FAILED);
+    pub fn operations_to_resend(&self, observation: &Observation) -> Vec<Operation> {
+        let failed = self
+            .recorded_operations()
+            .filter(|(record, _)| record.outcome == FAILED);
         let failed = failed.map(|(_, operation)| match operation {
             // A resource that AKS failed to create still exists, and an update without changes completes it.
             Operation::CreateCluster { .. } if self.provider == Provider::Aks => {
@@ -94,9 +96,9 @@ impl State {
             operation => operation,
         });
         let unfinished = failed.filter(|operation| {
-            let is_ill = match operation.pool() {
-                None => matches!(seen.activity, Activity::Failed(_)),
-                Some(pool) => seen.failed_pools.iter().any(|failed| failed == pool),
+            let is_failed = match operation.pool() {
+                None => matches!(observation.activity, Activity::Failed(_)),
+                Some(pool) => observation.failed_pools.iter().any(|failed| failed == pool),
             };
             let is_change = matches!(
                 operation,
@@ -104,15 +106,17 @@ impl State {
                     | Operation::UpdateCluster { .. }
                     | Operation::UpdatePool { .. }
             );
-            is_ill && is_change && merge::is_shown(self.provider, operation, &seen.upstream)
+            is_failed
+                && is_change
+                && merge::is_visible_upstream(self.provider, operation, &observation.upstream)
         });
         unfinished.collect()
     }
 
     /// Returns the remaining backoff of an operation that failed recently.
-    pub fn holds_back(&self, operation: &Operation, now: Timestamp) -> Option<Duration> {
-        let mut failed = self.failed();
+    pub fn remaining_backoff(&self, operation: &Operation, now: Timestamp) -> Option<Duration> {
+        let mut failed = self.recorded_operations();
         let (known, _) = failed.find(|(_, known)| known == operation)?;
-        left(known.retry_after.as_ref()?.parse().ok()?, now)
+        time_until(known.retry_after.as_ref()?.parse().ok()?, now)
     }
 }

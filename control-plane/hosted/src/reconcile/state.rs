@@ -15,24 +15,24 @@ use serde_json::{Value, json};
 
 use super::operation::SUCCEEDED;
 use crate::{
-    merge::{self, Outcome},
+    merge::{self, MergeOutcome},
     operation::Operation,
     plan::Plan,
     provider::{Activity, Observation},
 };
 
 /// How long a cloud's eventually consistent reads may miss a completed operation or a console edit.
-const LAG: SignedDuration = SignedDuration::from_secs(30);
+const MAX_READ_LAG: SignedDuration = SignedDuration::from_secs(30);
 
 /// How long after a lost response the cloud may still execute a create request.
-const LATE: SignedDuration = SignedDuration::from_mins(5);
+const MAX_CREATE_DELAY: SignedDuration = SignedDuration::from_mins(5);
 
 /// The reason of the Updating condition when an operation takes too long.
 const OVERDUE: &str = "Overdue";
 /// The maximum number of conflicts that a condition message lists.
-const CONFLICTS_TOLD: usize = 5;
+const MAX_REPORTED_CONFLICTS: usize = 5;
 /// The maximum number of create request tokens in `status.asked`.
-const REQUESTS_KEPT: usize = 20;
+const MAX_CREATE_TOKENS: usize = 20;
 
 pub(super) struct State {
     pub object: Value,
@@ -41,7 +41,7 @@ pub(super) struct State {
 }
 
 impl State {
-    pub fn of(object: Value, provider: Provider) -> Self {
+    pub fn new(object: Value, provider: Provider) -> Self {
         let status = HostedClusterStatus::deserialize(&object["status"]).unwrap_or_default();
         Self {
             object,
@@ -68,11 +68,11 @@ impl State {
     }
 
     /// Returns whether this object may change the cluster, because it imported or created it.
-    pub fn is_ours(&self) -> bool {
+    pub fn owns_cluster(&self) -> bool {
         self.is_imported() || self.status.has_made(self.provider)
     }
 
-    pub fn is_ending(&self) -> bool {
+    pub fn is_deleting(&self) -> bool {
         !self.object["metadata"]["deletionTimestamp"].is_null()
     }
 
@@ -85,28 +85,28 @@ impl State {
     }
 
     /// Records the observed generation and refresh request. A new generation sets `lastEditTime` to `now`.
-    pub fn saw_request(&mut self, now: Timestamp) {
+    pub fn observe_spec(&mut self, now: Timestamp) {
         let generation = self.object["metadata"]["generation"].as_i64();
         if self.status.observed_generation != generation {
             self.status.last_edit_time = Some(now.to_string());
         }
-        self.saw_own_edit();
+        self.observe_own_write();
     }
 
     /// Records the observed generation and refresh request without counting a user's edit.
-    pub fn saw_own_edit(&mut self) {
+    pub fn observe_own_write(&mut self) {
         self.status.last_refresh_request = self.annotation(REFRESH).map(str::to_owned);
         self.status.observed_generation = self.object["metadata"]["generation"].as_i64();
     }
 
     /// Returns for how much longer reads of the cloud may predate the last edit of the spec.
-    pub fn edit_settles(&self, now: Timestamp) -> Option<Duration> {
+    pub fn remaining_edit_lag(&self, now: Timestamp) -> Option<Duration> {
         let edited = self.status.last_edit_time.as_ref()?;
-        left(edited.parse::<Timestamp>().ok()? + LAG, now)
+        time_until(edited.parse::<Timestamp>().ok()? + MAX_READ_LAG, now)
     }
 
     /// Adds a finalizer and returns whether it was missing.
-    pub fn hold(&mut self, finalizer: &str) -> bool {
+    pub fn add_finalizer(&mut self, finalizer: &str) -> bool {
         let list = &mut self.object["metadata"]["finalizers"];
         if !list.is_array() {
             *list = json!([]);
@@ -120,7 +120,7 @@ impl State {
         }
     }
 
-    fn of_provider_mut(&mut self) -> &mut ProviderStatus {
+    fn provider_status_mut(&mut self) -> &mut ProviderStatus {
         let status = match self.provider {
             Provider::Aks => &mut self.status.aks_status,
             Provider::Eks => &mut self.status.eks_status,
@@ -140,7 +140,7 @@ impl State {
     }
 
     /// Returns whether the cluster is in this account. An unknown account on either side matches.
-    pub fn is_in(&self, account: &str) -> bool {
+    pub fn is_in_account(&self, account: &str) -> bool {
         let known = self.known_account();
         known.is_empty() || account.is_empty() || known.eq_ignore_ascii_case(account)
     }
@@ -151,51 +151,51 @@ impl State {
     }
 
     /// Resets the provider status for a cluster that is about to be created in this account.
-    pub fn begin_in(&mut self, account: String) {
-        *self.of_provider_mut() = ProviderStatus {
+    pub fn reset_provider_status(&mut self, account: String) {
+        *self.provider_status_mut() = ProviderStatus {
             account,
             ..ProviderStatus::default()
         };
     }
 
     /// Clears `status.created` once the last request is too old to take effect, so that a later cluster is not claimed.
-    pub fn was_not_made(&mut self, now: Timestamp) {
-        let asked = self.status.operation.as_ref();
-        let asked = asked.and_then(|standing| standing.started.parse::<Timestamp>().ok());
-        if asked.is_none_or(|asked| now.duration_since(asked) >= LATE) {
+    pub fn expire_create_request(&mut self, now: Timestamp) {
+        let requested = self.status.operation.as_ref();
+        let requested = requested.and_then(|current| current.started.parse::<Timestamp>().ok());
+        if requested.is_none_or(|requested| now.duration_since(requested) >= MAX_CREATE_DELAY) {
             self.status.created = None;
         }
     }
 
     /// Records the token of a create request.
-    pub fn asks(&mut self, token: &str) {
+    pub fn record_create_request(&mut self, token: &str) {
         self.status.created.get_or_insert_with(|| token.to_owned());
-        let asked = &mut self.status.asked;
-        asked.push(token.to_owned());
-        if asked.len() > REQUESTS_KEPT {
-            asked.remove(0);
+        let requested = &mut self.status.asked;
+        requested.push(token.to_owned());
+        if requested.len() > MAX_CREATE_TOKENS {
+            requested.remove(0);
         }
     }
 
     /// Claims a cluster that reports the token of one of this object's create requests, however late it appears.
-    pub fn recognize(&mut self, seen: &Observation) {
-        if !self.is_ours() && self.status.asked.contains(&seen.made_by) {
-            self.status.created = Some(seen.made_by.clone());
+    pub fn claim_if_created(&mut self, observation: &Observation) {
+        if !self.owns_cluster() && self.status.asked.contains(&observation.made_by) {
+            self.status.created = Some(observation.made_by.clone());
         }
     }
 
     /// Returns whether the cluster that this object created was replaced by another of the same name.
-    pub fn is_replaced(&self, seen: &Observation) -> bool {
+    pub fn is_replaced(&self, observation: &Observation) -> bool {
         let status = self.status.of(self.provider);
         let known = status.map_or("", |status| status.instance.as_str());
         !self.is_imported()
             && !known.is_empty()
-            && !seen.instance.is_empty()
-            && known != seen.instance
+            && !observation.instance.is_empty()
+            && known != observation.instance
     }
 
     /// Drops all status about the cluster, including the record that this object created it.
-    pub fn forget(&mut self) {
+    pub fn forget_cluster(&mut self) {
         let before = std::mem::take(&mut self.status);
         self.status = HostedClusterStatus {
             conditions: before.conditions,
@@ -207,38 +207,38 @@ impl State {
         };
     }
 
-    pub fn observed(&mut self, seen: &Observation) {
-        let status = self.of_provider_mut();
-        if !seen.account.is_empty() {
-            status.account.clone_from(&seen.account);
+    pub fn record_observation(&mut self, observation: &Observation) {
+        let status = self.provider_status_mut();
+        if !observation.account.is_empty() {
+            status.account.clone_from(&observation.account);
         }
-        if !seen.instance.is_empty() {
-            status.instance.clone_from(&seen.instance);
+        if !observation.instance.is_empty() {
+            status.instance.clone_from(&observation.instance);
         }
-        status.upstream_spec = Some(seen.upstream.clone());
-        status.pool_zones.clone_from(&seen.pool_zones);
-        self.show();
+        status.upstream_spec = Some(observation.upstream.clone());
+        status.pool_zones.clone_from(&observation.pool_zones);
+        self.update_effective_spec();
     }
 
     /// Updates `status.effectiveSpec`.
-    fn show(&mut self) {
+    fn update_effective_spec(&mut self) {
         let upstream = self.upstream().cloned().unwrap_or_default();
         let fields = self.provider.fields();
-        let shown = merge::overlay(fields, &upstream, self.config(), self.synced_spec());
-        self.status.effective_spec = Some(shown);
+        let effective = merge::overlay(fields, &upstream, self.config(), self.synced_spec());
+        self.status.effective_spec = Some(effective);
     }
 
     /// Copies a merge result into the status and returns the new conflicts. A known conflict is not new when only its upstream
     /// value changed, because the size of an autoscaling pool changes constantly.
-    pub fn merged(&mut self, outcome: &Outcome) -> Vec<Difference> {
-        if self.unsettled().is_some()
-            && let Some(standing) = &mut self.status.operation
+    pub fn record_merge(&mut self, outcome: &MergeOutcome) -> Vec<Difference> {
+        if self.unsettled_operation().is_some()
+            && let Some(current) = &mut self.status.operation
         {
             // The base now includes the operation's changes.
-            standing.settled = true;
+            current.settled = true;
         }
-        self.of_provider_mut().synced_spec = Some(outcome.synced.clone());
-        self.show();
+        self.provider_status_mut().synced_spec = Some(outcome.synced.clone());
+        self.update_effective_spec();
         self.status.managed_fields.clone_from(&outcome.managed);
         self.status.drift.clone_from(&outcome.drift);
         let before = std::mem::replace(&mut self.status.conflicts, outcome.conflicts.clone());
@@ -249,18 +249,19 @@ impl State {
                     && known.reason == conflict.reason
             })
         };
-        let news = outcome.conflicts.iter();
-        news.filter(|conflict| !is_known(conflict))
+        let conflicts = outcome.conflicts.iter();
+        conflicts
+            .filter(|conflict| !is_known(conflict))
             .cloned()
             .collect()
     }
 
     /// Sets the phase and conditions after a merge. `pending` has the operations to send now or later.
-    pub fn standing(
+    pub fn update_sync_status(
         &mut self,
         plan: &Plan,
-        wanted: &[Operation],
-        seen: &Observation,
+        pending: &[Operation],
+        observation: &Observation,
         now: Timestamp,
     ) {
         for (path, why) in &plan.waiting {
@@ -271,88 +272,91 @@ impl State {
         }
         // Failed operations that are not in the plan any more are not retried.
         let failed = std::mem::take(&mut self.status.failed_operations);
-        let kept = failed
-            .into_iter()
-            .filter(|one| read(one).is_some_and(|operation| wanted.contains(&operation)));
+        let kept = failed.into_iter().filter(|one| {
+            decode_operation(one).is_some_and(|operation| pending.contains(&operation))
+        });
         self.status.failed_operations = kept.collect();
-        match &seen.activity {
-            Activity::Failed(_) => self.phase(Phase::Failed),
-            _ => self.phase(Phase::Active),
+        match &observation.activity {
+            Activity::Failed(_) => self.set_phase(Phase::Failed),
+            _ => self.set_phase(Phase::Active),
         }
         let conflicts = self.status.conflicts.len();
         let (status, reason, message) = if conflicts == 0 {
             let message = "no field was changed on both sides".to_owned();
             ("False", "None", message)
         } else {
-            let told = self.status.conflicts.iter().take(CONFLICTS_TOLD);
-            let told = told.map(|conflict| format!("{}: {}", conflict.path, conflict.reason));
-            let mut told = told.collect::<Vec<_>>();
-            if conflicts > CONFLICTS_TOLD {
-                told.push(format!("and {} more", conflicts - CONFLICTS_TOLD));
+            let listed = self.status.conflicts.iter().take(MAX_REPORTED_CONFLICTS);
+            let listed = listed.map(|conflict| format!("{}: {}", conflict.path, conflict.reason));
+            let mut listed = listed.collect::<Vec<_>>();
+            if conflicts > MAX_REPORTED_CONFLICTS {
+                listed.push(format!("and {} more", conflicts - MAX_REPORTED_CONFLICTS));
             }
-            let told = told.join("; ");
+            let listed = listed.join("; ");
             (
                 "True",
                 "ChangedOnBothSides",
-                format!("not synced until the conflict is resolved: {told}"),
+                format!("not synced until the conflict is resolved: {listed}"),
             )
         };
-        self.condition("Conflicted", status, reason, &message, now);
-        if let Activity::Failed(words) = &seen.activity {
-            self.synced(false, "FailedInCloud", &words.clone(), now);
-        } else if !seen.problems.is_empty() {
-            self.synced(false, "Unhealthy", &seen.problems.join("; "), now);
+        self.set_condition("Conflicted", status, reason, &message, now);
+        if let Activity::Failed(error) = &observation.activity {
+            self.set_synced(false, "FailedInCloud", &error.clone(), now);
+        } else if !observation.problems.is_empty() {
+            self.set_synced(false, "Unhealthy", &observation.problems.join("; "), now);
         } else if let Some(drift) = self.status.drift.first() {
             let message = format!("{}: {}", drift.path, drift.reason);
-            match self.failure(|operation| wanted.contains(operation)) {
-                Some(failure) => self.synced(false, "PushFailed", &failure, now),
-                None => self.synced(false, "Drift", &message, now),
+            match self.failure_message(|operation| pending.contains(operation)) {
+                Some(failure) => self.set_synced(false, "PushFailed", &failure, now),
+                None => self.set_synced(false, "Drift", &message, now),
             }
         } else if conflicts > 0 {
-            self.synced(false, "Conflict", &message, now);
+            self.set_synced(false, "Conflict", &message, now);
         } else {
-            self.synced(true, "InStep", "the spec and the cloud are in sync", now);
+            self.set_synced(true, "InStep", "the spec and the cloud are in sync", now);
         }
     }
 
     /// Returns the last stored operation, if it can be decoded.
     pub fn operation(&self) -> Option<Operation> {
-        read(self.status.operation.as_ref()?)
+        decode_operation(self.status.operation.as_ref()?)
     }
 
     /// Returns the last operation if it succeeded and the base does not include its changes yet.
-    pub fn unsettled(&self) -> Option<Operation> {
-        let standing = self.status.operation.as_ref()?;
-        let is = standing.outcome == SUCCEEDED && !standing.settled;
+    pub fn unsettled_operation(&self) -> Option<Operation> {
+        let current = self.status.operation.as_ref()?;
+        let is = current.outcome == SUCCEEDED && !current.settled;
         is.then(|| self.operation()).flatten()
     }
 
     /// Returns whether the last operation is unfinished or not yet in the base.
-    pub fn is_open(&self) -> bool {
-        let standing = self.status.operation.as_ref();
-        standing.is_some_and(|standing| standing.outcome.is_empty()) || self.unsettled().is_some()
+    pub fn has_pending_operation(&self) -> bool {
+        let current = self.status.operation.as_ref();
+        current.is_some_and(|current| current.outcome.is_empty())
+            || self.unsettled_operation().is_some()
     }
 
     /// Returns the time since the cloud was last read.
-    pub fn unread_for(&self, now: Timestamp) -> SignedDuration {
-        let read = self.status.last_refresh_time.as_ref();
-        let read = read.and_then(|time| time.parse::<Timestamp>().ok());
-        read.map_or(SignedDuration::MAX, |read| now.duration_since(read))
+    pub fn time_since_refresh(&self, now: Timestamp) -> SignedDuration {
+        let refreshed = self.status.last_refresh_time.as_ref();
+        let refreshed = refreshed.and_then(|time| time.parse::<Timestamp>().ok());
+        refreshed.map_or(SignedDuration::MAX, |refreshed| {
+            now.duration_since(refreshed)
+        })
     }
 
     /// Returns whether reads of the cloud may still predate the end of the last operation.
     pub fn may_lag(&self, now: Timestamp) -> bool {
         let ended = self.status.operation.as_ref();
-        let ended = ended.and_then(|standing| standing.finished.as_ref()?.parse().ok());
-        ended.is_some_and(|ended: Timestamp| now.duration_since(ended) < LAG)
+        let ended = ended.and_then(|current| current.finished.as_ref()?.parse().ok());
+        ended.is_some_and(|ended: Timestamp| now.duration_since(ended) < MAX_READ_LAG)
     }
 
-    pub fn phase(&mut self, phase: Phase) {
+    pub fn set_phase(&mut self, phase: Phase) {
         self.status.phase = Some(phase);
     }
 
-    pub fn synced(&mut self, is: bool, reason: &str, message: &str, now: Timestamp) {
-        self.condition(
+    pub fn set_synced(&mut self, is: bool, reason: &str, message: &str, now: Timestamp) {
+        self.set_condition(
             "Synced",
             if is { "True" } else { "False" },
             reason,
@@ -361,13 +365,13 @@ impl State {
         );
     }
 
-    pub fn updating(&mut self, is: bool, what: &str, now: Timestamp) {
+    pub fn set_updating(&mut self, is: bool, what: &str, now: Timestamp) {
         let (status, reason) = if is {
             ("True", "Running")
         } else {
             ("False", "Idle")
         };
-        self.condition("Updating", status, reason, what, now);
+        self.set_condition("Updating", status, reason, what, now);
     }
 
     /// Returns when the Updating condition became True, or `now` if it is not True.
@@ -378,25 +382,31 @@ impl State {
     }
 
     /// Marks the running operation as overdue and returns whether it was not marked before.
-    pub fn overdue(&mut self, message: &str, now: Timestamp) -> bool {
+    pub fn mark_overdue(&mut self, message: &str, now: Timestamp) -> bool {
         let before = condition::find(&self.status.conditions, "Updating");
-        let is_news = before.is_none_or(|before| before.reason != OVERDUE);
-        self.condition("Updating", "True", OVERDUE, message, now);
-        is_news
+        let is_new = before.is_none_or(|before| before.reason != OVERDUE);
+        self.set_condition("Updating", "True", OVERDUE, message, now);
+        is_new
     }
 
     /// Returns whether the CredentialsValid condition is False.
-    pub fn is_refused(&self) -> bool {
+    pub fn is_credential_rejected(&self) -> bool {
         condition::find(&self.status.conditions, "CredentialsValid")
             .is_some_and(|valid| valid.status == "False")
     }
 
-    pub fn credentials(&mut self, are: bool, reason: &str, message: &str, now: Timestamp) {
+    pub fn set_credentials_valid(
+        &mut self,
+        are: bool,
+        reason: &str,
+        message: &str,
+        now: Timestamp,
+    ) {
         let status = if are { "True" } else { "False" };
-        self.condition("CredentialsValid", status, reason, message, now);
+        self.set_condition("CredentialsValid", status, reason, message, now);
     }
 
-    fn condition(
+    fn set_condition(
         &mut self,
         type_: &str,
         status: &str,
@@ -404,17 +414,17 @@ impl State {
         message: &str,
         now: Timestamp,
     ) {
-        let wanted = condition::new(type_, status, reason, message, now);
-        condition::set(&mut self.status.conditions, wanted);
+        let desired = condition::new(type_, status, reason, message, now);
+        condition::set(&mut self.status.conditions, desired);
     }
 }
 
 /// Returns the time until `then`, if it is in the future.
-pub(super) fn left(then: Timestamp, now: Timestamp) -> Option<Duration> {
-    let left = Duration::try_from(now.duration_until(then)).ok();
-    left.filter(|left| !left.is_zero())
+pub(super) fn time_until(then: Timestamp, now: Timestamp) -> Option<Duration> {
+    let remaining = Duration::try_from(now.duration_until(then)).ok();
+    remaining.filter(|remaining| !remaining.is_zero())
 }
 
-pub(super) fn read(operation: &OperationStatus) -> Option<Operation> {
+pub(super) fn decode_operation(operation: &OperationStatus) -> Option<Operation> {
     Operation::deserialize(operation.request.as_ref()?).ok()
 }

@@ -8,11 +8,11 @@ use serde_json::Value;
 
 use crate::model::{
     pool,
-    world::{LEAVES, set, start},
+    world::{LEAVES, initial_config, set},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Fate {
+pub enum OperationState {
     Running,
     Succeeded,
     Failed,
@@ -23,15 +23,15 @@ pub struct Cloud {
     /// The upstream config at each revision, for stale reads.
     pub history: Vec<Value>,
     pub running: Option<(u64, Operation)>,
-    pub known: BTreeMap<u64, Fate>,
+    pub known: BTreeMap<u64, OperationState>,
     pub requests: usize,
 }
 
 impl Cloud {
     pub fn new() -> Self {
         Self {
-            upstream: start(),
-            history: vec![start()],
+            upstream: initial_config(),
+            history: vec![initial_config()],
             running: None,
             known: BTreeMap::new(),
             requests: 0,
@@ -55,18 +55,18 @@ impl Cloud {
             return false;
         }
         self.requests += 1;
-        self.known.insert(token, Fate::Running);
+        self.known.insert(token, OperationState::Running);
         self.running = Some((token, operation));
         true
     }
 
     /// Ends the running operation.
-    pub fn finish(&mut self, well: bool) {
+    pub fn finish(&mut self, succeeds: bool) {
         let Some((token, operation)) = self.running.take() else {
             return;
         };
-        if !well {
-            self.known.insert(token, Fate::Failed);
+        if !succeeds {
+            self.known.insert(token, OperationState::Failed);
             return;
         }
         match &operation {
@@ -84,6 +84,6 @@ impl Cloud {
             let to = change.to.as_ref().unwrap_or(&Value::Null);
             self.edit(|upstream| set(upstream, leaf, to));
         }
-        self.known.insert(token, Fate::Succeeded);
+        self.known.insert(token, OperationState::Succeeded);
     }
 }

@@ -15,23 +15,23 @@ mod world;
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use world::{Edit, LEAVES, Made, Random, Side, get};
+use world::{Edit, EditHistory, LEAVES, Random, Side, get};
 
 /// The last edit of one leaf on each side, and the later of the two.
 #[derive(Default)]
-struct Last {
+struct LastEdits {
     here: Option<Value>,
     there: Option<Value>,
     latest: Option<(Side, Value)>,
 }
 
-fn last_edits(edits: &[Edit]) -> BTreeMap<usize, Last> {
-    let mut last = BTreeMap::<usize, Last>::new();
+fn last_edits(edits: &[Edit]) -> BTreeMap<usize, LastEdits> {
+    let mut last = BTreeMap::<usize, LastEdits>::new();
     for edit in edits {
         let entry = last.entry(edit.leaf).or_default();
         match edit.side {
-            Side::Here => entry.here = Some(edit.value.clone()),
-            Side::There => entry.there = Some(edit.value.clone()),
+            Side::Spec => entry.here = Some(edit.value.clone()),
+            Side::Cloud => entry.there = Some(edit.value.clone()),
         }
         entry.latest = Some((edit.side, edit.value.clone()));
     }
@@ -62,65 +62,66 @@ fn lost(edits: &[Edit], config: &Value, upstream: &Value, conflicts: &[String]) 
 
 /// Totals over all schedules.
 #[derive(Default)]
-struct Sum {
+struct Totals {
     edits: usize,
     conflicts: usize,
     requests: usize,
     /// The number of edits that the baseline lost.
-    theirs: usize,
+    lost_by_baseline: usize,
 }
 
-fn run(seed: u64, sum: &mut Sum) {
+fn run(seed: u64, totals: &mut Totals) {
     let mut random = Random::new(seed);
-    let mut ours = ours::Ours::new();
-    let mut rancher = rancher::Rancher::new();
-    let mut made = Made::default();
+    let mut ours = ours::ReconcilerModel::new();
+    let mut rancher = rancher::Baseline::new();
+    let mut history = EditHistory::default();
     for _ in 0..30 {
-        world::event(&mut random, &mut ours, &mut rancher, &mut made);
+        world::event(&mut random, &mut ours, &mut rancher, &mut history);
     }
-    ours.settle();
-    rancher.settle();
+    ours.converge();
+    rancher.converge();
     let shown = ours.conflicts();
     let (here, there) = (&ours.config, &ours.cloud.upstream);
-    let mut missing = lost(&made.edits, here, there, &shown);
-    missing.extend(made.pool.lost(here, there, &shown));
+    let mut missing = lost(&history.edits, here, there, &shown);
+    missing.extend(history.pool.lost(here, there, &shown));
     assert!(
         missing.is_empty(),
-        "seed {seed}: {missing:#?}\n{made:#?}\nspec {here:#}\ncloud {there:#}"
+        "seed {seed}: {missing:#?}\n{history:#?}\nspec {here:#}\ncloud {there:#}"
     );
-    sum.edits += made.numbers;
-    sum.conflicts += shown.len();
-    sum.requests += ours.cloud.requests;
-    sum.theirs += lost(&made.edits, &rancher.config, &rancher.cloud, &[]).len();
+    totals.edits += history.numbers;
+    totals.conflicts += shown.len();
+    totals.requests += ours.cloud.requests;
+    totals.lost_by_baseline += lost(&history.edits, &rancher.config, &rancher.cloud, &[]).len();
 }
 
-fn variable(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
 /// Both sides add the group, the console deletes and re-adds its own, and the group is then removed from the spec.
 #[test]
-fn taking_back_a_group_that_never_arrived_leaves_the_one_from_the_console() {
-    run(19_634, &mut Sum::default());
+fn removing_an_unpushed_group_keeps_the_group_created_in_the_console() {
+    run(19_634, &mut Totals::default());
 }
 
 #[test]
 fn no_edit_is_lost() {
-    let seeds = match variable("EVENKEEL_SEED") {
+    let seeds = match env_number("EVENKEEL_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..variable("EVENKEEL_SCHEDULES").unwrap_or(1_500),
+        None => 0..env_number("EVENKEEL_SCHEDULES").unwrap_or(1_500),
     };
     let schedules = seeds.end - seeds.start;
-    let mut sum = Sum::default();
+    let mut totals = Totals::default();
     for seed in seeds {
-        run(seed, &mut sum);
+        run(seed, &mut totals);
     }
     println!(
         "{schedules} schedules, {} edits, {} requests: 0 lost and {} shown as conflicts; the baseline without a merge base lost {}",
-        sum.edits, sum.requests, sum.conflicts, sum.theirs
+        totals.edits, totals.requests, totals.conflicts, totals.lost_by_baseline
     );
     assert!(
-        schedules == 1 || sum.requests > 0 && sum.conflicts > 0 && sum.theirs > 0,
+        schedules == 1
+            || totals.requests > 0 && totals.conflicts > 0 && totals.lost_by_baseline > 0,
         "the schedules must cause requests, conflicts, and lost edits in the baseline"
     );
 }

@@ -1,7 +1,7 @@
 //! A model of the reconciler, with the state that it persists between reconciles.
 
 use evenkeel_hosted::{
-    merge::{Input, Outcome, merge, settle},
+    merge::{MergeInput, MergeOutcome, apply_to_base, merge},
     operation::Operation,
     plan::plan,
 };
@@ -9,12 +9,12 @@ use evenkeel_shared::hosted::{ConflictPolicy, Provider};
 use serde_json::Value;
 
 use crate::model::{
-    cloud::{Cloud, Fate},
+    cloud::{Cloud, OperationState},
     pool,
-    world::{LEAVES, Random, get, start},
+    world::{LEAVES, Random, get, initial_config},
 };
 
-pub struct Ours {
+pub struct ReconcilerModel {
     pub config: Value,
     pub synced: Value,
     /// The token of the operation in flight, stored before the request is sent.
@@ -29,11 +29,11 @@ pub struct Ours {
     pub cloud: Cloud,
 }
 
-impl Ours {
+impl ReconcilerModel {
     pub fn new() -> Self {
         Self {
-            config: start(),
-            synced: start(),
+            config: initial_config(),
+            synced: initial_config(),
             pending: None,
             last: None,
             tokens: 0,
@@ -60,9 +60,9 @@ impl Ours {
 
     /// Runs the merge. The real reconciler infers from elapsed time whether a read is newer than the last edit, so the model
     /// sometimes treats a fresh read as possibly stale.
-    fn merge(&self, upstream: &Value, seen: usize) -> Outcome {
+    fn merge(&self, upstream: &Value, seen: usize) -> MergeOutcome {
         let is_cautious = (seen + self.edited).is_multiple_of(3);
-        merge(&Input {
+        merge(&MergeInput {
             provider: Provider::Eks,
             desired: &self.config,
             upstream,
@@ -74,12 +74,12 @@ impl Ours {
     }
 
     /// Polls the pending operation and returns whether a running operation blocks the reconcile.
-    fn waits(&mut self) -> bool {
+    fn is_blocked(&mut self) -> bool {
         if let Some(token) = self.pending {
-            if self.cloud.known.get(&token) == Some(&Fate::Running) {
+            if self.cloud.known.get(&token) == Some(&OperationState::Running) {
                 return true;
             }
-            let succeeded = self.cloud.known.get(&token) == Some(&Fate::Succeeded);
+            let succeeded = self.cloud.known.get(&token) == Some(&OperationState::Succeeded);
             if let Some((_, fate)) = &mut self.last {
                 *fate = succeeded;
             }
@@ -93,7 +93,7 @@ impl Ours {
     fn decide(&mut self, upstream: &Value, seen: usize) -> Option<Operation> {
         self.seen = seen;
         if let Some((operation, true)) = self.last.take() {
-            self.synced = settle(Provider::Eks, &self.synced, &operation);
+            self.synced = apply_to_base(Provider::Eks, &self.synced, &operation);
         }
         let outcome = self.merge(upstream, seen);
         let operation = plan(Provider::Eks, upstream, &outcome)
@@ -123,7 +123,7 @@ impl Ours {
         operation
     }
 
-    fn intend(&mut self, operation: &Operation) {
+    fn store_operation(&mut self, operation: &Operation) {
         self.tokens += 1;
         self.pending = Some(self.tokens);
         self.last = Some((operation.clone(), false));
@@ -138,15 +138,15 @@ impl Ours {
     }
 
     /// Runs one reconcile. A console edit may come between the read and the request.
-    pub fn turn(&mut self, random: &mut Random) {
-        if self.waits() {
+    pub fn reconcile(&mut self, random: &mut Random) {
+        if self.is_blocked() {
             return;
         }
         let (upstream, seen) = (self.cloud.upstream.clone(), self.cloud.revision());
         let Some(operation) = self.decide(&upstream, seen) else {
             return;
         };
-        self.intend(&operation);
+        self.store_operation(&operation);
         let seen = if random.below(8) == 0 {
             seen.wrapping_sub(1)
         } else {
@@ -157,27 +157,27 @@ impl Ours {
 
     /// Runs a reconcile on a stale read that is no older than the previous read. If the cloud has changed since, the request
     /// fails its precondition.
-    pub fn stale_turn(&mut self, random: &mut Random) {
-        if self.waits() {
+    pub fn reconcile_stale(&mut self, random: &mut Random) {
+        if self.is_blocked() {
             return;
         }
         let span = self.cloud.revision() - self.seen + 1;
         let seen = self.seen + random.below(span);
         let before = self.cloud.history[seen].clone();
         if let Some(operation) = self.decide(&before, seen) {
-            self.intend(&operation);
+            self.store_operation(&operation);
             self.send(operation, seen);
         }
     }
 
     /// Runs a reconcile that crashes after storing the operation, either before the request or before the response.
     pub fn crash(&mut self, random: &mut Random) {
-        if self.waits() {
+        if self.is_blocked() {
             return;
         }
         let (upstream, seen) = (self.cloud.upstream.clone(), self.cloud.revision());
         if let Some(operation) = self.decide(&upstream, seen) {
-            self.intend(&operation);
+            self.store_operation(&operation);
             if random.below(2) == 0 {
                 self.send(operation, seen);
             }
@@ -185,21 +185,21 @@ impl Ours {
     }
 
     /// Reconciles until nothing is left to do.
-    pub fn settle(&mut self) {
+    pub fn converge(&mut self) {
         let mut random = Random::new(1);
         for _ in 0..60 {
             self.cloud.finish(true);
             let before = (self.config.clone(), self.synced.clone(), self.tokens);
-            self.turn(&mut random);
+            self.reconcile(&mut random);
             if (&before.0, &before.1, before.2) == (&self.config, &self.synced, self.tokens) {
                 break;
             }
         }
-        assert!(!self.waits(), "an operation is still running");
+        assert!(!self.is_blocked(), "an operation is still running");
         let outcome = self.merge(&self.cloud.upstream, self.cloud.revision());
-        let is_still =
+        let is_converged =
             outcome.pushes.is_empty() && outcome.create.is_empty() && outcome.delete.is_empty();
-        assert!(is_still, "not settled: {outcome:?}");
+        assert!(is_converged, "not settled: {outcome:?}");
     }
 
     pub fn conflicts(&self) -> Vec<String> {

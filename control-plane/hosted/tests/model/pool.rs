@@ -9,7 +9,7 @@ pub const NAME: &str = "z";
 pub const PATH: &str = "nodeGroups[z]";
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum What {
+pub enum GroupChange {
     Added,
     Deleted,
     /// An edit of one of the group's [`LEAVES`].
@@ -19,11 +19,11 @@ pub enum What {
 #[derive(Debug)]
 struct Edit {
     side: Side,
-    what: What,
+    change: GroupChange,
     /// Whether the edit has reached the other side.
-    known: bool,
+    propagated: bool,
     /// Whether a later edit knowingly undid this one.
-    over: bool,
+    superseded: bool,
 }
 
 #[derive(Debug, Default)]
@@ -52,39 +52,39 @@ pub fn is_in(leaf: usize) -> bool {
     LEAVES[leaf].path.starts_with(PATH)
 }
 
-fn is_in_force(what: &What, config: &Value) -> bool {
-    match what {
-        What::Added => has(config),
-        What::Deleted => !has(config),
-        What::Set(leaf, value) => get(config, *leaf) == *value,
+fn is_applied(change: &GroupChange, config: &Value) -> bool {
+    match change {
+        GroupChange::Added => has(config),
+        GroupChange::Deleted => !has(config),
+        GroupChange::Set(leaf, value) => get(config, *leaf) == *value,
     }
 }
 
 impl Pool {
-    pub fn edit(&mut self, side: Side, what: What) {
-        let over = what == What::Deleted && self.is_unknown(side);
+    pub fn edit(&mut self, side: Side, change: GroupChange) {
+        let superseded = change == GroupChange::Deleted && self.is_unknown(side);
         for edit in &mut self.0 {
-            let is_undone = match (&edit.what, &what) {
-                (What::Set(before, _), What::Set(now, _)) => before == now,
-                (What::Set(..), What::Added) | (_, What::Set(..)) => false,
+            let is_undone = match (&edit.change, &change) {
+                (GroupChange::Set(before, _), GroupChange::Set(now, _)) => before == now,
+                (GroupChange::Set(..), GroupChange::Added) | (_, GroupChange::Set(..)) => false,
                 _ => true,
             };
-            edit.over |= is_undone && (edit.side == side || edit.known);
+            edit.superseded |= is_undone && (edit.side == side || edit.propagated);
         }
         self.0.push(Edit {
             side,
-            what,
-            known: false,
-            over,
+            change,
+            propagated: false,
+            superseded,
         });
     }
 
     /// Returns whether this side added the group and none of its edits reached the other side, so deleting it changes nothing.
     fn is_unknown(&self, side: Side) -> bool {
         for edit in self.0.iter().rev().filter(|edit| edit.side == side) {
-            match edit.what {
-                What::Added => return true,
-                What::Set(..) if !edit.known => {}
+            match edit.change {
+                GroupChange::Added => return true,
+                GroupChange::Set(..) if !edit.propagated => {}
                 _ => return false,
             }
         }
@@ -92,33 +92,33 @@ impl Pool {
     }
 
     /// Marks the edits that have reached the other side.
-    pub fn look(&mut self, here: &Value, there: &Value) {
+    pub fn mark_propagated(&mut self, here: &Value, there: &Value) {
         for edit in &mut self.0 {
             let other = match edit.side {
-                Side::Here => there,
-                Side::There => here,
+                Side::Spec => there,
+                Side::Cloud => here,
             };
-            edit.known |= is_in_force(&edit.what, other);
+            edit.propagated |= is_applied(&edit.change, other);
         }
     }
 
     /// Returns the edits that were not knowingly undone, yet are neither applied on both sides nor reported as a conflict.
     pub fn lost(&self, here: &Value, there: &Value, conflicts: &[String]) -> Vec<String> {
-        let is_shown = |what: &What| {
-            let leaf = match what {
-                What::Set(leaf, _) => LEAVES[*leaf].path,
+        let is_reported = |change: &GroupChange| {
+            let leaf = match change {
+                GroupChange::Set(leaf, _) => LEAVES[*leaf].path,
                 _ => PATH,
             };
             conflicts.iter().any(|path| path == PATH || path == leaf)
         };
-        let standing = self.0.iter().filter(|edit| !edit.over);
-        let lost = standing.filter(|edit| {
+        let live = self.0.iter().filter(|edit| !edit.superseded);
+        let lost = live.filter(|edit| {
             let (own, other) = match edit.side {
-                Side::Here => (here, there),
-                Side::There => (there, here),
+                Side::Spec => (here, there),
+                Side::Cloud => (there, here),
             };
-            let is_there = is_in_force(&edit.what, own);
-            !is_there || !(is_in_force(&edit.what, other) || is_shown(&edit.what))
+            let is_there = is_applied(&edit.change, own);
+            !is_there || !(is_applied(&edit.change, other) || is_reported(&edit.change))
         });
         lost.map(|edit| format!("{edit:?}")).collect()
     }

@@ -3,20 +3,20 @@
 
 use serde_json::Value;
 
-use crate::model::world::start;
+use crate::model::world::initial_config;
 
-pub struct Rancher {
+pub struct Baseline {
     pub config: Value,
     applied: Value,
     pub cloud: Value,
 }
 
-impl Rancher {
+impl Baseline {
     pub fn new() -> Self {
         Self {
-            config: start(),
-            applied: start(),
-            cloud: start(),
+            config: initial_config(),
+            applied: initial_config(),
+            cloud: initial_config(),
         }
     }
 
@@ -27,15 +27,15 @@ impl Rancher {
         }
     }
 
-    pub fn operate(&mut self) {
+    pub fn apply(&mut self) {
         if self.config != self.applied {
             self.cloud = self.config.clone();
             self.applied = self.config.clone();
         }
     }
 
-    pub fn settle(&mut self) {
-        self.operate();
+    pub fn converge(&mut self) {
+        self.apply();
         self.refresh();
     }
 }

@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use crate::model::{
-    ours::Ours,
-    pool::{self, Pool, What},
-    rancher::Rancher,
+    ours::ReconcilerModel,
+    pool::{self, GroupChange, Pool},
+    rancher::Baseline,
 };
 
 /// A leaf of an EKS config.
@@ -83,7 +83,7 @@ pub const LEAVES: &[Leaf] = &[
 ];
 
 /// Returns the initial config of both sides.
-pub fn start() -> Value {
+pub fn initial_config() -> Value {
     json!({
         "imported": false, "displayName": "c", "region": "r",
         "supportType": "0", "publicAccessSources": [], "publicAccess": 0, "privateAccess": 0, "tags": {"a": "0"},
@@ -145,8 +145,8 @@ pub fn set(config: &mut Value, leaf: usize, value: &Value) {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Side {
-    Here,
-    There,
+    Spec,
+    Cloud,
 }
 
 #[derive(Clone, Debug)]
@@ -202,7 +202,7 @@ fn value(
 
 /// All edits of a schedule: those of plain leaves, and those of the group that is added and deleted.
 #[derive(Debug, Default)]
-pub struct Made {
+pub struct EditHistory {
     pub edits: Vec<Edit>,
     pub pool: Pool,
     /// The number of attempted edits. Each edit uses its number as its value.
@@ -210,97 +210,109 @@ pub struct Made {
 }
 
 /// Runs one random event. Each edit is applied to both models or to neither.
-pub fn event(random: &mut Random, ours: &mut Ours, rancher: &mut Rancher, made: &mut Made) {
+pub fn event(
+    random: &mut Random,
+    ours: &mut ReconcilerModel,
+    rancher: &mut Baseline,
+    history: &mut EditHistory,
+) {
     match random.below(13) {
         side @ 0..=5 => {
-            let side = if side < 3 { Side::Here } else { Side::There };
+            let side = if side < 3 { Side::Spec } else { Side::Cloud };
             // Consoles reject edits while an operation is running.
-            if side == Side::Here || ours.cloud.running.is_none() {
-                made.numbers += 1;
+            if side == Side::Spec || ours.cloud.running.is_none() {
+                history.numbers += 1;
                 match random.below(LEAVES.len() + 2) {
-                    leaf if leaf < LEAVES.len() => edit(random, side, leaf, ours, rancher, made),
-                    _ => come_or_go(side, ours, rancher, made),
+                    leaf if leaf < LEAVES.len() => edit(random, side, leaf, ours, rancher, history),
+                    _ => toggle_group(side, ours, rancher, history),
                 }
             }
         }
         6 | 7 => {
-            ours.turn(random);
+            ours.reconcile(random);
             rancher.refresh();
         }
         8 => {
-            ours.turn(random);
-            rancher.operate();
+            ours.reconcile(random);
+            rancher.apply();
         }
         9 => ours.cloud.finish(true),
         10 => ours.cloud.finish(random.below(2) == 0),
-        11 => ours.stale_turn(random),
+        11 => ours.reconcile_stale(random),
         _ => ours.crash(random),
     }
-    made.pool.look(&ours.config, &ours.cloud.upstream);
+    history
+        .pool
+        .mark_propagated(&ours.config, &ours.cloud.upstream);
 }
 
 fn edit(
     random: &mut Random,
     side: Side,
     leaf: usize,
-    ours: &mut Ours,
-    rancher: &mut Rancher,
-    made: &mut Made,
+    ours: &mut ReconcilerModel,
+    rancher: &mut Baseline,
+    history: &mut EditHistory,
 ) {
     let current = match side {
-        Side::Here => &ours.config,
-        Side::There => &ours.cloud.upstream,
+        Side::Spec => &ours.config,
+        Side::Cloud => &ours.cloud.upstream,
     };
     if pool::is_in(leaf) && !pool::has(current) {
         return;
     }
-    let value = value(random, leaf, made.numbers, current, ours.agrees_on(leaf));
+    let value = value(random, leaf, history.numbers, current, ours.agrees_on(leaf));
     if get(current, leaf) == value {
         return;
     }
     match side {
-        Side::Here => {
+        Side::Spec => {
             ours.edit(|config| set(config, leaf, &value));
             set(&mut rancher.config, leaf, &value);
         }
-        Side::There => {
+        Side::Cloud => {
             ours.cloud.edit(|upstream| set(upstream, leaf, &value));
             set(&mut rancher.cloud, leaf, &value);
         }
     }
     if pool::is_in(leaf) {
-        made.pool.edit(side, What::Set(leaf, value));
+        history.pool.edit(side, GroupChange::Set(leaf, value));
     } else {
-        made.edits.push(Edit { side, leaf, value });
+        history.edits.push(Edit { side, leaf, value });
     }
 }
 
 /// Adds the group on one side, or deletes it if it exists there.
-fn come_or_go(side: Side, ours: &mut Ours, rancher: &mut Rancher, made: &mut Made) {
-    let number = made.numbers;
-    let go = |config: &mut Value| pool::remove(config, pool::NAME);
-    let come = |config: &mut Value| {
+fn toggle_group(
+    side: Side,
+    ours: &mut ReconcilerModel,
+    rancher: &mut Baseline,
+    history: &mut EditHistory,
+) {
+    let number = history.numbers;
+    let delete = |config: &mut Value| pool::remove(config, pool::NAME);
+    let add = |config: &mut Value| {
         pool::remove(config, pool::NAME);
         let groups = config["nodeGroups"].as_array_mut().expect("groups");
         groups.push(pool::new(number));
     };
     let (is_there, theirs) = match side {
-        Side::Here => (pool::has(&ours.config), &mut rancher.config),
-        Side::There => (pool::has(&ours.cloud.upstream), &mut rancher.cloud),
+        Side::Spec => (pool::has(&ours.config), &mut rancher.config),
+        Side::Cloud => (pool::has(&ours.cloud.upstream), &mut rancher.cloud),
     };
-    let change: &dyn Fn(&mut Value) = if is_there { &go } else { &come };
+    let change: &dyn Fn(&mut Value) = if is_there { &delete } else { &add };
     change(theirs);
     match side {
-        Side::Here => ours.edit(change),
-        Side::There => ours.cloud.edit(change),
+        Side::Spec => ours.edit(change),
+        Side::Cloud => ours.cloud.edit(change),
     }
     if is_there {
-        made.pool.edit(side, What::Deleted);
+        history.pool.edit(side, GroupChange::Deleted);
         return;
     }
-    made.pool.edit(side, What::Added);
+    history.pool.edit(side, GroupChange::Added);
     for leaf in pool::leaves() {
         let value = get(&json!({"nodeGroups": [pool::new(number)]}), leaf);
-        made.pool.edit(side, What::Set(leaf, value));
+        history.pool.edit(side, GroupChange::Set(leaf, value));
     }
 }

@@ -4,8 +4,11 @@ use std::sync::Arc;
 
 use evenkeel_hosted::{
     operation::Operation,
-    provider::{Access, Activity, Class, Cloud, CloudError, Found, Observation, Progress, Started},
-    reconcile::{Ledger, Part, Turn, WriteError, turn},
+    provider::{
+        Activity, Class, Cloud, CloudError, ClusterAccess, Observation, OperationLookup, Progress,
+        Started,
+    },
+    reconcile::{ObjectPart, ObjectWriter, ReconcileOutcome, WriteError, reconcile},
 };
 use futures::{FutureExt, future::BoxFuture};
 use jiff::Timestamp;
@@ -25,14 +28,14 @@ pub struct World {
     /// The account of the credential.
     pub account: String,
     /// The operations that the cloud accepted: the token, the operation, and the polls until it completes.
-    pub taken: Vec<(String, Operation, usize)>,
+    pub accepted: Vec<(String, Operation, usize)>,
     /// The tokens of the completed operations.
     pub done: Vec<String>,
     /// The error to return for the next operation.
-    pub refusal: Option<CloudError>,
+    pub next_error: Option<CloudError>,
     /// The number of steps until the crash, or `None` for no crash.
     pub steps: Option<usize>,
-    pub turns: u64,
+    pub reconciles: u64,
     pub now: Timestamp,
 }
 
@@ -85,20 +88,20 @@ impl World {
 }
 
 #[derive(Clone, Default)]
-pub struct Shared(pub Arc<Mutex<World>>);
+pub struct Fixture(pub Arc<Mutex<World>>);
 
-fn dead<T: 'static>() -> BoxFuture<'static, T> {
+fn hang<T: 'static>() -> BoxFuture<'static, T> {
     std::future::pending().boxed()
 }
 
-impl Cloud for Shared {
+impl Cloud for Fixture {
     fn observe(&self) -> BoxFuture<'_, Result<Option<Observation>, CloudError>> {
         let mut world = self.0.lock();
         if !world.step() {
-            return dead();
+            return hang();
         }
         let busy = world
-            .taken
+            .accepted
             .iter()
             .find(|(token, ..)| !world.done.contains(token));
         let activity = busy.map_or(Activity::Idle, |_| Activity::Busy("UPDATING".into()));
@@ -121,23 +124,25 @@ impl Cloud for Shared {
     ) -> BoxFuture<'a, Result<Started, CloudError>> {
         let mut world = self.0.lock();
         if !world.step() {
-            return dead();
+            return hang();
         }
-        let refusal = world.refusal.take();
-        let takes = refusal
+        let next_error = world.next_error.take();
+        let takes = next_error
             .as_ref()
-            .is_none_or(|refusal| refusal.class == Class::Unanswered);
+            .is_none_or(|next_error| next_error.class == Class::Unanswered);
         if takes {
-            world.taken.push((token.to_owned(), operation.clone(), 1));
+            world
+                .accepted
+                .push((token.to_owned(), operation.clone(), 1));
         }
         if !world.step() {
-            return dead();
+            return hang();
         }
-        let answer = match refusal {
+        let response = match next_error {
             Some(error) => Err(error),
             None => Ok(Started::Running(token.to_owned())),
         };
-        async { answer }.boxed()
+        async { response }.boxed()
     }
 
     fn poll<'a>(
@@ -147,15 +152,15 @@ impl Cloud for Shared {
     ) -> BoxFuture<'a, Result<Progress, CloudError>> {
         let mut world = self.0.lock();
         if !world.step() {
-            return dead();
+            return hang();
         }
-        let taken = world
-            .taken
+        let accepted = world
+            .accepted
             .iter_mut()
             .find(|(token, ..)| token == id)
             .expect("the operation was started");
-        let answer = if taken.2 > 0 {
-            taken.2 -= 1;
+        let response = if accepted.2 > 0 {
+            accepted.2 -= 1;
             Progress::Running(None)
         } else {
             if !world.done.contains(&id.to_owned()) {
@@ -164,25 +169,25 @@ impl Cloud for Shared {
             }
             Progress::Succeeded
         };
-        async { Ok(answer) }.boxed()
+        async { Ok(response) }.boxed()
     }
 
     fn find<'a>(
         &'a self,
         _: &'a Operation,
         token: &'a str,
-    ) -> BoxFuture<'a, Result<Found, CloudError>> {
+    ) -> BoxFuture<'a, Result<OperationLookup, CloudError>> {
         let mut world = self.0.lock();
         if !world.step() {
-            return dead();
+            return hang();
         }
-        let found = world.taken.iter().any(|(known, ..)| known == token);
-        let answer = if found {
-            Found::Running(token.to_owned())
+        let found = world.accepted.iter().any(|(known, ..)| known == token);
+        let response = if found {
+            OperationLookup::Running(token.to_owned())
         } else {
-            Found::Nothing
+            OperationLookup::Nothing
         };
-        async { Ok(answer) }.boxed()
+        async { Ok(response) }.boxed()
     }
 
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>> {
@@ -190,20 +195,20 @@ impl Cloud for Shared {
         async { Ok(account) }.boxed()
     }
 
-    fn access(&self) -> BoxFuture<'_, Result<Access, CloudError>> {
-        dead()
+    fn access(&self) -> BoxFuture<'_, Result<ClusterAccess, CloudError>> {
+        hang()
     }
 }
 
-impl Ledger for Shared {
+impl ObjectWriter for Fixture {
     fn save<'a>(
         &'a mut self,
         object: &'a Value,
-        part: Part,
+        part: ObjectPart,
     ) -> BoxFuture<'a, Result<Value, WriteError>> {
         let mut world = self.0.lock();
         if !world.step() {
-            return dead();
+            return hang();
         }
         if object["metadata"]["resourceVersion"] != world.object["metadata"]["resourceVersion"] {
             return async { Err(WriteError::Overtaken) }.boxed();
@@ -212,31 +217,31 @@ impl Ledger for Shared {
         let groups = |object: &Value| object["spec"]["eksConfig"]["securityGroups"].clone();
         let (old, new) = (groups(&world.object), groups(object));
         let known = &world.object["status"]["eksStatus"]["upstreamSpec"]["securityGroups"];
-        if part == Part::Main && !old.is_null() && new != old && new != *known {
-            let words = "securityGroups: field is immutable".to_owned();
-            return async { Err(WriteError::Failed(words)) }.boxed();
+        if part == ObjectPart::Main && !old.is_null() && new != old && new != *known {
+            let message = "securityGroups: field is immutable".to_owned();
+            return async { Err(WriteError::Failed(message)) }.boxed();
         }
-        if part == Part::Main && object["spec"]["eksConfig"]["loggingTypes"][0] == "odd" {
-            let words = "loggingTypes: unsupported value".to_owned();
-            return async { Err(WriteError::Failed(words)) }.boxed();
+        if part == ObjectPart::Main && object["spec"]["eksConfig"]["loggingTypes"][0] == "odd" {
+            let message = "loggingTypes: unsupported value".to_owned();
+            return async { Err(WriteError::Failed(message)) }.boxed();
         }
         let mut stored = object.clone();
         let (kept, from) = match part {
-            Part::Main => ("status", world.object["status"].clone()),
-            Part::Status => ("spec", world.object["spec"].clone()),
+            ObjectPart::Main => ("status", world.object["status"].clone()),
+            ObjectPart::Status => ("spec", world.object["spec"].clone()),
         };
         stored[kept] = from;
         world.version += 1;
         stored["metadata"]["resourceVersion"] = world.version.to_string().into();
         world.object = stored.clone();
         if !world.step() {
-            return dead();
+            return hang();
         }
         async { Ok(stored) }.boxed()
     }
 }
 
-impl Shared {
+impl Fixture {
     /// Builds the environment. If `upstream` is given, the object is recorded as its creator.
     pub fn new(config: &Value, upstream: Option<Value>) -> Self {
         let world = Self::default();
@@ -255,23 +260,27 @@ impl Shared {
     }
 
     /// Runs one reconcile. Returns `None` if the process crashed during it.
-    pub fn turn(&self) -> Option<Turn> {
+    pub fn reconcile_once(&self) -> Option<ReconcileOutcome> {
         let (object, token, now) = {
             let mut world = self.0.lock();
-            world.turns += 1;
-            (world.object.clone(), format!("t{}", world.turns), world.now)
+            world.reconciles += 1;
+            (
+                world.object.clone(),
+                format!("t{}", world.reconciles),
+                world.now,
+            )
         };
         let cloud: Box<dyn Cloud> = Box::new(self.clone());
-        let mut ledger = self.clone();
-        let pass = turn(object, Ok(cloud), &mut ledger, &token, now);
-        let (turn, ended) = pass.now_or_never()?;
+        let mut writer = self.clone();
+        let future = reconcile(object, Ok(cloud), &mut writer, &token, now);
+        let (outcome, ended) = future.now_or_never()?;
         ended.expect("there is no write conflict");
-        Some(turn)
+        Some(outcome)
     }
 
-    pub fn settle(&self) {
+    pub fn converge(&self) {
         for _ in 0..12 {
-            self.turn().expect("no crash is scheduled");
+            self.reconcile_once().expect("no crash is scheduled");
         }
     }
 
@@ -282,7 +291,7 @@ impl Shared {
         world.object["spec"]["eksConfig"][field] = value;
     }
 
-    pub fn console(&self, field: &str, value: Value) {
+    pub fn edit_in_console(&self, field: &str, value: Value) {
         self.0.lock().upstream.as_mut().expect("a cluster")[field] = value;
     }
 
@@ -310,17 +319,17 @@ impl Shared {
             .unwrap_or_default()
     }
 
-    pub fn taken(&self) -> Vec<String> {
+    pub fn accepted(&self) -> Vec<String> {
         self.0
             .lock()
-            .taken
+            .accepted
             .iter()
             .map(|(_, operation, _)| operation.title())
             .collect()
     }
 
-    pub fn refuse(&self, class: Class) {
-        self.0.lock().refusal = Some(CloudError {
+    pub fn reject_next(&self, class: Class) {
+        self.0.lock().next_error = Some(CloudError {
             class,
             code: "SomeCode".into(),
             message: "message from the cloud".into(),

@@ -2,17 +2,17 @@
 
 use std::net::IpAddr;
 
-use crate::field_errors::{Faults, Place};
+use crate::field_errors::{FieldErrors, FieldPath};
 
-impl Faults {
+impl FieldErrors {
     /// Validates an IP address.
-    pub fn address(&mut self, at: Place<'_>, text: &str) {
+    pub fn ip_address(&mut self, at: FieldPath<'_>, text: &str) {
         match text.parse::<IpAddr>() {
             Ok(IpAddr::V6(address)) if address.to_ipv4_mapped().is_some() => {
                 self.invalid(at, text, "must not be an IPv4-mapped IPv6 address");
             }
             Ok(_) => {}
-            Err(_) if without_zeros(text).parse::<IpAddr>().is_ok() => {
+            Err(_) if strip_leading_zeros(text).parse::<IpAddr>().is_ok() => {
                 self.invalid(at, text, "must not have leading 0s");
             }
             Err(_) => {
@@ -23,11 +23,11 @@ impl Faults {
     }
 
     /// Rejects addresses that cannot be an endpoint: unspecified, loopback, link-local and link-local multicast.
-    pub fn reachable(&mut self, at: Place<'_>, text: &str) {
+    pub fn endpoint_ip(&mut self, at: FieldPath<'_>, text: &str) {
         let Ok(address) = text.parse::<IpAddr>() else {
             return;
         };
-        let (is_local, is_local_group) = match address {
+        let (is_local, is_local_multicast) = match address {
             IpAddr::V4(address) => {
                 let group = address.octets()[..3] == [224, 0, 0];
                 (address.is_link_local(), group)
@@ -49,7 +49,7 @@ impl Faults {
                 "may not be in the link-local range (169.254.0.0/16, fe80::/10)",
             ),
             (
-                is_local_group,
+                is_local_multicast,
                 "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)",
             ),
         ] {
@@ -60,9 +60,9 @@ impl Faults {
     }
 
     /// Validates a CIDR.
-    pub fn address_range(&mut self, at: Place<'_>, text: &str) {
-        let strict = range_of(text);
-        match strict.or_else(|| range_of(&without_zeros(text))) {
+    pub fn cidr(&mut self, at: FieldPath<'_>, text: &str) {
+        let strict = parse_cidr(text);
+        match strict.or_else(|| parse_cidr(&strip_leading_zeros(text))) {
             None => {
                 let why = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
                 self.invalid(at, text, why);
@@ -83,48 +83,50 @@ impl Faults {
 }
 
 /// Parses an IP address, allowing leading zeros.
-fn loosely(text: &str) -> Option<IpAddr> {
+fn parse_lenient(text: &str) -> Option<IpAddr> {
     let strictly = text.parse::<IpAddr>();
-    strictly.or_else(|_| without_zeros(text).parse()).ok()
+    strictly.or_else(|_| strip_leading_zeros(text).parse()).ok()
 }
 
 /// Returns whether `text` is an IP address, allowing leading zeros.
 pub fn is_address(text: &str) -> bool {
-    loosely(text).is_some()
+    parse_lenient(text).is_some()
 }
 
 /// Returns a warning if an IP address is not in canonical form.
-pub fn unusual(at: Place<'_>, text: &str) -> Option<String> {
-    match (text.parse::<IpAddr>(), loosely(text)?) {
+pub fn ip_warning(at: FieldPath<'_>, text: &str) -> Option<String> {
+    match (text.parse::<IpAddr>(), parse_lenient(text)?) {
         (Ok(IpAddr::V4(_)), _) => None,
         (Ok(IpAddr::V6(address)), _) if address.to_ipv4_mapped().is_none() => {
-            let usual = address.to_string();
-            (usual != text).then(|| {
+            let canonical = address.to_string();
+            (canonical != text).then(|| {
                 format!(
-                    "{at}: IPv6 address {text:?} should be in RFC 5952 canonical format ({usual:?})"
+                    "{at}: IPv6 address {text:?} should be in RFC 5952 canonical format ({canonical:?})"
                 )
             })
         }
         (_, address) => {
-            let usual = address.to_canonical();
+            let canonical = address.to_canonical();
             Some(format!(
-                "{at}: non-standard IP address {text:?} is invalid: use \"{usual}\""
+                "{at}: non-standard IP address {text:?} is invalid: use \"{canonical}\""
             ))
         }
     }
 }
 
 /// Returns a warning if an IPv6 CIDR is not in canonical form.
-pub fn unusual_range(at: Place<'_>, text: &str) -> Option<String> {
-    let (address, length) = range_of(text)?;
-    let usual = format!("{address}/{length}");
-    (address.is_ipv6() && usual != text).then(|| {
-        format!("{at}: IPv6 CIDR value {text:?} should be in RFC 5952 canonical format ({usual:?})")
+pub fn cidr_warning(at: FieldPath<'_>, text: &str) -> Option<String> {
+    let (address, length) = parse_cidr(text)?;
+    let canonical = format!("{address}/{length}");
+    (address.is_ipv6() && canonical != text).then(|| {
+        format!(
+            "{at}: IPv6 CIDR value {text:?} should be in RFC 5952 canonical format ({canonical:?})"
+        )
     })
 }
 
 /// Strips the leading zeros, which some parsers read as octal, from an IPv4 address and from a prefix length.
-fn without_zeros(text: &str) -> String {
+fn strip_leading_zeros(text: &str) -> String {
     let (address, length) = match text.split_once('/') {
         Some((address, length)) => (address, Some(length)),
         None => (text, None),
@@ -145,7 +147,7 @@ fn without_zeros(text: &str) -> String {
 }
 
 /// Parses a CIDR into its address and prefix length.
-pub fn range_of(text: &str) -> Option<(IpAddr, u32)> {
+pub fn parse_cidr(text: &str) -> Option<(IpAddr, u32)> {
     let (address, length) = text.split_once('/')?;
     let address = address.parse::<IpAddr>().ok()?;
     let is_plain = length == "0" || !length.starts_with(['0', '+']);
@@ -177,16 +179,19 @@ pub fn masked(address: IpAddr, length: u32) -> u128 {
 mod tests {
     use super::*;
 
-    fn found(check: impl FnOnce(&mut Faults)) -> String {
-        let mut faults = Faults::default();
-        check(&mut faults);
-        let texts = faults.found().into_iter().map(|fault| fault.to_string());
+    fn found(check: impl FnOnce(&mut FieldErrors)) -> String {
+        let mut errors = FieldErrors::default();
+        check(&mut errors);
+        let texts = errors
+            .into_vec()
+            .into_iter()
+            .map(|expected| expected.to_string());
         texts.collect()
     }
 
     #[test]
-    fn addresses_have_one_reading() {
-        for (text, fault) in [
+    fn ambiguous_addresses_are_rejected() {
+        for (text, expected) in [
             ("10.0.0.1", ""),
             ("::1", ""),
             ("FE80::0abc", ""),
@@ -195,11 +200,11 @@ mod tests {
             ("10.0.0", "valid IP"),
             ("", "valid IP"),
         ] {
-            let found = found(|faults| faults.address(Place::Root("a"), text));
-            assert_eq!(found.is_empty(), fault.is_empty(), "{text}: {found}");
-            assert!(found.contains(fault), "{text}: {found}");
+            let found = found(|errors| errors.ip_address(FieldPath::Root("a"), text));
+            assert_eq!(found.is_empty(), expected.is_empty(), "{text}: {found}");
+            assert!(found.contains(expected), "{text}: {found}");
         }
-        for (text, fault) in [
+        for (text, expected) in [
             ("10.0.0.0/8", ""),
             ("0.0.0.0/0", ""),
             ("::/0", ""),
@@ -210,16 +215,16 @@ mod tests {
             ("10.0.0.0/33", "valid CIDR"),
             ("10.0.0.0", "valid CIDR"),
         ] {
-            let found = found(|faults| faults.address_range(Place::Root("a"), text));
-            assert_eq!(found.is_empty(), fault.is_empty(), "{text}: {found}");
-            assert!(found.contains(fault), "{text}: {found}");
+            let found = found(|errors| errors.cidr(FieldPath::Root("a"), text));
+            assert_eq!(found.is_empty(), expected.is_empty(), "{text}: {found}");
+            assert!(found.contains(expected), "{text}: {found}");
         }
     }
 
     #[test]
-    fn unusual_spellings_are_told() {
-        let at = Place::Root("a");
-        for (text, usual) in [
+    fn non_canonical_spellings_get_a_warning() {
+        let at = FieldPath::Root("a");
+        for (text, canonical) in [
             ("10.0.0.1", ""),
             ("2001:db8::1", ""),
             ("2001:DB8:0::1", "\"2001:db8::1\""),
@@ -227,11 +232,15 @@ mod tests {
             ("::ffff:1.2.3.4", "use \"1.2.3.4\""),
             ("x", ""),
         ] {
-            let told = unusual(at, text).unwrap_or_default();
-            assert_eq!(told.is_empty(), usual.is_empty(), "{text}: {told}");
-            assert!(told.contains(usual), "{text}: {told}");
+            let warning = ip_warning(at, text).unwrap_or_default();
+            assert_eq!(
+                warning.is_empty(),
+                canonical.is_empty(),
+                "{text}: {warning}"
+            );
+            assert!(warning.contains(canonical), "{text}: {warning}");
         }
-        assert_eq!(unusual_range(at, "2001:db8::/64"), None);
-        assert!(unusual_range(at, "2001:DB8::/64").is_some());
+        assert_eq!(cidr_warning(at, "2001:db8::/64"), None);
+        assert!(cidr_warning(at, "2001:DB8::/64").is_some());
     }
 }

@@ -9,8 +9,8 @@ use serde_json::Value;
 use crate::{
     builtin,
     column::{age, shown},
-    field_errors::{Faults, Place},
-    json::{at, condition, drop_nothing, fill, number, text, word},
+    field_errors::{FieldErrors, FieldPath},
+    json::{as_str, at, condition, drop_empty, fill, number, text},
     status,
 };
 
@@ -39,7 +39,7 @@ pub fn kinds() -> Vec<Kind> {
             age(),
         ],
         subresources: vec![status()],
-        strategy: Arc::new(Service),
+        strategy: Arc::new(ApiService),
         unconditional_update: false,
         rechecked: true,
         ..builtin(
@@ -55,16 +55,20 @@ pub fn kinds() -> Vec<Kind> {
 fn available(object: &Value) -> String {
     match condition(object, "Available") {
         None => "Unknown".into(),
-        Some(told) if text(told, "/status") == "True" => "True".into(),
-        Some(told) => format!("{} ({})", text(told, "/status"), text(told, "/reason")),
+        Some(current) if text(current, "/status") == "True" => "True".into(),
+        Some(current) => format!(
+            "{} ({})",
+            text(current, "/status"),
+            text(current, "/reason")
+        ),
     }
 }
 
-struct Service;
+struct ApiService;
 
-impl Strategy for Service {
+impl Strategy for ApiService {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         let service = object.pointer_mut("/spec/service");
         if let Some(service) = service.filter(|service| service.is_object()) {
             fill(service, "port", 443);
@@ -72,43 +76,50 @@ impl Strategy for Service {
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        const HIGHEST: i64 = 20_000;
-        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
-        let (group, version) = (word(&spec["group"]), word(&spec["version"]));
+        const MAX_GROUP_PRIORITY: i64 = 20_000;
+        let (spec, at, mut errors) = (
+            &object["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
+        let (group, version) = (as_str(&spec["group"]), as_str(&spec["version"]));
         let name = text(object, "/metadata/name");
-        let wanted = format!("{version}.{group}");
-        if name != wanted {
-            let why = format!("must be `spec.version+\".\"+spec.group`: \"{wanted}\"");
-            faults.invalid(Place::Root("metadata.name"), name, &why);
+        let expected = format!("{version}.{group}");
+        if name != expected {
+            let why = format!("must be `spec.version+\".\"+spec.group`: \"{expected}\"");
+            errors.invalid(FieldPath::Root("metadata.name"), name, &why);
         }
         if !group.is_empty() {
-            faults.subdomain(at.field("group"), group);
+            errors.subdomain(at.field("group"), group);
         }
         if version.is_empty() {
-            faults.required(at.field("version"), "");
+            errors.required(at.field("version"), "");
         } else {
-            faults.dns_label(at.field("version"), version);
+            errors.dns_label(at.field("version"), version);
         }
-        for (field, highest) in [("groupPriorityMinimum", HIGHEST), ("versionPriority", 1000)] {
+        for (field, highest) in [
+            ("groupPriorityMinimum", MAX_GROUP_PRIORITY),
+            ("versionPriority", 1000),
+        ] {
             let value = number(spec, &format!("/{field}"));
             if value <= 0 || value > highest {
                 let why = format!("must be positive and less than {highest}");
-                faults.invalid(at.field(field), value, &why);
+                errors.invalid(at.field(field), value, &why);
             }
         }
         let service = &spec["service"];
         if service.is_null() {
-            if !word(&spec["caBundle"]).is_empty() {
+            if !as_str(&spec["caBundle"]).is_empty() {
                 let why = "local APIServices may not have a caBundle";
-                faults.invalid(at.field("caBundle"), spec["caBundle"].clone(), why);
+                errors.invalid(at.field("caBundle"), spec["caBundle"].clone(), why);
             }
             if spec["insecureSkipTLSVerify"] == true {
                 let why = "local APIServices may not have insecureSkipTLSVerify";
-                faults.invalid(at.field("insecureSkipTLSVerify"), true, why);
+                errors.invalid(at.field("insecureSkipTLSVerify"), true, why);
             }
         } else {
-            faults.needed(service, at.field("service"), &["namespace", "name"]);
+            errors.require_fields(service, at.field("service"), &["namespace", "name"]);
         }
-        faults.found()
+        errors.into_vec()
     }
 }

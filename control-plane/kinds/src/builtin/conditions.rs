@@ -5,50 +5,50 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use crate::{
-    field_errors::{Faults, Place, each},
-    json::{number, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, number},
 };
 
 const REASON: &str = "a condition reason must start with alphabetic character, optionally followed by a string of alphanumeric characters or '_,:', and must end with an alphanumeric character or '_' (e.g. 'my_name',  or 'MY_NAME',  or 'MyName',  or 'ReasonA,ReasonB',  or 'ReasonA:ReasonB', regex used for validation is '[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?')";
 
-pub fn conditions(conditions: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn conditions(conditions: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let mut types = BTreeSet::new();
     each(conditions, at, |condition, at| {
-        let type_ = word(&condition["type"]);
+        let type_ = as_str(&condition["type"]);
         if !types.insert(type_) {
-            faults.duplicate(at.field("type"), type_);
+            errors.duplicate(at.field("type"), type_);
         }
-        self::condition(condition, at, faults);
+        self::condition(condition, at, errors);
     });
 }
 
-fn condition(condition: &Value, at: Place<'_>, faults: &mut Faults) {
-    const LONGEST_REASON: usize = 1 << 10;
-    const LONGEST_MESSAGE: usize = 32 << 10;
-    faults.qualified_name(at.field("type"), word(&condition["type"]));
-    let (status, known) = (word(&condition["status"]), ["False", "True", "Unknown"]);
+fn condition(condition: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    const MAX_REASON_LEN: usize = 1 << 10;
+    const MAX_MESSAGE_LEN: usize = 32 << 10;
+    errors.qualified_name(at.field("type"), as_str(&condition["type"]));
+    let (status, known) = (as_str(&condition["status"]), ["False", "True", "Unknown"]);
     if !known.contains(&status) {
-        faults.not_supported(at.field("status"), status, &known);
+        errors.not_supported(at.field("status"), status, &known);
     }
     let generation = number(condition, "/observedGeneration");
     if generation < 0 {
         let why = "must be greater than or equal to zero";
-        faults.invalid(at.field("observedGeneration"), generation, why);
+        errors.invalid(at.field("observedGeneration"), generation, why);
     }
     if condition["lastTransitionTime"].is_null() {
-        faults.required(at.field("lastTransitionTime"), "");
+        errors.required(at.field("lastTransitionTime"), "");
     }
-    let (reason, place) = (word(&condition["reason"]), at.field("reason"));
+    let (reason, field_path) = (as_str(&condition["reason"]), at.field("reason"));
     if reason.is_empty() {
-        faults.required(place, "");
+        errors.required(field_path, "");
     } else if !is_reason(reason) {
-        faults.invalid(place, reason, REASON);
+        errors.invalid(field_path, reason, REASON);
     }
-    if reason.len() > LONGEST_REASON {
-        faults.too_long(place, LONGEST_REASON);
+    if reason.len() > MAX_REASON_LEN {
+        errors.too_long(field_path, MAX_REASON_LEN);
     }
-    if word(&condition["message"]).len() > LONGEST_MESSAGE {
-        faults.too_long(at.field("message"), LONGEST_MESSAGE);
+    if as_str(&condition["message"]).len() > MAX_MESSAGE_LEN {
+        errors.too_long(at.field("message"), MAX_MESSAGE_LEN);
     }
 }
 
@@ -68,17 +68,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn conditions_are_whole_and_told_apart() {
-        let whole = json!({"type": "A", "status": "True", "reason": "B", "lastTransitionTime": "t", "message": ""});
+    fn conditions_must_be_complete_and_unique() {
+        let valid = json!({"type": "A", "status": "True", "reason": "B", "lastTransitionTime": "t", "message": ""});
         let with = |field: &str, value: Value| {
-            let mut condition = whole.clone();
+            let mut condition = valid.clone();
             condition[field] = value;
             condition
         };
         let table: [(Value, &[&str]); 6] = [
-            (json!([whole]), &[]),
+            (json!([valid]), &[]),
             (
-                json!([whole, whole]),
+                json!([valid, valid]),
                 &["c[1].type: Duplicate value: \"A\""],
             ),
             (
@@ -101,9 +101,9 @@ mod tests {
             ),
         ];
         for (list, texts) in table {
-            let mut faults = Faults::default();
-            conditions(&list, Place::Root("c"), &mut faults);
-            let found = faults.found();
+            let mut errors = FieldErrors::default();
+            conditions(&list, FieldPath::Root("c"), &mut errors);
+            let found = errors.into_vec();
             assert_eq!(found.len(), texts.len(), "{found:?}");
             for (fault, text) in found.iter().zip(texts) {
                 assert!(fault.to_string().starts_with(text), "{fault}");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use evenkeel_api::{
     kind::{Kind, RequestContext, Strategy},
     object::meta::same_but,
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::{field::FieldError, names};
 use serde_json::Value;
@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::{
     builtin,
     column::{age, shown},
-    field_errors::{Faults, Place},
+    field_errors::{FieldErrors, FieldPath},
     json::{drop_field, items, text},
 };
 
@@ -37,19 +37,19 @@ pub fn kinds() -> Vec<Kind> {
 struct Lease;
 
 /// Fields behind a feature gate that is off in kube-apiserver.
-const UNKNOWN: [&str; 2] = ["strategy", "preferredHolder"];
+const DISABLED_FIELDS: [&str; 2] = ["strategy", "preferredHolder"];
 
-fn drop_unknown(lease: &mut Value) {
+fn drop_disabled_fields(lease: &mut Value) {
     if let Some(spec) = lease.get_mut("spec") {
-        for field in UNKNOWN {
+        for field in DISABLED_FIELDS {
             drop_field(spec, field);
         }
     }
 }
 
 impl Strategy for Lease {
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
-        drop_unknown(object);
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
+        drop_disabled_fields(object);
         Ok(())
     }
 
@@ -58,20 +58,24 @@ impl Strategy for Lease {
         _: &RequestContext,
         new: &mut Value,
         _: &Value,
-    ) -> Result<(), Failure> {
-        drop_unknown(new);
+    ) -> Result<(), StatusError> {
+        drop_disabled_fields(new);
         Ok(())
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
+        let (spec, at, mut errors) = (
+            &object["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
         let duration = spec["leaseDurationSeconds"].as_i64();
         if let Some(duration) = duration.filter(|duration| *duration <= 0) {
             let at = at.field("leaseDurationSeconds");
-            faults.invalid(at, duration, "must be greater than 0");
+            errors.invalid(at, duration, "must be greater than 0");
         }
-        faults.not_negative(at.field("leaseTransitions"), &spec["leaseTransitions"]);
-        faults.found()
+        errors.not_negative(at.field("leaseTransitions"), &spec["leaseTransitions"]);
+        errors.into_vec()
     }
 
     /// A renewal changes `spec.renewTime`, and with it the times in managedFields, and nothing else.

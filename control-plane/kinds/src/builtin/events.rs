@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use evenkeel_api::{
-    kind::{Cell, Column, Conversion, FieldPlace, Kind, NameRule, Strategy},
+    kind::{Cell, Column, Conversion, FieldMapping, Kind, NameRule, Strategy},
     schema::TypeRef,
 };
 use evenkeel_shared::{field::FieldError, validate::names};
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::{
     builtin,
     column::{shown, wide},
-    field_errors::{Faults, Place},
+    field_errors::{FieldErrors, FieldPath},
     json::{at, drop_field, fill, number, text},
     print, schema,
     validation::immutable,
@@ -22,7 +22,7 @@ use crate::{
 const GROUP: &str = "events.k8s.io";
 
 /// The fields whose names differ between the groups: (core, `events.k8s.io`).
-const NAMES: [(&str, &str); 7] = [
+const RENAMED_FIELDS: [(&str, &str); 7] = [
     ("involvedObject", "regarding"),
     ("message", "note"),
     ("source", "deprecatedSource"),
@@ -33,28 +33,28 @@ const NAMES: [(&str, &str); 7] = [
 ];
 
 /// Maps selectable fields to their paths in stored events, which use the core group's schema.
-const PLACES: &[FieldPlace] = &[
-    place("source", "source.component"),
-    place("regarding.apiVersion", "involvedObject.apiVersion"),
-    place("regarding.fieldPath", "involvedObject.fieldPath"),
-    place("regarding.kind", "involvedObject.kind"),
-    place("regarding.name", "involvedObject.name"),
-    place("regarding.namespace", "involvedObject.namespace"),
-    place(
+const SELECTOR_PATHS: &[FieldMapping] = &[
+    selector_path("source", "source.component"),
+    selector_path("regarding.apiVersion", "involvedObject.apiVersion"),
+    selector_path("regarding.fieldPath", "involvedObject.fieldPath"),
+    selector_path("regarding.kind", "involvedObject.kind"),
+    selector_path("regarding.name", "involvedObject.name"),
+    selector_path("regarding.namespace", "involvedObject.namespace"),
+    selector_path(
         "regarding.resourceVersion",
         "involvedObject.resourceVersion",
     ),
-    place("regarding.uid", "involvedObject.uid"),
-    place("reportingController", "reportingComponent"),
+    selector_path("regarding.uid", "involvedObject.uid"),
+    selector_path("reportingController", "reportingComponent"),
 ];
 
 /// Returns the Event kind of `events.k8s.io`.
 pub fn kinds() -> Vec<Kind> {
     vec![Kind {
-        strategy: Arc::new(Newer),
+        strategy: Arc::new(EventsV1),
         rechecked: true,
         home: Some(("", "events")),
-        conversion: Some(Arc::new(Shapes)),
+        conversion: Some(Arc::new(EventConversion)),
         ..event(GROUP)
     }]
 }
@@ -93,15 +93,15 @@ fn event(group: &'static str) -> Kind {
             "source",
             "type",
         ],
-        field_places: PLACES,
+        field_places: SELECTOR_PATHS,
         unconditional_update: true,
         create_on_update: true,
         ..builtin(group, "v1", "Event", "events", "event")
     }
 }
 
-const fn place(field: &'static str, path: &'static str) -> FieldPlace {
-    FieldPlace {
+const fn selector_path(field: &'static str, path: &'static str) -> FieldMapping {
+    FieldMapping {
         field,
         path,
         absent: "",
@@ -113,7 +113,7 @@ fn rename(object: &mut Value, to_core: bool) {
     let Some(fields) = object.as_object_mut() else {
         return;
     };
-    for (core, newer) in NAMES {
+    for (core, newer) in RENAMED_FIELDS {
         let (from, to) = if to_core {
             (newer, core)
         } else {
@@ -126,9 +126,9 @@ fn rename(object: &mut Value, to_core: bool) {
 }
 
 /// Converts between `events.k8s.io` and the stored core schema.
-struct Shapes;
+struct EventConversion;
 
-impl Conversion for Shapes {
+impl Conversion for EventConversion {
     fn storage_version(&self) -> &'static str {
         "v1"
     }
@@ -139,7 +139,7 @@ impl Conversion for Shapes {
 
     fn store(&self, object: &mut Value) {
         rename(object, true);
-        fill_in(object);
+        default_core_event(object);
     }
 
     fn read(&self, object: &mut Value) {
@@ -157,7 +157,7 @@ impl Conversion for Shapes {
 }
 
 /// Adds the fields that kube-apiserver always serializes for a core Event.
-fn fill_in(object: &mut Value) {
+fn default_core_event(object: &mut Value) {
     fill(object, "source", json!({}));
     fill(object, "reportingComponent", "");
     fill(object, "reportingInstance", "");
@@ -169,22 +169,22 @@ fn fill_in(object: &mut Value) {
 }
 
 /// Returns the value at a pointer into the core schema, whichever schema the event uses.
-fn either<'a>(object: &'a Value, pointer: &str) -> &'a Value {
+fn core_field<'a>(object: &'a Value, pointer: &str) -> &'a Value {
     let found = at(object, pointer);
     if !found.is_null() {
         return found;
     }
     let rest = pointer.trim_start_matches('/');
     let (head, tail) = rest.split_once('/').unwrap_or((rest, ""));
-    match NAMES.iter().find(|(core, _)| *core == head) {
+    match RENAMED_FIELDS.iter().find(|(core, _)| *core == head) {
         Some((_, newer)) if tail.is_empty() => at(object, &format!("/{newer}")),
         Some((_, newer)) => at(object, &format!("/{newer}/{tail}")),
         None => found,
     }
 }
 
-fn word<'a>(object: &'a Value, pointer: &str) -> &'a str {
-    either(object, pointer).as_str().unwrap_or_default()
+fn core_text<'a>(object: &'a Value, pointer: &str) -> &'a str {
+    core_field(object, pointer).as_str().unwrap_or_default()
 }
 
 fn columns() -> Vec<Column> {
@@ -217,7 +217,7 @@ fn columns() -> Vec<Column> {
             "Subobject",
             "string",
             "If referring to a piece of an object instead of an entire object, this string should contain a valid JSON/Go field access statement, such as desiredState.manifest.containers[2]. For example, if the object reference is to a container within a pod, this would take on a value like: \"spec.containers{name}\" (where \"name\" refers to the name of the container that triggered the event) or if no container name is specified \"spec.containers[2]\" (container with index 2 in this pod). This syntax is chosen only to have some well-defined way of referencing a part of an object.",
-            |object, _| word(object, "/involvedObject/fieldPath").into(),
+            |object, _| core_text(object, "/involvedObject/fieldPath").into(),
         ),
         wide(
             "Source",
@@ -229,7 +229,7 @@ fn columns() -> Vec<Column> {
             "Message",
             "string",
             "A human-readable description of the status of this operation.",
-            |object, _| word(object, "/message").trim().into(),
+            |object, _| core_text(object, "/message").trim().into(),
         ),
         wide(
             "First Seen",
@@ -257,8 +257,8 @@ fn columns() -> Vec<Column> {
 }
 
 fn target(object: &Value) -> String {
-    let kind = word(object, "/involvedObject/kind").to_lowercase();
-    match word(object, "/involvedObject/name") {
+    let kind = core_text(object, "/involvedObject/kind").to_lowercase();
+    match core_text(object, "/involvedObject/name") {
         "" => kind,
         name => format!("{kind}/{name}"),
     }
@@ -266,12 +266,12 @@ fn target(object: &Value) -> String {
 
 fn source(object: &Value) -> String {
     let component = print::or(
-        word(object, "/source/component"),
-        word(object, "/reportingComponent"),
+        core_text(object, "/source/component"),
+        core_text(object, "/reportingComponent"),
     );
     match print::or(
-        word(object, "/source/host"),
-        word(object, "/reportingInstance"),
+        core_text(object, "/source/host"),
+        core_text(object, "/reportingInstance"),
     ) {
         "" => component.to_owned(),
         instance => format!("{component}, {instance}"),
@@ -289,7 +289,7 @@ fn time<'a>(object: &Value, core: &'a str, newer: &'a str) -> &'a str {
 
 fn first_seen(object: &Value, now: Timestamp) -> String {
     let pointer = time(object, "/firstTimestamp", "/deprecatedFirstTimestamp");
-    match print::moment(object, pointer) {
+    match print::timestamp(object, pointer) {
         Some(_) => print::since(object, pointer, now),
         None => print::since(object, "/eventTime", now),
     }
@@ -300,7 +300,7 @@ fn last_seen(object: &Value, now: Timestamp) -> String {
         return print::since(object, "/series/lastObservedTime", now);
     }
     let pointer = time(object, "/lastTimestamp", "/deprecatedLastTimestamp");
-    match print::moment(object, pointer) {
+    match print::timestamp(object, pointer) {
         Some(_) => print::since(object, pointer, now),
         None => first_seen(object, now),
     }
@@ -309,7 +309,10 @@ fn last_seen(object: &Value, now: Timestamp) -> String {
 fn count(object: &Value) -> i64 {
     match at(object, "/series/count").as_i64() {
         Some(count) => count,
-        None => either(object, "/count").as_i64().unwrap_or_default().max(1),
+        None => core_field(object, "/count")
+            .as_i64()
+            .unwrap_or_default()
+            .max(1),
     }
 }
 
@@ -317,7 +320,7 @@ struct Event;
 
 impl Strategy for Event {
     fn default(&self, object: &mut Value) {
-        fill_in(object);
+        default_core_event(object);
     }
 
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
@@ -367,22 +370,22 @@ fn common(object: &Value, reporting: &str) -> Vec<FieldError> {
         if value.is_empty() {
             errors.push(FieldError::required(field, ""));
         }
-        errors.extend(longer(field, value, limit));
+        errors.extend(check_length(field, value, limit));
     }
-    errors.extend(longer("message", text(object, "/message"), 1024));
+    errors.extend(check_length("message", text(object, "/message"), 1024));
     errors
 }
 
-fn longer(field: &str, value: &str, limit: usize) -> Option<FieldError> {
+fn check_length(field: &str, value: &str, limit: usize) -> Option<FieldError> {
     let why = format!("can have at most {limit} characters");
     (value.len() > limit).then(|| FieldError::invalid(field, &"".into(), &why))
 }
 
 /// The strategy of `events.k8s.io`, which validates more strictly.
-struct Newer;
+struct EventsV1;
 
 /// The fields that are immutable in `events.k8s.io`, by their core names.
-const FIXED: [&str; 14] = [
+const IMMUTABLE_FIELDS: [&str; 14] = [
     "involvedObject",
     "reason",
     "reason",
@@ -401,20 +404,20 @@ const FIXED: [&str; 14] = [
 
 /// Validates `series`, which needs a count of at least 2 and a `lastObservedTime`.
 fn series(event: &Value) -> Vec<FieldError> {
-    let (series, mut faults) = (&event["series"], Faults::default());
+    let (series, mut errors) = (&event["series"], FieldErrors::default());
     if series.is_null() {
         return Vec::new();
     }
     if number(series, "/count") < 2 {
-        faults.invalid(Place::Root("series.count"), "", "should be at least 2");
+        errors.invalid(FieldPath::Root("series.count"), "", "should be at least 2");
     }
     if series["lastObservedTime"].is_null() {
-        faults.required(Place::Root("series.lastObservedTime"), "");
+        errors.required(FieldPath::Root("series.lastObservedTime"), "");
     }
-    faults.found()
+    errors.into_vec()
 }
 
-impl Strategy for Newer {
+impl Strategy for EventsV1 {
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
         let core = |object: &Value| {
             let mut object = object.clone();
@@ -428,12 +431,16 @@ impl Strategy for Newer {
             if new["series"] != old["series"] {
                 errors.extend(series(&new));
             }
-            errors.extend(immutable(&new, &old, &FIXED).into_iter().map(|mut error| {
-                if error.path == "reportingComponent" {
-                    error.path = "reportingController".into();
-                }
-                error
-            }));
+            errors.extend(
+                immutable(&new, &old, &IMMUTABLE_FIELDS)
+                    .into_iter()
+                    .map(|mut error| {
+                        if error.path == "reportingComponent" {
+                            error.path = "reportingController".into();
+                        }
+                        error
+                    }),
+            );
             return;
         }
         errors.extend(series(&new));
@@ -472,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_is_where_its_object_is() {
+    fn event_namespace_must_match_its_object() {
         let wrong = "involvedObject.namespace: Invalid value";
         for (namespace, about, time, is_right) in [
             ("default", "", Value::Null, true),
@@ -495,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn newer_events_are_whole_and_stay() {
+    fn events_v1_requires_fields_and_is_immutable() {
         let event = json!({
             "metadata": {"namespace": "n"}, "regarding": {"namespace": "n"}, "eventTime": "t", "type": "Normal",
             "reportingController": "a.b/c", "reportingInstance": "i", "action": "A", "reason": "R",
@@ -517,12 +524,12 @@ mod tests {
                 unset("source"),
             ),
         ] {
-            assert_eq!(faults(&Newer, &new, None), fault, "{new}");
+            assert_eq!(faults(&EventsV1, &new, None), fault, "{new}");
         }
         let known = with("series", json!({"count": 1}));
-        assert_eq!(faults(&Newer, &known, Some(&known)), "");
-        assert_eq!(faults(&Newer, &known, Some(&event)), series);
-        let changed = faults(&Newer, &with("note", json!("x")), Some(&event));
+        assert_eq!(faults(&EventsV1, &known, Some(&known)), "");
+        assert_eq!(faults(&EventsV1, &known, Some(&event)), series);
+        let changed = faults(&EventsV1, &with("note", json!("x")), Some(&event));
         assert_eq!(changed, "message: Invalid value: \"x\": field is immutable");
     }
 }

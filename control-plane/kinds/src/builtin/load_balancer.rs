@@ -4,69 +4,69 @@ use serde_json::Value;
 
 use super::address::is_address;
 use crate::{
-    field_errors::{Faults, Place, each},
+    field_errors::{FieldErrors, FieldPath, each},
     json,
-    json::{fill, list, word},
+    json::{as_str, fill, list},
 };
 
-const POINTS: Place<'static> = Place::Root("status.loadBalancer.ingress");
+const INGRESS_PATH: FieldPath<'static> = FieldPath::Root("status.loadBalancer.ingress");
 
 fn points(object: &Value) -> &Value {
     &object["status"]["loadBalancer"]["ingress"]
 }
 
 /// Defaults `ipMode` to `VIP` for each entry that has an IP.
-pub fn complete(service: &mut Value) {
+pub fn default_ip_mode(service: &mut Value) {
     let Some(balancer) = service.pointer_mut("/status/loadBalancer") else {
         return;
     };
-    for point in json::each(balancer, "ingress") {
-        if !word(&point["ip"]).is_empty() {
+    for point in json::each_mut(balancer, "ingress") {
+        if !as_str(&point["ip"]).is_empty() {
             fill(point, "ipMode", "VIP");
         }
     }
 }
 
 /// Validates a Service's entries. Only type LoadBalancer may have any, and each IP needs an `ipMode`.
-pub fn of_service(new: &Value, old: &Value, faults: &mut Faults) {
+pub fn validate_service_status(new: &Value, old: &Value, errors: &mut FieldErrors) {
     if new["spec"]["type"] != "LoadBalancer" {
         if !list(points(new)).is_empty() {
             let why = "may only be used when `spec.type` is 'LoadBalancer'";
-            faults.forbidden(POINTS, why);
+            errors.forbidden(INGRESS_PATH, why);
         }
         return;
     }
-    each(points(new), POINTS, |point, at| {
-        let (has_address, mode) = (!word(&point["ip"]).is_empty(), &point["ipMode"]);
+    each(points(new), INGRESS_PATH, |point, at| {
+        let (has_address, mode) = (!as_str(&point["ip"]).is_empty(), &point["ipMode"]);
         let at = at.field("ipMode");
         if mode.is_null() {
             if has_address {
-                faults.required(at, "must be specified when `ip` is set");
+                errors.required(at, "must be specified when `ip` is set");
             }
         } else if has_address {
-            faults.one_of(at, mode, &["Proxy", "VIP"]);
+            errors.one_of(at, mode, &["Proxy", "VIP"]);
         } else {
-            faults.forbidden(at, "may not be specified when `ip` is not set");
+            errors.forbidden(at, "may not be specified when `ip` is not set");
         }
     });
-    of_ingress(new, old, faults);
+    validate_ingress_status(new, old, errors);
 }
 
 /// Validates the IPs and hostnames. An IP that is already in the stored status is not checked again.
-pub fn of_ingress(new: &Value, old: &Value, faults: &mut Faults) {
+pub fn validate_ingress_status(new: &Value, old: &Value, errors: &mut FieldErrors) {
     let known = list(points(old));
-    each(points(new), POINTS, |point, at| {
-        let (address, name) = (word(&point["ip"]), word(&point["hostname"]));
+    each(points(new), INGRESS_PATH, |point, at| {
+        let (address, name) = (as_str(&point["ip"]), as_str(&point["hostname"]));
         if !address.is_empty() && !known.iter().any(|known| known["ip"] == address) {
-            faults.address(at.field("ip"), address);
+            errors.ip_address(at.field("ip"), address);
         }
         if name.is_empty() {
             return;
         }
         let at = at.field("hostname");
-        faults.subdomain(at, name);
+        errors.subdomain(at, name);
         if is_address(name) {
-            faults.invalid(at, name, "must be a DNS name, not an IP address");
+            errors.invalid(at, name, "must be a DNS name, not an IP address");
         }
     });
 }
@@ -114,20 +114,20 @@ mod tests {
         for (type_, points, fault) in table {
             let service =
                 json!({"spec": {"type": type_}, "status": {"loadBalancer": {"ingress": points}}});
-            let mut faults = Faults::default();
-            of_service(&service, &Value::Null, &mut faults);
-            let found = faults.found().into_iter().map(|fault| fault.to_string());
+            let mut errors = FieldErrors::default();
+            validate_service_status(&service, &Value::Null, &mut errors);
+            let found = errors.into_vec().into_iter().map(|fault| fault.to_string());
             assert_eq!(found.collect::<String>(), fault, "{service}");
         }
     }
 
     #[test]
-    fn what_was_there_may_stay() {
+    fn stored_ips_are_not_revalidated() {
         let ingress = json!({"status": {"loadBalancer": {"ingress": [{"ip": "01.2.3.4"}]}}});
         for (old, count) in [(&ingress, 0), (&Value::Null, 1)] {
-            let mut faults = Faults::default();
-            of_ingress(&ingress, old, &mut faults);
-            assert_eq!(faults.count(), count);
+            let mut errors = FieldErrors::default();
+            validate_ingress_status(&ingress, old, &mut errors);
+            assert_eq!(errors.count(), count);
         }
     }
 }

@@ -25,7 +25,7 @@ pub(crate) mod warnings;
 
 use evenkeel_api::kind::Kind;
 
-use crate::typed;
+use crate::with_schema;
 
 /// Returns the built-in kinds in order of API group priority. Access reviews are not included.
 pub fn kubernetes() -> Vec<Kind> {
@@ -52,6 +52,6 @@ pub fn kubernetes() -> Vec<Kind> {
     ]
     .into_iter()
     .flatten()
-    .map(typed)
+    .map(with_schema)
     .collect()
 }

@@ -13,8 +13,8 @@ use super::{
 use crate::{
     builtin,
     column::{age, shown},
-    field_errors::{Faults, Place, each},
-    json::{drop_nothing, text, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, drop_empty, text},
     validation::immutable,
 };
 
@@ -44,29 +44,29 @@ struct RuntimeClass;
 
 impl Strategy for RuntimeClass {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         match text(object, "/handler") {
-            "" => faults.required(Place::Root("handler"), ""),
-            handler => faults.dns_label(Place::Root("handler"), handler),
+            "" => errors.required(FieldPath::Root("handler"), ""),
+            handler => errors.dns_label(FieldPath::Root("handler"), handler),
         }
         let overhead = &object["overhead"]["podFixed"];
-        resource::overhead(overhead, Place::Root("overhead"), &mut faults);
-        let (nodes, at) = (&object["scheduling"], Place::Root("scheduling"));
-        faults.labels(at.field("nodeSelector"), &nodes["nodeSelector"]);
+        resource::overhead(overhead, FieldPath::Root("overhead"), &mut errors);
+        let (nodes, at) = (&object["scheduling"], FieldPath::Root("scheduling"));
+        errors.labels(at.field("nodeSelector"), &nodes["nodeSelector"]);
         let (tolerations, at) = (&nodes["tolerations"], at.field("tolerations"));
-        scheduling::tolerations(tolerations, at, &mut faults);
+        scheduling::tolerations(tolerations, at, &mut errors);
         let mut seen = BTreeSet::new();
         each(tolerations, at, |toleration, at| {
-            let key = ["key", "operator", "value", "effect"].map(|part| word(&toleration[part]));
+            let key = ["key", "operator", "value", "effect"].map(|part| as_str(&toleration[part]));
             if !seen.insert(key) {
-                faults.duplicate_as(at, &toleration.to_string());
+                errors.duplicate_as(at, &toleration.to_string());
             }
         });
-        faults.found()
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use evenkeel_api::{
     kind::{Kind, NameRule, RequestContext, Strategy},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::field::FieldError;
 use serde_json::{Value, json};
@@ -13,10 +13,10 @@ use super::conditions::conditions;
 use crate::{
     builtin,
     column::{age, shown},
-    field_errors::{Faults, Place},
-    json::{drop_nothing, fill, number},
+    field_errors::{FieldErrors, FieldPath},
+    json::{drop_empty, fill, number},
     print, status,
-    validation::{not_more_than_all, number_or_percent},
+    validation::{at_most_100_percent, number_or_percent},
 };
 
 pub fn kinds() -> Vec<Kind> {
@@ -61,30 +61,34 @@ struct Budget;
 
 impl Strategy for Budget {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         let status = json!({"disruptionsAllowed": 0, "currentHealthy": 0, "desiredHealthy": 0, "expectedPods": 0});
         fill(object, "status", status);
         Ok(())
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
+        let (spec, at, mut errors) = (
+            &object["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
         if !spec["minAvailable"].is_null() && !spec["maxUnavailable"].is_null() {
             let why = "minAvailable and maxUnavailable cannot be both set";
-            faults.invalid_as(at, &spec.to_string(), why);
+            errors.invalid_as(at, &spec.to_string(), why);
         }
         for field in ["minAvailable", "maxUnavailable"] {
-            number_or_percent(&spec[field], at.field(field), &mut faults);
-            not_more_than_all(&spec[field], at.field(field), &mut faults);
+            number_or_percent(&spec[field], at.field(field), &mut errors);
+            at_most_100_percent(&spec[field], at.field(field), &mut errors);
         }
-        faults.selector(at.field("selector"), &spec["selector"]);
+        errors.selector(at.field("selector"), &spec["selector"]);
         let policies = ["AlwaysAllow", "IfHealthyBudget"];
         let policy = &spec["unhealthyPodEvictionPolicy"];
-        faults.one_of(at.field("unhealthyPodEvictionPolicy"), policy, &policies);
-        faults.found()
+        errors.one_of(at.field("unhealthyPodEvictionPolicy"), policy, &policies);
+        errors.into_vec()
     }
 
     fn check_part(&self, _: &str, new: &Value, _: &Value, errors: &mut Vec<FieldError>) {
@@ -94,9 +98,13 @@ impl Strategy for Budget {
             "desiredHealthy",
             "expectedPods",
         ];
-        let (status, at, mut faults) = (&new["status"], Place::Root("status"), Faults::default());
+        let (status, at, mut faults) = (
+            &new["status"],
+            FieldPath::Root("status"),
+            FieldErrors::default(),
+        );
         conditions(&status["conditions"], at.field("conditions"), &mut faults);
         faults.none_negative(status, at, &counts);
-        errors.extend(faults.found());
+        errors.extend(faults.into_vec());
     }
 }

@@ -10,9 +10,9 @@ use serde_json::Value;
 use crate::{
     builtin,
     column::{age, created_at, shown, wide},
-    field_errors::{Faults, Place, each},
+    field_errors::{FieldErrors, FieldPath, each},
     json,
-    json::{child, drop_nothing, fill, items, list, text, word},
+    json::{as_str, child, drop_empty, fill, items, list, text},
 };
 
 const GROUP: &str = "rbac.authorization.k8s.io";
@@ -36,7 +36,7 @@ pub fn kinds() -> Vec<Kind> {
             "clusterrolebindings",
             "clusterrolebinding",
             cluster,
-            binding_columns(CLUSTER_WORDS),
+            binding_columns(CLUSTER_DESCRIPTIONS),
             Arc::new(Binding),
         ),
         rbac(
@@ -52,7 +52,7 @@ pub fn kinds() -> Vec<Kind> {
             "rolebindings",
             "rolebinding",
             namespaced,
-            binding_columns(WORDS),
+            binding_columns(DESCRIPTIONS),
             Arc::new(Binding),
         ),
         rbac(
@@ -91,23 +91,23 @@ fn role(object: &Value, _: Timestamp) -> Value {
 }
 
 /// The descriptions of a binding's columns: role, users, groups and service accounts.
-type Words = [&'static str; 4];
+type Descriptions = [&'static str; 4];
 
-const WORDS: Words = [
+const DESCRIPTIONS: Descriptions = [
     "RoleRef can reference a Role in the current namespace or a ClusterRole in the global namespace. If the RoleRef cannot be resolved, the Authorizer must return an error.",
     "Users in the roleBinding",
     "Groups in the roleBinding",
     "ServiceAccounts in the roleBinding",
 ];
 
-const CLUSTER_WORDS: Words = [
+const CLUSTER_DESCRIPTIONS: Descriptions = [
     "RoleRef can only reference a ClusterRole in the global namespace. If the RoleRef cannot be resolved, the Authorizer must return an error.",
     "Users in the clusterRoleBinding",
     "Groups in the clusterRoleBinding",
     "ServiceAccounts in the clusterRoleBinding",
 ];
 
-fn binding_columns([of_role, users, groups, accounts]: Words) -> Vec<Column> {
+fn binding_columns([of_role, users, groups, accounts]: Descriptions) -> Vec<Column> {
     vec![
         shown("Role", "string", of_role, role),
         age(),
@@ -133,43 +133,43 @@ impl Strategy for Role {
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         let is_namespaced = object["kind"] == "Role";
-        each(&object["rules"], Place::Root("rules"), |rule, at| {
-            self::rule(rule, is_namespaced, at, &mut faults);
+        each(&object["rules"], FieldPath::Root("rules"), |rule, at| {
+            self::rule(rule, is_namespaced, at, &mut errors);
         });
         let aggregation = &object["aggregationRule"];
         if !aggregation.is_null() {
-            let at = Place::Root("aggregationRule.clusterRoleSelectors");
+            let at = FieldPath::Root("aggregationRule.clusterRoleSelectors");
             let selectors = &aggregation["clusterRoleSelectors"];
             if list(selectors).is_empty() {
                 let why = "at least one clusterRoleSelector required if aggregationRule is non-nil";
-                faults.required(at, why);
+                errors.required(at, why);
             }
             each(selectors, at, |selector, at| {
-                let before = faults.count();
-                faults.selector(at, selector);
-                if faults.count() > before {
+                let before = errors.count();
+                errors.selector(at, selector);
+                if errors.count() > before {
                     // kube-apiserver prints the parsed selector, which is nil.
-                    faults.invalid(at, Value::Null, "invalid label selector.");
+                    errors.invalid(at, Value::Null, "invalid label selector.");
                 }
             });
         }
-        faults.found()
+        errors.into_vec()
     }
 }
 
-fn rule(rule: &Value, is_namespaced: bool, at: Place<'_>, faults: &mut Faults) {
+fn rule(rule: &Value, is_namespaced: bool, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let is_empty = |field: &str| list(&rule[field]).is_empty();
     if is_empty("verbs") {
         let why = "verbs must contain at least one value";
-        faults.required(at.field("verbs"), why);
+        errors.required(at.field("verbs"), why);
     }
     if is_empty("nonResourceURLs") {
         for (field, what) in [("apiGroups", "api group"), ("resources", "resource")] {
             if is_empty(field) {
                 let why = format!("resource rules must supply at least one {what}");
-                faults.required(at.field(field), &why);
+                errors.required(at.field(field), &why);
             }
         }
         return;
@@ -177,17 +177,17 @@ fn rule(rule: &Value, is_namespaced: bool, at: Place<'_>, faults: &mut Faults) {
     let (urls, at) = (&rule["nonResourceURLs"], at.field("nonResourceURLs"));
     if is_namespaced {
         let why = "namespaced rules cannot apply to non-resource URLs";
-        faults.invalid(at, urls.clone(), why);
+        errors.invalid(at, urls.clone(), why);
     }
     let resources = ["apiGroups", "resources", "resourceNames"];
     if !resources.into_iter().all(is_empty) {
         let why = "rules cannot apply to both regular resources and non-resource URLs";
-        faults.invalid(at, urls.clone(), why);
+        errors.invalid(at, urls.clone(), why);
     }
 }
 
 /// Defaults the `apiGroup` of a role reference or subject to the RBAC group.
-fn grouped(named: &mut Value) {
+fn default_api_group(named: &mut Value) {
     if named["apiGroup"] == "" {
         named["apiGroup"] = Value::Null;
     }
@@ -198,49 +198,49 @@ struct Binding;
 
 impl Strategy for Binding {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         if let Some(role) = child(object, "roleRef") {
-            grouped(role);
+            default_api_group(role);
         }
-        for subject in json::each(object, "subjects") {
+        for subject in json::each_mut(object, "subjects") {
             if ["User", "Group"].contains(&text(subject, "/kind")) {
-                grouped(subject);
+                default_api_group(subject);
             }
         }
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         let is_namespaced = object["kind"] == "RoleBinding";
-        let (role, at) = (&object["roleRef"], Place::Root("roleRef"));
+        let (role, at) = (&object["roleRef"], FieldPath::Root("roleRef"));
         let kinds: &[&str] = if is_namespaced {
             &["Role", "ClusterRole"]
         } else {
             &["ClusterRole"]
         };
         let (group, kind, name) = (
-            word(&role["apiGroup"]),
-            word(&role["kind"]),
-            word(&role["name"]),
+            as_str(&role["apiGroup"]),
+            as_str(&role["kind"]),
+            as_str(&role["name"]),
         );
         if group != GROUP {
-            faults.not_supported(at.field("apiGroup"), group, &[GROUP]);
+            errors.not_supported(at.field("apiGroup"), group, &[GROUP]);
         }
         if !kinds.contains(&kind) {
-            faults.not_supported(at.field("kind"), kind, kinds);
+            errors.not_supported(at.field("kind"), kind, kinds);
         }
         if name.is_empty() {
-            faults.required(at.field("name"), "");
+            errors.required(at.field("name"), "");
         }
-        faults.spelling(at.field("name"), name, names::path_segment(name));
+        errors.invalid_each(at.field("name"), name, names::path_segment(name));
         each(
             &object["subjects"],
-            Place::Root("subjects"),
+            FieldPath::Root("subjects"),
             |subject, at| {
-                self::subject(subject, is_namespaced, at, &mut faults);
+                self::subject(subject, is_namespaced, at, &mut errors);
             },
         );
-        faults.found()
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
@@ -248,39 +248,39 @@ impl Strategy for Binding {
             return Vec::new();
         }
         let shown = new["roleRef"].to_string();
-        let mut faults = Faults::default();
-        faults.invalid_as(Place::Root("roleRef"), &shown, "cannot change roleRef");
-        faults.found()
+        let mut errors = FieldErrors::default();
+        errors.invalid_as(FieldPath::Root("roleRef"), &shown, "cannot change roleRef");
+        errors.into_vec()
     }
 }
 
 /// Validates a binding's subject.
-fn subject(subject: &Value, is_namespaced: bool, at: Place<'_>, faults: &mut Faults) {
+fn subject(subject: &Value, is_namespaced: bool, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (kind, name, group) = (
-        word(&subject["kind"]),
-        word(&subject["name"]),
-        word(&subject["apiGroup"]),
+        as_str(&subject["kind"]),
+        as_str(&subject["name"]),
+        as_str(&subject["apiGroup"]),
     );
     if name.is_empty() {
-        faults.required(at.field("name"), "");
+        errors.required(at.field("name"), "");
     }
     match kind {
         "ServiceAccount" => {
             if !name.is_empty() {
-                faults.subdomain(at.field("name"), name);
+                errors.subdomain(at.field("name"), name);
             }
             if !group.is_empty() {
-                faults.not_supported(at.field("apiGroup"), group, &[""]);
+                errors.not_supported(at.field("apiGroup"), group, &[""]);
             }
-            if !is_namespaced && word(&subject["namespace"]).is_empty() {
-                faults.required(at.field("namespace"), "");
+            if !is_namespaced && as_str(&subject["namespace"]).is_empty() {
+                errors.required(at.field("namespace"), "");
             }
         }
         "User" | "Group" => {
             if group != GROUP {
-                faults.not_supported(at.field("apiGroup"), group, &[GROUP]);
+                errors.not_supported(at.field("apiGroup"), group, &[GROUP]);
             }
         }
-        _ => faults.not_supported(at.field("kind"), kind, &["ServiceAccount", "User", "Group"]),
+        _ => errors.not_supported(at.field("kind"), kind, &["ServiceAccount", "User", "Group"]),
     }
 }

@@ -9,9 +9,9 @@ use serde_json::Value;
 use crate::{
     builtin,
     column::{age, shown},
-    field_errors::{Faults, Place, each},
+    field_errors::{FieldErrors, FieldPath, each},
     json,
-    json::{at, child, drop_nothing, fill, items, list, text, word},
+    json::{as_str, at, child, drop_empty, fill, items, list, text},
     status,
     validation::immutable,
 };
@@ -105,24 +105,24 @@ struct Class;
 
 impl Strategy for Class {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
-        let place = Place::Root("spec.selectors");
-        selectors(&object["spec"]["selectors"], place, &mut faults);
-        faults.found()
+        let mut errors = FieldErrors::default();
+        let field_path = FieldPath::Root("spec.selectors");
+        selectors(&object["spec"]["selectors"], field_path, &mut errors);
+        errors.into_vec()
     }
 }
 
-fn selectors(all: &Value, at: Place<'_>, faults: &mut Faults) {
+fn selectors(all: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     each(all, at, |selector, at| {
-        let place = at.field("cel");
+        let field_path = at.field("cel");
         if selector["cel"].is_null() {
-            faults.required(place, "");
+            errors.required(field_path, "");
         } else if text(selector, "/cel/expression").is_empty() {
-            faults.required(place.field("expression"), "");
+            errors.required(field_path.field("expression"), "");
         }
     });
 }
@@ -135,11 +135,11 @@ fn fill_devices(spec: &mut Value) {
     else {
         return;
     };
-    for request in json::each(devices, "requests") {
+    for request in json::each_mut(devices, "requests") {
         if let Some(exactly) = request.get_mut("exactly").filter(|one| one.is_object()) {
             fill_count(exactly);
         }
-        json::each(request, "firstAvailable").for_each(fill_count);
+        json::each_mut(request, "firstAvailable").for_each(fill_count);
     }
 }
 
@@ -151,40 +151,40 @@ fn fill_count(request: &mut Value) {
 }
 
 /// Validates the device requests.
-fn devices(spec: &Value, at: Place<'_>, faults: &mut Faults) {
-    const MOST: usize = 32;
-    let (requests, place) = (&spec["devices"]["requests"], at.field("devices.requests"));
-    if list(requests).len() > MOST {
-        faults.too_many(place, list(requests).len(), MOST);
+fn devices(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    const MAX_REQUESTS: usize = 32;
+    let (requests, field_path) = (&spec["devices"]["requests"], at.field("devices.requests"));
+    if list(requests).len() > MAX_REQUESTS {
+        errors.too_many(field_path, list(requests).len(), MAX_REQUESTS);
     }
     let mut names = std::collections::BTreeSet::new();
-    each(requests, place, |request, at| {
-        let name = word(&request["name"]);
+    each(requests, field_path, |request, at| {
+        let name = as_str(&request["name"]);
         if name.is_empty() {
-            faults.required(at.field("name"), "");
+            errors.required(at.field("name"), "");
         } else {
-            faults.dns_label(at.field("name"), name);
+            errors.dns_label(at.field("name"), name);
         }
         if !name.is_empty() && !names.insert(name) {
-            faults.duplicate(at.field("name"), name);
+            errors.duplicate(at.field("name"), name);
         }
         let (exactly, first) = (&request["exactly"], list(&request["firstAvailable"]));
         if exactly.is_null() && first.is_empty() {
             let why = "exactly one of `exactly` or `firstAvailable` is required";
-            faults.required(at, why);
+            errors.required(at, why);
         } else if !exactly.is_null() && !first.is_empty() {
             let why = "exactly one of `exactly` or `firstAvailable` is required, but multiple fields are set";
-            faults.invalid(at, Value::Null, why);
+            errors.invalid(at, Value::Null, why);
         } else if !exactly.is_null() {
-            let place = at.field("exactly");
-            match word(&exactly["deviceClassName"]) {
-                "" => faults.required(place.field("deviceClassName"), ""),
-                class => faults.subdomain(place.field("deviceClassName"), class),
+            let field_path = at.field("exactly");
+            match as_str(&exactly["deviceClassName"]) {
+                "" => errors.required(field_path.field("deviceClassName"), ""),
+                class => errors.subdomain(field_path.field("deviceClassName"), class),
             }
-            selectors(&exactly["selectors"], place.field("selectors"), faults);
+            selectors(&exactly["selectors"], field_path.field("selectors"), errors);
             let modes = ["All", "ExactCount"];
-            faults.one_of(
-                place.field("allocationMode"),
+            errors.one_of(
+                field_path.field("allocationMode"),
                 &exactly["allocationMode"],
                 &modes,
             );
@@ -196,16 +196,16 @@ struct Claim;
 
 impl Strategy for Claim {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         if let Some(spec) = child(object, "spec") {
             fill_devices(spec);
         }
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
-        devices(&object["spec"], Place::Root("spec"), &mut faults);
-        faults.found()
+        let mut errors = FieldErrors::default();
+        devices(&object["spec"], FieldPath::Root("spec"), &mut errors);
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
@@ -217,17 +217,17 @@ struct Template;
 
 impl Strategy for Template {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         if let Some(spec) = child(object, "spec").and_then(|spec| child(spec, "spec")) {
             fill_devices(spec);
         }
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         let spec = &object["spec"]["spec"];
-        devices(spec, Place::Root("spec.spec"), &mut faults);
-        faults.found()
+        devices(spec, FieldPath::Root("spec.spec"), &mut errors);
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
@@ -239,29 +239,33 @@ struct Slice;
 
 impl Strategy for Slice {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
-        faults.needed(spec, at, &["driver"]);
-        faults.needed(&spec["pool"], at.field("pool"), &["name"]);
-        let places = [
+        let (spec, at, mut errors) = (
+            &object["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
+        errors.require_fields(spec, at, &["driver"]);
+        errors.require_fields(&spec["pool"], at.field("pool"), &["name"]);
+        let node_fields = [
             "nodeName",
             "nodeSelector",
             "allNodes",
             "perDeviceNodeSelection",
         ];
-        if places
+        if node_fields
             .iter()
             .filter(|field| !spec[**field].is_null())
             .count()
             != 1
         {
             let why = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is required";
-            faults.required(at, why);
+            errors.required(at, why);
         }
-        faults.found()
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {

@@ -9,8 +9,8 @@ use serde_json::Value;
 use crate::{
     builtin,
     column::{age, shown},
-    field_errors::{Faults, Place},
-    json::{at, drop_nothing, fill, number, text},
+    field_errors::{FieldErrors, FieldPath},
+    json::{at, drop_empty, fill, number, text},
     print,
     validation::immutable,
 };
@@ -54,17 +54,17 @@ pub fn kinds() -> Vec<Kind> {
 }
 
 /// The highest user-defined priority. Higher values are reserved for the system classes.
-const HIGHEST: i64 = 1_000_000_000;
+const MAX_USER_PRIORITY: i64 = 1_000_000_000;
 
 /// The system classes. They are accepted with their standard values, so that they can be propagated.
-const SYSTEM: [(&str, i64); 2] = [
-    ("system-cluster-critical", 2 * HIGHEST),
-    ("system-node-critical", 2 * HIGHEST + 1000),
+const SYSTEM_CLASSES: [(&str, i64); 2] = [
+    ("system-cluster-critical", 2 * MAX_USER_PRIORITY),
+    ("system-node-critical", 2 * MAX_USER_PRIORITY + 1000),
 ];
 
 /// Checks that a class with the `system-` prefix equals one of the system classes.
-fn system(object: &Value, name: &str, value: i64) -> Result<(), String> {
-    let Some((_, known)) = SYSTEM.iter().find(|(known, _)| *known == name) else {
+fn check_system_class(object: &Value, name: &str, value: i64) -> Result<(), String> {
+    let Some((_, known)) = SYSTEM_CLASSES.iter().find(|(known, _)| *known == name) else {
         return Err(format!("{name} is not a known system priority class"));
     };
     if value != *known {
@@ -82,32 +82,34 @@ struct PriorityClass;
 
 impl Strategy for PriorityClass {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         fill(object, "preemptionPolicy", "PreemptLowerPriority");
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
         let (name, value) = (text(object, "/metadata/name"), number(object, "/value"));
         let wrong = if name.starts_with("system-") {
-            system(object, name, value).err().map(|why| {
+            check_system_class(object, name, value).err().map(|why| {
                 FieldError::forbidden(
                     "metadata.name",
                     &format!("priority class names with 'system-' prefix are reserved for system use only. error: {why}"),
                 )
             })
         } else {
-            (value > HIGHEST).then(|| {
+            (value > MAX_USER_PRIORITY).then(|| {
                 FieldError::forbidden(
                     "value",
-                    &format!("maximum allowed value of a user defined priority is {HIGHEST}"),
+                    &format!(
+                        "maximum allowed value of a user defined priority is {MAX_USER_PRIORITY}"
+                    ),
                 )
             })
         };
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         let policies = ["PreemptLowerPriority", "Never"];
         let policy = &object["preemptionPolicy"];
-        faults.one_of(Place::Root("preemptionPolicy"), policy, &policies);
-        wrong.into_iter().chain(faults.found()).collect()
+        errors.one_of(FieldPath::Root("preemptionPolicy"), policy, &policies);
+        wrong.into_iter().chain(errors.into_vec()).collect()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {

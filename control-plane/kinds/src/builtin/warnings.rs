@@ -4,12 +4,12 @@
 use serde_json::Value;
 
 use super::{
-    address::{unusual, unusual_range},
-    pod_spec::{fraction, replaced},
+    address::{cidr_warning, ip_warning},
+    pod_spec::{fractional_bytes, label_deprecation},
 };
 use crate::{
-    field_errors::{Place, each},
-    json::{at, list, text, word},
+    field_errors::{FieldPath, each},
+    json::{as_str, at, list, text},
 };
 
 const CLASS: &str = "volume.beta.kubernetes.io/storage-class";
@@ -26,22 +26,23 @@ fn annotations(key: &str) -> String {
 /// Warns about the deprecated class annotation, on create only.
 pub fn ingress(new: &Value, old: Option<&Value>) -> Vec<String> {
     const KEY: &str = "kubernetes.io/ingress.class";
-    let is_old = !annotation(new, KEY).is_null() && new["spec"]["ingressClassName"].is_null();
+    let is_deprecated =
+        !annotation(new, KEY).is_null() && new["spec"]["ingressClassName"].is_null();
     let text =
         format!("annotation {KEY:?} is deprecated, please use 'spec.ingressClassName' instead");
-    Vec::from_iter((is_old && old.is_none()).then_some(text))
+    Vec::from_iter((is_deprecated && old.is_none()).then_some(text))
 }
 
 /// Warns about non-canonical CIDRs in `ipBlock`s.
 pub fn network_policy(policy: &Value) -> Vec<String> {
-    let (spec, at, mut texts) = (&policy["spec"], Place::Root("spec"), Vec::new());
+    let (spec, at, mut texts) = (&policy["spec"], FieldPath::Root("spec"), Vec::new());
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
         each(&spec[direction], at.field(direction), |rule, at| {
             each(&rule[peers], at.field(peers), |peer, at| {
                 let (block, at) = (&peer["ipBlock"], at.field("ipBlock"));
-                texts.extend(unusual_range(at.field("cidr"), word(&block["cidr"])));
+                texts.extend(cidr_warning(at.field("cidr"), as_str(&block["cidr"])));
                 each(&block["except"], at.field("except"), |range, at| {
-                    texts.extend(unusual_range(at, word(range)));
+                    texts.extend(cidr_warning(at, as_str(range)));
                 });
             });
         });
@@ -55,15 +56,15 @@ pub fn node(node: &Value) -> Vec<String> {
     if !spec["configSource"].is_null() {
         texts.push("spec.configSource: the feature is removed".to_owned());
     }
-    if !word(&spec["externalID"]).is_empty() {
+    if !as_str(&spec["externalID"]).is_empty() {
         let why = "this field is deprecated, and is unused by Kubernetes";
         texts.push(format!("spec.externalID: {why}"));
     }
     each(
         &spec["podCIDRs"],
-        Place::Root("spec.podCIDRs"),
+        FieldPath::Root("spec.podCIDRs"),
         |range, at| {
-            texts.extend(unusual_range(at, word(range)));
+            texts.extend(cidr_warning(at, as_str(range)));
         },
     );
     texts
@@ -79,11 +80,11 @@ pub fn endpoints(endpoints: &Value) -> Vec<String> {
     }
     each(
         &endpoints["subsets"],
-        Place::Root("subsets"),
+        FieldPath::Root("subsets"),
         |subset, at| {
             for field in ["addresses", "notReadyAddresses"] {
                 each(&subset[field], at.field(field), |address, at| {
-                    texts.extend(unusual(at.field("ip"), word(&address["ip"])));
+                    texts.extend(ip_warning(at.field("ip"), as_str(&address["ip"])));
                 });
             }
         },
@@ -92,10 +93,10 @@ pub fn endpoints(endpoints: &Value) -> Vec<String> {
 }
 
 /// Warns about FQDN EndpointSlices on create, and about non-canonical addresses unless a built-in controller wrote them.
-pub fn slice(new: &Value, old: Option<&Value>) -> Vec<String> {
+pub fn endpoint_slice(new: &Value, old: Option<&Value>) -> Vec<String> {
     let mut texts = Vec::new();
-    let are_names = new["addressType"] == "FQDN";
-    if are_names && old.is_none() {
+    let is_fqdn = new["addressType"] == "FQDN";
+    if is_fqdn && old.is_none() {
         texts.push("spec.addressType: FQDN endpoints are deprecated".to_owned());
     }
     let manager = &new["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"];
@@ -103,18 +104,18 @@ pub fn slice(new: &Value, old: Option<&Value>) -> Vec<String> {
         "endpointslice-controller.k8s.io",
         "endpointslicemirroring-controller.k8s.io",
     ];
-    if known.contains(&word(manager)) {
+    if known.contains(&as_str(manager)) {
         return texts;
     }
     each(
         &new["endpoints"],
-        Place::Root("endpoints"),
+        FieldPath::Root("endpoints"),
         |endpoint, at| {
             each(
                 &endpoint["addresses"],
                 at.field("addresses"),
                 |address, at| {
-                    texts.extend(unusual(at, word(address)));
+                    texts.extend(ip_warning(at, as_str(address)));
                 },
             );
         },
@@ -159,8 +160,8 @@ pub fn volume(volume: &Value) -> Vec<String> {
         texts.push("spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic provisioning.".to_owned());
     }
     let terms = at(spec, "/nodeAffinity/required/nodeSelectorTerms");
-    let place = Place::Root("spec.nodeAffinity.required.nodeSelectorTerms");
-    each(terms, place, |term, at| selector(term, at, &mut texts));
+    let field_path = FieldPath::Root("spec.nodeAffinity.required.nodeSelectorTerms");
+    each(terms, field_path, |term, at| selector(term, at, &mut texts));
     for (field, shown, since) in PLUGINS {
         if !spec[field].is_null() {
             texts.push(format!("spec.{shown}: deprecated in {since}"));
@@ -170,11 +171,11 @@ pub fn volume(volume: &Value) -> Vec<String> {
 }
 
 /// Warns about match expressions that use deprecated node labels.
-fn selector(selector: &Value, at: Place<'_>, texts: &mut Vec<String>) {
-    let (parts, place) = (&selector["matchExpressions"], at.field("matchExpressions"));
-    each(parts, place, |part, at| {
-        let key = word(&part["key"]);
-        if let Some(why) = replaced(key) {
+fn selector(selector: &Value, at: FieldPath<'_>, texts: &mut Vec<String>) {
+    let (parts, field_path) = (&selector["matchExpressions"], at.field("matchExpressions"));
+    each(parts, field_path, |part, at| {
+        let key = as_str(&part["key"]);
+        if let Some(why) = label_deprecation(key) {
             texts.push(format!("{}: {key} is {why}", at.field("key")));
         }
     });
@@ -182,20 +183,20 @@ fn selector(selector: &Value, at: Place<'_>, texts: &mut Vec<String>) {
 
 /// Warns about the deprecated class annotation and fractional sizes in a PersistentVolumeClaim.
 pub fn claim(claim: &Value) -> Vec<String> {
-    let is_old = !annotation(claim, CLASS).is_null();
-    let class = is_old.then(|| format!("{}: {CLASS_FIELD}", annotations(CLASS)));
-    let amounts = claimed(&claim["spec"], Place::Root("spec"));
+    let is_deprecated = !annotation(claim, CLASS).is_null();
+    let class = is_deprecated.then(|| format!("{}: {CLASS_FIELD}", annotations(CLASS)));
+    let amounts = claim_spec(&claim["spec"], FieldPath::Root("spec"));
     class.into_iter().chain(amounts).collect()
 }
 
 /// Warns about fractional byte values in a PersistentVolumeClaim spec.
-pub fn claimed(spec: &Value, at: Place<'_>) -> Vec<String> {
+pub fn claim_spec(spec: &Value, at: FieldPath<'_>) -> Vec<String> {
     let mut texts = Vec::new();
     let at = at.field("resources");
     for field in ["requests", "limits"] {
         let at = at.field(field);
         let amount = &spec["resources"][field]["storage"];
-        texts.extend(fraction(amount, at.key("storage")));
+        texts.extend(fractional_bytes(amount, at.key("storage")));
     }
     texts
 }
@@ -203,14 +204,18 @@ pub fn claimed(spec: &Value, at: Place<'_>) -> Vec<String> {
 /// Warns about deprecated node labels in `allowedTopologies`.
 pub fn storage_class(class: &Value) -> Vec<String> {
     let mut texts = Vec::new();
-    let place = Place::Root("allowedTopologies");
-    each(&class["allowedTopologies"], place, |topology, at| {
-        let place = at.field("matchLabelExpressions");
-        each(&topology["matchLabelExpressions"], place, |part, at| {
-            if let Some(why) = replaced(word(&part["key"])) {
-                texts.push(format!("{}: {why}", at.field("key")));
-            }
-        });
+    let field_path = FieldPath::Root("allowedTopologies");
+    each(&class["allowedTopologies"], field_path, |topology, at| {
+        let field_path = at.field("matchLabelExpressions");
+        each(
+            &topology["matchLabelExpressions"],
+            field_path,
+            |part, at| {
+                if let Some(why) = label_deprecation(as_str(&part["key"])) {
+                    texts.push(format!("{}: {why}", at.field("key")));
+                }
+            },
+        );
     });
     texts
 }
@@ -218,10 +223,10 @@ pub fn storage_class(class: &Value) -> Vec<String> {
 /// Warns about deprecated node labels in a CSIStorageCapacity.
 pub fn capacity(capacity: &Value) -> Vec<String> {
     let (nodes, mut texts) = (&capacity["nodeTopology"], Vec::new());
-    selector(nodes, Place::Root("nodeTopology"), &mut texts);
+    selector(nodes, FieldPath::Root("nodeTopology"), &mut texts);
     let labels = nodes["matchLabels"].as_object().into_iter();
     for key in labels.flat_map(serde_json::Map::keys) {
-        if let Some(why) = replaced(key) {
+        if let Some(why) = label_deprecation(key) {
             texts.push(format!("nodeTopology.matchLabels.{key}: {why}"));
         }
     }
@@ -232,7 +237,7 @@ pub fn capacity(capacity: &Value) -> Vec<String> {
 pub fn runtime_class(class: &Value) -> Vec<String> {
     let labels = at(class, "/scheduling/nodeSelector").as_object();
     let labels = labels.into_iter().flat_map(serde_json::Map::keys);
-    let old = labels.filter_map(|key| replaced(key));
+    let old = labels.filter_map(|key| label_deprecation(key));
     old.map(|why| format!("scheduling.nodeSelector: {why}"))
         .collect()
 }
@@ -249,12 +254,12 @@ pub fn admission(object: &Value) -> Vec<String> {
 
 /// Warns about non-canonical addresses or CIDRs in one list field of a Service spec.
 pub fn addresses(spec: &Value, field: &str) -> Vec<String> {
-    let at = Place::Root("spec");
-    let place = at.field(field);
+    let at = FieldPath::Root("spec");
+    let field_path = at.field(field);
     let all = list(&spec[field]).iter().enumerate();
     all.filter_map(|(index, address)| match field {
-        "loadBalancerSourceRanges" => unusual_range(place.index(index), word(address)),
-        _ => unusual(place.index(index), word(address)),
+        "loadBalancerSourceRanges" => cidr_warning(field_path.index(index), as_str(address)),
+        _ => ip_warning(field_path.index(index), as_str(address)),
     })
     .collect()
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use evenkeel_api::{
     kind::{Cell, Column, Kind, KindScope, RequestContext, Strategy},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::{
     cluster::{ClusterSpec, ClusterStatus},
@@ -20,11 +20,11 @@ use serde_json::{Value, json};
 
 use super::{
     fleet_kind,
-    typed::{check_status, mistyped, prune, prune_fields},
+    typed::{check_status, prune, prune_fields, type_errors},
 };
 use crate::{
     column::custom,
-    json::{at, child, condition, drop_field, each, fill, items, text},
+    json::{at, child, condition, drop_field, each_mut, fill, items, text},
     print, status,
 };
 
@@ -33,7 +33,7 @@ pub fn kind() -> Kind {
         scope: KindScope::Cluster,
         columns: columns(),
         subresources: vec![status()],
-        strategy: Arc::new(Clusters),
+        strategy: Arc::new(ClusterStrategy),
         unconditional_update: true,
         ..fleet_kind(
             "cluster.karmada.io",
@@ -79,7 +79,7 @@ fn columns() -> Vec<Column> {
             "Zones represents the failure zones(also called availability zones) of the member cluster.",
             |object, _| {
                 print::or(
-                    &print::texts(items(object, "/spec/zones")).join(","),
+                    &print::strings(items(object, "/spec/zones")).join(","),
                     print::NONE,
                 )
                 .into()
@@ -134,13 +134,13 @@ fn annotation<'a>(object: &'a Value, name: &str) -> &'a str {
         .unwrap_or_default()
 }
 
-struct Clusters;
+struct ClusterStrategy;
 
-impl Clusters {
-    fn prepare(ctx: &RequestContext, object: &mut Value) {
+impl ClusterStrategy {
+    fn set_taint_times(ctx: &RequestContext, object: &mut Value) {
         let now = whole_second(ctx.now).to_string();
         if let Some(spec) = child(object, "spec") {
-            for taint in each(spec, "taints") {
+            for taint in each_mut(spec, "taints") {
                 if taint["effect"] == well_known::NO_EXECUTE {
                     fill(taint, "timeAdded", now.as_str());
                 }
@@ -149,7 +149,7 @@ impl Clusters {
     }
 }
 
-impl Strategy for Clusters {
+impl Strategy for ClusterStrategy {
     fn default(&self, object: &mut Value) {
         if let Some(spec) = object.get_mut("spec").filter(|spec| spec.is_object()) {
             let zone = text(spec, "/zone").to_owned();
@@ -160,7 +160,7 @@ impl Strategy for Clusters {
             if items(spec, "/resourceModels").is_empty() {
                 spec["resourceModels"] = default_models();
             } else {
-                widen_models(spec);
+                normalize_models(spec);
             }
         }
     }
@@ -172,8 +172,8 @@ impl Strategy for Clusters {
         dropped
     }
 
-    fn prepare_create(&self, ctx: &RequestContext, object: &mut Value) -> Result<(), Failure> {
-        Self::prepare(ctx, object);
+    fn prepare_create(&self, ctx: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
+        Self::set_taint_times(ctx, object);
         Ok(())
     }
 
@@ -182,8 +182,8 @@ impl Strategy for Clusters {
         ctx: &RequestContext,
         new: &mut Value,
         _: &Value,
-    ) -> Result<(), Failure> {
-        Self::prepare(ctx, new);
+    ) -> Result<(), StatusError> {
+        Self::set_taint_times(ctx, new);
         Ok(())
     }
 
@@ -195,7 +195,7 @@ impl Strategy for Clusters {
                 &spec.value,
             )),
             Err(error) => {
-                errors.extend(mistyped::<ClusterSpec, ClusterStatus>(
+                errors.extend(type_errors::<ClusterSpec, ClusterStatus>(
                     object, "spec", error,
                 ));
             }
@@ -242,7 +242,7 @@ fn default_models() -> Value {
 }
 
 /// Sorts the resource models by grade, and extends the first down to 0 and the last up to the maximum.
-fn widen_models(spec: &mut Value) {
+fn normalize_models(spec: &mut Value) {
     let Some(models) = spec["resourceModels"].as_array_mut() else {
         return;
     };
@@ -250,14 +250,14 @@ fn widen_models(spec: &mut Value) {
     for range in models
         .first_mut()
         .into_iter()
-        .flat_map(|model| each(model, "ranges"))
+        .flat_map(|model| each_mut(model, "ranges"))
     {
         range["min"] = "0".into();
     }
     for range in models
         .last_mut()
         .into_iter()
-        .flat_map(|model| each(model, "ranges"))
+        .flat_map(|model| each_mut(model, "ranges"))
     {
         range["max"] = "9223372036854775807".into();
     }

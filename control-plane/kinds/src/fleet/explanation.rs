@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use evenkeel_api::{
-    kind::{Cell, Column, Derivation, Kind, KindScope, Storage},
+    kind::{Cell, Column, Kind, KindScope, Storage, VirtualResource},
     openapi::Packed,
 };
 use evenkeel_shared::{
@@ -18,9 +18,12 @@ use crate::{
 };
 
 /// Returns PlacementExplanation and ClusterPlacementExplanation, for namespaced and cluster-scoped bindings.
-pub fn kinds(namespaced: Arc<dyn Derivation>, wide: Arc<dyn Derivation>) -> [Kind; 2] {
-    let kind = |kind, plural, singular, made, shape: &Value| Kind {
-        storage: Storage::Derived(made),
+pub fn kinds(
+    namespaced: Arc<dyn VirtualResource>,
+    cluster_scoped: Arc<dyn VirtualResource>,
+) -> [Kind; 2] {
+    let kind = |kind, plural, singular, source, shape: &Value| Kind {
+        storage: Storage::Derived(source),
         columns: columns(),
         openapi: Some(Packed::of_value(shape)),
         ..Kind::new("placement.evenkeel.io", "v1alpha1", kind, plural, singular)
@@ -43,7 +46,7 @@ pub fn kinds(namespaced: Arc<dyn Derivation>, wide: Arc<dyn Derivation>) -> [Kin
                 ClusterPlacementExplanation::KIND,
                 "clusterplacementexplanations",
                 "clusterplacementexplanation",
-                wide,
+                cluster_scoped,
                 &ClusterPlacementExplanation::shape(),
             )
         },

@@ -1,8 +1,8 @@
-//! The SIG Multicluster cluster inventory API, in both versions that clients use, and Open Cluster Management's PlacementDecision.
+//! The SIG Multicluster cluster inventory API, in both versions in use, and Open Cluster Management's PlacementDecision.
 
 use std::sync::Arc;
 
-use evenkeel_api::kind::{Cell, Derivation, Kind, Storage};
+use evenkeel_api::kind::{Cell, Kind, Storage, VirtualResource};
 use serde_json::Value;
 
 use crate::{
@@ -52,8 +52,8 @@ pub fn profiles() -> Vec<Kind> {
 }
 
 /// Returns the PlacementDecision kinds of both API groups. They are virtual resources, computed from bindings.
-pub fn decisions(inventory: &Arc<dyn Derivation>, ocm: Arc<dyn Derivation>) -> Vec<Kind> {
-    let kind = |group, version, made| Kind {
+pub fn decisions(inventory: &Arc<dyn VirtualResource>, ocm: Arc<dyn VirtualResource>) -> Vec<Kind> {
+    let kind = |group, version, source| Kind {
         columns: vec![
             shown(
                 "Clusters",
@@ -66,7 +66,7 @@ pub fn decisions(inventory: &Arc<dyn Derivation>, ocm: Arc<dyn Derivation>) -> V
             ),
             custom("Age", "date", 0, CREATED, Cell::Age),
         ],
-        storage: Storage::Derived(made),
+        storage: Storage::Derived(source),
         ..Kind::new(
             group,
             version,

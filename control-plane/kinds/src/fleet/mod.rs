@@ -32,7 +32,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use self::typed::Typed;
-pub(super) use self::typed::{mistyped, prune_fields};
+pub(super) use self::typed::{prune_fields, type_errors};
 use super::{
     column::{custom, wide},
     status,
@@ -90,7 +90,7 @@ fn fleet_kind(
     }
 }
 
-fn created() -> Column {
+fn age_column() -> Column {
     custom(
         "AGE",
         "date",
@@ -109,7 +109,7 @@ fn computed(
 }
 
 /// Formats a resource selector as `Deployment/web`, `Deployment/*` or `Deployment/(by label)`.
-fn selected(selector: &Value) -> String {
+fn format_selector(selector: &Value) -> String {
     let name = match text(selector, "/name") {
         "" if selector.get("labelSelector").is_some() => "(by label)",
         "" => "*",
@@ -119,7 +119,7 @@ fn selected(selector: &Value) -> String {
 }
 
 /// Returns a policy's replica scheduling mode: `Duplicated`, `Weighted`, `Aggregated` or `Spread`.
-fn division(object: &Value) -> &str {
+fn scheduling_mode(object: &Value) -> &str {
     let placement = &object["spec"]["placement"];
     if !items(placement, "/topologySpreadConstraints").is_empty() {
         return "Spread";
@@ -149,15 +149,19 @@ fn policy() -> Vec<Kind> {
             ),
             wide("RESOURCES", "string", "The selectors.", |object, _| {
                 let selectors = items(object, "/spec/resourceSelectors").iter();
-                selectors.map(selected).collect::<Vec<_>>().join(",").into()
+                selectors
+                    .map(format_selector)
+                    .collect::<Vec<_>>()
+                    .join(",")
+                    .into()
             }),
             wide(
                 "REPLICAS",
                 "string",
                 "How replicas are distributed across clusters.",
-                |object, _| division(object).into(),
+                |object, _| scheduling_mode(object).into(),
             ),
-            created(),
+            age_column(),
         ]
     };
     let propagation: Typed<PropagationSpec> = typed::PROPAGATION;
@@ -191,7 +195,7 @@ fn policy() -> Vec<Kind> {
         },
         Kind {
             short_names: &["op"],
-            columns: vec![created()],
+            columns: vec![age_column()],
             strategy: Arc::new(overrides),
             ..fleet_kind(
                 GROUP,
@@ -204,7 +208,7 @@ fn policy() -> Vec<Kind> {
         Kind {
             short_names: &["cop"],
             scope: KindScope::Cluster,
-            columns: vec![created()],
+            columns: vec![age_column()],
             strategy: Arc::new(overrides),
             ..fleet_kind(
                 GROUP,
@@ -216,7 +220,7 @@ fn policy() -> Vec<Kind> {
         },
         Kind {
             scope: KindScope::Cluster,
-            columns: vec![created()],
+            columns: vec![age_column()],
             strategy: Arc::new(taints),
             ..fleet_kind(
                 GROUP,
@@ -234,7 +238,7 @@ fn rebalancer() -> Kind {
     let strategy: Typed<RebalancerSpec, RebalancerStatus> = typed::REBALANCER;
     Kind {
         scope: KindScope::Cluster,
-        columns: vec![created()],
+        columns: vec![age_column()],
         subresources: vec![status()],
         strategy: Arc::new(strategy),
         ..fleet_kind(
@@ -265,7 +269,7 @@ fn config() -> Vec<Kind> {
                     "Custom resource definition column (in JSONPath format): .spec.target.kind",
                     |object, _| text(object, "/spec/target/kind").into(),
                 ),
-                created(),
+                age_column(),
             ],
             ..fleet_kind(
                 GROUP,
@@ -277,7 +281,7 @@ fn config() -> Vec<Kind> {
         },
         Kind {
             scope: KindScope::Cluster,
-            columns: vec![created()],
+            columns: vec![age_column()],
             ..fleet_kind(
                 GROUP,
                 "v1alpha1",

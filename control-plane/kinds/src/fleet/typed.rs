@@ -53,8 +53,8 @@ pub const WORK: Typed<WorkSpec, WorkStatus> = Typed {
 pub const BINDING: Typed<ResourceBindingSpec, ResourceBindingStatus> = Typed {
     default: |spec| {
         fill(spec, "conflictResolution", "Abort");
-        failover(spec);
-        placement(spec);
+        default_failover(spec);
+        default_placement(spec);
     },
     validate: |spec, _| validate::binding(spec),
     warn: None,
@@ -68,11 +68,11 @@ pub const PROPAGATION: Typed<PropagationSpec> = Typed {
         fill(spec, "preemption", "Never");
         fill(spec, "priority", 0);
         fill(spec, "schedulerName", "default-scheduler");
-        failover(spec);
-        placement(spec);
+        default_failover(spec);
+        default_placement(spec);
     },
-    validate: propagation,
-    warn: Some(unsupported::idle),
+    validate: validate_propagation,
+    warn: Some(unsupported::admission_warnings),
     status: None,
 };
 
@@ -87,12 +87,12 @@ pub const OVERRIDES: Typed<OverrideSpec> = Typed {
 /// WorkloadRebalancer.
 pub const REBALANCER: Typed<RebalancerSpec, RebalancerStatus> = Typed {
     default: |_| {},
-    validate: |spec, _| rebalancer(spec),
+    validate: |spec, _| validate_rebalancer(spec),
     warn: None,
     status: Some(PhantomData),
 };
 
-fn rebalancer(spec: &RebalancerSpec) -> Vec<FieldError> {
+fn validate_rebalancer(spec: &RebalancerSpec) -> Vec<FieldError> {
     if spec.workloads.is_empty() {
         return vec![FieldError::required("spec.workloads", "")];
     }
@@ -108,12 +108,12 @@ fn rebalancer(spec: &RebalancerSpec) -> Vec<FieldError> {
             errors.push(FieldError::required(path, ""));
         }
     }
-    if let Some(life) = spec.ttl_seconds_after_finished
-        && life < 0
+    if let Some(ttl) = spec.ttl_seconds_after_finished
+        && ttl < 0
     {
         let why = "must be greater than or equal to 0";
         let path = "spec.ttlSecondsAfterFinished";
-        errors.push(FieldError::invalid(path, &life.into(), why));
+        errors.push(FieldError::invalid(path, &ttl.into(), why));
     }
     errors
 }
@@ -123,7 +123,7 @@ pub const TAINTS: Typed<ClusterTaintPolicySpec> = Typed {
     default: |_| {},
     validate: |spec, _| {
         let mut errors = validate::taint_policy(spec, true);
-        errors.extend(taint_policy(spec));
+        errors.extend(validate_taint_policy(spec));
         errors
     },
     warn: None,
@@ -131,7 +131,7 @@ pub const TAINTS: Typed<ClusterTaintPolicySpec> = Typed {
 };
 
 /// Applies the constraints of Karmada's CRD schema for ClusterTaintPolicy.
-fn taint_policy(spec: &ClusterTaintPolicySpec) -> Vec<FieldError> {
+fn validate_taint_policy(spec: &ClusterTaintPolicySpec) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if spec.taints.is_empty() {
         errors.push(FieldError::required("spec.taints", ""));
@@ -178,12 +178,12 @@ fn taint_policy(spec: &ClusterTaintPolicySpec) -> Vec<FieldError> {
     errors
 }
 
-fn propagation(spec: &PropagationSpec, namespace: &str) -> Vec<FieldError> {
+fn validate_propagation(spec: &PropagationSpec, namespace: &str) -> Vec<FieldError> {
     let mut errors = validate::propagation_policy(spec, namespace);
     // Adds errors for unsupported settings and for Kubernetes' topology spread rules, unless that path already has an error.
     let constraints = &spec.placement.topology_spread_constraints;
     let path = "spec.placement.topologySpreadConstraints";
-    let more = unsupported::refused(spec).into_iter();
+    let more = unsupported::admission_errors(spec).into_iter();
     let mut known: std::collections::HashSet<_> =
         errors.iter().map(|one| one.path.clone()).collect();
     for error in more.chain(topology_spread::validate::validate(constraints, path)) {
@@ -194,7 +194,7 @@ fn propagation(spec: &PropagationSpec, namespace: &str) -> Vec<FieldError> {
     errors
 }
 
-fn failover(spec: &mut Value) {
+fn default_failover(spec: &mut Value) {
     if let Some(application) = spec.pointer_mut("/failover/application") {
         fill(application, "purgeMode", "Gracefully");
         if application["purgeMode"] == "Gracefully" {
@@ -209,7 +209,7 @@ fn failover(spec: &mut Value) {
     }
 }
 
-fn placement(spec: &mut Value) {
+fn default_placement(spec: &mut Value) {
     if let Some(scheduling) = spec.pointer_mut("/placement/replicaScheduling") {
         fill(scheduling, "replicaSchedulingType", "Divided");
         if text(scheduling, "/replicaSchedulingType") == "Divided" {
@@ -224,12 +224,12 @@ pub fn prune<T: DeserializeOwned>(object: &mut Value, field: &str) -> Vec<String
     let Some(part) = object.get_mut(field) else {
         return Vec::new();
     };
-    let Ok(dropped) = decode::read::<T>(part, field).map(|reading| reading.dropped) else {
+    let Ok(dropped) = decode::read::<T>(part, field).map(|decoded| decoded.dropped) else {
         return Vec::new();
     };
     let named = dropped
         .iter()
-        .filter(|steps| !decode::reach(part, steps).is_none_or(Value::is_null))
+        .filter(|steps| !decode::value_at(part, steps).is_none_or(Value::is_null))
         .map(|steps| decode::path(field, steps))
         .collect();
     decode::prune(part, &dropped);
@@ -253,7 +253,7 @@ pub fn prune_fields(object: &mut Value, known: &[&str]) -> Vec<String> {
 }
 
 /// Returns all type errors that the schema finds in `field`, or else the decoder's single error `found`.
-pub fn mistyped<S: Shape, T: Shape>(
+pub fn type_errors<S: Shape, T: Shape>(
     object: &Value,
     field: &str,
     found: FieldError,
@@ -276,7 +276,9 @@ pub fn mistyped<S: Shape, T: Shape>(
 pub fn check_status<S: Shape, T: Shape + DeserializeOwned>(object: &Value) -> Vec<FieldError> {
     let read = |status| decode::read::<T>(status, "status").err();
     let error = object.get("status").and_then(read);
-    error.map_or_else(Vec::new, |error| mistyped::<S, T>(object, "status", error))
+    error.map_or_else(Vec::new, |error| {
+        type_errors::<S, T>(object, "status", error)
+    })
 }
 
 impl<S, T> Strategy for Typed<S, T>
@@ -311,11 +313,11 @@ where
         }
         let mut errors = Vec::new();
         match decode::read::<S>(spec, "spec") {
-            Ok(reading) => {
+            Ok(decoded) => {
                 let namespace = text(object, "/metadata/namespace");
-                errors.extend((self.validate)(&reading.value, namespace));
+                errors.extend((self.validate)(&decoded.value, namespace));
             }
-            Err(error) => errors.extend(mistyped::<S, T>(object, "spec", error)),
+            Err(error) => errors.extend(type_errors::<S, T>(object, "spec", error)),
         }
         if self.status.is_some() {
             errors.extend(check_status::<S, T>(object));
@@ -334,9 +336,9 @@ where
 
     fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
         let read = |_| decode::read::<S>(at(new, "/spec"), "spec").ok();
-        let reading = self.warn.and_then(read);
-        let warn = self.warn.zip(reading);
-        warn.map_or_else(Vec::new, |(warn, reading)| warn(&reading.value))
+        let decoded = self.warn.and_then(read);
+        let warn = self.warn.zip(decoded);
+        warn.map_or_else(Vec::new, |(warn, decoded)| warn(&decoded.value))
     }
 }
 
@@ -347,7 +349,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_taint_policy_says_what_it_means() {
+    fn taint_policy_errors_name_their_fields() {
         let paths = |spec: Value| -> Vec<String> {
             let policy = json!({
                 "apiVersion": "policy.karmada.io/v1alpha1", "kind": "ClusterTaintPolicy", "metadata": {"name": "p"},
@@ -383,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_acted_on_is_refused_with_its_path() {
+    fn unsupported_settings_are_rejected_with_their_path() {
         let paths = |change: Value| -> Vec<String> {
             let mut policy = json!({
                 "apiVersion": "policy.karmada.io/v1alpha1", "kind": "PropagationPolicy", "metadata": {"name": "p"},
@@ -446,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_the_references() {
+    fn defaults_match_karmada() {
         let mut policy = json!({
             "apiVersion": "policy.karmada.io/v1alpha1", "kind": "PropagationPolicy", "metadata": {"name": "p"},
             "spec": {

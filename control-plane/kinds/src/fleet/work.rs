@@ -10,7 +10,7 @@ use evenkeel_shared::{binding::ResourceBinding, openapi::Shape as _};
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::{computed, created, fleet_kind, typed};
+use super::{age_column, computed, fleet_kind, typed};
 use crate::{
     column::{shown, wide},
     json::{condition, items, text},
@@ -21,14 +21,14 @@ pub fn kinds() -> Vec<Kind> {
     vec![
         Kind {
             short_names: &["wk"],
-            columns: work(),
+            columns: work_columns(),
             subresources: vec![status()],
             strategy: Arc::new(typed::WORK),
             ..fleet_kind("work.karmada.io", "v1alpha1", "Work", "works", "work")
         },
         Kind {
             short_names: &["rb"],
-            columns: binding(),
+            columns: binding_columns(),
             subresources: vec![status()],
             strategy: Arc::new(typed::BINDING),
             ..fleet_kind(
@@ -42,7 +42,7 @@ pub fn kinds() -> Vec<Kind> {
         Kind {
             short_names: &["crb"],
             scope: KindScope::Cluster,
-            columns: binding(),
+            columns: binding_columns(),
             subresources: vec![status()],
             strategy: Arc::new(typed::BINDING),
             ..fleet_kind(
@@ -55,10 +55,10 @@ pub fn kinds() -> Vec<Kind> {
         },
         Kind {
             short_names: &["rb"],
-            columns: vec![created()],
+            columns: vec![age_column()],
             subresources: vec![status()],
             strategy: Arc::new(typed::BINDING),
-            conversion: Some(Arc::new(Newer)),
+            conversion: Some(Arc::new(StoreAsV1alpha2)),
             ..fleet_kind(
                 "work.karmada.io",
                 "v1alpha1",
@@ -71,9 +71,9 @@ pub fn kinds() -> Vec<Kind> {
 }
 
 /// Serves `v1alpha1` bindings. They are stored as `v1alpha2`, which only adds fields.
-struct Newer;
+struct StoreAsV1alpha2;
 
-impl Conversion for Newer {
+impl Conversion for StoreAsV1alpha2 {
     fn storage_version(&self) -> &'static str {
         "work.karmada.io/v1alpha2"
     }
@@ -92,21 +92,21 @@ impl Conversion for Newer {
 }
 
 /// Returns the status of a condition, or null if it is absent.
-fn state(object: &Value, type_: &str) -> Value {
+fn condition_status(object: &Value, type_: &str) -> Value {
     condition(object, type_).map_or(Value::Null, |condition| condition["status"].clone())
 }
 
 /// Returns the message of the first of these conditions that is not True, or else of the Degraded condition, or else null.
-fn why_not(object: &Value, types: &[&str]) -> Value {
+fn failure_message(object: &Value, types: &[&str]) -> Value {
     let conditions = types.iter().filter_map(|type_| condition(object, type_));
-    let wrong = conditions.filter(|condition| condition["status"] != "True");
-    let mut wrong = wrong.chain(condition(object, evenkeel_shared::well_known::DEGRADED));
-    wrong
+    let failing = conditions.filter(|condition| condition["status"] != "True");
+    let mut failing = failing.chain(condition(object, evenkeel_shared::well_known::DEGRADED));
+    failing
         .next()
-        .map_or(Value::Null, |wrong| wrong["message"].clone())
+        .map_or(Value::Null, |failing| failing["message"].clone())
 }
 
-fn work() -> Vec<Column> {
+fn work_columns() -> Vec<Column> {
     vec![
         computed(
             "WORKLOAD-KIND",
@@ -119,7 +119,7 @@ fn work() -> Vec<Column> {
         computed(
             "APPLIED",
             "Custom resource definition column (in JSONPath format): .status.conditions[?(@.type==\"Applied\")].status",
-            |object, _| state(object, "Applied"),
+            |object, _| condition_status(object, "Applied"),
         ),
         shown(
             "HEALTH",
@@ -149,23 +149,23 @@ fn work() -> Vec<Column> {
             "WHY-NOT",
             "string",
             "Why the Work is not applied, or why its pods are not running.",
-            |object, _| why_not(object, &["Dispatching", "Applied"]),
+            |object, _| failure_message(object, &["Dispatching", "Applied"]),
         ),
-        created(),
+        age_column(),
     ]
 }
 
-fn binding() -> Vec<Column> {
+fn binding_columns() -> Vec<Column> {
     vec![
         computed(
             "SCHEDULED",
             "Custom resource definition column (in JSONPath format): .status.conditions[?(@.type==\"Scheduled\")].status",
-            |object, _| state(object, "Scheduled"),
+            |object, _| condition_status(object, "Scheduled"),
         ),
         computed(
             "FULLYAPPLIED",
             "Custom resource definition column (in JSONPath format): .status.conditions[?(@.type==\"FullyApplied\")].status",
-            |object, _| state(object, "FullyApplied"),
+            |object, _| condition_status(object, "FullyApplied"),
         ),
         shown(
             "CLUSTERS",
@@ -185,7 +185,7 @@ fn binding() -> Vec<Column> {
             "Clusters in which the object is healthy / clusters in the aggregated status.",
             |object, _| {
                 let copies = items(object, "/status/aggregatedStatus");
-                let healthy = copies.iter().filter(|copy| copy["health"] == "Healthy");
+                let healthy = copies.iter().filter(|entry| entry["health"] == "Healthy");
                 format!("{}/{}", healthy.count(), copies.len()).into()
             },
         ),
@@ -193,9 +193,9 @@ fn binding() -> Vec<Column> {
             "WHY-NOT",
             "string",
             "Why the binding is not scheduled or not fully applied, or why its pods are not running.",
-            |object, _| why_not(object, &["Scheduled", "FullyApplied"]),
+            |object, _| failure_message(object, &["Scheduled", "FullyApplied"]),
         ),
-        created(),
+        age_column(),
     ]
 }
 
@@ -206,9 +206,9 @@ fn replicas(object: &Value, _: Timestamp) -> Value {
     };
     match sum("/spec/clusters", "/replicas") {
         0 => Value::Null,
-        wanted => {
+        desired => {
             let ready = sum("/status/aggregatedStatus", "/status/readyReplicas");
-            format!("{ready}/{wanted}").into()
+            format!("{ready}/{desired}").into()
         }
     }
 }

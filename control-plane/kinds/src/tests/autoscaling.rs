@@ -19,7 +19,7 @@ fn conversion() -> Arc<dyn Conversion> {
     conversion.unwrap_or_else(|| panic!("v1 is converted"))
 }
 
-fn scaled(more: &Value) -> Value {
+fn autoscaler(more: &Value) -> Value {
     let mut object = json!({
         "apiVersion": "autoscaling/v1", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "a"},
         "spec": {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"}, "minReplicas": 2, "maxReplicas": 5},
@@ -27,8 +27,8 @@ fn scaled(more: &Value) -> Value {
     });
     for (pointer, value) in more.as_object().into_iter().flatten() {
         let steps = pointer.trim_start_matches('/').split('/');
-        let slot = steps.fold(&mut object, |place, step| {
-            &mut place[step.replace("~1", "/").as_str()]
+        let slot = steps.fold(&mut object, |field_path, step| {
+            &mut field_path[step.replace("~1", "/").as_str()]
         });
         *slot = value.clone();
     }
@@ -50,7 +50,7 @@ fn resource(target: &Value) -> Value {
 }
 
 #[test]
-fn references_and_storage_mean_the_second_version() {
+fn v2_is_the_preferred_and_storage_version() {
     let first = all()
         .into_iter()
         .find(|kind| kind.kind == "HorizontalPodAutoscaler");
@@ -61,10 +61,10 @@ fn references_and_storage_mean_the_second_version() {
 
 #[test]
 fn what_kubectl_autoscale_writes_is_stored_as_a_metric_and_read_as_a_percentage() {
-    let object = scaled(&json!({"/spec/targetCPUUtilizationPercentage": 70}));
+    let object = autoscaler(&json!({"/spec/targetCPUUtilizationPercentage": 70}));
     let stored = stored(object.clone());
-    let wanted = resource(&json!({"type": "Utilization", "averageUtilization": 70}));
-    assert_eq!(stored["spec"]["metrics"], json!([wanted]));
+    let expected = resource(&json!({"type": "Utilization", "averageUtilization": 70}));
+    assert_eq!(stored["spec"]["metrics"], json!([expected]));
     assert_eq!(stored["spec"].get("targetCPUUtilizationPercentage"), None);
     assert_eq!(
         stored["status"],
@@ -74,16 +74,16 @@ fn what_kubectl_autoscale_writes_is_stored_as_a_metric_and_read_as_a_percentage(
 }
 
 #[test]
-fn without_any_metric_it_is_eighty_percent() {
-    let stored = stored(scaled(&json!({})));
-    let wanted = resource(&json!({"type": "Utilization", "averageUtilization": 80}));
-    assert_eq!(stored["spec"]["metrics"], json!([wanted]));
+fn the_default_metric_is_80_percent_cpu() {
+    let stored = stored(autoscaler(&json!({})));
+    let expected = resource(&json!({"type": "Utilization", "averageUtilization": 80}));
+    assert_eq!(stored["spec"]["metrics"], json!([expected]));
     assert_eq!(read(stored)["spec"]["targetCPUUtilizationPercentage"], 80);
 }
 
 /// Returns an autoscaler that uses the `v2` fields that `v1` lacks.
-fn whole() -> Value {
-    scaled(&json!({
+fn full_v2() -> Value {
+    autoscaler(&json!({
         "/spec/metrics": [
             {"type": "Pods", "pods": {"metric": {"name": "rps", "selector": {"matchLabels": {"a": "b"}}},
                 "target": {"type": "AverageValue", "averageValue": "10"}}},
@@ -114,8 +114,8 @@ fn whole() -> Value {
 }
 
 #[test]
-fn nothing_of_the_second_version_is_lost_on_the_way_through_the_first() {
-    let first = read(whole());
+fn v2_round_trips_through_v1() {
+    let first = read(full_v2());
     assert_eq!(first["spec"]["targetCPUUtilizationPercentage"], 50);
     assert_eq!(first["status"]["currentCPUUtilizationPercentage"], 40);
     for field in ["metrics", "behavior"] {
@@ -130,13 +130,13 @@ fn nothing_of_the_second_version_is_lost_on_the_way_through_the_first() {
             .is_some_and(|text| text.contains("\"ScaleUp\":{"))
     );
     let again = stored(first);
-    assert_eq!(again["spec"], whole()["spec"]);
-    assert_eq!(again["status"], whole()["status"]);
-    assert_eq!(again["metadata"], whole()["metadata"]);
+    assert_eq!(again["spec"], full_v2()["spec"]);
+    assert_eq!(again["status"], full_v2()["status"]);
+    assert_eq!(again["metadata"], full_v2()["metadata"]);
 }
 
 #[test]
-fn an_annotation_that_cannot_be_read_is_spoken_of_and_dropped() {
+fn an_unparsable_annotation_is_dropped_with_a_warning() {
     let kind = version("v1");
     for (name, text) in [
         ("metrics", "{}"),
@@ -151,7 +151,7 @@ fn an_annotation_that_cannot_be_read_is_spoken_of_and_dropped() {
     ] {
         let name = format!("autoscaling.alpha.kubernetes.io/{name}");
         let mut object =
-            scaled(&json!({"/metadata/annotations": {name.as_str(): text, "mine": "stays"}}));
+            autoscaler(&json!({"/metadata/annotations": {name.as_str(): text, "mine": "stays"}}));
         kind.strategy.default(&mut object);
         let warnings = kind.strategy.warnings(&object, None);
         assert_eq!(warnings.len(), 1, "{text}");
@@ -166,11 +166,11 @@ fn an_annotation_that_cannot_be_read_is_spoken_of_and_dropped() {
 }
 
 #[test]
-fn what_is_answered_is_what_will_be_read() {
+fn the_write_response_equals_a_later_read() {
     let kind = version("v1");
     let metrics =
         "[{\"type\":\"Pods\",\"pods\":{\"metricName\":\"rps\",\"targetAverageValue\":\"10\"}}]";
-    let mut object = scaled(&json!({
+    let mut object = autoscaler(&json!({
         "/metadata/annotations": {"autoscaling.alpha.kubernetes.io/metrics": metrics},
     }));
     kind.strategy.default(&mut object);
@@ -183,7 +183,7 @@ fn what_is_answered_is_what_will_be_read() {
 }
 
 #[test]
-fn faults_are_named_by_their_fields() {
+fn errors_name_their_fields() {
     let good = || resource(&json!({"type": "Utilization", "averageUtilization": 50}));
     let policy = json!({"type": "Pods", "value": 1, "periodSeconds": 15});
     let cases = [
@@ -228,13 +228,13 @@ fn faults_are_named_by_their_fields() {
     ];
     let kind = version("v2");
     for (change, path) in cases {
-        let mut object = scaled(&change);
+        let mut object = autoscaler(&change);
         kind.strategy.default(&mut object);
         let errors = kind.strategy.validate(&object);
         let paths = errors.iter().map(|error| error.path.as_str());
         assert_eq!(paths.collect::<Vec<_>>(), [path], "{errors:?}");
     }
-    let mut object = scaled(&json!({"/spec/targetCPUUtilizationPercentage": 0}));
+    let mut object = autoscaler(&json!({"/spec/targetCPUUtilizationPercentage": 0}));
     let kind = version("v1");
     kind.strategy.default(&mut object);
     let errors = kind.strategy.validate(&object);

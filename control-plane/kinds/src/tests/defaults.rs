@@ -20,7 +20,7 @@ fn created(kind: &Kind, mut object: Value) -> Value {
 }
 
 #[test]
-fn objects_get_the_defaults_of_the_reference_server() {
+fn defaults_match_kube_apiserver() {
     let container = json!({
         "name": "c", "image": "i", "resources": {}, "terminationMessagePath": "/dev/termination-log",
         "terminationMessagePolicy": "File", "imagePullPolicy": "Always",
@@ -145,7 +145,7 @@ fn objects_get_the_defaults_of_the_reference_server() {
 }
 
 #[test]
-fn resource_models_grow_in_memory_as_in_the_reference() {
+fn default_memory_grades_match_karmada() {
     let cluster = created(
         &kind("Cluster"),
         json!({"metadata": {"name": "c"}, "spec": {"syncMode": "Pull"}}),

@@ -46,7 +46,7 @@ fn every_built_in_kind_takes_protobuf() {
 }
 
 #[test]
-fn names_are_told_apart() {
+fn resource_and_short_names_are_unique() {
     let mut paths = BTreeSet::new();
     let mut words = BTreeMap::new();
     for kind in all() {
@@ -103,9 +103,9 @@ fn a_namespace_stays_until_its_finalizers_are_gone() {
     assert!(!strategy.holds_deletion(&next));
     assert_eq!(next["status"]["phase"], "Terminating");
     for name in ["default", "kube-system", "kube-public"] {
-        let lasting = json!({"metadata": {"name": name}});
+        let protected = json!({"metadata": {"name": name}});
         assert!(
-            strategy.validate_delete(&context(), &lasting).is_err(),
+            strategy.validate_delete(&context(), &protected).is_err(),
             "{name} must not be deletable"
         );
     }

@@ -34,13 +34,13 @@ fn patched(old: &Value, patch: &Value) -> (Value, Vec<String>) {
 }
 
 #[test]
-fn an_address_stays_and_so_does_that_there_is_one() {
+fn cluster_ip_is_immutable() {
     let ports = json!([{"port": 80}]);
     let plain = created(&json!({"ports": ports}));
     let headless = created(&json!({"ports": ports, "clusterIP": "None", "selector": {"a": "b"}}));
     let named = created(&json!({"type": "ExternalName", "externalName": "a.b"}));
     let fixed = created(&json!({"ports": ports, "clusterIP": "10.0.0.7"}));
-    let refused = |value: &str| {
+    let rejected = |value: &str| {
         let at = "spec.clusterIPs[0]: Invalid value";
         format!("{at}: [\"{value}\"]: may not change once set")
     };
@@ -48,13 +48,13 @@ fn an_address_stays_and_so_does_that_there_is_one() {
         (
             &plain,
             json!({"clusterIP": "10.0.0.7"}),
-            refused("10.0.0.7"),
+            rejected("10.0.0.7"),
         ),
-        (&plain, json!({"clusterIP": "None"}), refused("None")),
+        (&plain, json!({"clusterIP": "None"}), rejected("None")),
         (
             &headless,
             json!({"clusterIP": "10.0.0.7"}),
-            refused("10.0.0.7"),
+            rejected("10.0.0.7"),
         ),
         (
             &headless,
@@ -64,7 +64,7 @@ fn an_address_stays_and_so_does_that_there_is_one() {
         (
             &fixed,
             json!({"clusterIP": "10.0.0.8"}),
-            refused("10.0.0.8"),
+            rejected("10.0.0.8"),
         ),
         (&fixed, json!({"clusterIP": null}), String::new()),
         (
@@ -79,17 +79,17 @@ fn an_address_stays_and_so_does_that_there_is_one() {
             String::new(),
         ),
     ];
-    for (old, patch, fault) in table {
+    for (old, patch, expected) in table {
         let (spec, errors) = patched(old, &patch);
-        assert_eq!(errors.concat(), fault, "{patch}");
-        if fault.is_empty() && patch["type"].is_null() {
+        assert_eq!(errors.concat(), expected, "{patch}");
+        if expected.is_empty() && patch["type"].is_null() {
             assert_eq!(spec["clusterIP"], old["spec"]["clusterIP"], "{patch}");
         }
     }
 }
 
 #[test]
-fn a_type_takes_along_what_only_it_has() {
+fn changing_the_type_drops_fields_of_the_old_type() {
     let ports = json!([{"port": 80, "nodePort": 30080}]);
     let balanced = created(&json!({
         "type": "LoadBalancer", "ports": ports, "externalTrafficPolicy": "Local", "healthCheckNodePort": 30100,
@@ -120,7 +120,7 @@ fn a_type_takes_along_what_only_it_has() {
 }
 
 #[test]
-fn node_ports_stay_with_the_names_of_their_ports() {
+fn node_ports_are_preserved_by_port_name() {
     let old = created(&json!({"type": "NodePort", "ports": [
         {"name": "a", "port": 80, "nodePort": 30080}, {"name": "b", "port": 81, "nodePort": 30081},
     ]}));
@@ -134,7 +134,7 @@ fn node_ports_stay_with_the_names_of_their_ports() {
 }
 
 #[test]
-fn what_cannot_be_allocated_is_told_alone() {
+fn allocation_errors_hide_other_errors() {
     let port = json!([{"port": 80, "protocol": "X"}]);
     let twice = json!([{"name": "a", "port": 80, "nodePort": 30080}, {"name": "b", "port": 81, "nodePort": 30080}]);
     let table = [
@@ -167,12 +167,16 @@ fn what_cannot_be_allocated_is_told_alone() {
             "",
         ),
     ];
-    for (spec, fault) in table {
+    for (spec, expected) in table {
         let (kind, object) = (kind("Service"), created(&spec));
         let mut errors = Vec::new();
         kind.strategy.check(&object, None, &mut errors);
         let errors = errors.iter().map(FieldError::to_string).collect::<Vec<_>>();
-        assert_eq!(errors.len(), usize::from(!fault.is_empty()), "{errors:?}");
-        assert!(errors.concat().starts_with(fault), "{errors:?}");
+        assert_eq!(
+            errors.len(),
+            usize::from(!expected.is_empty()),
+            "{errors:?}"
+        );
+        assert!(errors.concat().starts_with(expected), "{errors:?}");
     }
 }

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 use super::{cells, kind};
 
 #[test]
-fn tables_show_what_the_reference_server_shows() {
+fn table_cells_match_upstream() {
     let now = "2024-01-01T00:01:05Z";
     let zone = "topology.kubernetes.io/zone";
     let table = [
@@ -181,10 +181,10 @@ fn tables_show_what_the_reference_server_shows() {
 }
 
 #[test]
-fn tables_of_the_fleet_answer_the_usual_questions() {
+fn fleet_tables_show_replicas_health_and_errors() {
     let now = "2024-01-01T00:01:05Z";
     let scheduled = |status: &str, message: &str| json!({"type": "Scheduled", "status": status, "message": message});
-    let copies = json!([
+    let statuses = json!([
         {"clusterName": "a", "health": "Healthy", "status": {"readyReplicas": 2}},
         {"clusterName": "b", "health": "Unhealthy", "status": {"replicas": 3}}]);
     let table = [
@@ -192,7 +192,7 @@ fn tables_of_the_fleet_answer_the_usual_questions() {
             "ResourceBinding",
             json!({
                 "spec": {"clusters": [{"name": "a", "replicas": 2}, {"name": "b", "replicas": 3}]},
-                "status": {"aggregatedStatus": copies, "conditions": [
+                "status": {"aggregatedStatus": statuses, "conditions": [
                     scheduled("True", "x"), {"type": "FullyApplied", "status": "False", "message": "no room in b"}]},
             }),
             json!(["True", "False", 2, "2/5", "1/2", "no room in b"]),

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 use super::kind;
 
 #[test]
-fn what_is_wrong_is_named_with_its_place() {
+fn errors_name_their_field_paths() {
     let containers = json!([{"name": "c", "image": "i"}]);
     let labels = json!({"labels": {"a": "b"}});
     let selector = json!({"matchLabels": {"a": "b"}});
@@ -184,7 +184,7 @@ fn what_is_wrong_is_named_with_its_place() {
 }
 
 #[test]
-fn what_may_not_change_is_refused() {
+fn changes_to_immutable_fields_are_rejected() {
     let table = [
         ("Secret", json!({"type": "a"}), json!({"type": "b"}), "type"),
         (

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 use super::kind;
 
 #[test]
-fn what_is_unwise_is_told_in_the_words_of_the_reference_server() {
+fn warnings_match_kube_apiserver() {
     let pod = |spec: Value| json!({"metadata": {"name": "p"}, "spec": spec});
     let table: [(&str, Value, &[&str]); 13] = [
         (
@@ -98,7 +98,7 @@ fn what_is_unwise_is_told_in_the_words_of_the_reference_server() {
         ),
     ];
     for (name, object, texts) in table {
-        let told = kind(name).strategy.warnings(&object, None);
-        assert_eq!(told, texts, "{name}");
+        let actual = kind(name).strategy.warnings(&object, None);
+        assert_eq!(actual, texts, "{name}");
     }
 }

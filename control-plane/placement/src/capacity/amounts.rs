@@ -17,7 +17,7 @@ impl Amounts {
         match name {
             CPU => self.cpu,
             MEMORY => self.memory,
-            _ => self.place(name).ok().map(|at| self.others[at].1),
+            _ => self.find_index(name).ok().map(|at| self.others[at].1),
         }
     }
 
@@ -26,7 +26,7 @@ impl Amounts {
         match name {
             CPU => self.cpu = amount,
             MEMORY => self.memory = amount,
-            _ => match (self.place(name), amount) {
+            _ => match (self.find_index(name), amount) {
                 (Ok(at), Some(amount)) => self.others[at].1 = amount,
                 (Ok(at), None) => drop(self.others.remove(at)),
                 (Err(at), Some(amount)) => self.others.insert(at, (name.into(), amount)),
@@ -39,7 +39,7 @@ impl Amounts {
         self.cpu.is_none() && self.memory.is_none() && self.others.is_empty()
     }
 
-    fn place(&self, name: &str) -> Result<usize, usize> {
+    fn find_index(&self, name: &str) -> Result<usize, usize> {
         self.others
             .binary_search_by(|(known, _)| (**known).cmp(name))
     }
@@ -66,7 +66,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn amounts_are_a_map(changes in prop::collection::vec((0..5_usize, any::<Option<i64>>()), 0..20)) {
+        fn amounts_behave_like_a_map(changes in prop::collection::vec((0..5_usize, any::<Option<i64>>()), 0..20)) {
             let names = [CPU, MEMORY, "pods", "example.com/gpu", "ephemeral-storage"];
             let (mut amounts, mut model) = (Amounts::default(), BTreeMap::new());
             for (at, amount) in changes {

@@ -14,12 +14,13 @@ use evenkeel_shared::{
     cluster::ResourceList,
     quantity::Quantity,
 };
-use models::{Fits, Models};
+use models::{FitCache, Models};
 
+pub use crate::compat::capacity::*;
 use crate::fleet::Resources;
 
 /// The requests of one replica or one set of components: millicores for CPU, whole units for everything else.
-pub(crate) type Needs<'a> = BTreeMap<&'a str, i64>;
+pub(crate) type ResourceRequests<'a> = BTreeMap<&'a str, i64>;
 
 const CPU: &str = "cpu";
 const MEMORY: &str = "memory";
@@ -27,17 +28,17 @@ pub(crate) const PODS: &str = "pods";
 
 /// The resource requests of one replica, parsed once and reused for every cluster.
 #[derive(Clone, Debug, Default)]
-pub struct Replica<'a> {
-    needs: Option<Needs<'a>>,
-    fits: Fits,
+pub struct ReplicaRequests<'a> {
+    needs: Option<ResourceRequests<'a>>,
+    fits: FitCache,
 }
 
-impl<'a> Replica<'a> {
+impl<'a> ReplicaRequests<'a> {
     /// Parses a replica's requirements. `None` means that the workload declares none.
     pub fn new(requirements: Option<&'a ReplicaRequirements>) -> Self {
         Self {
-            needs: requirements.map(|wanted| needs(&wanted.resource_request)),
-            fits: Fits::default(),
+            needs: requirements.map(|declared| needs(&declared.resource_request)),
+            fits: FitCache::default(),
         }
     }
 }
@@ -45,11 +46,11 @@ impl<'a> Replica<'a> {
 /// Returns how many more replicas with these requirements fit in the cluster; without requirements, its free pod slots.
 /// The result is capped at `i32::MAX`, the largest replica count that a binding can hold.
 pub fn replicas(resources: Option<&Resources>, requirements: Option<&ReplicaRequirements>) -> i64 {
-    room(resources, &mut Replica::new(requirements))
+    available(resources, &mut ReplicaRequests::new(requirements))
 }
 
 /// Like [`replicas`], but takes parsed requests, in which intermediate results are cached for the next cluster.
-pub fn room(resources: Option<&Resources>, replica: &mut Replica<'_>) -> i64 {
+pub fn available(resources: Option<&Resources>, replica: &mut ReplicaRequests<'_>) -> i64 {
     let Some(resources) = resources else {
         return 0;
     };
@@ -57,24 +58,24 @@ pub fn room(resources: Option<&Resources>, replica: &mut Replica<'_>) -> i64 {
     if pods <= 0 {
         return 0;
     }
-    let room = match &replica.needs {
+    let available = match &replica.needs {
         None => pods,
-        Some(needs) if models::are_given(resources) => replica.fits.replicas(resources, needs),
-        Some(needs) => by_sums(resources, needs),
+        Some(needs) if models::are_reported(resources) => replica.fits.replicas(resources, needs),
+        Some(needs) => replicas_by_totals(resources, needs),
     };
-    room.min(pods).min(i64::from(i32::MAX))
+    available.min(pods).min(i64::from(i32::MAX))
 }
 
 /// Capacity of a cluster that is reserved for scheduled replicas and is not yet reflected in its resource summary.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Taken {
+pub struct ReservedCapacity {
     pods: i64,
     amounts: Amounts,
 }
 
-impl Taken {
+impl ReservedCapacity {
     /// Reserves capacity for `replicas` replicas, or releases it if the count is negative.
-    pub fn add(&mut self, replica: &Replica<'_>, replicas: i64) {
+    pub fn add(&mut self, replica: &ReplicaRequests<'_>, replicas: i64) {
         self.pods = self.pods.saturating_add(replicas);
         for (&name, &amount) in replica.needs.iter().flatten() {
             let more = amount.saturating_mul(replicas);
@@ -95,47 +96,49 @@ impl Taken {
 }
 
 /// Like [`available`], but subtracts reserved capacity and the requests of pending pods.
-pub fn left(
+pub fn unreserved(
     resources: Option<&Resources>,
-    replica: &mut Replica<'_>,
-    taken: Option<&Taken>,
+    replica: &mut ReplicaRequests<'_>,
+    reserved: Option<&ReservedCapacity>,
 ) -> i64 {
-    let room = room(resources, replica);
+    let room = available(resources, replica);
     let (Some(resources), Some(needs)) = (resources, &replica.needs) else {
-        let pods = taken.map_or(0, Taken::pods);
+        let pods = reserved.map_or(0, ReservedCapacity::pods);
         return room.saturating_sub(pods).max(0);
     };
     // Fast path: this runs for every cluster, and most have neither reservations nor pending pods.
-    if taken.is_none() && resources.pending.is_empty() {
+    if reserved.is_none() && resources.pending.is_empty() {
         return room;
     }
     let free = |name: &str| resources.free.get(name);
-    let taken_of = |name: &str| taken?.amounts.get(name);
-    let pods = resources.pods.saturating_sub(taken.map_or(0, Taken::pods));
+    let reserved_amount = |name: &str| reserved?.amounts.get(name);
+    let pods = resources
+        .pods
+        .saturating_sub(reserved.map_or(0, ReservedCapacity::pods));
     // With resource models, the nodes that reserved replicas will run on are unknown, so the totals decide how many replicas
     // they displace. The same applies to pending pods, because the node counts per model do not include their requests.
-    let fewer = if !resources.pending.is_empty() && models::are_given(resources) {
+    let fewer = if !resources.pending.is_empty() && models::are_reported(resources) {
         let pending = |name: &str| resources.pending.get(name).unwrap_or(0);
-        displaced(
+        displaced_replicas(
             needs,
             |name| Some(free(name)?.saturating_add(pending(name))),
-            |name| pending(name).saturating_add(taken_of(name).unwrap_or(0)),
+            |name| pending(name).saturating_add(reserved_amount(name).unwrap_or(0)),
         )
     } else {
-        displaced(needs, free, |name| taken_of(name).unwrap_or(0))
+        displaced_replicas(needs, free, |name| reserved_amount(name).unwrap_or(0))
     };
     room.saturating_sub(fewer).min(pods).max(0)
 }
 
 /// Returns how many fewer replicas fit, by cluster-wide totals, after `reserved` is subtracted from `free`.
-fn displaced(
-    needs: &Needs<'_>,
+fn displaced_replicas(
+    needs: &ResourceRequests<'_>,
     free: impl Fn(&str) -> Option<i64>,
-    taken: impl Fn(&str) -> i64,
+    reserved: impl Fn(&str) -> i64,
 ) -> i64 {
     let fewer = |(&name, &amount): (&&str, &i64)| {
         let free = free(name)?;
-        Some((free.max(0) / amount) - (free.saturating_sub(taken(name)).max(0) / amount))
+        Some((free.max(0) / amount) - (free.saturating_sub(reserved(name)).max(0) / amount))
     };
     needs.iter().filter_map(fewer).max().unwrap_or(0)
 }
@@ -147,31 +150,31 @@ pub fn sets(resources: Option<&Resources>, components: &[Component]) -> i64 {
     };
     let pods = resources.pods;
     let count = |component: &Component| i64::from(component.replicas.max(0));
-    let in_a_set = components.iter().map(count).fold(0, i64::saturating_add);
-    if pods <= 0 || in_a_set == 0 {
+    let pods_per_set = components.iter().map(count).fold(0, i64::saturating_add);
+    if pods <= 0 || pods_per_set == 0 {
         return pods.clamp(0, i64::from(i32::MAX));
     }
-    let mut all = Needs::new();
+    let mut all = ResourceRequests::new();
     let mut each = Vec::with_capacity(components.len());
     for component in components {
         let requests = component
             .replica_requirements
             .as_ref()
-            .map(|wanted| &wanted.resource_request);
-        let needs = requests.map_or_else(Needs::new, needs);
+            .map(|declared| &declared.resource_request);
+        let needs = requests.map_or_else(ResourceRequests::new, needs);
         for (&name, &amount) in &needs {
             let total = all.entry(name).or_default();
             *total = total.saturating_add(amount.saturating_mul(count(component)));
         }
         each.push((needs, count(component)));
     }
-    let most = (pods / in_a_set).min(by_sums(resources, &all));
-    let fit = Models::of(resources).map_or(most, |models| models.sets(&each, most));
+    let max_sets = (pods / pods_per_set).min(replicas_by_totals(resources, &all));
+    let fit = Models::of(resources).map_or(max_sets, |models| models.sets(&each, max_sets));
     fit.min(i64::from(i32::MAX))
 }
 
 /// Converts requests to integer units and drops those that are zero.
-fn needs(requests: &ResourceList) -> Needs<'_> {
+fn needs(requests: &ResourceList) -> ResourceRequests<'_> {
     requests
         .iter()
         .map(|(name, amount)| (name.as_str(), units(name, *amount)))
@@ -188,7 +191,7 @@ pub(crate) fn units(name: &str, amount: Quantity) -> i64 {
     }
 }
 
-fn by_sums(resources: &Resources, needs: &Needs<'_>) -> i64 {
+fn replicas_by_totals(resources: &Resources, needs: &ResourceRequests<'_>) -> i64 {
     let fits = |(&name, &amount): (&&str, &i64)| Some(resources.free.get(name)?.max(0) / amount);
     needs
         .iter()

@@ -4,27 +4,27 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_shared::cluster::ResourceModel;
 
-use super::{Needs, PODS, units};
+use super::{PODS, ResourceRequests, units};
 use crate::fleet::Resources;
 
 /// The assumed pod limit of a node (the kubelet's default), because resource models do not include one.
-const PODS_OF_A_NODE: i64 = 110;
+const PODS_PER_NODE: i64 = 110;
 
 /// The step limit for fitting component sets. When it is reached, the count so far is returned as a lower bound.
-const MOST_STEPS: usize = 1 << 18;
+const MAX_STEPS: usize = 1 << 18;
 
 /// The number of model lists that a [`FitCache`] holds. The limit keeps lookups short if every cluster has its own list.
-const MOST_LISTS: usize = 8;
+const MAX_CACHED_LISTS: usize = 8;
 
 /// A number of nodes with identical free resources.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Nodes<'a> {
+struct NodeGroup<'a> {
     free: BTreeMap<&'a str, i64>,
     pods: i64,
     count: i64,
 }
 
-impl<'a> Nodes<'a> {
+impl<'a> NodeGroup<'a> {
     /// Creates `count` nodes of one grade.
     fn of(model: &'a ResourceModel, count: i64) -> Self {
         let free = model
@@ -34,13 +34,13 @@ impl<'a> Nodes<'a> {
             .collect();
         Self {
             free,
-            pods: PODS_OF_A_NODE,
+            pods: PODS_PER_NODE,
             count,
         }
     }
 
     /// Returns how many replicas fit on one of these nodes.
-    fn fit(&self, needs: &Needs<'_>) -> i64 {
+    fn fit(&self, needs: &ResourceRequests<'_>) -> i64 {
         needs
             .iter()
             // A request for the `pods` resource is the number of pod slots that one replica occupies.
@@ -52,7 +52,7 @@ impl<'a> Nodes<'a> {
             .fold(self.pods, i64::min)
     }
 
-    fn take(&mut self, needs: &Needs<'_>, replicas: i64) {
+    fn take(&mut self, needs: &ResourceRequests<'_>, replicas: i64) {
         self.pods -= replicas;
         for (name, free) in &mut self.free {
             if let Some(amount) = needs.get(name) {
@@ -63,7 +63,7 @@ impl<'a> Nodes<'a> {
 }
 
 /// Returns whether a cluster has resource models and reports valid (non-negative) node counts for them.
-pub(super) fn are_given(resources: &Resources) -> bool {
+pub(super) fn are_reported(resources: &Resources) -> bool {
     let counts = &resources.nodes;
     !resources.models.is_empty()
         && !counts.is_empty()
@@ -73,33 +73,35 @@ pub(super) fn are_given(resources: &Resources) -> bool {
 /// A cache of how many replicas of one workload fit on a node of each grade. One decision may evaluate a thousand clusters,
 /// and most of them share one list of resource models.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Fits(Vec<(Arc<[ResourceModel]>, Vec<i64>)>);
+pub(super) struct FitCache(Vec<(Arc<[ResourceModel]>, Vec<i64>)>);
 
-impl Fits {
+impl FitCache {
     /// Returns how many replicas fit on all nodes of a cluster. `needs` must be the same in every call.
-    pub fn replicas(&mut self, resources: &Resources, needs: &Needs<'_>) -> i64 {
+    pub fn replicas(&mut self, resources: &Resources, needs: &ResourceRequests<'_>) -> i64 {
         let models = &resources.models;
         let mut known = self.0.iter();
-        let place = known.position(|(list, _)| Arc::ptr_eq(list, models));
-        let place = place.unwrap_or_else(|| {
-            if self.0.len() >= MOST_LISTS {
+        let index = known.position(|(list, _)| Arc::ptr_eq(list, models));
+        let index = index.unwrap_or_else(|| {
+            if self.0.len() >= MAX_CACHED_LISTS {
                 self.0.clear();
             }
-            let each = models.iter().map(|model| Nodes::of(model, 1).fit(needs));
+            let each = models
+                .iter()
+                .map(|model| NodeGroup::of(model, 1).fit(needs));
             self.0.push((Arc::clone(models), each.collect()));
             self.0.len() - 1
         });
-        let each = &self.0[place].1;
+        let each = &self.0[index].1;
         let counts = resources.nodes.iter().enumerate();
         counts
             .filter(|(_, count)| count.count > 0)
             .filter_map(|(at, count)| {
-                let is_it = |model: &ResourceModel| model.grade == count.grade;
+                let has_grade = |model: &ResourceModel| model.grade == count.grade;
                 // Agents report the counts in the order of the models, so the same index usually matches.
-                let size = if models.get(at).is_some_and(is_it) {
+                let size = if models.get(at).is_some_and(has_grade) {
                     at
                 } else {
-                    models.iter().position(is_it)?
+                    models.iter().position(has_grade)?
                 };
                 Some(each[size].saturating_mul(count.count))
             })
@@ -110,13 +112,13 @@ impl Fits {
 /// The nodes of a cluster by grade.
 #[derive(Clone, Debug)]
 pub(super) struct Models<'a> {
-    nodes: Vec<Nodes<'a>>,
+    nodes: Vec<NodeGroup<'a>>,
 }
 
 impl<'a> Models<'a> {
     /// Returns `None` if the cluster has no resource models, or its node counts are missing or negative.
     pub fn of(resources: &'a Resources) -> Option<Self> {
-        if !are_given(resources) {
+        if !are_reported(resources) {
             return None;
         }
         let nodes = resources
@@ -126,42 +128,42 @@ impl<'a> Models<'a> {
             .filter_map(|count| {
                 let mut models = resources.models.iter();
                 let model = models.find(|model| model.grade == count.grade)?;
-                Some(Nodes::of(model, count.count))
+                Some(NodeGroup::of(model, count.count))
             })
             .collect();
         Some(Self { nodes })
     }
 
     /// Returns how many component sets, up to `max_sets`, fit when each component is placed first-fit.
-    pub fn sets(mut self, components: &[(Needs<'_>, i64)], most: i64) -> i64 {
+    pub fn sets(mut self, components: &[(ResourceRequests<'_>, i64)], max_sets: i64) -> i64 {
         let mut steps = 0;
-        for done in 0..most {
+        for done in 0..max_sets {
             for (needs, replicas) in components {
                 steps += self.nodes.len() + 1;
-                if !self.first_fit(needs, *replicas) || steps > MOST_STEPS {
+                if !self.first_fit(needs, *replicas) || steps > MAX_STEPS {
                     return done;
                 }
             }
-            self.tidy(components);
+            self.compact(components);
         }
-        most
+        max_sets
     }
 
     /// Drops nodes that no component fits on, and merges adjacent groups that have become identical.
-    fn tidy(&mut self, components: &[(Needs<'_>, i64)]) {
+    fn compact(&mut self, components: &[(ResourceRequests<'_>, i64)]) {
         self.nodes
             .retain(|nodes| components.iter().any(|(needs, _)| nodes.fit(needs) > 0));
         self.nodes.dedup_by(|later, earlier| {
-            let alike = later.free == earlier.free && later.pods == earlier.pods;
-            if alike {
+            let identical = later.free == earlier.free && later.pods == earlier.pods;
+            if identical {
                 earlier.count = earlier.count.saturating_add(later.count);
             }
-            alike
+            identical
         });
     }
 
     /// Places replicas first-fit and returns whether all of them fit. Capacity is consumed even if some do not.
-    fn first_fit(&mut self, needs: &Needs<'_>, replicas: i64) -> bool {
+    fn first_fit(&mut self, needs: &ResourceRequests<'_>, replicas: i64) -> bool {
         let mut left = replicas;
         let mut at = 0;
         while left > 0 {
@@ -178,7 +180,7 @@ impl<'a> Models<'a> {
                 0 => (1, left),
                 whole => (whole.min(nodes.count), each),
             };
-            let mut taken = Nodes {
+            let mut taken = NodeGroup {
                 count: full,
                 ..nodes.clone()
             };

@@ -22,7 +22,7 @@ pub struct Group<'a> {
 }
 
 /// The largest state space that is searched exactly. Larger inputs fall back to a greedy choice by weight.
-const MOST_STATES: usize = 1 << 22;
+const MAX_STATES: usize = 1 << 22;
 
 /// The rank of a set of groups: its total weight, then its number of clusters.
 type Quality = (i64, usize);
@@ -47,8 +47,8 @@ pub fn choose(groups: &[Group<'_>], limits: Limits, clusters: usize) -> Option<V
         return None;
     }
     let search = Search::new(&sorted, limits, clusters);
-    if search.states() > MOST_STATES {
-        let set = search.heaviest()?;
+    if search.states() > MAX_STATES {
+        let set = search.choose_greedily()?;
         return Some(set.into_iter().map(|at| order[at]).collect());
     }
     let mut set = search.best()?;
@@ -61,7 +61,8 @@ pub fn choose(groups: &[Group<'_>], limits: Limits, clusters: usize) -> Option<V
         });
     };
     by_weight(&mut set);
-    let shorter = (limits.min.max(1)..set.len()).find(|&length| search.finds(&set[..length]));
+    let shorter =
+        (limits.min.max(1)..set.len()).find(|&length| search.is_enumerated(&set[..length]));
     set.truncate(shorter.unwrap_or(set.len()));
     Some(set.into_iter().map(|at| order[at]).collect())
 }
@@ -89,7 +90,7 @@ impl<'a> Search<'a> {
     }
 
     /// Maps the number of groups taken to its state. Without an effective maximum, all counts from the minimum up are equal.
-    fn counted(&self, taken: usize) -> usize {
+    fn count_state(&self, taken: usize) -> usize {
         if self.limits.max >= self.groups.len() {
             taken.min(self.limits.min)
         } else {
@@ -99,15 +100,16 @@ impl<'a> Search<'a> {
 
     /// Returns the size of the state space.
     fn states(&self) -> usize {
-        let most = self.counted(self.limits.max).saturating_add(1);
+        let max_count = self.count_state(self.limits.max).saturating_add(1);
         let clusters = self.clusters.saturating_add(1);
-        most.saturating_mul(clusters)
+        max_count
+            .saturating_mul(clusters)
             .saturating_mul(self.groups.len())
     }
 
     /// Greedily picks the groups with the highest weights. While they contain too few clusters, the smallest picked group is
     /// replaced with the largest remaining one.
-    fn heaviest(&self) -> Option<Vec<usize>> {
+    fn choose_greedily(&self) -> Option<Vec<usize>> {
         let mut rest: Vec<usize> = (0..self.groups.len()).collect();
         rest.sort_by_key(|&at| (Reverse(self.groups[at].weight), self.groups[at].name));
         let size = |at: &usize| self.groups[*at].size;
@@ -133,16 +135,16 @@ impl<'a> Search<'a> {
 
     /// Returns the best set, as positions in the sorted order.
     fn best(&self) -> Option<Vec<usize>> {
-        let (groups, most) = (self.groups.len(), self.counted(self.limits.max));
-        let width = (most + 1) * (self.clusters + 1);
+        let (groups, max_count) = (self.groups.len(), self.count_state(self.limits.max));
+        let width = (max_count + 1) * (self.clusters + 1);
         let state = |taken: usize, clusters: usize| {
-            self.counted(taken) * (self.clusters + 1) + clusters.min(self.clusters)
+            self.count_state(taken) * (self.clusters + 1) + clusters.min(self.clusters)
         };
         // For each position and state: the best completion, and whether it includes the group at that position.
         let mut tables: Vec<Vec<Option<(Quality, bool)>>> = vec![vec![None; width]; groups + 1];
         for at in (0..groups).rev() {
             let group = self.groups[at];
-            for taken in 0..=most {
+            for taken in 0..=max_count {
                 for clusters in 0..=self.clusters {
                     let next = (taken + 1, clusters + group.size);
                     let own = (group.weight, group.size);
@@ -183,7 +185,7 @@ impl<'a> Search<'a> {
     }
 
     /// Returns whether Karmada's enumeration finds this set: the set is large enough, and none of its proper prefixes is.
-    fn finds(&self, set: &[usize]) -> bool {
+    fn is_enumerated(&self, set: &[usize]) -> bool {
         let mut sorted = set.to_vec();
         sorted.sort_unstable();
         let mut clusters = 0;

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::{
-    order::{Candidate, Limits, Need},
+    order::{Candidate, CapacityNeed, Limits},
     select::SelectError,
 };
 
@@ -14,7 +14,7 @@ use super::{
 pub fn choose<'a>(
     sorted: &[Candidate<'a>],
     limits: Limits,
-    need: Need,
+    need: CapacityNeed,
 ) -> Result<Vec<Candidate<'a>>, SelectError> {
     if sorted.len() < limits.min {
         return Err(SelectError::TooFewClusters {
@@ -24,30 +24,30 @@ pub fn choose<'a>(
     }
     let (first, rest) = sorted.split_at(limits.max.min(sorted.len()));
     let mut chosen = first.to_vec();
-    let Need::Shares(replicas) = need else {
+    let CapacityNeed::Shares(replicas) = need else {
         return Ok(chosen);
     };
     let mut rest = Cow::Borrowed(rest);
-    let mut room = room(&chosen);
+    let mut capacity_left = total_capacity(&chosen);
     for at in (0..chosen.len()).rev() {
-        if room >= replicas {
+        if capacity_left >= replicas {
             break;
         }
         // Iterating in reverse makes `max_by_key` return the most preferred cluster on a tie.
-        let roomiest = (0..rest.len())
+        let largest = (0..rest.len())
             .rev()
             .max_by_key(|&other| rest[other].available);
-        if let Some(other) = roomiest
+        if let Some(other) = largest
             && rest[other].available > chosen[at].available
         {
-            room = room - chosen[at].available + rest[other].available;
+            capacity_left = capacity_left - chosen[at].available + rest[other].available;
             std::mem::swap(&mut chosen[at], &mut rest.to_mut()[other]);
         }
     }
-    if room < replicas {
+    if capacity_left < replicas {
         return Err(SelectError::TooLittleRoom {
             clusters: chosen.len(),
-            room,
+            room: capacity_left,
             replicas,
         });
     }
@@ -55,7 +55,7 @@ pub fn choose<'a>(
 }
 
 /// Returns the total number of replicas that the candidates can hold.
-pub fn room(candidates: &[Candidate<'_>]) -> i64 {
+pub fn total_capacity(candidates: &[Candidate<'_>]) -> i64 {
     candidates
         .iter()
         .map(|candidate| candidate.available)

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use evenkeel_shared::placement::SpreadConstraint;
 
 use super::{
-    clusters::room,
-    order::{Candidate, Need, sort},
-    select::{Wanted, check},
+    clusters::total_capacity,
+    order::{Candidate, CapacityNeed, sort},
+    select::{SpreadLimits, check},
 };
 
 /// Returns the candidates that already have the workload, plus as many others, in order of preference, as the constraints
@@ -15,59 +15,61 @@ use super::{
 pub fn extend<'a>(
     candidates: &[Candidate<'a>],
     constraints: &[SpreadConstraint],
-    need: Need,
-    holds: impl Fn(&Candidate<'a>) -> bool,
+    need: CapacityNeed,
+    has_workload: impl Fn(&Candidate<'a>) -> bool,
 ) -> Option<Vec<Candidate<'a>>> {
-    let wanted = Wanted::new(constraints);
+    let spread_limits = SpreadLimits::new(constraints);
     // As in a fresh selection, use as few groups as possible for the first grouping, and up to the maximum for the others.
-    let most = |kind: usize| {
-        let limits = wanted.groups[kind].1;
+    let max_groups = |kind: usize| {
+        let limits = spread_limits.groups[kind].1;
         if kind == 0 { limits.min } else { limits.max }
     };
-    let groups_of = |one: &Candidate<'a>| -> Option<Vec<String>> {
-        wanted
+    let groups_of = |candidate: &Candidate<'a>| -> Option<Vec<String>> {
+        spread_limits
             .groups
             .iter()
-            .map(|(by, _)| by.of(one.cluster))
+            .map(|(by, _)| by.of(candidate.cluster))
             .collect()
     };
     let mut chosen = Vec::new();
-    let mut held = vec![BTreeSet::new(); wanted.groups.len()];
-    let (standing, mut others): (Vec<_>, Vec<_>) = candidates.iter().copied().partition(&holds);
-    if standing.is_empty() {
+    let mut used_groups = vec![BTreeSet::new(); spread_limits.groups.len()];
+    let (current, mut others): (Vec<_>, Vec<_>) =
+        candidates.iter().copied().partition(&has_workload);
+    if current.is_empty() {
         return None;
     }
-    for one in standing {
+    for candidate in current {
         // A cluster that belongs to no group would violate the constraints.
-        let groups = groups_of(&one)?;
-        for (held, group) in held.iter_mut().zip(groups) {
-            held.insert(group);
+        let groups = groups_of(&candidate)?;
+        for (used_groups, group) in used_groups.iter_mut().zip(groups) {
+            used_groups.insert(group);
         }
-        chosen.push(one);
+        chosen.push(candidate);
     }
     sort(&mut others);
-    for one in others {
-        if chosen.len() >= wanted.clusters.max {
+    for candidate in others {
+        if chosen.len() >= spread_limits.clusters.max {
             break;
         }
-        let Some(groups) = groups_of(&one) else {
+        let Some(groups) = groups_of(&candidate) else {
             continue;
         };
-        let fits = (0..groups.len())
-            .all(|kind| held[kind].contains(&groups[kind]) || held[kind].len() < most(kind));
+        let fits = (0..groups.len()).all(|kind| {
+            used_groups[kind].contains(&groups[kind]) || used_groups[kind].len() < max_groups(kind)
+        });
         if fits {
-            for (held, group) in held.iter_mut().zip(groups) {
-                held.insert(group);
+            for (used_groups, group) in used_groups.iter_mut().zip(groups) {
+                used_groups.insert(group);
             }
-            chosen.push(one);
+            chosen.push(candidate);
         }
     }
     let enough = match need {
-        Need::Copies(_) => true,
-        Need::Shares(replicas) => room(&chosen) >= replicas,
+        CapacityNeed::Copies(_) => true,
+        CapacityNeed::Shares(replicas) => total_capacity(&chosen) >= replicas,
     };
-    let within = chosen.len() <= wanted.clusters.max;
-    let kept = within && check(&chosen, wanted.clusters, &wanted.groups).is_ok();
+    let within = chosen.len() <= spread_limits.clusters.max;
+    let satisfied = within && check(&chosen, spread_limits.clusters, &spread_limits.groups).is_ok();
     sort(&mut chosen);
-    (enough && kept).then_some(chosen)
+    (enough && satisfied).then_some(chosen)
 }

@@ -26,7 +26,7 @@ pub fn sort(candidates: &mut [Candidate<'_>]) {
 
 /// The capacity that the selected clusters need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Need {
+pub enum CapacityNeed {
     /// Each cluster gets this many replicas. The count affects the ranking of groups but excludes no cluster.
     Copies(i64),
     /// The clusters together must have capacity for this many replicas.

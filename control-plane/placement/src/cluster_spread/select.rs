@@ -7,7 +7,7 @@ use evenkeel_shared::placement::{SpreadConstraint, SpreadField};
 use super::{
     choose::{Group, choose},
     clusters,
-    order::{Candidate, Limits, Need, sort},
+    order::{Candidate, CapacityNeed, Limits, sort},
 };
 use crate::fleet::ClusterView;
 
@@ -64,14 +64,14 @@ pub enum SelectError {
 
 /// The field or label that a constraint groups clusters by.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum By<'a> {
+pub(super) enum GroupBy<'a> {
     Region,
     Zone,
     Provider,
     Label(&'a str),
 }
 
-impl By<'_> {
+impl GroupBy<'_> {
     /// Returns a cluster's group, or `None` if it has none and so cannot be selected. A multi-zone cluster is grouped only
     /// with clusters that have the same list of zones.
     pub fn of(&self, cluster: &ClusterView) -> Option<String> {
@@ -96,14 +96,14 @@ impl By<'_> {
 
 /// A policy's limits on the number of clusters and on the number of groups of each grouping.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Wanted<'a> {
+pub(super) struct SpreadLimits<'a> {
     pub clusters: Limits,
-    pub groups: Vec<(By<'a>, Limits)>,
+    pub groups: Vec<(GroupBy<'a>, Limits)>,
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> SpreadLimits<'a> {
     pub fn new(constraints: &'a [SpreadConstraint]) -> Self {
-        let mut wanted = Self::default();
+        let mut spread_limits = Self::default();
         for constraint in constraints {
             let number = |given: Option<i64>| {
                 given
@@ -116,20 +116,22 @@ impl<'a> Wanted<'a> {
             };
             let by = match constraint.spread_by_field {
                 _ if !constraint.spread_by_label.is_empty() => {
-                    By::Label(&constraint.spread_by_label)
+                    GroupBy::Label(&constraint.spread_by_label)
                 }
-                Some(SpreadField::Region) => By::Region,
-                Some(SpreadField::Zone) => By::Zone,
-                Some(SpreadField::Provider) => By::Provider,
+                Some(SpreadField::Region) => GroupBy::Region,
+                Some(SpreadField::Zone) => GroupBy::Zone,
+                Some(SpreadField::Provider) => GroupBy::Provider,
                 _ => {
-                    wanted.clusters = limits;
+                    spread_limits.clusters = limits;
                     continue;
                 }
             };
-            wanted.groups.push((by, limits));
+            spread_limits.groups.push((by, limits));
         }
-        wanted.groups.sort_by_key(|(by, _)| *by != By::Region);
-        wanted
+        spread_limits
+            .groups
+            .sort_by_key(|(by, _)| *by != GroupBy::Region);
+        spread_limits
     }
 }
 
@@ -141,40 +143,41 @@ impl<'a> Wanted<'a> {
 pub fn select<'a>(
     candidates: &[Candidate<'a>],
     constraints: &[SpreadConstraint],
-    need: Need,
+    need: CapacityNeed,
 ) -> Result<Vec<Candidate<'a>>, SelectError> {
     let mut sorted = candidates.to_vec();
     sort(&mut sorted);
     if constraints.is_empty() {
         return Ok(sorted);
     }
-    let wanted = Wanted::new(constraints);
+    let spread_limits = SpreadLimits::new(constraints);
     sorted.retain(|candidate| {
-        wanted
+        spread_limits
             .groups
             .iter()
             .all(|(by, _)| by.of(candidate.cluster).is_some())
     });
-    match wanted.groups.as_slice() {
+    match spread_limits.groups.as_slice() {
         [] => {
-            let chosen = clusters::choose(&sorted, wanted.clusters, need)?;
-            debug_assert_eq!(check(&chosen, wanted.clusters, &[]), Ok(()));
+            let chosen = clusters::choose(&sorted, spread_limits.clusters, need)?;
+            debug_assert_eq!(check(&chosen, spread_limits.clusters, &[]), Ok(()));
             Ok(chosen)
         }
         [(by, limits), others @ ..] => {
-            let chosen = by_group(&sorted, (by, *limits), wanted.clusters, need, others)?;
-            check(&chosen, wanted.clusters, &wanted.groups)?;
+            let chosen =
+                select_by_group(&sorted, (by, *limits), spread_limits.clusters, need, others)?;
+            check(&chosen, spread_limits.clusters, &spread_limits.groups)?;
             Ok(chosen)
         }
     }
 }
 
-fn by_group<'a>(
+fn select_by_group<'a>(
     sorted: &[Candidate<'a>],
-    (by, limits): (&By<'_>, Limits),
+    (by, limits): (&GroupBy<'_>, Limits),
     clusters: Limits,
-    need: Need,
-    others: &[(By<'_>, Limits)],
+    need: CapacityNeed,
+    others: &[(GroupBy<'_>, Limits)],
 ) -> Result<Vec<Candidate<'a>>, SelectError> {
     let mut members: BTreeMap<String, Vec<Candidate<'a>>> = BTreeMap::new();
     for candidate in sorted {
@@ -190,8 +193,8 @@ fn by_group<'a>(
         });
     }
     let weigh = |members: &[Candidate<'_>]| match need {
-        Need::Shares(replicas) => divided_weight(members, replicas, limits, clusters),
-        Need::Copies(replicas) => duplicated_weight(members, replicas),
+        CapacityNeed::Shares(replicas) => divided_weight(members, replicas, limits, clusters),
+        CapacityNeed::Copies(replicas) => duplicated_weight(members, replicas),
     };
     let groups: Vec<Group<'_>> = members
         .iter()
@@ -219,7 +222,7 @@ fn by_group<'a>(
         rest.extend_from_slice(&members[1..]);
     }
     sort(&mut rest);
-    let mut held: Vec<BTreeSet<Option<String>>> = others
+    let mut used_groups: Vec<BTreeSet<Option<String>>> = others
         .iter()
         .map(|(by, _)| chosen.iter().map(|one| by.of(one.cluster)).collect())
         .collect();
@@ -232,15 +235,18 @@ fn by_group<'a>(
             .map(|(by, _)| by.of(candidate.cluster))
             .collect();
         // An additional cluster must keep every other grouping within its `maxGroups`.
-        let fits = others
-            .iter()
-            .zip(&held)
-            .zip(&more)
-            .all(|(((_, limits), held), more)| held.contains(more) || held.len() < limits.max);
+        let fits =
+            others
+                .iter()
+                .zip(&used_groups)
+                .zip(&more)
+                .all(|(((_, limits), used_groups), more)| {
+                    used_groups.contains(more) || used_groups.len() < limits.max
+                });
         if fits {
             chosen.push(candidate);
-            for (held, more) in held.iter_mut().zip(more) {
-                held.insert(more);
+            for (used_groups, more) in used_groups.iter_mut().zip(more) {
+                used_groups.insert(more);
             }
         }
     }
@@ -251,7 +257,7 @@ fn by_group<'a>(
 pub(super) fn check(
     chosen: &[Candidate<'_>],
     clusters: Limits,
-    groups: &[(By<'_>, Limits)],
+    groups: &[(GroupBy<'_>, Limits)],
 ) -> Result<(), SelectError> {
     if chosen.len() < clusters.min {
         return Err(SelectError::TooFewClusters {
@@ -261,7 +267,10 @@ pub(super) fn check(
     }
     debug_assert!(chosen.len() <= clusters.max, "{} clusters", chosen.len());
     for (by, limits) in groups {
-        let mut found: Vec<_> = chosen.iter().map(|one| by.of(one.cluster)).collect();
+        let mut found: Vec<_> = chosen
+            .iter()
+            .map(|candidate| by.of(candidate.cluster))
+            .collect();
         found.sort();
         found.dedup();
         if found.len() < limits.min {
@@ -277,7 +286,7 @@ pub(super) fn check(
 }
 
 /// The factor by which one cluster or one replica outweighs cluster scores in a group's weight.
-const UNIT: i64 = 1000;
+const WEIGHT_UNIT: i64 = 1000;
 
 /// Weighs a group for duplicated replicas: by the number of clusters that can hold all replicas, then their mean score.
 fn duplicated_weight(members: &[Candidate<'_>], replicas: i64) -> i64 {
@@ -290,7 +299,7 @@ fn duplicated_weight(members: &[Candidate<'_>], replicas: i64) -> i64 {
     if count == 0 {
         0
     } else {
-        count.saturating_mul(UNIT) + valid.iter().sum::<i64>() / count
+        count.saturating_mul(WEIGHT_UNIT) + valid.iter().sum::<i64>() / count
     }
 }
 
@@ -304,17 +313,18 @@ fn divided_weight(
     let shares = i64::try_from(groups.min).unwrap_or(i64::MAX);
     let target = replicas / shares + i64::from(replicas % shares != 0);
     let enough = clusters.min.max(groups.min);
-    let (mut room, mut score, mut count) = (0_i64, 0_i64, 0_usize);
+    let (mut capacity, mut score, mut count) = (0_i64, 0_i64, 0_usize);
     for member in members {
-        room = room.saturating_add(member.available);
+        capacity = capacity.saturating_add(member.available);
         score = score.saturating_add(member.score);
         count += 1;
-        if count >= enough && room >= target {
+        if count >= enough && capacity >= target {
             break;
         }
     }
     let count = i64::try_from(count).unwrap_or(i64::MAX).max(1);
-    room.min(target)
-        .saturating_mul(UNIT)
+    capacity
+        .min(target)
+        .saturating_mul(WEIGHT_UNIT)
         .saturating_add(score / count)
 }

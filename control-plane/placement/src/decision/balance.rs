@@ -11,7 +11,7 @@ use std::{
 
 use evenkeel_shared::binding::TargetCluster;
 
-use super::cells::{Layout, targets};
+use super::cells::{CellLayout, replicas_per_cluster};
 use crate::{
     cluster_spread::order::Candidate,
     topology_spread::axis::{Axes, Axis},
@@ -45,7 +45,7 @@ pub struct Violation {
 }
 
 /// One constraint with its pod count per domain.
-struct Tally<'a> {
+struct DomainTally<'a> {
     axis: &'a Axis,
     /// The domain of each cell, or `None` if the constraint does not count the cell.
     domain: Vec<Option<usize>>,
@@ -53,18 +53,18 @@ struct Tally<'a> {
     counts: Vec<Option<i64>>,
 }
 
-impl<'a> Tally<'a> {
+impl<'a> DomainTally<'a> {
     fn new(axes: &Axes, axis: &'a Axis, replicas: &[u64]) -> Self {
         let hard = axis.constraint.hard;
         let kind = if hard { &axes.hard } else { &axes.soft };
-        let whole = |cell: usize| {
+        let has_all_keys = |cell: usize| {
             let mut others = kind.iter();
             !(hard || axes.need_all_keys) || others.all(|other| other.domains()[cell].is_some())
         };
         let domains = axis.domains().iter().enumerate();
         let domain: Vec<Option<usize>> = domains
             .map(|(cell, domain)| {
-                let counts = axis.takes_part[cell] && whole(cell);
+                let counts = axis.takes_part[cell] && has_all_keys(cell);
                 domain.filter(|_| counts).map(|domain| domain as usize)
             })
             .collect();
@@ -139,7 +139,7 @@ impl<'a> Tally<'a> {
     }
 }
 
-fn excess(tallies: &[Tally<'_>]) -> Excess {
+fn excess(tallies: &[DomainTally<'_>]) -> Excess {
     let sum = |hard: bool| {
         let of_kind = tallies
             .iter()
@@ -150,19 +150,19 @@ fn excess(tallies: &[Tally<'_>]) -> Excess {
 }
 
 /// Limits on the source and target clusters tried per move. Clusters whose cells are in the same domains count once.
-const GIVERS: usize = 32;
-const TAKERS: usize = 64;
+const MAX_SOURCES: usize = 32;
+const MAX_TARGETS: usize = 64;
 
 /// The source or target of a move: a cluster, and the cell that its scheduler is predicted to choose.
 #[derive(Clone, Copy)]
-struct Side {
+struct MoveEndpoint {
     cluster: usize,
     cell: usize,
 }
 
-struct Board<'a> {
-    layout: &'a Layout,
-    tallies: Vec<Tally<'a>>,
+struct MoveSearch<'a> {
+    layout: &'a CellLayout,
+    tallies: Vec<DomainTally<'a>>,
     replicas: Vec<u64>,
     /// The cells of each cluster.
     cells: Vec<Vec<usize>>,
@@ -172,70 +172,78 @@ struct Board<'a> {
 
 /// Checks the spread of replicas over the selected clusters, and searches for up to `max_moves` moves that improve it. If
 /// `keep_last_replica` is set, no cluster gives up its last replica.
-pub(super) fn balance(layout: &Layout, chosen: &[Candidate<'_>], few: u64, keep: bool) -> Balance {
-    let wish = layout.wish();
-    let ground = layout.ground();
+pub(super) fn balance(
+    layout: &CellLayout,
+    chosen: &[Candidate<'_>],
+    max_moves: u64,
+    keep_last_replica: bool,
+) -> Balance {
+    let spread_request = layout.wish();
+    let cell_table = layout.ground();
     let mut cells = vec![Vec::new(); chosen.len()];
-    for (cell, &cluster) in ground.cluster.iter().enumerate() {
+    for (cell, &cluster) in cell_table.cluster.iter().enumerate() {
         cells[cluster].push(cell);
     }
-    let replicas = ground.previous.clone();
-    let tallies: Vec<Tally<'_>> = wish
+    let replicas = cell_table.previous.clone();
+    let tallies: Vec<DomainTally<'_>> = spread_request
         .axes
         .all()
-        .map(|axis| Tally::new(wish.axes, axis, &replicas))
+        .map(|axis| DomainTally::new(spread_request.axes, axis, &replicas))
         .collect();
     // Pod locations are not needed for a cluster that has no replicas, or whose cells are all in the same domains.
-    let is_known = |(cells, told): (&Vec<usize>, &bool)| {
+    let is_known = |(cells, is_reported): (&Vec<usize>, &bool)| {
         let domain = |cell: usize| tallies.iter().map(move |tally| tally.domain[cell]);
         let mut cells = cells.iter();
-        *told
+        *is_reported
             || cells.clone().all(|&cell| replicas[cell] == 0)
             || cells
                 .next()
                 .is_none_or(|&first| cells.all(|&cell| domain(cell).eq(domain(first))))
     };
-    if tallies.is_empty() || !cells.iter().zip(&ground.told).all(is_known) {
+    if tallies.is_empty() || !cells.iter().zip(&cell_table.told).all(is_known) {
         return Balance::Unknown;
     }
     let before = excess(&tallies);
     if before == (0, 0) {
         return Balance::Kept;
     }
-    let messages: Vec<String> = tallies.iter().filter_map(Tally::message).collect();
-    let mut board = Board {
+    let messages: Vec<String> = tallies.iter().filter_map(DomainTally::message).collect();
+    let mut search = MoveSearch {
         gained: vec![0; chosen.len()],
         layout,
         tallies,
         replicas,
         cells,
     };
-    let moved = (0..few).take_while(|_| board.step(keep)).count();
+    let moved = (0..max_moves)
+        .take_while(|_| search.make_best_move(keep_last_replica))
+        .count();
     Balance::Violated(Violation {
         excess: before,
         message: messages.join("; "),
-        better: (moved > 0).then(|| targets(chosen, &ground.cluster, &board.replicas)),
+        better: (moved > 0)
+            .then(|| replicas_per_cluster(chosen, &cell_table.cluster, &search.replicas)),
         cells: fingerprint(layout),
     })
 }
 
-impl Board<'_> {
+impl MoveSearch<'_> {
     /// Makes the move that reduces the excess most. Returns whether there was one.
-    fn step(&mut self, keep: bool) -> bool {
+    fn make_best_move(&mut self, keep_last_replica: bool) -> bool {
         let before = excess(&self.tallies);
         if before == (0, 0) {
             return false;
         }
-        let (givers, takers) = (self.givers(keep), self.takers());
+        let (sources, destinations) = (self.sources(keep_last_replica), self.destinations());
         let mut best = None;
-        for from in &givers {
+        for from in &sources {
             self.shift(from.cell, -1);
-            for to in takers.iter().filter(|to| to.cluster != from.cluster) {
+            for to in destinations.iter().filter(|to| to.cluster != from.cluster) {
                 self.shift(to.cell, 1);
                 let after = excess(&self.tallies);
                 self.shift(to.cell, -1);
                 // On a tie, prefer a cluster that already has the workload, then the first one found.
-                let is_new = self.held(to.cluster) == 0;
+                let is_new = self.replicas_in(to.cluster) == 0;
                 if after < before && best.is_none_or(|(least, _, _)| (after, is_new) < least) {
                     best = Some(((after, is_new), *from, *to));
                 }
@@ -259,7 +267,7 @@ impl Board<'_> {
         }
     }
 
-    fn held(&self, cluster: usize) -> u64 {
+    fn replicas_in(&self, cluster: usize) -> u64 {
         self.cells[cluster]
             .iter()
             .map(|&cell| self.replicas[cell])
@@ -274,58 +282,60 @@ impl Board<'_> {
     }
 
     /// Returns the clusters whose next replica to be removed is in a domain above its limit.
-    fn givers(&self, keep: bool) -> Vec<Side> {
+    fn sources(&self, keep_last_replica: bool) -> Vec<MoveEndpoint> {
         let mut seen = BTreeSet::new();
-        let gives =
-            |&cluster: &usize| self.gained[cluster] <= 0 && self.held(cluster) > u64::from(keep);
+        let gives = |&cluster: &usize| {
+            self.gained[cluster] <= 0 && self.replicas_in(cluster) > u64::from(keep_last_replica)
+        };
         (0..self.cells.len())
             .filter(gives)
             .filter_map(|cluster| {
                 let cells = self.cells[cluster].iter().copied();
                 let cell = cells.rev().max_by_key(|&cell| self.replicas[cell])?;
-                Some(Side { cluster, cell })
+                Some(MoveEndpoint { cluster, cell })
             })
             .filter(|side| self.tallies.iter().any(|tally| tally.is_above(side.cell)))
             .filter(|side| seen.insert(self.domains(side.cell)))
-            .take(GIVERS)
+            .take(MAX_SOURCES)
             .collect()
     }
 
     /// Returns the clusters with free capacity, each with the cell that its next replica is predicted to run in.
-    fn takers(&self) -> Vec<Side> {
-        let wish = self.layout.wish();
-        let ground = self.layout.ground();
-        let takes = |cell: &usize| self.replicas[*cell] < wish.limit(*cell);
-        let mut sides: Vec<Side> = (0..self.cells.len())
+    fn destinations(&self) -> Vec<MoveEndpoint> {
+        let spread_request = self.layout.wish();
+        let cell_table = self.layout.ground();
+        let takes = |cell: &usize| self.replicas[*cell] < spread_request.limit(*cell);
+        let mut sides: Vec<MoveEndpoint> = (0..self.cells.len())
             .filter(|&cluster| self.gained[cluster] >= 0)
             .filter_map(|cluster| {
                 let cells = self.cells[cluster].iter().copied().filter(takes);
                 // Existing nodes are filled before an autoscaler adds new ones.
-                let cell = cells.min_by_key(|&cell| (!ground.there[cell], self.replicas[cell]))?;
-                Some(Side { cluster, cell })
+                let cell =
+                    cells.min_by_key(|&cell| (!cell_table.there[cell], self.replicas[cell]))?;
+                Some(MoveEndpoint { cluster, cell })
             })
             .collect();
-        let held = |side: &Side| -> i64 {
+        let held = |side: &MoveEndpoint| -> i64 {
             let counts = self
                 .tallies
                 .iter()
                 .filter_map(|tally| tally.counts[tally.domain[side.cell]?]);
             counts.fold(0, i64::saturating_add)
         };
-        sides.sort_by_key(|side| (held(side), self.held(side.cluster) == 0));
+        sides.sort_by_key(|side| (held(side), self.replicas_in(side.cluster) == 0));
         let mut seen = BTreeSet::new();
         sides.retain(|side| seen.insert(self.domains(side.cell)));
-        sides.truncate(TAKERS);
+        sides.truncate(MAX_TARGETS);
         sides
     }
 }
 
 /// Computes [`Violation::cells`]. Cells are hashed in name order, because the order of clusters changes with their capacity.
-fn fingerprint(layout: &Layout) -> u64 {
+fn fingerprint(layout: &CellLayout) -> u64 {
     let mut hasher = DefaultHasher::new();
-    let wish = layout.wish();
-    wish.replicas.hash(&mut hasher);
-    for axis in wish.axes.all() {
+    let spread_request = layout.wish();
+    spread_request.replicas.hash(&mut hasher);
+    for axis in spread_request.axes.all() {
         let constraint = &axis.constraint;
         (
             constraint.max_skew,
@@ -335,12 +345,12 @@ fn fingerprint(layout: &Layout) -> u64 {
         )
             .hash(&mut hasher);
     }
-    for &place in wish.order {
-        let place = place as usize;
-        let node = &layout.nodes()[place];
+    for &cell in spread_request.order {
+        let cell = cell as usize;
+        let node = &layout.nodes()[cell];
         (&node.name, &node.labels).hash(&mut hasher);
-        for axis in wish.axes.all() {
-            axis.takes_part[place].hash(&mut hasher);
+        for axis in spread_request.axes.all() {
+            axis.takes_part[cell].hash(&mut hasher);
         }
     }
     hasher.finish()

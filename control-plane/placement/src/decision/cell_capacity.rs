@@ -9,7 +9,7 @@ use evenkeel_shared::work::CellPods;
 
 use super::{
     cells::{CLUSTER, PROVIDER, REGION, ZONE},
-    eligible_nodes::Reach,
+    eligible_nodes::NodeFilter,
 };
 use crate::{
     cluster_spread::order::Candidate,
@@ -19,11 +19,11 @@ use crate::{
 };
 
 /// The workload's pod count per cell, by cluster name, as the agents report it.
-pub type Held<'a> = &'a [(&'a str, &'a [CellPods])];
+pub type ReportedPods<'a> = &'a [(&'a str, &'a [CellPods])];
 
 /// A table of all cells. Each vector has one entry per cell, unless stated otherwise.
 #[derive(Debug, Default)]
-pub struct Ground {
+pub struct CellTable {
     /// The cells as nodes of the spread engine, with only the labels that the constraints use.
     pub nodes: Vec<Node>,
     /// The index of the cell's cluster among the selected clusters.
@@ -71,7 +71,7 @@ fn apportion(total: u64, weights: &[u64]) -> Vec<u64> {
 
 /// Assigns a cluster's `own` replicas to cells: first as reported in `seen`, and the rest evenly to the `open` cells, or to
 /// all cells if none is open.
-fn settle(own: u64, seen: &[u64], open: &[bool]) -> Vec<u64> {
+fn locate_replicas(own: u64, seen: &[u64], open: &[bool]) -> Vec<u64> {
     let known = seen
         .iter()
         .fold(0, |sum: u64, &seen| sum.saturating_add(seen));
@@ -90,29 +90,40 @@ fn settle(own: u64, seen: &[u64], open: &[bool]) -> Vec<u64> {
         .collect()
 }
 
-impl Ground {
+impl CellTable {
     /// Adds the cells of a cluster that has `own` replicas. Only the label keys in `labels` are copied to the cells.
     pub fn add(
         &mut self,
         candidate: &Candidate<'_>,
         own: u64,
-        held: &[CellPods],
+        reported_pods: &[CellPods],
         labels: &[&str],
-        reach: &mut Reach<'_>,
+        node_filter: &mut NodeFilter<'_>,
     ) {
         let cluster = candidate.cluster;
         let before = self.nodes.len();
-        let room = u64::try_from(candidate.available).unwrap_or(0);
-        let told = match cluster.topology.as_deref() {
-            Some(topology) => self.add_cells(cluster, topology, (room, own), held, labels, reach),
+        let free_capacity = u64::try_from(candidate.available).unwrap_or(0);
+        let is_reported = match cluster.topology.as_deref() {
+            Some(topology) => self.add_cells(
+                cluster,
+                topology,
+                (free_capacity, own),
+                reported_pods,
+                labels,
+                node_filter,
+            ),
             None => false,
         };
         // Replicas still count in a cluster that has lost all its nodes, or has no Ready node.
         if cluster.topology.is_none() || (self.nodes.len() == before && own > 0) {
-            let room = if cluster.topology.is_none() { room } else { 0 };
-            self.add_zones(cluster, room, own, labels);
+            let free_capacity = if cluster.topology.is_none() {
+                free_capacity
+            } else {
+                0
+            };
+            self.add_zones(cluster, free_capacity, own, labels);
         }
-        self.told.push(told);
+        self.told.push(is_reported);
     }
 
     /// Returns the replicas that agents report, per cell. Each cluster's count is divided like its assigned replicas.
@@ -135,7 +146,13 @@ impl Ground {
         reported
     }
 
-    fn push(&mut self, cluster: &ClusterView, name: Option<&str>, own: &Labels, asked: &[&str]) {
+    fn push(
+        &mut self,
+        cluster: &ClusterView,
+        name: Option<&str>,
+        own: &Labels,
+        label_keys: &[&str],
+    ) {
         let given = |value: &str| (!value.is_empty()).then(|| value.to_owned());
         let value = |key: &str| match key {
             CLUSTER => given(&cluster.name),
@@ -147,7 +164,7 @@ impl Ground {
                     .or_else(|| cluster.labels.get(key).cloned())
             }
         };
-        let labels = asked
+        let labels = label_keys
             .iter()
             .filter_map(|key| Some(((*key).to_owned(), value(key)?)));
         self.nodes.push(Node {
@@ -161,21 +178,21 @@ impl Ground {
         self.cluster.push(self.told.len());
     }
 
-    fn add_zones(&mut self, cluster: &ClusterView, room: u64, own: u64, labels: &[&str]) {
+    fn add_zones(&mut self, cluster: &ClusterView, free_capacity: u64, own: u64, labels: &[&str]) {
         let count = cluster.zones.len().max(1);
         let even = vec![1; count];
-        let (room, own) = (apportion(room, &even), apportion(own, &even));
+        let (free_capacity, own) = (apportion(free_capacity, &even), apportion(own, &even));
         for at in 0..count {
             let zone = cluster.zones.get(at);
-            let place = zone.map(|zone| (ZONE.to_owned(), zone.clone()));
+            let zone_label = zone.map(|zone| (ZONE.to_owned(), zone.clone()));
             self.push(
                 cluster,
                 zone.map(String::as_str),
-                &place.into_iter().collect(),
+                &zone_label.into_iter().collect(),
                 labels,
             );
             // Capacity never falls below the current replicas, whatever the estimate says.
-            self.capacity.push(room[at].max(own[at]));
+            self.capacity.push(free_capacity[at].max(own[at]));
             self.previous.push(own[at]);
             self.exclusions.push(None);
             self.there.push(true);
@@ -190,12 +207,12 @@ impl Ground {
         cluster: &ClusterView,
         topology: &Topology,
         (available, own): (u64, u64),
-        held: &[CellPods],
+        reported_pods: &[CellPods],
         labels: &[&str],
-        reach: &mut Reach<'_>,
+        node_filter: &mut NodeFilter<'_>,
     ) -> bool {
         let seen_in = |name: &str| {
-            let pods = held.iter().find(|pods| pods.cell == name);
+            let pods = reported_pods.iter().find(|pods| pods.cell == name);
             pods.map_or(0, |pods| u64::try_from(pods.pods).unwrap_or(0))
         };
         // Skip cells that have no Ready node, no node that an autoscaler could add, and none of the workload's pods.
@@ -205,11 +222,11 @@ impl Ground {
             .map(|cell| (cell, seen_in(&cell.name)))
             .filter(|(cell, seen)| cell.ready || cell.potential > 0 || *seen > 0)
             .collect();
-        let (mut rooms, mut open) = (Vec::new(), Vec::new());
+        let (mut free_capacities, mut open) = (Vec::new(), Vec::new());
         let start = self.exclusions.len();
         for (cell, _) in &cells {
-            let accepted = reach.accepts(topology, cell);
-            let taint = reach.taint(cell);
+            let accepted = node_filter.accepts(topology, cell);
+            let taint = node_filter.taint(cell);
             self.there.push(cell.potential == 0);
             self.accepted.push(accepted);
             self.tolerated.push(taint.is_none());
@@ -219,28 +236,29 @@ impl Ground {
                 Some(Exclusion::Affinity)
             };
             open.push(excluded.is_none() && (cell.ready || cell.potential > 0));
-            let room = if excluded.is_none() {
-                reach.room_of(cell)
+            let free_capacity = if excluded.is_none() {
+                node_filter.room_of(cell)
             } else {
                 0
             };
-            rooms.push(u64::try_from(room).unwrap_or(0));
+            free_capacities.push(u64::try_from(free_capacity).unwrap_or(0));
             self.exclusions.push(excluded);
         }
         let seen: Vec<u64> = cells.iter().map(|(_, seen)| *seen).collect();
-        let previous = settle(own, &seen, &open);
+        let previous = locate_replicas(own, &seen, &open);
         // The cluster-wide estimate uses resource models and reservations, so it caps the sum over the cells.
         let fresh = available.saturating_sub(own);
-        let whole = rooms
-            .iter()
-            .fold(0, |sum: u64, &room| sum.saturating_add(room));
+        let whole = free_capacities.iter().fold(0, |sum: u64, &free_capacity| {
+            sum.saturating_add(free_capacity)
+        });
         if whole > fresh {
-            rooms = apportion(fresh, &rooms);
+            free_capacities = apportion(fresh, &free_capacities);
         }
         for (at, (cell, _)) in cells.iter().enumerate() {
             self.push(cluster, Some(&cell.name), &cell.labels, labels);
             self.previous.push(previous[at]);
-            self.capacity.push(previous[at].saturating_add(rooms[at]));
+            self.capacity
+                .push(previous[at].saturating_add(free_capacities[at]));
             // A taint or label change does not evict replicas that are already there.
             if previous[at] > 0 {
                 self.exclusions[start + at] = None;
@@ -255,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replicas_are_where_they_were_seen_and_the_others_evenly_where_they_may_be() {
+    fn replicas_are_located_as_reported_and_the_rest_evenly_in_open_cells() {
         let table = [
             (0, vec![], vec![], vec![]),
             (5, vec![0, 0, 0], vec![true; 3], vec![2, 2, 1]),
@@ -266,7 +284,11 @@ mod tests {
             (3, vec![3, 3, 0], vec![true; 3], vec![2, 1, 0]),
         ];
         for (own, seen, open, expected) in table {
-            assert_eq!(settle(own, &seen, &open), expected, "{own} of {seen:?}");
+            assert_eq!(
+                locate_replicas(own, &seen, &open),
+                expected,
+                "{own} of {seen:?}"
+            );
         }
     }
 }

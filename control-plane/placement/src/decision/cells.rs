@@ -12,24 +12,25 @@ use evenkeel_shared::{binding::TargetCluster, placement::Placement, work::CellPo
 use k8s_openapi::api::core::v1::{PodSpec, TopologySpreadConstraint};
 
 use super::{
-    Asked,
-    cell_capacity::Ground,
-    choice::{Choice, Refusal},
-    eligible_nodes::Reach,
-    explanation::Term,
+    SchedulingRequest,
+    cell_capacity::CellTable,
+    choice::{Assignment, AssignmentError},
+    eligible_nodes::NodeFilter,
+    explanation::TermResult,
 };
+pub use crate::compat::decision_cells::*;
 use crate::{
     cluster_spread::order::Candidate,
-    division::assign::Demand,
+    division::assign::DivisionRequest,
     selector::Requirements,
     topology_spread::{
-        Incoming, Labels, Node,
+        IncomingPod, Labels, Node,
         axis::Axes,
-        constraint::{Constraint, Counted},
-        defaults::{Applicable, Defaults},
-        explain::{Answer, Facts, explain},
-        nodes::Places,
-        plan::{Plan, PlanError, Wish, plan},
+        constraint::{Constraint, CountedPods},
+        defaults::{ApplicableConstraints, Defaults},
+        explain::{NodeDetails, NodeOutcome, explain},
+        nodes::NodeSet,
+        plan::{Plan, PlanError, SpreadRequest, plan},
     },
 };
 
@@ -44,7 +45,7 @@ pub const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// The parts of a workload's pod template that topology spread reads.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Pod {
+pub struct PodTemplateInfo {
     /// The pods' labels.
     pub labels: Labels,
     /// The pods' own constraints. They apply only if the policy sets `inheritTopologySpreadConstraints`.
@@ -66,7 +67,7 @@ pub struct Constraints {
 
 /// Replicas that cannot be placed under the topology spread constraints, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NoPlace {
+pub struct UnplacedReplicas {
     /// The number of replicas that cannot be placed.
     pub unplaced: u64,
     /// The desired number of replicas.
@@ -78,9 +79,9 @@ pub struct NoPlace {
 }
 
 /// The largest number of reasons listed in a message.
-const NAMED: usize = 4;
+const MAX_LISTED_REASONS: usize = 4;
 
-impl fmt::Display for NoPlace {
+impl fmt::Display for UnplacedReplicas {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             unplaced,
@@ -96,12 +97,16 @@ impl fmt::Display for NoPlace {
             return f.write_str(": the scheduler reached its work limit; use fewer constraints, clusters or replicas.");
         }
         let mut separator = ": ";
-        for (reason, places) in reasons.iter().take(NAMED) {
-            write!(f, "{separator}{places} group(s) of nodes {reason}")?;
+        for (reason, node_groups) in reasons.iter().take(MAX_LISTED_REASONS) {
+            write!(f, "{separator}{node_groups} group(s) of nodes {reason}")?;
             separator = ", ";
         }
-        if reasons.len() > NAMED {
-            write!(f, ", and {} more reasons", reasons.len() - NAMED)?;
+        if reasons.len() > MAX_LISTED_REASONS {
+            write!(
+                f,
+                ", and {} more reasons",
+                reasons.len() - MAX_LISTED_REASONS
+            )?;
         }
         f.write_str(".")
     }
@@ -110,7 +115,11 @@ impl fmt::Display for NoPlace {
 /// Returns a workload's effective constraints: those of the policy and, with `inheritTopologySpreadConstraints`, those of the
 /// pod template whose `topologyKey` and `whenUnsatisfiable` the policy does not use. If the policy inherits and there are no
 /// constraints at all, the defaults apply, as they do in kube-scheduler.
-pub fn constraints(placement: &Placement, pod: Option<&Pod>, defaults: &Defaults) -> Constraints {
+pub fn constraints(
+    placement: &Placement,
+    pod: Option<&PodTemplateInfo>,
+    defaults: &Defaults,
+) -> Constraints {
     let mut list = placement.topology_spread_constraints.clone();
     let inherits = pod.filter(|_| placement.inherit_topology_spread_constraints);
     for constraint in inherits.iter().flat_map(|pod| &pod.constraints) {
@@ -138,20 +147,20 @@ pub fn constraints(placement: &Placement, pod: Option<&Pod>, defaults: &Defaults
 
 /// The cells of the selected clusters, with the constraints resolved against them.
 #[derive(Debug)]
-pub struct Layout {
-    places: Places,
+pub struct CellLayout {
+    places: NodeSet,
     axes: Axes,
-    ground: Ground,
+    cell_table: CellTable,
     replicas: u64,
 }
 
-impl Layout {
+impl CellLayout {
     /// Builds the cells of the selected clusters for a scheduling request.
     pub fn new(
-        demand: Demand<'_>,
+        demand: DivisionRequest<'_>,
         chosen: &[Candidate<'_>],
         constraints: &Constraints,
-        asked: &Asked<'_>,
+        request: &SchedulingRequest<'_>,
     ) -> Self {
         let mut labels: Vec<&str> = constraints
             .list
@@ -165,51 +174,53 @@ impl Layout {
             .iter()
             .map(|target| (target.name.as_str(), target.replicas))
             .collect();
-        let held: HashMap<&str, &[CellPods]> = asked.held.iter().copied().collect();
-        let mut reach = Reach::new(asked.binding.replica_requirements.as_ref());
-        let mut ground = Ground::default();
+        let held: HashMap<&str, &[CellPods]> = request.held.iter().copied().collect();
+        let mut node_filter = NodeFilter::new(request.binding.replica_requirements.as_ref());
+        let mut cell_table = CellTable::default();
         for candidate in chosen {
             let name = candidate.cluster.name.as_str();
             let own = own.get(name).copied().unwrap_or(0);
             let held = held.get(name).copied().unwrap_or_default();
             let own = u64::try_from(own).unwrap_or(0);
-            ground.add(candidate, own, held, &labels, &mut reach);
+            cell_table.add(candidate, own, held, &labels, &mut node_filter);
         }
-        let mut places = Places::new(std::mem::take(&mut ground.nodes));
-        let none = Pod::default();
-        let (pod, spec) = (asked.pod.unwrap_or(&none), PodSpec::default());
-        let incoming = Incoming {
+        let mut node_groups = NodeSet::new(std::mem::take(&mut cell_table.nodes));
+        let none = PodTemplateInfo::default();
+        let (pod, spec) = (request.pod.unwrap_or(&none), PodSpec::default());
+        let incoming = IncomingPod {
             namespace: "",
             labels: &pod.labels,
             spec: &spec,
         };
         let list = constraints.list.iter();
-        let applicable = Applicable {
-            constraints: list.map(|given| applied(given, &pod.labels)).collect(),
+        let applicable = ApplicableConstraints {
+            constraints: list
+                .map(|given| resolve_constraint(given, &pod.labels))
+                .collect(),
             need_all_keys: constraints.need_all_keys,
         };
-        let axes = places.axes_where(
+        let axes = node_groups.axes_where(
             incoming,
             applicable,
             &[],
-            (&ground.accepted, &ground.tolerated),
+            (&cell_table.accepted, &cell_table.tolerated),
         );
         Self {
-            places,
+            places: node_groups,
             axes,
-            ground,
+            cell_table,
             replicas: u64::try_from(demand.replicas).unwrap_or(0),
         }
     }
 
     /// Returns the request for the topology spread engine.
-    pub fn wish(&self) -> Wish<'_> {
-        Wish {
+    pub fn wish(&self) -> SpreadRequest<'_> {
+        SpreadRequest {
             axes: &self.axes,
             order: self.places.order(),
-            exclusions: &self.ground.exclusions,
-            capacity: &self.ground.capacity,
-            previous: &self.ground.previous,
+            exclusions: &self.cell_table.exclusions,
+            capacity: &self.cell_table.capacity,
+            previous: &self.cell_table.previous,
             replicas: self.replicas,
         }
     }
@@ -220,59 +231,65 @@ impl Layout {
     }
 
     /// Returns the table with each cell's cluster, replicas and capacity.
-    pub fn ground(&self) -> &Ground {
-        &self.ground
+    pub fn ground(&self) -> &CellTable {
+        &self.cell_table
     }
 }
 
 /// Spreads replicas over the cells of the selected clusters. If only some fit, returns that partial assignment.
 pub fn spread(
-    demand: Demand<'_>,
+    demand: DivisionRequest<'_>,
     chosen: &[Candidate<'_>],
     constraints: &Constraints,
-    asked: &Asked<'_>,
-    told: Option<&mut Term>,
-) -> Result<Choice, Refusal> {
-    let layout = Layout::new(demand, chosen, constraints, asked);
-    let wish = layout.wish();
-    let short = |unplaced, reasons, gave_up| NoPlace {
+    request: &SchedulingRequest<'_>,
+    term_explanation: Option<&mut TermResult>,
+) -> Result<Assignment, AssignmentError> {
+    let layout = CellLayout::new(demand, chosen, constraints, request);
+    let spread_request = layout.wish();
+    let short = |unplaced, reasons, gave_up| UnplacedReplicas {
         unplaced,
-        replicas: wish.replicas,
+        replicas: spread_request.replicas,
         reasons,
         gave_up,
     };
-    let plan = match plan(wish) {
+    let plan = match plan(spread_request) {
         Ok(plan) => plan,
         Err(PlanError::TooMuch(_) | PlanError::Places) => {
-            return Err(Refusal::Spread(short(wish.replicas, BTreeMap::new(), true)));
+            return Err(AssignmentError::Spread(short(
+                spread_request.replicas,
+                BTreeMap::new(),
+                true,
+            )));
         }
     };
-    if let Some(told) = told {
+    if let Some(term_explanation) = term_explanation {
         let reported = Plan {
-            replicas: layout.ground.reported(chosen, asked.seen),
+            replicas: layout.cell_table.reported(chosen, request.seen),
             unplaced: 0,
         };
-        told.planned = explain(wish, &plan, Facts::default()).constraints;
-        told.actual = explain(wish, &reported, Facts::default()).constraints;
+        term_explanation.planned =
+            explain(spread_request, &plan, NodeDetails::default()).constraints;
+        term_explanation.actual =
+            explain(spread_request, &reported, NodeDetails::default()).constraints;
     }
-    let clusters = targets(chosen, &layout.ground.cluster, &plan.replicas);
+    let clusters = replicas_per_cluster(chosen, &layout.cell_table.cluster, &plan.replicas);
     let unplaced = (plan.unplaced > 0).then(|| {
         let mut reasons = BTreeMap::new();
-        for place in explain(wish, &plan, Facts::default()).places {
-            if place.answer != Answer::Open {
-                *reasons.entry(place.reason).or_default() += 1;
+        for node in explain(spread_request, &plan, NodeDetails::default()).places {
+            if node.answer != NodeOutcome::Open {
+                *reasons.entry(node.reason).or_default() += 1;
             }
         }
         short(plan.unplaced, reasons, false)
     });
     match unplaced {
-        Some(unplaced) if clusters.is_empty() => Err(Refusal::Spread(unplaced)),
-        short => Ok(Choice { clusters, short }),
+        Some(unplaced) if clusters.is_empty() => Err(AssignmentError::Spread(unplaced)),
+        short => Ok(Assignment { clusters, short }),
     }
 }
 
 /// Sums replicas per cell into replicas per cluster, sorted by cluster name.
-pub(super) fn targets(
+pub(super) fn replicas_per_cluster(
     chosen: &[Candidate<'_>],
     cluster: &[usize],
     replicas: &[u64],
@@ -294,9 +311,9 @@ pub(super) fn targets(
 
 /// Resolves a constraint. Unlike in Kubernetes, one without a selector counts the workload's own replicas, because a policy
 /// covers many workloads and cannot list the labels of each.
-fn applied(given: &TopologySpreadConstraint, labels: &Labels) -> Constraint {
+fn resolve_constraint(given: &TopologySpreadConstraint, labels: &Labels) -> Constraint {
     if given.label_selector.is_some() {
         return Constraint::new(given, labels);
     }
-    Constraint::with_counted(given, Counted::Matching(Requirements::default()))
+    Constraint::with_counted(given, CountedPods::Matching(Requirements::default()))
 }

@@ -8,27 +8,28 @@ use evenkeel_shared::{
 };
 
 use super::{
-    Asked, cells,
-    cells::{Constraints, NoPlace},
-    eligible_nodes::Reach,
-    explanation::Term,
+    SchedulingRequest, cells,
+    cells::{Constraints, UnplacedReplicas},
+    eligible_nodes::NodeFilter,
+    explanation::TermResult,
 };
+pub use crate::compat::decision_choice::*;
 use crate::{
     cluster_spread::{
         extend::extend,
-        order::{Candidate, Need},
+        order::{Candidate, CapacityNeed},
         select::{SelectError, select},
     },
     division::{
         assign,
-        assign::{Demand, DivisionError, assign},
+        assign::{DivisionError, DivisionRequest, assign},
     },
     fleet::ClusterView,
 };
 
 /// The reason why the eligible clusters cannot satisfy a placement.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum AssignmentError {
     /// The `spreadConstraints` cannot be satisfied.
     #[error("{0}.")]
     Groups(#[from] SelectError),
@@ -37,42 +38,42 @@ pub enum Refusal {
     Division(#[from] DivisionError),
     /// No replica can be placed under the topology spread constraints.
     #[error("{0}")]
-    Spread(NoPlace),
+    Spread(UnplacedReplicas),
 }
 
 /// An assignment of replicas to clusters.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Choice {
+pub struct Assignment {
     /// The target clusters, sorted by name.
     pub clusters: Vec<TargetCluster>,
     /// The replicas that could not be placed, if any, and why.
-    pub short: Option<NoPlace>,
+    pub short: Option<UnplacedReplicas>,
 }
 
 /// The score of a cluster that already has the workload.
-const HERE: i64 = 100;
+const CURRENT_CLUSTER_SCORE: i64 = 100;
 
 /// The capacity value that stands for "unlimited".
-pub(super) const ANY: i64 = i32::MAX as i64;
+pub(super) const UNLIMITED_CAPACITY: i64 = i32::MAX as i64;
 
 /// Selects among the eligible clusters, each given with its overflow tier, and assigns replicas.
 ///
 /// Running replicas stay in their clusters as long as those are eligible and the constraints are satisfied. The reasoning is
 /// recorded in `term_explanation`, if that is given.
 pub fn choose(
-    asked: &Asked<'_>,
-    fit: &[(&ClusterView, u32)],
-    mut told: Option<&mut Term>,
-) -> Result<Choice, Refusal> {
-    let Chosen {
+    request: &SchedulingRequest<'_>,
+    eligible: &[(&ClusterView, u32)],
+    mut term_explanation: Option<&mut TermResult>,
+) -> Result<Assignment, AssignmentError> {
+    let SelectedClusters {
         demand,
         clusters: chosen,
         constraints,
-    } = Chosen::new(asked, fit, told.as_deref_mut())?;
+    } = SelectedClusters::new(request, eligible, term_explanation.as_deref_mut())?;
     if !constraints.list.is_empty() {
-        return cells::spread(demand, &chosen, &constraints, asked, told);
+        return cells::spread(demand, &chosen, &constraints, request, term_explanation);
     }
-    let own: HashMap<&str, i64> = own(demand).collect();
+    let own: HashMap<&str, i64> = current_replicas(demand).collect();
     let parties: Vec<_> = chosen
         .iter()
         .map(|one| assign::Candidate {
@@ -81,94 +82,97 @@ pub fn choose(
             tier: one.tier,
         })
         .collect();
-    Ok(Choice {
+    Ok(Assignment {
         clusters: assign(demand, &parties)?,
         short: None,
     })
 }
 
 /// Returns the current replicas of each cluster.
-fn own(demand: Demand<'_>) -> impl Iterator<Item = (&str, i64)> {
+fn current_replicas(demand: DivisionRequest<'_>) -> impl Iterator<Item = (&str, i64)> {
     let targets = demand.previous.iter();
     targets.map(|target| (target.name.as_str(), i64::from(target.replicas.max(0))))
 }
 
 /// The clusters among which replicas are divided or spread.
-pub(super) struct Chosen<'a> {
-    pub demand: Demand<'a>,
+pub(super) struct SelectedClusters<'a> {
+    pub demand: DivisionRequest<'a>,
     pub clusters: Vec<Candidate<'a>>,
     /// The topology spread constraints; empty if replicas are divided instead.
     pub constraints: Constraints,
 }
 
-impl<'a> Chosen<'a> {
+impl<'a> SelectedClusters<'a> {
     /// Selects clusters according to the placement's `spreadConstraints`.
     pub fn new(
-        asked: &Asked<'a>,
-        fit: &[(&'a ClusterView, u32)],
-        told: Option<&mut Term>,
+        request: &SchedulingRequest<'a>,
+        eligible: &[(&'a ClusterView, u32)],
+        term_explanation: Option<&mut TermResult>,
     ) -> Result<Self, SelectError> {
-        let binding = asked.binding;
+        let binding = request.binding;
         let none = Placement::default();
         let placement = binding.placement.as_ref().unwrap_or(&none);
-        let demand = Demand::of(binding, asked.fresh);
-        let topology = cells::constraints(placement, asked.pod, asked.defaults);
+        let demand = DivisionRequest::of(binding, request.fresh);
+        let topology = cells::constraints(placement, request.pod, request.defaults);
         let spreads = !topology.list.is_empty() && demand.replicas > 0;
-        let by_room = spreads || divides_by_room(placement);
-        let counts = demand.replicas > 0 && (by_room || !placement.spread_constraints.is_empty());
+        let uses_capacity = spreads || divides_by_capacity(placement);
+        let needs_estimate =
+            demand.replicas > 0 && (uses_capacity || !placement.spread_constraints.is_empty());
 
-        let own: HashMap<&str, i64> = own(demand).collect();
+        let own: HashMap<&str, i64> = current_replicas(demand).collect();
         let own = |cluster: &ClusterView| own.get(cluster.name.as_str()).copied();
-        let seen: HashMap<&str, i64> = asked.seen.iter().copied().collect();
+        let seen: HashMap<&str, i64> = request.seen.iter().copied().collect();
         // Prefetch, as in `fleet::prefetch`: the previous decision changed these entries, probably on another CPU.
-        if let Some(others) = asked.others.filter(|_| counts) {
-            for (name, taken) in others.taken.iter().take(fit.len()) {
+        if let Some(others) = request.others.filter(|_| needs_estimate) {
+            for (name, taken) in others.taken.iter().take(eligible.len()) {
                 std::hint::black_box((name.bytes().next(), taken.pods()));
             }
         }
-        let mut reach = Reach::new(binding.replica_requirements.as_ref());
+        let mut node_filter = NodeFilter::new(binding.replica_requirements.as_ref());
         // Available capacity is the reported capacity minus the replicas, of this or other workloads, that the report does not
         // include yet. With topology spread, it also includes nodes that an autoscaler would add.
-        let mut room = |cluster: &ClusterView| {
-            if !counts {
-                return ANY;
+        let mut capacity = |cluster: &ClusterView| {
+            if !needs_estimate {
+                return UNLIMITED_CAPACITY;
             }
             let name = cluster.name.as_str();
-            let taken = asked.others.and_then(|others| others.taken.get(name));
-            let room = reach.room(cluster, taken);
-            let unreported = asked.others.and_then(|others| others.unreported.get(name));
+            let taken = request.others.and_then(|others| others.taken.get(name));
+            let capacity = node_filter.room(cluster, taken);
+            let unreported = request
+                .others
+                .and_then(|others| others.unreported.get(name));
             let seen = seen.get(name).copied().unwrap_or(0) - unreported.copied().unwrap_or(0);
-            let fresh = (room - (own(cluster).unwrap_or(0) - seen).max(0)).max(0);
+            let fresh = (capacity - (own(cluster).unwrap_or(0) - seen).max(0)).max(0);
             let topology = cluster.topology.as_ref().filter(|_| spreads);
             fresh.saturating_add(topology.map_or(0, |topology| topology.potential()))
         };
-        let candidates: Vec<Candidate<'_>> = fit
+        let candidates: Vec<Candidate<'_>> = eligible
             .iter()
             .map(|&(cluster, tier)| Candidate {
                 cluster,
-                score: own(cluster).map_or(0, |_| HERE),
-                available: room(cluster).saturating_add(own(cluster).unwrap_or(0)),
+                score: own(cluster).map_or(0, |_| CURRENT_CLUSTER_SCORE),
+                available: capacity(cluster).saturating_add(own(cluster).unwrap_or(0)),
                 tier,
             })
             .collect();
-        let need = if by_room {
-            Need::Shares(demand.replicas)
+        let need = if uses_capacity {
+            CapacityNeed::Shares(demand.replicas)
         } else {
-            Need::Copies(demand.replicas)
+            CapacityNeed::Copies(demand.replicas)
         };
         let constraints = &placement.spread_constraints;
-        let holds = |one: &Candidate<'_>| own(one.cluster).is_some();
-        let standing = if asked.fresh || constraints.is_empty() || demand.previous.is_empty() {
+        let has_workload = |one: &Candidate<'_>| own(one.cluster).is_some();
+        let extended = if request.fresh || constraints.is_empty() || demand.previous.is_empty() {
             None
         } else {
-            extend(&candidates, constraints, need, holds)
+            extend(&candidates, constraints, need, has_workload)
         };
-        let chosen = match standing {
+        let chosen = match extended {
             Some(chosen) => Ok(chosen),
             None => select(&candidates, constraints, need),
         };
-        if let Some(told) = told {
-            told.choose(&candidates, chosen.as_deref().unwrap_or_default());
+        if let Some(term_explanation) = term_explanation {
+            term_explanation.record_selection(&candidates, chosen.as_deref().unwrap_or_default());
         }
         Ok(Self {
             demand,
@@ -182,7 +186,7 @@ impl<'a> Chosen<'a> {
     }
 }
 
-fn divides_by_room(placement: &Placement) -> bool {
+fn divides_by_capacity(placement: &Placement) -> bool {
     placement
         .replica_scheduling
         .as_ref()

@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::{
 
 use crate::{
     capacity,
-    capacity::{Replica, Taken},
+    capacity::{ReplicaRequests, ReservedCapacity},
     fleet::ClusterView,
     topology::{Cell, Topology},
     topology_spread::affinity::NodeAffinity,
@@ -18,17 +18,17 @@ use crate::{
 
 /// The node requirements of a workload's pods.
 #[derive(Debug)]
-pub struct Reach<'a> {
+pub struct NodeFilter<'a> {
     requirements: Option<&'a ReplicaRequirements>,
-    replica: Replica<'a>,
+    replica: ReplicaRequests<'a>,
     tolerations: &'a [Toleration],
     /// The label keys used by the node selector and the required node affinity.
     labels: Vec<&'a str>,
     /// A cache of the affinity that remains for each set of unreported label keys. Most cells share one set.
-    known: Vec<(Vec<&'a str>, NodeAffinity)>,
+    affinity_cache: Vec<(Vec<&'a str>, NodeAffinity)>,
 }
 
-impl<'a> Reach<'a> {
+impl<'a> NodeFilter<'a> {
     /// Creates the filter from the requirements of one replica.
     pub fn new(needs: Option<&'a ReplicaRequirements>) -> Self {
         let claim = needs.and_then(|needs| needs.node_claim.as_ref());
@@ -45,10 +45,10 @@ impl<'a> Reach<'a> {
         labels.dedup();
         Self {
             requirements: needs,
-            replica: Replica::new(needs),
+            replica: ReplicaRequests::new(needs),
             tolerations: claim.map_or(&[], |claim| &claim.tolerations),
             labels,
-            known: Vec::new(),
+            affinity_cache: Vec::new(),
         }
     }
 
@@ -59,13 +59,16 @@ impl<'a> Reach<'a> {
         }
         let unknown = |label: &&str| topology.is_unknown(cell, label);
         let unknown: Vec<&str> = self.labels.iter().copied().filter(unknown).collect();
-        let place = self.known.iter().position(|(labels, _)| *labels == unknown);
-        let place = place.unwrap_or_else(|| {
+        let index = self
+            .affinity_cache
+            .iter()
+            .position(|(labels, _)| *labels == unknown);
+        let index = index.unwrap_or_else(|| {
             let affinity = self.affinity(&unknown);
-            self.known.push((unknown, affinity));
-            self.known.len() - 1
+            self.affinity_cache.push((unknown, affinity));
+            self.affinity_cache.len() - 1
         });
-        self.known[place].1.accepts(&cell.labels)
+        self.affinity_cache[index].1.accepts(&cell.labels)
     }
 
     /// Builds the node affinity without the requirements on the `unknown` label keys.
@@ -108,28 +111,29 @@ impl<'a> Reach<'a> {
 
     /// Returns how many replicas fit in a cell: on its Ready nodes, plus on nodes that an autoscaler would add.
     pub fn room_of(&mut self, cell: &Cell) -> i64 {
-        capacity::room(Some(&cell.resources), &mut self.replica).saturating_add(cell.potential)
+        capacity::available(Some(&cell.resources), &mut self.replica).saturating_add(cell.potential)
     }
 
     /// Returns how many replicas fit on the eligible nodes of a cluster, after subtracting the capacity that is reserved for
     /// other workloads.
-    pub fn room(&mut self, cluster: &ClusterView, taken: Option<&Taken>) -> i64 {
-        let whole = capacity::left(cluster.resources.as_deref(), &mut self.replica, taken);
+    pub fn room(&mut self, cluster: &ClusterView, reserved: Option<&ReservedCapacity>) -> i64 {
+        let cluster_capacity =
+            capacity::unreserved(cluster.resources.as_deref(), &mut self.replica, reserved);
         let Some(topology) = &cluster.topology else {
-            return whole;
+            return cluster_capacity;
         };
         let may_differ =
             !self.labels.is_empty() || topology.cells.iter().any(|cell| !cell.taints.is_empty());
-        if whole == 0 || !may_differ {
-            return whole;
+        if cluster_capacity == 0 || !may_differ {
+            return cluster_capacity;
         }
-        let mut room = 0_i64;
+        let mut eligible_capacity = 0_i64;
         for cell in topology.cells.iter().filter(|cell| cell.potential == 0) {
             if self.taint(cell).is_none() && self.accepts(topology, cell) {
-                room = room.saturating_add(self.room_of(cell));
+                eligible_capacity = eligible_capacity.saturating_add(self.room_of(cell));
             }
         }
-        whole.min(room)
+        cluster_capacity.min(eligible_capacity)
     }
 }
 

@@ -13,20 +13,20 @@ use crate::{
 
 /// A record of everything that the scheduler evaluated for one decision.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Account {
+pub struct DecisionExplanation {
     /// The affinity terms that were tried, in order. If one succeeded, it is the last.
-    pub terms: Vec<Term>,
+    pub terms: Vec<TermResult>,
 }
 
 /// The result of trying one affinity term.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Term {
+pub struct TermResult {
     /// The term's name; empty if the placement has no `clusterAffinities`.
     pub name: String,
     /// The reason why the term failed, or `None` if it succeeded.
     pub refusal: Option<String>,
     /// The result for every cluster of the fleet.
-    pub clusters: Vec<Verdict>,
+    pub clusters: Vec<ClusterResult>,
     /// The state of the topology spread constraints under the planned assignment.
     pub planned: Vec<ConstraintReport>,
     /// The state of the same constraints under the replicas that agents report.
@@ -35,18 +35,18 @@ pub struct Term {
 
 /// The scheduling result for one cluster.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Verdict {
+pub struct ClusterResult {
     /// The cluster's name.
     pub cluster: String,
     /// The replicas that the cluster can hold, including its current ones; `None` if capacity was not evaluated.
     pub room: Option<i64>,
     /// Whether the cluster was chosen, or why not.
-    pub answer: Answer,
+    pub answer: ClusterOutcome,
 }
 
 /// Whether a cluster was chosen, or why not.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Answer {
+pub enum ClusterOutcome {
     /// The cluster gets this many replicas; 0 for a resource without replicas.
     Chosen(i32),
     /// The cluster is not eligible.
@@ -61,7 +61,7 @@ pub enum Answer {
     TooFew,
 }
 
-impl Answer {
+impl ClusterOutcome {
     /// Returns the message. Except for `Chosen`, it starts with `cluster(s)` and reads correctly for one cluster or many.
     pub fn text(&self) -> String {
         match self {
@@ -75,65 +75,73 @@ impl Answer {
     }
 }
 
-impl Account {
+impl DecisionExplanation {
     /// Starts recording the next affinity term.
-    pub(super) fn begin(&mut self, name: &str) -> &mut Term {
-        self.terms.push(Term {
+    pub(super) fn begin_term(&mut self, name: &str) -> &mut TermResult {
+        self.terms.push(TermResult {
             name: name.to_owned(),
-            ..Term::default()
+            ..TermResult::default()
         });
         let last = self.terms.len() - 1;
         &mut self.terms[last]
     }
 }
 
-impl Term {
-    pub(super) fn reject(&mut self, cluster: &str, rejection: &Rejection) {
-        self.clusters.push(Verdict {
+impl TermResult {
+    pub(super) fn record_rejection(&mut self, cluster: &str, rejection: &Rejection) {
+        self.clusters.push(ClusterResult {
             cluster: cluster.to_owned(),
             room: None,
-            answer: Answer::Rejected(rejection.clone()),
+            answer: ClusterOutcome::Rejected(rejection.clone()),
         });
     }
 
     /// Records the eligible clusters, and which of them the `spreadConstraints` selected.
-    pub(super) fn choose(&mut self, candidates: &[Candidate<'_>], chosen: &[Candidate<'_>]) {
+    pub(super) fn record_selection(
+        &mut self,
+        candidates: &[Candidate<'_>],
+        chosen: &[Candidate<'_>],
+    ) {
         let chosen: BTreeSet<&str> = chosen.iter().map(|one| &*one.cluster.name).collect();
-        let verdict = |candidate: &Candidate<'_>| {
-            let room = (candidate.available < super::choice::ANY).then_some(candidate.available);
-            Verdict {
+        let result = |candidate: &Candidate<'_>| {
+            let available_replicas = (candidate.available < super::choice::UNLIMITED_CAPACITY)
+                .then_some(candidate.available);
+            ClusterResult {
                 cluster: candidate.cluster.name.clone(),
-                room,
-                answer: match room {
-                    _ if !chosen.contains(&*candidate.cluster.name) => Answer::LeftOut,
-                    Some(..=0) => Answer::Full,
-                    _ => Answer::Spare,
+                room: available_replicas,
+                answer: match available_replicas {
+                    _ if !chosen.contains(&*candidate.cluster.name) => ClusterOutcome::LeftOut,
+                    Some(..=0) => ClusterOutcome::Full,
+                    _ => ClusterOutcome::Spare,
                 },
             }
         };
-        self.clusters.extend(candidates.iter().map(verdict));
+        self.clusters.extend(candidates.iter().map(result));
     }
 
     /// Records that the term failed, so that no cluster is chosen.
-    pub(super) fn refuse(&mut self, why: &str) {
+    pub(super) fn record_failure(&mut self, why: &str) {
         self.refusal = Some(why.to_owned());
-        for verdict in &mut self.clusters {
-            if matches!(verdict.answer, Answer::Spare | Answer::LeftOut) {
-                verdict.answer = Answer::TooFew;
+        for result in &mut self.clusters {
+            if matches!(
+                result.answer,
+                ClusterOutcome::Spare | ClusterOutcome::LeftOut
+            ) {
+                result.answer = ClusterOutcome::TooFew;
             }
         }
-        self.assign(&[]);
+        self.record_assignment(&[]);
     }
 
     /// Records the replicas assigned to each cluster.
-    pub(super) fn assign(&mut self, targets: &[TargetCluster]) {
+    pub(super) fn record_assignment(&mut self, targets: &[TargetCluster]) {
         let targets: BTreeMap<&str, i32> = targets
             .iter()
             .map(|target| (target.name.as_str(), target.replicas))
             .collect();
-        for verdict in &mut self.clusters {
-            if let Some(&replicas) = targets.get(verdict.cluster.as_str()) {
-                verdict.answer = Answer::Chosen(replicas);
+        for result in &mut self.clusters {
+            if let Some(&replicas) = targets.get(result.cluster.as_str()) {
+                result.answer = ClusterOutcome::Chosen(replicas);
             }
         }
         self.clusters.sort_by(|a, b| a.cluster.cmp(&b.cluster));

@@ -22,16 +22,17 @@ use evenkeel_shared::{
     well_known,
 };
 
-pub use self::outcome::{Decision, Tally, reason};
+pub use self::outcome::{Decision, FilterCounts, reason};
 use self::{
     balance::Balance,
-    cell_capacity::Held,
-    cells::{Layout, Pod},
-    choice::{Choice, Chosen, choose},
-    explanation::Account,
+    cell_capacity::ReportedPods,
+    cells::{CellLayout, PodTemplateInfo},
+    choice::{Assignment, SelectedClusters, choose},
+    explanation::DecisionExplanation,
 };
+pub use crate::compat::decision::*;
 use crate::{
-    candidates::{Workload, candidates, explain},
+    candidates::{Workload, candidates, no_fit_message},
     fleet::ClusterView,
     reservations,
     topology_spread::defaults::{Defaults, NONE},
@@ -39,7 +40,7 @@ use crate::{
 
 /// A reason to postpone scheduling: an object that the policy refers to does not exist yet.
 #[derive(Clone, Copy, Debug)]
-pub struct Wait<'a> {
+pub struct WaitReason<'a> {
     /// The CamelCase reason for the Scheduled condition.
     pub reason: &'static str,
     /// The message for the Scheduled condition.
@@ -48,7 +49,7 @@ pub struct Wait<'a> {
 
 /// The input for scheduling one binding.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked<'a> {
+pub struct SchedulingRequest<'a> {
     /// The spec of the binding to schedule.
     pub binding: &'a ResourceBindingSpec,
     /// The name of the affinity term that the current clusters were chosen by.
@@ -58,20 +59,20 @@ pub struct Asked<'a> {
     /// The replicas that each cluster's agent has observed, and therefore includes in its resource summary.
     pub seen: &'a [(&'a str, i64)],
     /// The cells that the workload's pods run in, by cluster, as agents report them.
-    pub held: Held<'a>,
+    pub held: ReportedPods<'a>,
     /// The workload's pod template; `None` for a resource without pods.
-    pub pod: Option<&'a Pod>,
+    pub pod: Option<&'a PodTemplateInfo>,
     /// The default topology spread constraints, for workloads that have none.
     pub defaults: &'a Defaults,
     /// The reservations and affinity groups of other workloads; `None` to ignore them.
-    pub others: Option<&'a reservations::Others>,
+    pub others: Option<&'a reservations::OtherWorkloads>,
     /// The reason, if any, why scheduling must be postponed.
-    pub held_back: Option<Wait<'a>>,
+    pub held_back: Option<WaitReason<'a>>,
     /// Whether to record a [`DecisionExplanation`].
     pub accounted: bool,
 }
 
-impl<'a> Asked<'a> {
+impl<'a> SchedulingRequest<'a> {
     /// Creates a request for a binding alone, without scheduling history, reports or other workloads.
     pub fn of(binding: &'a ResourceBindingSpec) -> Self {
         Self {
@@ -97,21 +98,21 @@ impl<'a> Asked<'a> {
 /// 3. Replicas are duplicated, divided or spread ([`choice`]).
 /// 4. If no term succeeds, the current clusters are kept, so that a running workload is never left without a cluster.
 /// 5. In every case, a cluster that is deleted or being deleted is dropped.
-pub fn decide(asked: Asked<'_>, fleet: &[impl Borrow<ClusterView>]) -> Decision {
-    let Asked {
+pub fn decide(request: SchedulingRequest<'_>, fleet: &[impl Borrow<ClusterView>]) -> Decision {
+    let SchedulingRequest {
         binding,
         affinity_in_use,
         held_back,
         ..
-    } = asked;
-    let standing = standing(binding, fleet);
-    let stay = |reason, message| Decision {
+    } = request;
+    let standing = remaining_clusters(binding, fleet);
+    let keep_current = |reason, message| Decision {
         clusters: standing.clone(),
         scheduled: false,
         reason,
         message,
         affinity_name: affinity_in_use.to_owned(),
-        tally: Tally::default(),
+        tally: FilterCounts::default(),
         account: None,
     };
     let default_placement = Placement::default();
@@ -122,13 +123,13 @@ pub fn decide(asked: Asked<'_>, fleet: &[impl Borrow<ClusterView>]) -> Decision 
         .as_ref()
         .is_some_and(|suspension| suspension.scheduling == Some(true))
     {
-        return stay(reason::SUSPENDED, "scheduling is suspended".into());
+        return keep_current(reason::SUSPENDED, "scheduling is suspended".into());
     }
     if !matches!(
         binding.scheduler_name.as_str(),
         "" | well_known::DEFAULT_SCHEDULER
     ) {
-        return stay(
+        return keep_current(
             reason::SUSPENDED,
             format!(
                 "scheduling is left to the scheduler {:?} (spec.schedulerName)",
@@ -136,8 +137,8 @@ pub fn decide(asked: Asked<'_>, fleet: &[impl Borrow<ClusterView>]) -> Decision 
             ),
         );
     }
-    if let Some(Wait { reason, why }) = held_back {
-        return stay(reason, format!("{why}; nothing new was placed"));
+    if let Some(WaitReason { reason, why }) = held_back {
+        return keep_current(reason, format!("{why}; nothing new was placed"));
     }
 
     let current = names(&binding.clusters);
@@ -151,49 +152,51 @@ pub fn decide(asked: Asked<'_>, fleet: &[impl Borrow<ClusterView>]) -> Decision 
         kind: &binding.resource.kind,
         current: &current,
         leaving: &leaving,
-        others: asked.others,
+        others: request.others,
     };
 
-    let mut account = asked.accounted.then(Box::<Account>::default);
+    let mut account = request.accounted.then(Box::<DecisionExplanation>::default);
     let mut reason = reason::NO_CLUSTER_FIT;
     let mut message = String::new();
-    let mut tally = Tally::default();
-    for term in terms(placement, affinity_in_use, asked.fresh) {
-        let mut told = account.as_mut().map(|account| account.begin(term.name));
+    let mut tally = FilterCounts::default();
+    for term in terms_to_try(placement, affinity_in_use, request.fresh) {
+        let mut term_explanation = account
+            .as_mut()
+            .map(|account| account.begin_term(term.name));
         let (fit, rejected) = candidates(
             workload,
             &term.tiers,
             &placement.cluster_tolerations,
             fleet.iter().map(Borrow::borrow),
             |cluster, rejection| {
-                if let Some(told) = &mut told {
-                    told.reject(&cluster.name, rejection);
+                if let Some(term_explanation) = &mut term_explanation {
+                    term_explanation.record_rejection(&cluster.name, rejection);
                 }
             },
         );
-        tally = Tally {
+        tally = FilterCounts {
             fit: fit.len(),
             rejected,
         };
         if fit.is_empty() {
             reason = reason::NO_CLUSTER_FIT;
-            message = explain(&tally.rejected);
+            message = no_fit_message(&tally.rejected);
         } else {
-            match choose(&asked, &fit, told.as_deref_mut()) {
+            match choose(&request, &fit, term_explanation.as_deref_mut()) {
                 Ok(choice) => {
-                    if let Some(told) = told {
-                        told.assign(&choice.clusters);
+                    if let Some(term_explanation) = term_explanation {
+                        term_explanation.record_assignment(&choice.clusters);
                     }
-                    return done(choice, term.name, tally, account);
+                    return build_decision(choice, term.name, tally, account);
                 }
-                Err(refusal) => {
+                Err(error) => {
                     reason = reason::UNSCHEDULABLE;
-                    message = refusal.to_string();
+                    message = error.to_string();
                 }
             }
         }
-        if let Some(told) = told {
-            told.refuse(&message);
+        if let Some(term_explanation) = term_explanation {
+            term_explanation.record_failure(&message);
         }
     }
     if !standing.is_empty() {
@@ -202,11 +205,16 @@ pub fn decide(asked: Asked<'_>, fleet: &[impl Borrow<ClusterView>]) -> Decision 
     Decision {
         tally,
         account,
-        ..stay(reason, message)
+        ..keep_current(reason, message)
     }
 }
 
-fn done(choice: Choice, term: &str, tally: Tally, account: Option<Box<Account>>) -> Decision {
+fn build_decision(
+    choice: Assignment,
+    term: &str,
+    tally: FilterCounts,
+    account: Option<Box<DecisionExplanation>>,
+) -> Decision {
     let scheduled = choice.short.is_none();
     let mut decision = Decision {
         clusters: choice.clusters,
@@ -230,8 +238,12 @@ fn done(choice: Choice, term: &str, tally: Tally, account: Option<Box<Account>>)
 
 /// Checks the topology spread of a binding's running pods over its eligible clusters, and proposes up to `max_moves` moves
 /// that improve it. Default constraints are not checked.
-pub fn balance(asked: Asked<'_>, fleet: &[impl Borrow<ClusterView>], few: u64) -> Balance {
-    let binding = asked.binding;
+pub fn balance(
+    request: SchedulingRequest<'_>,
+    fleet: &[impl Borrow<ClusterView>],
+    max_moves: u64,
+) -> Balance {
+    let binding = request.binding;
     let Some(placement) = &binding.placement else {
         return Balance::Unknown;
     };
@@ -241,9 +253,9 @@ pub fn balance(asked: Asked<'_>, fleet: &[impl Borrow<ClusterView>], few: u64) -
         kind: &binding.resource.kind,
         current: &current,
         leaving: &[],
-        others: asked.others,
+        others: request.others,
     };
-    let Some(term) = terms(placement, asked.affinity_in_use, false)
+    let Some(term) = terms_to_try(placement, request.affinity_in_use, false)
         .into_iter()
         .next()
     else {
@@ -252,55 +264,60 @@ pub fn balance(asked: Asked<'_>, fleet: &[impl Borrow<ClusterView>], few: u64) -
     let fleet = fleet.iter().map(Borrow::borrow);
     let tolerations = &placement.cluster_tolerations;
     let (fit, _) = candidates(workload, &term.tiers, tolerations, fleet, |_, _| {});
-    let Ok(chosen) = Chosen::new(&asked, &fit, None) else {
+    let Ok(chosen) = SelectedClusters::new(&request, &fit, None) else {
         return Balance::Unknown;
     };
-    let is_there = |target: &TargetCluster| {
+    let is_selected = |target: &TargetCluster| {
         let mut clusters = chosen.clusters.iter();
         clusters.any(|one| one.cluster.name == target.name)
     };
-    if chosen.constraints.by_default || !binding.clusters.iter().all(is_there) {
+    if chosen.constraints.by_default || !binding.clusters.iter().all(is_selected) {
         return Balance::Unknown;
     }
-    let layout = Layout::new(chosen.demand, &chosen.clusters, &chosen.constraints, &asked);
-    let keep = !placement.spread_constraints.is_empty();
-    balance::balance(&layout, &chosen.clusters, few, keep)
+    let layout = CellLayout::new(
+        chosen.demand,
+        &chosen.clusters,
+        &chosen.constraints,
+        &request,
+    );
+    let keep_last_replica = !placement.spread_constraints.is_empty();
+    balance::balance(&layout, &chosen.clusters, max_moves, keep_last_replica)
 }
 
 /// Returns the binding's target clusters that still exist and are not being deleted, sorted by name.
-pub fn standing(
+pub fn remaining_clusters(
     binding: &ResourceBindingSpec,
     fleet: &[impl Borrow<ClusterView>],
 ) -> Vec<TargetCluster> {
     if binding.clusters.is_empty() {
         return Vec::new();
     }
-    let there = fleet
+    let existing = fleet
         .iter()
         .map(Borrow::borrow)
         .filter(|cluster| !cluster.terminating)
         .map(|cluster| cluster.name.as_str())
         .collect::<HashSet<_>>();
-    let mut standing = binding
+    let mut remaining_clusters = binding
         .clusters
         .iter()
-        .filter(|target| there.contains(target.name.as_str()))
+        .filter(|target| existing.contains(target.name.as_str()))
         .cloned()
         .collect::<Vec<_>>();
-    standing.sort_by(|a, b| a.name.cmp(&b.name));
-    standing
+    remaining_clusters.sort_by(|a, b| a.name.cmp(&b.name));
+    remaining_clusters
 }
 
 /// An affinity term with its tiers: its own affinity, then its `overflowAffinities`. A `None` tier matches all clusters.
-struct Term<'a> {
+struct AffinityTerm<'a> {
     name: &'a str,
     tiers: Vec<Option<&'a ClusterAffinity>>,
 }
 
 /// Returns the affinity terms to try: from the one in use onward, or all if that one is unknown or `fresh` is set.
-fn terms<'a>(placement: &'a Placement, in_use: &str, fresh: bool) -> Vec<Term<'a>> {
+fn terms_to_try<'a>(placement: &'a Placement, in_use: &str, fresh: bool) -> Vec<AffinityTerm<'a>> {
     if placement.cluster_affinities.is_empty() {
-        return vec![Term {
+        return vec![AffinityTerm {
             name: "",
             tiers: vec![placement.cluster_affinity.as_ref()],
         }];
@@ -309,7 +326,7 @@ fn terms<'a>(placement: &'a Placement, in_use: &str, fresh: bool) -> Vec<Term<'a
     let from = placement.cluster_affinities.iter().position(in_use);
     placement.cluster_affinities[from.unwrap_or_default()..]
         .iter()
-        .map(|term| Term {
+        .map(|term| AffinityTerm {
             name: &term.affinity_name,
             tiers: std::iter::once(&term.affinity)
                 .chain(term.overflow_affinities.iter().map(|term| &term.affinity))

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use evenkeel_shared::binding::TargetCluster;
 
-use super::explanation::Account;
-use crate::candidates::{Rejection, reasons};
+use super::explanation::DecisionExplanation;
+use crate::candidates::{Rejection, format_rejections};
+pub use crate::compat::decision_outcome::*;
 
 /// The reasons of the Scheduled condition.
 pub mod reason {
@@ -33,14 +34,14 @@ pub struct Decision {
     /// The name of the affinity term that was used; empty if the placement has none.
     pub affinity_name: String,
     /// The numbers of eligible and rejected clusters.
-    pub tally: Tally,
+    pub tally: FilterCounts,
     /// The explanation, if the request asked for one.
-    pub account: Option<Box<Account>>,
+    pub account: Option<Box<DecisionExplanation>>,
 }
 
 /// The result of the filter stage for the last affinity term tried.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct FilterCounts {
     /// The number of eligible clusters.
     pub fit: usize,
     /// The number of rejected clusters, by reason.
@@ -48,7 +49,7 @@ pub struct Tally {
 }
 
 /// The largest number of clusters listed by name in a message.
-const NAMED: usize = 5;
+const MAX_LISTED_CLUSTERS: usize = 5;
 
 impl Decision {
     /// Describes the placement in one line. The text changes only when the target clusters or their replicas do.
@@ -61,7 +62,7 @@ impl Decision {
         let mut names = self
             .clusters
             .iter()
-            .take(NAMED)
+            .take(MAX_LISTED_CLUSTERS)
             .map(|target| match target.replicas {
                 0 => target.name.clone(),
                 replicas => format!("{} ({replicas})", target.name),
@@ -69,8 +70,8 @@ impl Decision {
             .collect::<Vec<_>>()
             .join(", ");
         let count = self.clusters.len();
-        if count > NAMED {
-            names = format!("{names} and {} more", count - NAMED);
+        if count > MAX_LISTED_CLUSTERS {
+            names = format!("{names} and {} more", count - MAX_LISTED_CLUSTERS);
         }
         let clusters = if count == 1 { "cluster" } else { "clusters" };
         match replicas {
@@ -85,7 +86,7 @@ impl Decision {
         let spare = self.tally.fit.saturating_sub(self.clusters.len());
         let mut against = Vec::new();
         if !self.tally.rejected.is_empty() {
-            against.push(reasons(&self.tally.rejected));
+            against.push(format_rejections(&self.tally.rejected));
         }
         if spare > 0 {
             against.push(format!("{spare} cluster(s) were eligible but not needed"));

@@ -12,8 +12,9 @@ use evenkeel_shared::{
 
 use super::{
     check::check,
-    webster::{ByName, Party, allocate},
+    webster::{Party, TieBreak, allocate},
 };
+pub use crate::compat::division_assign::*;
 use crate::{affinity, fleet::ClusterView};
 
 /// A selected cluster that can receive replicas.
@@ -29,7 +30,7 @@ pub struct Candidate<'a> {
 
 /// The replicas to divide, and the strategy to divide them by.
 #[derive(Clone, Copy, Debug)]
-pub struct Demand<'a> {
+pub struct DivisionRequest<'a> {
     /// The desired replicas of the resource template.
     pub replicas: i64,
     /// The policy's `replicaScheduling`. With `None`, each cluster gets all replicas.
@@ -42,7 +43,7 @@ pub struct Demand<'a> {
     pub fresh: bool,
 }
 
-impl<'a> Demand<'a> {
+impl<'a> DivisionRequest<'a> {
     /// Reads the request from a binding. A resource without replicas, or with more than one component, is not divided, and
     /// every candidate gets all of it.
     pub fn of(binding: &'a ResourceBindingSpec, fresh: bool) -> Self {
@@ -122,7 +123,7 @@ pub(super) fn method(
 /// clusters with zero replicas. The exception is a workload with zero desired replicas, which stays in every candidate that
 /// already has it.
 pub fn assign(
-    demand: Demand<'_>,
+    demand: DivisionRequest<'_>,
     candidates: &[Candidate<'_>],
 ) -> Result<Vec<TargetCluster>, DivisionError> {
     let clusters = divide(demand, candidates)?;
@@ -131,7 +132,7 @@ pub fn assign(
 }
 
 fn divide(
-    demand: Demand<'_>,
+    demand: DivisionRequest<'_>,
     candidates: &[Candidate<'_>],
 ) -> Result<Vec<TargetCluster>, DivisionError> {
     if candidates.is_empty() {
@@ -139,7 +140,7 @@ fn divide(
     }
     let method = method(demand.strategy)?;
     if demand.replicas <= 0 {
-        return Ok(at_zero(demand, candidates, &method));
+        return Ok(assign_zero_replicas(demand, candidates, &method));
     }
     let mut tiers: BTreeMap<u32, Vec<Candidate<'_>>> = BTreeMap::new();
     for candidate in candidates {
@@ -147,7 +148,7 @@ fn divide(
     }
     let mut shares = Shares::new();
     if tiers.len() == 1 || matches!(method, Method::Duplicated) {
-        share(demand, candidates, &method, demand.replicas, &mut shares)?;
+        divide_tier(demand, candidates, &method, demand.replicas, &mut shares)?;
     } else {
         let previous = replicas_of(demand.previous);
         let mut left = demand.replicas;
@@ -159,10 +160,10 @@ fn divide(
                     .unwrap_or(0);
                 candidate.allocatable.saturating_add(own)
             };
-            let room = tier.iter().map(own).fold(0, i64::saturating_add);
-            let target = left.min(room);
+            let capacity = tier.iter().map(own).fold(0, i64::saturating_add);
+            let target = left.min(capacity);
             if target > 0 {
-                share(demand, tier, &method, target, &mut shares)?;
+                divide_tier(demand, tier, &method, target, &mut shares)?;
             }
             left -= target;
         }
@@ -196,8 +197,8 @@ fn replicas_of(targets: &[TargetCluster]) -> HashMap<&str, i64> {
 }
 
 /// Keeps a workload that is scaled to zero in its current clusters, so that it is there when it is scaled up again.
-fn at_zero(
-    demand: Demand<'_>,
+fn assign_zero_replicas(
+    demand: DivisionRequest<'_>,
     candidates: &[Candidate<'_>],
     method: &Method<'_>,
 ) -> Vec<TargetCluster> {
@@ -213,8 +214,8 @@ fn at_zero(
     kept.into_iter().map(|name| target(name, 0)).collect()
 }
 
-fn share<'a>(
-    demand: Demand<'a>,
+fn divide_tier<'a>(
+    demand: DivisionRequest<'a>,
     candidates: &[Candidate<'a>],
     method: &Method<'_>,
     replicas: i64,
@@ -230,18 +231,18 @@ fn share<'a>(
             Ok(())
         }
         Method::Static(strategy) => {
-            by_static_weights(demand, candidates, strategy, replicas, shares);
+            divide_by_static_weights(demand, candidates, strategy, replicas, shares);
             Ok(())
         }
-        Method::Dynamic => by_capacity(demand, candidates, replicas, false, shares),
-        Method::Aggregated => by_capacity(demand, candidates, replicas, true, shares),
+        Method::Dynamic => divide_by_capacity(demand, candidates, replicas, false, shares),
+        Method::Aggregated => divide_by_capacity(demand, candidates, replicas, true, shares),
     }
 }
 
 /// Divides by static weights. A cluster has the highest weight among the rules that match it, and gets nothing if none
 /// does. If no cluster has a positive weight, all are weighted equally.
-fn by_static_weights<'a>(
-    demand: Demand<'_>,
+fn divide_by_static_weights<'a>(
+    demand: DivisionRequest<'_>,
     candidates: &[Candidate<'a>],
     strategy: &ReplicaSchedulingStrategy,
     replicas: i64,
@@ -259,27 +260,27 @@ fn by_static_weights<'a>(
             .map(|rule| rule.weight.max(0))
             .max()
     };
-    let mut weighed: Vec<(&str, i64)> = candidates
+    let mut weighted: Vec<(&str, i64)> = candidates
         .iter()
         .filter_map(|candidate| Some((candidate.cluster.name.as_str(), weight(candidate.cluster)?)))
         .collect();
-    if weighed.iter().all(|&(_, weight)| weight == 0) {
-        weighed = candidates
+    if weighted.iter().all(|&(_, weight)| weight == 0) {
+        weighted = candidates
             .iter()
             .map(|candidate| (candidate.cluster.name.as_str(), 1))
             .collect();
     }
-    proportional(weighed, replicas, demand.uid, shares);
+    divide_proportionally(weighted, replicas, demand.uid, shares);
 }
 
 /// Divides `replicas` in proportion to the weights, and adds the result to `shares`.
-fn proportional<'a>(
-    weighed: Vec<(&'a str, i64)>,
+fn divide_proportionally<'a>(
+    weighted: Vec<(&'a str, i64)>,
     replicas: i64,
     uid: &str,
     shares: &mut Shares<'a>,
 ) {
-    let mut parties: Vec<_> = weighed
+    let mut parties: Vec<_> = weighted
         .into_iter()
         .map(|(name, votes)| Party {
             name,
@@ -287,7 +288,7 @@ fn proportional<'a>(
             seats: 0,
         })
         .collect();
-    allocate(&mut parties, replicas, ByName::of_uid(uid));
+    allocate(&mut parties, replicas, TieBreak::of_uid(uid));
     for party in parties {
         *shares.entry(party.name).or_default() += party.seats;
     }
@@ -295,8 +296,8 @@ fn proportional<'a>(
 
 /// Divides by capacity without moving replicas. Scaling up divides the additional replicas by free capacity, and scaling down
 /// divides the total by current replicas. A fresh division counts the current replicas as free capacity.
-fn by_capacity<'a>(
-    demand: Demand<'a>,
+fn divide_by_capacity<'a>(
+    demand: DivisionRequest<'a>,
     candidates: &[Candidate<'a>],
     replicas: i64,
     aggregated: bool,
@@ -335,7 +336,7 @@ fn by_capacity<'a>(
         };
         candidates.iter().map(of).collect()
     };
-    let (context, mut weighed, target, keeps) = if demand.fresh {
+    let (context, mut weighted, target, keeps) = if demand.fresh {
         ("failed to do fresh scale: ", free(true), replicas, false)
     } else if assigned > replicas {
         ("failed to scale down: ", scheduled.clone(), replicas, false)
@@ -350,7 +351,7 @@ fn by_capacity<'a>(
         shares.extend(scheduled);
         return Ok(());
     };
-    let available = weighed
+    let available = weighted
         .iter()
         .map(|&(_, weight)| weight)
         .fold(0, i64::saturating_add);
@@ -359,17 +360,17 @@ fn by_capacity<'a>(
     }
     if aggregated {
         let used = |name: &str| keeps && own.get(name).is_some_and(|&replicas| replicas > 0);
-        weighed.sort_by_key(|&(name, weight)| (!used(name), Reverse(weight)));
+        weighted.sort_by_key(|&(name, weight)| (!used(name), Reverse(weight)));
         let mut covered = 0_i64;
-        let enough = weighed.iter().position(|&(_, weight)| {
+        let enough = weighted.iter().position(|&(_, weight)| {
             covered = covered.saturating_add(weight);
             covered >= target
         });
-        weighed.truncate(enough.map_or(weighed.len(), |last| last + 1));
+        weighted.truncate(enough.map_or(weighted.len(), |last| last + 1));
     }
     if keeps {
         shares.extend(scheduled);
     }
-    proportional(weighed, target, demand.uid, shares);
+    divide_proportionally(weighted, target, demand.uid, shares);
     Ok(())
 }

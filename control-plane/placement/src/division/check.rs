@@ -2,11 +2,12 @@
 
 use evenkeel_shared::binding::TargetCluster;
 
-use super::assign::{Candidate, Demand, Method, method};
+use super::assign::{Candidate, DivisionRequest, Method, method};
+pub use crate::compat::division_check::*;
 
 /// An invariant that a division violates.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum DivisionViolation {
     /// The clusters are not sorted by name, or one appears twice.
     #[error("{0:?} is out of order")]
     Order(String),
@@ -42,27 +43,27 @@ pub enum Fault {
 /// # Errors
 /// Returns the first [`DivisionViolation`].
 pub fn check(
-    demand: Demand<'_>,
+    demand: DivisionRequest<'_>,
     candidates: &[Candidate<'_>],
     clusters: &[TargetCluster],
-) -> Result<(), Fault> {
+) -> Result<(), DivisionViolation> {
     let method = method(demand.strategy).ok();
     let duplicated = demand.replicas <= 0 || matches!(method, Some(Method::Duplicated));
-    let by_room = !duplicated && !matches!(method, Some(Method::Static(_)));
+    let uses_capacity = !duplicated && !matches!(method, Some(Method::Static(_)));
     let wanted = demand.replicas.max(0);
     let mut total = 0_i64;
     let mut last = None;
     for cluster in clusters {
         if last.replace(cluster.name.as_str()) >= Some(cluster.name.as_str()) {
-            return Err(Fault::Order(cluster.name.clone()));
+            return Err(DivisionViolation::Order(cluster.name.clone()));
         }
         let same = |candidate: &&Candidate<'_>| candidate.cluster.name == cluster.name;
         let Some(candidate) = candidates.iter().find(same) else {
-            return Err(Fault::Stranger(cluster.name.clone()));
+            return Err(DivisionViolation::Stranger(cluster.name.clone()));
         };
         let replicas = i64::from(cluster.replicas);
         if duplicated && replicas != wanted {
-            return Err(Fault::Total {
+            return Err(DivisionViolation::Total {
                 found: replicas,
                 wanted,
             });
@@ -70,17 +71,17 @@ pub fn check(
         total = total.saturating_add(replicas);
         let had = demand.previous.iter().find(|had| had.name == cluster.name);
         let had = had.map_or(0, |had| i64::from(had.replicas));
-        let room = candidate.allocatable.max(0).saturating_add(had);
-        if by_room && replicas > room {
-            return Err(Fault::Capacity {
+        let limit = candidate.allocatable.max(0).saturating_add(had);
+        if uses_capacity && replicas > limit {
+            return Err(DivisionViolation::Capacity {
                 cluster: cluster.name.clone(),
                 replicas,
-                room,
+                room: limit,
             });
         }
     }
     if !duplicated && total != wanted {
-        return Err(Fault::Total {
+        return Err(DivisionViolation::Total {
             found: total,
             wanted,
         });

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use evenkeel_shared::binding::TargetCluster;
 use serde_json::Value;
 
-use super::webster::{ByName, Party, allocate};
+use super::webster::{Party, TieBreak, allocate};
+pub use crate::compat::division_completions::*;
 
 /// Returns a Job's `spec.completions`, or `None` if it is not set.
 ///
 /// # Errors
 /// Returns [`NotANumber`] if the field is not an integer.
-pub fn wanted(job: &Value) -> Result<Option<i64>, NotANumber> {
+pub fn desired_completions(job: &Value) -> Result<Option<i64>, NotANumber> {
     match job.pointer("/spec/completions") {
         None | Some(Value::Null) => Ok(None),
         Some(number) => number.as_i64().map(Some).ok_or(NotANumber),
@@ -38,7 +39,7 @@ pub fn divide(completions: i64, clusters: &[TargetCluster], uid: &str) -> Vec<(S
         return Vec::new();
     }
     parties.sort_by_key(|party| party.name);
-    allocate(&mut parties, completions, ByName::of_uid(uid));
+    allocate(&mut parties, completions, TieBreak::of_uid(uid));
     parties
         .into_iter()
         .map(|party| (party.name.to_owned(), party.seats))
@@ -48,18 +49,18 @@ pub fn divide(completions: i64, clusters: &[TargetCluster], uid: &str) -> Vec<(S
 /// Like [`divide`], but the clusters in `current_shares` keep their completions, because that field of a Job is immutable.
 /// The other clusters divide the remainder. If the current shares exceed the total, or no other cluster can take the
 /// remainder, all completions are divided again.
-pub fn divide_on(
+pub fn divide_remainder(
     completions: i64,
     clusters: &[TargetCluster],
-    held: &BTreeMap<&str, i64>,
+    current_shares: &BTreeMap<&str, i64>,
     uid: &str,
 ) -> Vec<(String, i64)> {
-    let (standing, new): (Vec<_>, Vec<_>) = clusters
+    let (existing, new): (Vec<_>, Vec<_>) = clusters
         .iter()
         .cloned()
-        .partition(|cluster| held.contains_key(cluster.name.as_str()));
-    let kept = standing.iter().map(|cluster| {
-        let share = held[cluster.name.as_str()];
+        .partition(|cluster| current_shares.contains_key(cluster.name.as_str()));
+    let kept = existing.iter().map(|cluster| {
+        let share = current_shares[cluster.name.as_str()];
         (cluster.name.clone(), share)
     });
     let mut shares: Vec<_> = kept.collect();
@@ -67,7 +68,7 @@ pub fn divide_on(
         .iter()
         .fold(0_i64, |sum, (_, share)| sum.saturating_add(*share));
     let rest = completions.saturating_sub(taken);
-    if rest < 0 || standing.is_empty() {
+    if rest < 0 || existing.is_empty() {
         return divide(completions, clusters, uid);
     }
     let others = divide(rest, &new, uid);

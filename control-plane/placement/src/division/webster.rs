@@ -4,6 +4,8 @@
 
 use std::{cmp::Ordering, collections::BinaryHeap};
 
+pub use crate::compat::division_webster::*;
+
 /// A participant in the allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Party<'a> {
@@ -17,14 +19,14 @@ pub struct Party<'a> {
 
 /// The order in which names break ties.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ByName {
+pub enum TieBreak {
     /// The name that sorts first wins.
     Ascending,
     /// The name that sorts last wins.
     Descending,
 }
 
-impl ByName {
+impl TieBreak {
     /// Returns `Descending` if the 32-bit FNV-1a hash of the UID is odd, and `Ascending` if it is even or the UID is empty.
     pub fn of_uid(uid: &str) -> Self {
         let hash = evenkeel_shared::names::fnv1a_32(uid.as_bytes());
@@ -42,28 +44,28 @@ fn priority(votes: i64, seats: i64) -> f64 {
 }
 
 /// Allocates `seats` more seats. The order of the parties is unchanged.
-pub fn allocate(parties: &mut [Party<'_>], seats: i64, tie: ByName) {
+pub fn allocate(parties: &mut [Party<'_>], seats: i64, tie: TieBreak) {
     if parties.is_empty() || seats <= 0 {
         return;
     }
-    let left = seats - skip_ahead(parties, seats);
+    let left = seats - allocate_in_bulk(parties, seats);
     let mut queue: BinaryHeap<_> = parties
         .iter()
         .enumerate()
-        .map(|(index, party)| Next::new(index, party, tie))
+        .map(|(index, party)| NextSeat::new(index, party, tie))
         .collect();
     for _ in 0..left {
         let Some(next) = queue.pop() else { break };
         let party = &mut parties[next.index];
         party.seats += 1;
-        queue.push(Next::new(next.index, party, tie));
+        queue.push(NextSeat::new(next.index, party, tie));
     }
 }
 
 /// Allocates in bulk all seats whose priority is above a bound, and returns their number. The bound is chosen so that these
 /// are at most `seats`. The remainder is proportional to the number of parties, so the cost of [`allocate`] does not depend
 /// on the number of seats.
-fn skip_ahead(parties: &mut [Party<'_>], seats: i64) -> i64 {
+fn allocate_in_bulk(parties: &mut [Party<'_>], seats: i64) -> i64 {
     let total: f64 = parties.iter().map(|party| party.votes as f64).sum();
     if total <= 0.0 {
         return level(parties, seats);
@@ -72,7 +74,7 @@ fn skip_ahead(parties: &mut [Party<'_>], seats: i64) -> i64 {
     let count = |bound: f64| -> i64 {
         parties
             .iter()
-            .map(|party| above(party, bound))
+            .map(|party| seats_above(party, bound))
             .fold(0, i64::saturating_add)
     };
     let mut fits = parties
@@ -93,7 +95,7 @@ fn skip_ahead(parties: &mut [Party<'_>], seats: i64) -> i64 {
     }
     let mut given = 0;
     for party in parties {
-        let more = above(party, fits);
+        let more = seats_above(party, fits);
         party.seats += more;
         given += more;
     }
@@ -105,7 +107,7 @@ fn skip_ahead(parties: &mut [Party<'_>], seats: i64) -> i64 {
     clippy::cast_possible_truncation,
     reason = "a float to integer cast saturates, and the loops below correct the estimate"
 )]
-fn above(party: &Party<'_>, bound: f64) -> i64 {
+fn seats_above(party: &Party<'_>, bound: f64) -> i64 {
     if bound <= 0.0 {
         return if party.votes > 0 { i64::MAX } else { 0 };
     }
@@ -146,16 +148,16 @@ fn level(parties: &mut [Party<'_>], seats: i64) -> i64 {
     given
 }
 
-struct Next<'a> {
+struct NextSeat<'a> {
     priority: f64,
     seats: i64,
     name: &'a str,
-    tie: ByName,
+    tie: TieBreak,
     index: usize,
 }
 
-impl<'a> Next<'a> {
-    fn new(index: usize, party: &Party<'a>, tie: ByName) -> Self {
+impl<'a> NextSeat<'a> {
+    fn new(index: usize, party: &Party<'a>, tie: TieBreak) -> Self {
         let priority = priority(party.votes, party.seats);
         Self {
             priority,
@@ -167,28 +169,28 @@ impl<'a> Next<'a> {
     }
 }
 
-impl Ord for Next<'_> {
+impl Ord for NextSeat<'_> {
     fn cmp(&self, other: &Self) -> Ordering {
         self.priority
             .total_cmp(&other.priority)
             .then_with(|| other.seats.cmp(&self.seats))
             .then_with(|| match self.tie {
-                ByName::Ascending => other.name.cmp(self.name),
-                ByName::Descending => self.name.cmp(other.name),
+                TieBreak::Ascending => other.name.cmp(self.name),
+                TieBreak::Descending => self.name.cmp(other.name),
             })
     }
 }
 
-impl PartialOrd for Next<'_> {
+impl PartialOrd for NextSeat<'_> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Next<'_> {
+impl PartialEq for NextSeat<'_> {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for Next<'_> {}
+impl Eq for NextSeat<'_> {}

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::{
-    Incoming, Node, PlacedPod,
+    IncomingPod, Node, PlacedPod,
     constraint::Constraint,
-    defaults::Applicable,
-    nodes::{Places, TopologyKey},
+    defaults::ApplicableConstraints,
+    nodes::{NodeSet, TopologyKey},
 };
 
 /// The topology key for single nodes. A soft constraint with this key scores a node by its own pods.
@@ -64,12 +64,12 @@ pub struct Axes {
 impl Axes {
     /// Resolves a pod's constraints against nodes that are used only once. For several pods, use [`NodeSet::axes`].
     pub fn new(
-        pod: Incoming<'_>,
-        applicable: Applicable,
+        pod: IncomingPod<'_>,
+        applicable: ApplicableConstraints,
         nodes: &[Node],
         placed: &[PlacedPod],
     ) -> Self {
-        Places::new(nodes.to_vec()).axes(pod, applicable, placed)
+        NodeSet::new(nodes.to_vec()).axes(pod, applicable, placed)
     }
 
     /// Returns all axes, hard ones first. Batches and explanations use the same order.
@@ -79,10 +79,10 @@ impl Axes {
 }
 
 /// Resolves one constraint. `accepted` and `tolerated` say for each node whether it passes node affinity and taints.
-pub(super) fn lay(
+pub(super) fn build_axis(
     constraint: Constraint,
     key: Arc<TopologyKey>,
-    pod: Incoming<'_>,
+    pod: IncomingPod<'_>,
     countable: &[&PlacedPod],
     (accepted, tolerated): (&[bool], &[bool]),
 ) -> Axis {

@@ -1,13 +1,13 @@
 //! Invariants of a topology spread plan, verified from the plan alone.
 
 use super::{
-    filter::{Filter, Verdict},
-    plan::{Plan, Wish},
+    filter::{Filter, FilterResult},
+    plan::{Plan, SpreadRequest},
 };
 
 /// An invariant that a plan violates. The `place` fields are node indices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum PlanViolation {
     /// Placed and unplaced replicas do not add up to the desired count.
     #[error("{found} replicas instead of {wished}")]
     Total {
@@ -57,42 +57,44 @@ pub enum Fault {
 ///
 /// # Errors
 /// Returns the first [`PlanViolation`].
-pub fn check(wish: Wish<'_>, plan: &Plan) -> Result<(), Fault> {
+pub fn check(spread_request: SpreadRequest<'_>, plan: &Plan) -> Result<(), PlanViolation> {
     let placed: u128 = plan
         .replicas
         .iter()
         .map(|&replicas| u128::from(replicas))
         .sum();
     let found = placed + u128::from(plan.unplaced);
-    if found != u128::from(wish.replicas) || plan.replicas.len() != wish.order.len() {
-        return Err(Fault::Total {
+    if found != u128::from(spread_request.replicas)
+        || plan.replicas.len() != spread_request.order.len()
+    {
+        return Err(PlanViolation::Total {
             found,
-            wished: wish.replicas,
+            wished: spread_request.replicas,
         });
     }
-    let stay = wish.may_stay();
+    let stay = spread_request.may_stay();
     let staying: u128 = stay.iter().map(|&replicas| u128::from(replicas)).sum();
-    let down = staying > u128::from(wish.replicas);
-    let filter = Filter::beside(wish.axes, &plan.replicas);
-    for (place, (&replicas, &stay)) in plan.replicas.iter().zip(&stay).enumerate() {
-        let limit = wish.limit(place);
+    let scaling_down = staying > u128::from(spread_request.replicas);
+    let filter = Filter::beside(spread_request.axes, &plan.replicas);
+    for (node, (&replicas, &stay)) in plan.replicas.iter().zip(&stay).enumerate() {
+        let limit = spread_request.limit(node);
         if replicas > limit {
-            return Err(Fault::Capacity {
-                place,
+            return Err(PlanViolation::Capacity {
+                place: node,
                 replicas,
                 limit,
             });
         }
-        if (down && replicas > stay) || (!down && replicas < stay) {
-            return Err(Fault::Move { place });
+        if (scaling_down && replicas > stay) || (!scaling_down && replicas < stay) {
+            return Err(PlanViolation::Move { place: node });
         }
         if replicas > stay
-            && let Some(axis) = filter.broken(place)
+            && let Some(axis) = filter.broken(node)
         {
-            return Err(Fault::Constraint { place, axis });
+            return Err(PlanViolation::Constraint { place: node, axis });
         }
-        if plan.unplaced > 0 && replicas < limit && filter.verdict(place) == Verdict::Success {
-            return Err(Fault::Unplaced { place });
+        if plan.unplaced > 0 && replicas < limit && filter.verdict(node) == FilterResult::Success {
+            return Err(PlanViolation::Unplaced { place: node });
         }
     }
     Ok(())

@@ -132,7 +132,7 @@ fn check(constraint: &TopologySpreadConstraint, path: &str, errors: &mut Vec<Fie
 mod tests {
     use super::*;
 
-    fn faults(config: serde_json::Value, path: &str) -> Vec<String> {
+    fn field_errors(config: serde_json::Value, path: &str) -> Vec<String> {
         let config: DefaultConstraints = serde_json::from_value(config).unwrap();
         let errors = config.read(Defaults::fleet(), path).err();
         errors
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_has_its_path() {
+    fn every_error_has_its_field_path() {
         let with = |change: serde_json::Value| {
             let mut constraint =
                 json!({"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "ScheduleAnyway"});
@@ -204,25 +204,25 @@ mod tests {
             ),
         ];
         for (config, expected) in table {
-            assert_eq!(faults(config.clone(), ""), expected, "{config}");
+            assert_eq!(field_errors(config.clone(), ""), expected, "{config}");
         }
     }
 
     #[test]
-    fn a_repetition_is_found_at_the_later_one() {
+    fn a_duplicate_is_reported_at_the_later_constraint() {
         let one =
             json!({"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"});
         let mut other = one.clone();
         other["whenUnsatisfiable"] = json!("ScheduleAnyway");
         let config = json!({"defaultingType": "List", "defaultConstraints": [one, other, one]});
         assert_eq!(
-            faults(config, "placement.topologySpread"),
+            field_errors(config, "placement.topologySpread"),
             ["placement.topologySpread.defaultConstraints[2] FieldValueDuplicate"]
         );
     }
 
     #[test]
-    fn what_is_configured_is_used() {
+    fn the_configured_defaults_are_used() {
         let read = |config: serde_json::Value| {
             let config: DefaultConstraints = serde_json::from_value(config).unwrap();
             config.read(Defaults::fleet(), "").unwrap()

@@ -14,7 +14,7 @@ pub const SCHEDULE_ANYWAY: &str = "ScheduleAnyway";
 
 /// The pods that a constraint counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Counted {
+pub enum CountedPods {
     /// The constraint has no selector, so no pod matches, not even the incoming one.
     Nothing,
     /// The selector is `{}`. As in kube-scheduler, existing pods are not counted, but the incoming pod matches.
@@ -23,7 +23,7 @@ pub enum Counted {
     Matching(Requirements),
 }
 
-impl Counted {
+impl CountedPods {
     /// Builds the effective selector. Each key in `matchLabelKeys` that the pod has must equal the pod's value.
     pub fn new(
         selector: Option<&LabelSelector>,
@@ -76,7 +76,7 @@ pub struct Constraint {
     /// True for `DoNotSchedule`, false for `ScheduleAnyway`.
     pub hard: bool,
     /// The pods that the constraint counts.
-    pub counted: Counted,
+    pub counted: CountedPods,
     /// Whether `nodeAffinityPolicy` is `Honor`, which is the default.
     pub honor_affinity: bool,
     /// Whether `nodeTaintsPolicy` is `Honor`. The default is `Ignore`.
@@ -87,12 +87,12 @@ impl Constraint {
     /// Resolves a constraint from a pod's spec.
     pub fn new(given: &TopologySpreadConstraint, pod_labels: &Labels) -> Self {
         let keys = given.match_label_keys.as_deref().unwrap_or_default();
-        let counted = Counted::new(given.label_selector.as_ref(), keys, pod_labels);
+        let counted = CountedPods::new(given.label_selector.as_ref(), keys, pod_labels);
         Self::with_counted(given, counted)
     }
 
     /// Resolves a constraint with a selector from elsewhere. Default constraints need this, because they have none.
-    pub fn with_counted(given: &TopologySpreadConstraint, counted: Counted) -> Self {
+    pub fn with_counted(given: &TopologySpreadConstraint, counted: CountedPods) -> Self {
         Self {
             topology_key: given.topology_key.clone(),
             max_skew: i64::from(given.max_skew),

@@ -6,7 +6,7 @@ use k8s_openapi::{
 
 use super::{
     Labels,
-    constraint::{Constraint, Counted, SCHEDULE_ANYWAY},
+    constraint::{Constraint, CountedPods, SCHEDULE_ANYWAY},
 };
 use crate::selector::Requirements;
 
@@ -115,14 +115,14 @@ impl Owners<'_> {
 
 /// The constraints that apply to a pod: its own if it has any, otherwise the defaults.
 #[derive(Clone, Debug, Default)]
-pub struct Applicable {
+pub struct ApplicableConstraints {
     /// The constraints, in declaration order.
     pub constraints: Vec<Constraint>,
     /// Whether a node needs the keys of all soft constraints to be scored. It is false for the built-in defaults.
     pub need_all_keys: bool,
 }
 
-impl Applicable {
+impl ApplicableConstraints {
     /// Resolves the pod's `own` constraints or, if there are none, the defaults with the selector from `owners`.
     pub fn new(
         own: &[TopologySpreadConstraint],
@@ -147,7 +147,9 @@ impl Applicable {
             constraints: defaults
                 .list()
                 .iter()
-                .map(|given| Constraint::with_counted(given, Counted::Matching(selector.clone())))
+                .map(|given| {
+                    Constraint::with_counted(given, CountedPods::Matching(selector.clone()))
+                })
                 .collect(),
             need_all_keys: defaults.need_all_keys(),
         }

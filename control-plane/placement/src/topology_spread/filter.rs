@@ -4,11 +4,11 @@ use super::axis::{Axes, Axis, DomainId};
 
 /// The result of the hard constraints for one node. The variants are named after kube-scheduler's status codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum FilterResult {
     /// The pod can be placed on the node.
     Success,
     /// Placing the pod would exceed `maxSkew`. Removing other pods from the domain could help.
-    Unschedulable(Refusal),
+    Unschedulable(SkewViolation),
     /// The node lacks a topology key, which only adding the label can fix.
     UnschedulableAndUnresolvable {
         /// The constraint's index among the hard axes.
@@ -18,7 +18,7 @@ pub enum Verdict {
 
 /// The skew for which a node was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct SkewViolation {
     /// The constraint's index among the hard axes.
     pub axis: usize,
     /// The number of matching pods in the node's domain.
@@ -38,14 +38,14 @@ pub struct DomainCounts {
 }
 
 impl DomainCounts {
-    fn new(axis: &Axis, eligible: &[bool], beside: &[u64]) -> Self {
+    fn new(axis: &Axis, eligible: &[bool], extra_replicas: &[u64]) -> Self {
         let mut counts = vec![None; axis.key.values.len()];
         for (node, domain) in axis.key.domain.iter().enumerate() {
             if let Some(domain) = domain
                 && eligible[node]
                 && axis.takes_part[node]
             {
-                let copies = beside
+                let copies = extra_replicas
                     .get(node)
                     .filter(|_| axis.counts_copies)
                     .map_or(0, |&copies| i64::try_from(copies).unwrap_or(i64::MAX));
@@ -118,16 +118,16 @@ impl<'a> Filter<'a> {
     }
 
     /// Filters one node. The first constraint that fails determines the result.
-    pub fn verdict(&self, node: usize) -> Verdict {
+    pub fn verdict(&self, node: usize) -> FilterResult {
         for (index, axis) in self.axes.iter().enumerate() {
             let Some(domain) = axis.key.domain[node] else {
-                return Verdict::UnschedulableAndUnresolvable { axis: index };
+                return FilterResult::UnschedulableAndUnresolvable { axis: index };
             };
             let count = self.tables[index].count(domain);
             let minimum = self.minima[index];
             let skew = count + axis.own - minimum;
             if skew > axis.constraint.max_skew {
-                return Verdict::Unschedulable(Refusal {
+                return FilterResult::Unschedulable(SkewViolation {
                     axis: index,
                     count,
                     minimum,
@@ -135,7 +135,7 @@ impl<'a> Filter<'a> {
                 });
             }
         }
-        Verdict::Success
+        FilterResult::Success
     }
 
     /// Returns the global minimum of one hard constraint.

@@ -67,7 +67,7 @@ pub struct PlacedPod {
 
 /// The pod being scheduled.
 #[derive(Clone, Copy, Debug)]
-pub struct Incoming<'a> {
+pub struct IncomingPod<'a> {
     /// The pod's namespace. Only pods in the same namespace are counted.
     pub namespace: &'a str,
     /// The pod's labels, which decide whether it matches its own constraints' selectors.

@@ -6,10 +6,10 @@ use evenkeel_shared::taint;
 use k8s_openapi::api::core::v1::{Taint, Toleration};
 
 use super::{
-    Incoming, Node, PlacedPod,
+    IncomingPod, Node, PlacedPod,
     affinity::NodeAffinity,
-    axis::{Axes, DomainId, lay},
-    defaults::Applicable,
+    axis::{Axes, DomainId, build_axis},
+    defaults::ApplicableConstraints,
 };
 
 /// The domains of one topology key.
@@ -42,7 +42,7 @@ impl TopologyKey {
 /// Nodes or cells, with the data that is the same for every workload: their tie-break order, and a cache of the domains of
 /// each topology key.
 #[derive(Clone, Debug, Default)]
-pub struct Places {
+pub struct NodeSet {
     nodes: Vec<Node>,
     order: Vec<u32>,
     keys: HashMap<String, Arc<TopologyKey>>,
@@ -70,16 +70,16 @@ impl Exclusion {
 /// Returns the tie-break order: the indices of `names`, sorted bytewise by name.
 pub fn by_name<S: AsRef<str>>(names: &[S]) -> Vec<u32> {
     let mut order: Vec<u32> = (0..u32::try_from(names.len()).unwrap_or(u32::MAX)).collect();
-    order.sort_by_key(|&place| names[place as usize].as_ref().as_bytes());
+    order.sort_by_key(|&index| names[index as usize].as_ref().as_bytes());
     order
 }
 
-impl Places {
+impl NodeSet {
     /// Indexes the nodes.
     pub fn new(nodes: Vec<Node>) -> Self {
         let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
         let tainted = (0..nodes.len())
-            .filter(|&place| !nodes[place].taints.is_empty())
+            .filter(|&index| !nodes[index].taints.is_empty())
             .collect();
         Self {
             order: by_name(&names),
@@ -101,19 +101,19 @@ impl Places {
 
     /// Returns the domains of a topology key, computing them on first use.
     pub fn key(&mut self, key: &str) -> Arc<TopologyKey> {
-        if let Some(known) = self.keys.get(key) {
-            return known.clone();
+        if let Some(cached) = self.keys.get(key) {
+            return cached.clone();
         }
-        let made = Arc::new(TopologyKey::new(key, &self.nodes));
-        self.keys.insert(key.to_owned(), made.clone());
-        made
+        let domains = Arc::new(TopologyKey::new(key, &self.nodes));
+        self.keys.insert(key.to_owned(), domains.clone());
+        domains
     }
 
     /// Resolves a pod's constraints against the nodes, counting the pods in `placed`.
     pub fn axes(
         &mut self,
-        pod: Incoming<'_>,
-        applicable: Applicable,
+        pod: IncomingPod<'_>,
+        applicable: ApplicableConstraints,
         placed: &[PlacedPod],
     ) -> Axes {
         let accepted = self.accepted(pod);
@@ -124,8 +124,8 @@ impl Places {
     /// Like [`Self::axes`], for a caller that has already evaluated node affinity and taints for each node.
     pub fn axes_where(
         &mut self,
-        pod: Incoming<'_>,
-        applicable: Applicable,
+        pod: IncomingPod<'_>,
+        applicable: ApplicableConstraints,
         placed: &[PlacedPod],
         (accepted, tolerated): (&[bool], &[bool]),
     ) -> Axes {
@@ -138,7 +138,7 @@ impl Places {
             .into_iter()
             .map(|constraint| {
                 let key = self.key(&constraint.topology_key);
-                lay(constraint, key, pod, &countable, (accepted, tolerated))
+                build_axis(constraint, key, pod, &countable, (accepted, tolerated))
             })
             .partition(|axis| axis.constraint.hard);
         Axes {
@@ -149,23 +149,23 @@ impl Places {
     }
 
     /// Returns for each node the reason, if any, why the pod cannot run on it.
-    pub fn exclusions(&self, pod: Incoming<'_>) -> Vec<Option<Exclusion>> {
+    pub fn exclusions(&self, pod: IncomingPod<'_>) -> Vec<Option<Exclusion>> {
         let tolerations = pod.spec.tolerations.as_deref().unwrap_or_default();
         let mut exclusions: Vec<_> = self
             .accepted(pod)
             .into_iter()
             .map(|accepted| (!accepted).then_some(Exclusion::Affinity))
             .collect();
-        for &place in &self.tainted {
-            let taints = &self.nodes[place].taints;
+        for &index in &self.tainted {
+            let taints = &self.nodes[index].taints;
             if let Some(taint) = taint::first_untolerated(taints, tolerations) {
-                exclusions[place].get_or_insert_with(|| Exclusion::taint(taint));
+                exclusions[index].get_or_insert_with(|| Exclusion::taint(taint));
             }
         }
         exclusions
     }
 
-    fn accepted(&self, pod: Incoming<'_>) -> Vec<bool> {
+    fn accepted(&self, pod: IncomingPod<'_>) -> Vec<bool> {
         let affinity = NodeAffinity::new(pod.spec);
         if affinity.is_empty() {
             return vec![true; self.nodes.len()];
@@ -178,9 +178,9 @@ impl Places {
 
     fn tolerated(&self, tolerations: &[Toleration]) -> Vec<bool> {
         let mut tolerated = vec![true; self.nodes.len()];
-        for &place in &self.tainted {
-            let taints = &self.nodes[place].taints;
-            tolerated[place] = taint::first_untolerated(taints, tolerations).is_none();
+        for &index in &self.tainted {
+            let taints = &self.nodes[index].taints;
+            tolerated[index] = taint::first_untolerated(taints, tolerations).is_none();
         }
         tolerated
     }

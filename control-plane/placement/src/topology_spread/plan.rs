@@ -2,7 +2,7 @@
 
 use super::{
     axis::Axes,
-    batch::{Request, TooMuch, place_beside, remove},
+    batch::{Request, WorkLimitExceeded, place_with_existing, remove},
     check::check,
     nodes::Exclusion,
     search::place_all,
@@ -10,7 +10,7 @@ use super::{
 
 /// The input of a plan: the desired replicas, the current placement, and the nodes' capacities.
 #[derive(Clone, Copy, Debug)]
-pub struct Wish<'a> {
+pub struct SpreadRequest<'a> {
     /// The constraints resolved against the nodes, counting all pods except this workload's.
     pub axes: &'a Axes,
     /// The node indices in tie-break order.
@@ -42,15 +42,15 @@ pub enum PlanError {
     Places,
     /// Planning reached its work limit.
     #[error(transparent)]
-    TooMuch(#[from] TooMuch),
+    TooMuch(#[from] WorkLimitExceeded),
 }
 
-impl Wish<'_> {
+impl SpreadRequest<'_> {
     /// Returns how many replicas a node can hold, which is 0 if it is excluded.
-    pub fn limit(&self, place: usize) -> u64 {
-        match self.exclusions[place] {
+    pub fn limit(&self, node: usize) -> u64 {
+        match self.exclusions[node] {
             Some(_) => 0,
-            None => self.capacity[place],
+            None => self.capacity[node],
         }
     }
 
@@ -58,15 +58,15 @@ impl Wish<'_> {
     /// loses them only if it is excluded or its capacity has shrunk.
     pub fn may_stay(&self) -> Vec<u64> {
         (0..self.order.len())
-            .map(|place| self.previous[place].min(self.limit(place)))
+            .map(|node| self.previous[node].min(self.limit(node)))
             .collect()
     }
 
     fn is_consistent(&self) -> bool {
-        let places = self.order.len();
-        let mut seen = vec![false; places];
-        for &place in self.order {
-            if let Some(seen) = seen.get_mut(place as usize) {
+        let node_count = self.order.len();
+        let mut seen = vec![false; node_count];
+        for &node in self.order {
+            if let Some(seen) = seen.get_mut(node as usize) {
                 *seen = true;
             }
         }
@@ -75,9 +75,9 @@ impl Wish<'_> {
                 self.exclusions.len(),
                 self.capacity.len(),
                 self.previous.len(),
-            ] == [places; 3]
+            ] == [node_count; 3]
             && self.axes.all().all(|axis| {
-                [axis.domains().len(), axis.takes_part.len(), axis.pods.len()] == [places; 3]
+                [axis.domains().len(), axis.takes_part.len(), axis.pods.len()] == [node_count; 3]
             })
     }
 }
@@ -94,38 +94,41 @@ impl Wish<'_> {
 ///
 /// # Errors
 /// Returns a [`PlanError`] if the request is inconsistent or the work limit is reached.
-pub fn plan(wish: Wish<'_>) -> Result<Plan, PlanError> {
-    if !wish.is_consistent() {
+pub fn plan(spread_request: SpreadRequest<'_>) -> Result<Plan, PlanError> {
+    if !spread_request.is_consistent() {
         return Err(PlanError::Places);
     }
-    let mut replicas = wish.may_stay();
+    let mut replicas = spread_request.may_stay();
     let staying = replicas
         .iter()
         .fold(0_u64, |sum, &staying| sum.saturating_add(staying));
     let request = |capacity, replicas| Request {
-        axes: wish.axes,
-        order: wish.order,
+        axes: spread_request.axes,
+        order: spread_request.order,
         capacity,
         replicas,
     };
     let mut unplaced = 0;
-    if staying > wish.replicas {
-        let removed = remove(request(&replicas, staying - wish.replicas), &replicas)?;
+    if staying > spread_request.replicas {
+        let removed = remove(
+            request(&replicas, staying - spread_request.replicas),
+            &replicas,
+        )?;
         for (staying, removed) in replicas.iter_mut().zip(removed.replicas) {
             *staying -= removed;
         }
-    } else if staying < wish.replicas {
-        let room: Vec<u64> = (0..replicas.len())
-            .map(|place| match wish.limit(place) {
+    } else if staying < spread_request.replicas {
+        let free_capacity: Vec<u64> = (0..replicas.len())
+            .map(|node| match spread_request.limit(node) {
                 u64::MAX => u64::MAX,
-                limit => limit - replicas[place],
+                limit => limit - replicas[node],
             })
             .collect();
-        let left = wish.replicas - staying;
-        let placed = place_beside(request(&room, left), &replicas)?;
+        let left = spread_request.replicas - staying;
+        let placed = place_with_existing(request(&free_capacity, left), &replicas)?;
         unplaced = placed.unplaced;
         let joint = (unplaced > 0)
-            .then(|| place_all(wish, &replicas, &placed.replicas, left))
+            .then(|| place_all(spread_request, &replicas, &placed.replicas, left))
             .flatten();
         if let Some(joint) = joint {
             replicas = joint;
@@ -136,9 +139,9 @@ pub fn plan(wish: Wish<'_>) -> Result<Plan, PlanError> {
             }
             // The search gave up or found no solution. Searching for only the unplaced replicas is cheaper, and must happen
             // now because the next plan would do it and so give a different result.
-            let nowhere = vec![0; replicas.len()];
+            let no_hint = vec![0; replicas.len()];
             let rest = (0 < unplaced && unplaced < left)
-                .then(|| place_all(wish, &replicas, &nowhere, unplaced))
+                .then(|| place_all(spread_request, &replicas, &no_hint, unplaced))
                 .flatten();
             if let Some(rest) = rest {
                 replicas = rest;
@@ -147,6 +150,6 @@ pub fn plan(wish: Wish<'_>) -> Result<Plan, PlanError> {
         }
     }
     let plan = Plan { replicas, unplaced };
-    debug_assert_eq!(check(wish, &plan), Ok(()));
+    debug_assert_eq!(check(spread_request, &plan), Ok(()));
     Ok(plan)
 }

@@ -60,20 +60,20 @@ pub fn score(axes: &Axes, feasible: &[usize]) -> Option<Vec<Score>> {
             scored(node).then(|| rounded(terms.iter().filter_map(|terms| terms.of(node)).sum()))
         })
         .collect();
-    let least = raw.iter().flatten().copied().min().unwrap_or(i64::MAX);
-    let most = raw.iter().flatten().copied().max().unwrap_or(0);
+    let min_raw = raw.iter().flatten().copied().min().unwrap_or(i64::MAX);
+    let max_raw = raw.iter().flatten().copied().max().unwrap_or(0);
     let normalise = |raw: Option<i64>| match raw {
         None => Score {
             raw: 0,
             normalised: 0,
         },
-        Some(raw) if most == 0 => Score {
+        Some(raw) if max_raw == 0 => Score {
             raw,
             normalised: MAX_SCORE,
         },
         Some(raw) => Score {
             raw,
-            normalised: MAX_SCORE * (most + least - raw) / most,
+            normalised: MAX_SCORE * (max_raw + min_raw - raw) / max_raw,
         },
     };
     Some(raw.into_iter().map(normalise).collect())

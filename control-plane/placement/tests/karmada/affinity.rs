@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::karmada::{exact, from};
 
 #[test]
-fn clusters_are_matched_as_in_the_reference() {
+fn cluster_affinity_matches_karmada() {
     exact(
         "affinity",
         |input| {

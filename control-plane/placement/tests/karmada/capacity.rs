@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::karmada::{Outcome, check, from};
 
 #[test]
-fn room_is_estimated_as_in_the_reference() {
+fn capacity_estimates_match_karmada() {
     check("estimator", |case| {
         let input = &case["input"];
         let resources = Resources::of(&from::<Cluster>(&input["cluster"]));

@@ -1,17 +1,17 @@
-use evenkeel_placement::division::completions::{divide, wanted};
+use evenkeel_placement::division::completions::{desired_completions, divide};
 use evenkeel_shared::binding::TargetCluster;
 use serde_json::{Map, Value, json};
 
 use crate::karmada::{exact, from};
 
 #[test]
-fn completions_are_divided_as_in_the_reference() {
+fn job_completions_match_karmada() {
     exact(
         "job-division",
         |input| {
             let clusters: Vec<TargetCluster> = from(&input["clusters"]);
             let uid = input["object"]["metadata"]["uid"].as_str();
-            let completions = match wanted(&input["object"]) {
+            let completions = match desired_completions(&input["object"]) {
                 Err(_) => return json!({"error": true}),
                 Ok(None) => return json!({"divided": [], "perCluster": {}}),
                 Ok(Some(completions)) => completions,
@@ -34,19 +34,19 @@ fn completions_are_divided_as_in_the_reference() {
                 .collect();
             json!({"divided": list, "perCluster": per_cluster})
         },
-        without_texts,
+        without_error_messages,
     );
 }
 
 /// Replaces error messages with `true`, because only the presence of an error is compared.
-fn without_texts(expect: &Value) -> Value {
+fn without_error_messages(expect: &Value) -> Value {
     if expect.get("error").is_some() {
         return json!({"error": true});
     }
     let mut expect = expect.clone();
-    for answer in expect["perCluster"].as_object_mut().into_iter().flatten() {
-        if answer.1.get("error").is_some() {
-            *answer.1 = json!({"error": true});
+    for response in expect["perCluster"].as_object_mut().into_iter().flatten() {
+        if response.1.get("error").is_some() {
+            *response.1 = json!({"error": true});
         }
     }
     expect

@@ -1,5 +1,5 @@
 use evenkeel_placement::{
-    division::assign::{Candidate, Demand, DivisionError, assign},
+    division::assign::{Candidate, DivisionError, DivisionRequest, assign},
     fleet::ClusterView,
 };
 use evenkeel_shared::{
@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::karmada::{Outcome, check, from};
 
 #[test]
-fn replicas_are_divided_as_in_the_reference() {
+fn replica_division_matches_karmada() {
     check("division", |case| {
         let input = &case["input"];
         let spec: ResourceBindingSpec = from(&input["bindingSpec"]);
@@ -46,12 +46,12 @@ fn replicas_are_divided_as_in_the_reference() {
             .collect();
         let triggered = (&spec.reschedule_triggered_at, &status.last_scheduled_time);
         let fresh = matches!(triggered, (Some(triggered), Some(last)) if triggered.0 > last.0);
-        let demand = Demand::of(&spec, fresh);
+        let demand = DivisionRequest::of(&spec, fresh);
         let got = assign(demand, &candidates);
         if agrees(&got, &case["expect"]) {
             return Outcome::Same;
         }
-        match defect(&spec, &candidates, fresh, &case["expect"], &got) {
+        match karmada_defect(&spec, &candidates, fresh, &case["expect"], &got) {
             Some(defect) => Outcome::Deviates(defect),
             None => Outcome::Wrong(format!("{got:?}")),
         }
@@ -76,7 +76,7 @@ fn agrees(got: &Result<Vec<TargetCluster>, DivisionError>, expect: &Value) -> bo
 }
 
 /// Returns the known Karmada defect, if any, that explains a differing result.
-fn defect(
+fn karmada_defect(
     spec: &ResourceBindingSpec,
     candidates: &[Candidate<'_>],
     fresh: bool,
@@ -96,11 +96,11 @@ fn defect(
         own.filter(|_| fresh)
             .map_or(0, |target| i64::from(target.replicas))
     };
-    let rooms = candidates
+    let capacities = candidates
         .iter()
         .map(|candidate| candidate.allocatable + own(&candidate.cluster.name));
     let fits = |number: i64| i32::try_from(number).is_ok();
-    let wraps = !rooms.clone().all(fits) || !fits(rooms.sum());
+    let wraps = !capacities.clone().all(fits) || !fits(capacities.sum());
     let short = expect["error"]["kind"] == "Unschedulable";
     (wraps && short && got.is_ok()).then_some("sums of capacities are 32-bit and wrap")
 }

@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use evenkeel_placement::{
     cluster_spread::{
-        order::{Candidate, Need},
+        order::{Candidate, CapacityNeed},
         select::{SelectError, select},
     },
     fleet::ClusterView,
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use crate::karmada::{Outcome, check, from};
 
 #[test]
-fn groups_are_chosen_as_in_the_reference() {
+fn spread_constraints_match_karmada() {
     check("groups", |case| {
         let input = &case["input"];
         let spec: ResourceBindingSpec = from(&input["bindingSpec"]);
@@ -31,8 +31,8 @@ fn groups_are_chosen_as_in_the_reference() {
                 let own = spec.clusters.iter().find(|target| target.name == view.name);
                 let own = own.map_or(0, |target| i64::from(target.replicas));
                 let number = |field: &str| given[field].as_i64().expect("a number");
-                let room = number("allocatableReplicas").saturating_add(own);
-                (view, number("score"), room)
+                let capacity = number("allocatableReplicas").saturating_add(own);
+                (view, number("score"), capacity)
             })
             .collect();
         let candidates: Vec<_> = views
@@ -46,22 +46,22 @@ fn groups_are_chosen_as_in_the_reference() {
             .collect();
         let need = need(&spec, &placement);
         let got = names(&select(&candidates, &placement.spread_constraints, need));
-        let answer = |names: &Option<Vec<String>>| match names {
+        let matches_recording = |names: &Option<Vec<String>>| match names {
             Some(names) => case["expect"]["clusters"] == json!(names),
             None => case["expect"].get("error").is_some(),
         };
-        if answer(&got) {
+        if matches_recording(&got) {
             return Outcome::Same;
         }
         // A deviation is accepted only if simulating the defect reproduces Karmada's result.
-        match defective(&placement, &candidates, need) {
-            Some((defect, theirs)) if answer(&theirs) => Outcome::Deviates(defect),
+        match simulate_karmada_defect(&placement, &candidates, need) {
+            Some((defect, theirs)) if matches_recording(&theirs) => Outcome::Deviates(defect),
             _ => Outcome::Wrong(format!("{got:?}")),
         }
     });
 }
 
-fn need(spec: &ResourceBindingSpec, placement: &Placement) -> Need {
+fn need(spec: &ResourceBindingSpec, placement: &Placement) -> CapacityNeed {
     let duplicated = placement
         .replica_scheduling
         .as_ref()
@@ -69,9 +69,9 @@ fn need(spec: &ResourceBindingSpec, placement: &Placement) -> Need {
             strategy.replica_scheduling_type == Some(ReplicaSchedulingType::Duplicated)
         });
     if duplicated {
-        Need::Copies(spec.replicas.into())
+        CapacityNeed::Copies(spec.replicas.into())
     } else {
-        Need::Shares(spec.replicas.into())
+        CapacityNeed::Shares(spec.replicas.into())
     }
 }
 
@@ -91,10 +91,10 @@ const FIELDS: &str =
     "constraints by zone, provider and label are accepted, and then fail or have no effect";
 
 /// Returns the known Karmada defect that affects these constraints and the result that it causes, or `None` if none does.
-fn defective(
+fn simulate_karmada_defect(
     placement: &Placement,
     candidates: &[Candidate<'_>],
-    need: Need,
+    need: CapacityNeed,
 ) -> Option<(&'static str, Option<Vec<String>>)> {
     if is_static(placement) {
         return Some((STATIC, names(&select(candidates, &[], need))));
@@ -144,7 +144,7 @@ fn defective(
         if limit(Some(cluster)) > 0 {
             return Some((FIELDS, names(&select(candidates, &known, need)))).filter(|_| ignored);
         }
-        let none = matches!(need, Need::Copies(_));
+        let none = matches!(need, CapacityNeed::Copies(_));
         let enough = i64::try_from(candidates.len()).ok() >= cluster.min_groups;
         return Some((UNSET, Some(Vec::new()).filter(|_| none && enough)));
     }

@@ -95,9 +95,9 @@ fn check(topic: &str, rule: impl Fn(&Value) -> Outcome) {
 }
 
 /// Checks a topic without known deviations: every result must equal the recorded one.
-fn exact(topic: &str, answer: impl Fn(&Value) -> Value, part: impl Fn(&Value) -> Value) {
+fn exact(topic: &str, compute: impl Fn(&Value) -> Value, part: impl Fn(&Value) -> Value) {
     check(topic, |case| {
-        let got = answer(&case["input"]);
+        let got = compute(&case["input"]);
         if got == part(&case["expect"]) {
             Outcome::Same
         } else {

@@ -1,11 +1,11 @@
-use evenkeel_placement::claim::{self, Closeness, Contender, Template};
+use evenkeel_placement::claim::{self, CandidatePolicy, ImplicitPriority, Template};
 use evenkeel_shared::policy::{ClusterPropagationPolicy, PropagationPolicy};
 use serde_json::{Map, Value, json};
 
 use crate::karmada::{exact, from};
 
 #[test]
-fn policies_claim_as_in_the_reference() {
+fn policy_claims_match_karmada() {
     exact(
         "policy-match",
         |input| {
@@ -20,13 +20,13 @@ fn policies_claim_as_in_the_reference() {
                 .collect::<Vec<ClusterPropagationPolicy>>();
             let contenders = namespaced
                 .iter()
-                .map(|policy| Contender {
+                .map(|policy| CandidatePolicy {
                     namespace: policy.namespace(),
                     name: policy.name(),
                     spec: &policy.spec,
                     terminating: policy.metadata.deletion_timestamp.is_some(),
                 })
-                .chain(wide.iter().map(|policy| Contender {
+                .chain(wide.iter().map(|policy| CandidatePolicy {
                     namespace: "",
                     name: policy.name(),
                     spec: &policy.spec,
@@ -57,11 +57,11 @@ fn policies_claim_as_in_the_reference() {
                     } else {
                         format!("{}/{}", policy.namespace, policy.name)
                     };
-                    let number = match claim::closeness(policy.spec, template) {
+                    let number = match claim::implicit_priority(policy.spec, template) {
                         None => 0,
-                        Some(Closeness::All) => 1,
-                        Some(Closeness::Labels) => 2,
-                        Some(Closeness::Name) => 3,
+                        Some(ImplicitPriority::All) => 1,
+                        Some(ImplicitPriority::Labels) => 2,
+                        Some(ImplicitPriority::Name) => 3,
                     };
                     (name, json!(number))
                 })

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::karmada::{exact, from};
 
 #[test]
-fn taints_keep_out_and_evict_as_in_the_reference() {
+fn taint_filtering_and_eviction_match_karmada() {
     exact(
         "tolerations",
         |input| {
@@ -32,18 +32,18 @@ fn taints_keep_out_and_evict_as_in_the_reference() {
                 leaving: &[],
                 others: None,
             };
-            let mut answer = match candidates::admit(workload, None, &tolerations, &cluster) {
+            let mut result = match candidates::admit(workload, None, &tolerations, &cluster) {
                 Ok(()) => json!({"schedulable": true}),
                 Err(rejection) => json!({"schedulable": false, "reason": rejection.text()}),
             };
             let now = input["now"].as_str().and_then(|now| now.parse().ok());
-            answer["eviction"] =
+            result["eviction"] =
                 match taint::eviction(&taints, &tolerations, now.expect("now is a time")) {
                     Eviction::Now => json!({"action": "now"}),
                     Eviction::After(seconds) => json!({"action": "after", "seconds": seconds}),
                     Eviction::Never => json!({"action": "never"}),
                 };
-            answer
+            result
         },
         Clone::clone,
     );

@@ -1,12 +1,12 @@
 use std::collections::BTreeSet;
 
-use evenkeel_placement::division::webster::{ByName, Party, allocate};
+use evenkeel_placement::division::webster::{Party, TieBreak, allocate};
 use serde_json::{Value, json};
 
 use crate::karmada::exact;
 
 #[test]
-fn seats_are_handed_out_as_in_the_reference() {
+fn webster_allocation_matches_karmada() {
     exact(
         "webster",
         |input| {
@@ -24,15 +24,15 @@ fn seats_are_handed_out_as_in_the_reference() {
                     seats: number("initial", name),
                 })
                 .collect();
-            let tie = ByName::of_uid(input["uid"].as_str().unwrap_or_default());
+            let tie = TieBreak::of_uid(input["uid"].as_str().unwrap_or_default());
             allocate(&mut parties, input["seats"].as_i64().unwrap_or(0), tie);
             let result: Vec<Value> = parties
                 .iter()
                 .map(|party| json!({"name": party.name, "seats": party.seats}))
                 .collect();
             let direction = match tie {
-                ByName::Ascending => "ascending",
-                ByName::Descending => "descending",
+                TieBreak::Ascending => "ascending",
+                TieBreak::Descending => "descending",
             };
             json!({"result": result, "tieBreakByName": direction})
         },

@@ -1,7 +1,7 @@
 //! Capacity estimation: extreme sizes, component sets, pending pods and caching.
 
 use evenkeel_placement::{
-    capacity::{self, Replica, Taken},
+    capacity::{self, ReplicaRequests, ReservedCapacity},
     fleet::Resources,
 };
 use evenkeel_shared::{
@@ -38,7 +38,7 @@ fn requirements(cpu: &str) -> ReplicaRequirements {
 }
 
 #[test]
-fn absurd_sizes_end_soon() {
+fn extreme_sizes_finish_quickly() {
     let most = i64::from(i32::MAX);
     assert_eq!(
         capacity::replicas(cluster(i64::MAX).as_ref(), Some(&requirements("1m"))),
@@ -78,26 +78,26 @@ fn sets_share_nodes() {
 
 /// An estimate must not reduce the capacity that later estimates see (Karmada issue 5683).
 #[test]
-fn a_question_takes_nothing_from_the_next() {
+fn an_estimate_does_not_affect_the_next() {
     let resources = cluster(9);
-    let asked = |cpu: &str| {
+    let estimate = |cpu: &str| {
         let sets = capacity::sets(resources.as_ref(), &[component(2, cpu), component(1, "1")]);
         let replicas = capacity::replicas(resources.as_ref(), Some(&requirements(cpu)));
         (sets, replicas)
     };
     let before = resources.clone();
-    let first = asked("2");
+    let first = estimate("2");
     for cpu in ["1", "3", "4", "100m"] {
-        asked(cpu);
+        estimate(cpu);
     }
-    assert_eq!(asked("2"), first);
+    assert_eq!(estimate("2"), first);
     assert_eq!(resources, before);
 }
 
 /// A pending pod must reduce capacity even though the node counts per resource model do not include it.
 #[test]
-fn pods_without_a_node_take_room_where_nodes_are_reported_by_size() {
-    let room = |pending: &str, taken: i64| {
+fn pending_pods_reduce_capacity_with_resource_models() {
+    let available = |pending: &str, taken: i64| {
         let cluster: Cluster = serde_json::from_value(json!({
             "metadata": {"name": "m"},
             "spec": {"syncMode": "Pull", "resourceModels": [
@@ -111,22 +111,22 @@ fn pods_without_a_node_take_room_where_nodes_are_reported_by_size() {
         }))
         .unwrap();
         let needs = requirements("1");
-        let mut replica = Replica::new(Some(&needs));
-        let mut given = Taken::default();
+        let mut replica = ReplicaRequests::new(Some(&needs));
+        let mut given = ReservedCapacity::default();
         given.add(&replica, taken);
         let resources = Resources::of(&cluster);
-        capacity::left(resources.as_ref(), &mut replica, Some(&given))
+        capacity::unreserved(resources.as_ref(), &mut replica, Some(&given))
     };
-    assert_eq!(room("0", 0), 3);
-    assert_eq!(room("1", 0), 2);
-    assert_eq!(room("1", 1), 1);
-    assert_eq!(room("2", 2), 0);
-    assert_eq!(room("9", 0), 0);
+    assert_eq!(available("0", 0), 3);
+    assert_eq!(available("1", 0), 2);
+    assert_eq!(available("1", 1), 1);
+    assert_eq!(available("2", 2), 0);
+    assert_eq!(available("9", 0), 0);
 }
 
 /// Results cached for one cluster's resource models must not be used for a cluster with different models.
 #[test]
-fn many_clusters_are_asked_as_one_by_one() {
+fn cached_estimates_equal_uncached_ones() {
     let cluster = |cpu: u64, nodes: i64| {
         let cluster: Cluster = serde_json::from_value(json!({
             "metadata": {"name": "m"},
@@ -143,17 +143,17 @@ fn many_clusters_are_asked_as_one_by_one() {
         Resources::of(&cluster)
     };
     let needs = requirements("2");
-    let mut replica = Replica::new(Some(&needs));
+    let mut replica = ReplicaRequests::new(Some(&needs));
     // Use more model lists than the cache holds, and evaluate each one twice.
     for round in 0..2 {
         for cpu in 0..20 {
             let nodes = i64::try_from(cpu).unwrap() + round;
             let resources = cluster(cpu, nodes);
             let expected = i64::try_from(cpu / 2).unwrap() * nodes + 32;
-            let room = capacity::room(resources.as_ref(), &mut replica);
-            assert_eq!(room, expected, "{nodes} nodes with {cpu} CPUs");
+            let available = capacity::available(resources.as_ref(), &mut replica);
+            assert_eq!(available, expected, "{nodes} nodes with {cpu} CPUs");
             let alone = capacity::replicas(resources.as_ref(), Some(&needs));
-            assert_eq!(room, alone, "{nodes} nodes with {cpu} CPUs");
+            assert_eq!(available, alone, "{nodes} nodes with {cpu} CPUs");
         }
     }
 }

@@ -3,7 +3,9 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_placement::{
-    decision::{Asked, Decision, balance, balance::Balance, cells::Pod, decide},
+    decision::{
+        Decision, SchedulingRequest, balance, balance::Balance, cells::PodTemplateInfo, decide,
+    },
     fleet::{ClusterView, Resources},
     topology::{Cell, Topology},
     topology_spread::defaults::{Defaults, NONE},
@@ -32,18 +34,18 @@ fn cluster(name: &str, cells: &[&str]) -> ClusterView {
         };
         let mut parts = plain.split(':');
         let zone = parts.next().unwrap();
-        let room: i64 = parts.next().unwrap().parse().unwrap();
+        let capacity: i64 = parts.next().unwrap().parse().unwrap();
         let arch = parts.next().unwrap_or("amd64");
         if mark == '+' {
             empty.push(Cell {
                 name: (*text).to_owned(),
                 labels: [(ZONE.to_owned(), zone.to_owned())].into(),
-                potential: room,
+                potential: capacity,
                 ..Cell::default()
             });
             continue;
         }
-        pods += room;
+        pods += capacity;
         let taints = if mark == '!' {
             json!([{"key": "gpu", "effect": "NoSchedule"}])
         } else {
@@ -51,7 +53,7 @@ fn cluster(name: &str, cells: &[&str]) -> ClusterView {
         };
         shown.push(json!({
             "name": zone, "labels": {ZONE: zone, ARCH: arch}, "taints": taints,
-            "nodes": 1, "ready": i32::from(mark != '?'), "allocatable": {"pods": room.to_string()},
+            "nodes": 1, "ready": i32::from(mark != '?'), "allocatable": {"pods": capacity.to_string()},
         }));
     }
     let spec = json!({"nodeLabels": [ZONE, ARCH], "cells": shown});
@@ -92,8 +94,8 @@ fn binding(replicas: i32, placement: &Value, clusters: &[(&str, i32)]) -> Resour
     .unwrap()
 }
 
-fn asked(binding: &ResourceBindingSpec) -> Asked<'_> {
-    Asked::of(binding)
+fn request(binding: &ResourceBindingSpec) -> SchedulingRequest<'_> {
+    SchedulingRequest::of(binding)
 }
 
 fn shares(clusters: &[TargetCluster]) -> String {
@@ -105,7 +107,7 @@ fn shares(clusters: &[TargetCluster]) -> String {
 }
 
 #[test]
-fn what_a_member_really_has_decides() {
+fn reported_nodes_determine_the_spread() {
     let claim = |node_claim: Value| json!({"nodeClaim": node_claim});
     let honor = json!({"nodeTaintsPolicy": "Honor"});
     let ignore = json!({"nodeAffinityPolicy": "Ignore"});
@@ -237,7 +239,7 @@ fn what_a_member_really_has_decides() {
             .collect();
         let mut binding = binding(replicas, &over_zones(change), &[]);
         binding.replica_requirements = serde_json::from_value(needs).unwrap();
-        let decision = decide(asked(&binding), &fleet);
+        let decision = decide(request(&binding), &fleet);
         assert_eq!(
             shares(&decision.clusters),
             expected,
@@ -249,27 +251,27 @@ fn what_a_member_really_has_decides() {
 
 /// As in Kubernetes, an empty selector counts no pods. With `matchLabelKeys` it counts pods that have the same values.
 #[test]
-fn keys_to_match_say_which_pods_count() {
+fn match_label_keys_select_the_counted_pods() {
     let fleet = [cluster("m", &["a:1"]), cluster("n", &["b:9"])];
-    let pod = Pod {
+    let pod = PodTemplateInfo {
         labels: [("app".to_owned(), "web".to_owned())].into(),
-        ..Pod::default()
+        ..PodTemplateInfo::default()
     };
     for (keys, placed) in [(json!([]), 5), (json!(["app"]), 3), (json!(["other"]), 5)] {
         let change = json!({"labelSelector": {}, "matchLabelKeys": keys});
         let binding = binding(5, &over_zones(&change), &[]);
-        let asked = Asked {
+        let requested = SchedulingRequest {
             pod: Some(&pod),
-            ..asked(&binding)
+            ..request(&binding)
         };
-        let clusters = decide(asked, &fleet).clusters;
+        let clusters = decide(requested, &fleet).clusters;
         let found: i32 = clusters.iter().map(|target| target.replicas).sum();
         assert_eq!(found, placed, "{keys}: {}", shares(&clusters));
     }
 }
 
 #[test]
-fn replicas_go_where_they_are_missing_by_what_agents_see() {
+fn scaling_uses_reported_pod_locations() {
     let fleet = [cluster("m", &["a:9", "b:9"]), cluster("n", &["c:9"])];
     let binding = binding(6, &over_zones(&json!({})), &[("m", 4), ("n", 1)]);
     let pods = |a, b| {
@@ -281,26 +283,26 @@ fn replicas_go_where_they_are_missing_by_what_agents_see() {
     };
     for (seen, expected) in [(pods(2, 2), "m=4 n=2"), (pods(4, 0), "m=5 n=1")] {
         let held: [(&str, &[CellPods]); 1] = [("m", &seen)];
-        let asked = Asked {
+        let requested = SchedulingRequest {
             held: &held,
-            ..asked(&binding)
+            ..request(&binding)
         };
-        assert_eq!(shares(&decide(asked, &fleet).clusters), expected);
+        assert_eq!(shares(&decide(requested, &fleet).clusters), expected);
     }
     // Scaling down removes a replica from the zone with the most reported pods.
     let fewer = self::binding(4, &over_zones(&json!({})), &[("m", 3), ("n", 2)]);
     for (seen, expected) in [(pods(3, 0), "m=2 n=2"), (pods(0, 3), "m=2 n=2")] {
         let held: [(&str, &[CellPods]); 1] = [("m", &seen)];
-        let asked = Asked {
+        let requested = SchedulingRequest {
             held: &held,
-            ..asked(&fewer)
+            ..request(&fewer)
         };
-        assert_eq!(shares(&decide(asked, &fleet).clusters), expected);
+        assert_eq!(shares(&decide(requested, &fleet).clusters), expected);
     }
 }
 
 #[test]
-fn defaults_hold_where_the_template_is_asked_and_says_nothing() {
+fn defaults_apply_when_inheriting_from_a_template_without_constraints() {
     let fleet = [
         cluster("m", &["a:9"]),
         cluster("n", &["b:9"]),
@@ -312,10 +314,10 @@ fn defaults_hold_where_the_template_is_asked_and_says_nothing() {
         "weightPreference": {"staticWeightList": [{"targetCluster": {"clusterNames": ["n"]}, "weight": 1}]}}});
     let own = json!([{"maxSkew": 1, "topologyKey": ZONE, "whenUnsatisfiable": "DoNotSchedule"}]);
     let own = serde_json::from_value::<Vec<_>>(own).unwrap();
-    let pod = |selected, constraints: &Vec<_>| Pod {
+    let pod = |selected, constraints: &Vec<_>| PodTemplateInfo {
         constraints: constraints.clone(),
         selected,
-        ..Pod::default()
+        ..PodTemplateInfo::default()
     };
     let fleet_wide = Defaults::fleet();
     let none = vec![];
@@ -331,25 +333,25 @@ fn defaults_hold_where_the_template_is_asked_and_says_nothing() {
     ];
     for (placement, pod, defaults, expected) in table {
         let binding = binding(6, placement, &[]);
-        let asked = Asked {
+        let requested = SchedulingRequest {
             pod: Some(&pod),
             defaults,
-            ..asked(&binding)
+            ..request(&binding)
         };
-        let Decision { clusters, .. } = decide(asked, &fleet);
+        let Decision { clusters, .. } = decide(requested, &fleet);
         assert_eq!(shares(&clusters), expected, "{placement} {pod:?}");
     }
 }
 
 #[test]
-fn an_imbalance_is_seen_where_agents_tell_of_it() {
+fn a_violation_is_detected_from_reported_pod_locations() {
     let fleet = [
         cluster("m", &["a:9", "b:9"]),
         cluster("n", &["c:9"]),
         cluster("o", &["c:0"]),
     ];
     let placement = over_zones(&json!({}));
-    let look = |clusters: &[(&str, i32)], seen: Option<(i32, i32)>| {
+    let check_balance = |clusters: &[(&str, i32)], seen: Option<(i32, i32)>| {
         let replicas = clusters.iter().map(|(_, replicas)| replicas).sum();
         let binding = binding(replicas, &placement, clusters);
         let seen: Vec<CellPods> = seen
@@ -362,29 +364,32 @@ fn an_imbalance_is_seen_where_agents_tell_of_it() {
             .collect();
         let held: [(&str, &[CellPods]); 1] = [("m", &seen)];
         balance(
-            Asked {
+            SchedulingRequest {
                 held: &held,
-                ..asked(&binding)
+                ..request(&binding)
             },
             &fleet,
             5,
         )
     };
-    assert_eq!(look(&[("m", 4), ("n", 2)], Some((2, 2))), Balance::Kept);
-    assert_eq!(look(&[("m", 4), ("n", 2)], None), Balance::Unknown);
     assert_eq!(
-        look(&[("m", 4), ("n", 2)], Some((2, 1))),
+        check_balance(&[("m", 4), ("n", 2)], Some((2, 2))),
+        Balance::Kept
+    );
+    assert_eq!(check_balance(&[("m", 4), ("n", 2)], None), Balance::Unknown);
+    assert_eq!(
+        check_balance(&[("m", 4), ("n", 2)], Some((2, 1))),
         Balance::Unknown,
         "one pod is not reported yet"
     );
-    let Balance::Violated(found) = look(&[("m", 2), ("n", 6)], Some((1, 1))) else {
+    let Balance::Violated(found) = check_balance(&[("m", 2), ("n", 6)], Some((1, 1))) else {
         panic!("expected a violation");
     };
     assert_eq!(found.excess, (4, 0));
     assert!(found.message.contains("6 pods"), "{}", found.message);
     assert_eq!(shares(&found.better.unwrap()), "m=5 n=3");
     // The member's scheduler picks the zone, and is predicted to put another replica in the empty one.
-    let Balance::Violated(found) = look(&[("m", 4), ("n", 2)], Some((4, 0))) else {
+    let Balance::Violated(found) = check_balance(&[("m", 4), ("n", 2)], Some((4, 0))) else {
         panic!("expected a violation");
     };
     assert_eq!(shares(&found.better.unwrap()), "m=5 n=1");
@@ -393,13 +398,13 @@ fn an_imbalance_is_seen_where_agents_tell_of_it() {
 /// A failed rebalance is retried when the cells' fingerprint changes. Capacity must not affect the fingerprint, because it
 /// changes constantly, and the order of clusters with it.
 #[test]
-fn room_is_no_reason_to_try_again() {
+fn capacity_does_not_change_the_fingerprint() {
     let placement = over_zones(&json!({}));
     let binding = binding(6, &placement, &[("m", 6)]);
     let cells = |rooms: [&[&str]; 3]| {
         let fleet = ["m", "n", "o"].iter().zip(rooms);
         let fleet: Vec<_> = fleet.map(|(name, cells)| cluster(name, cells)).collect();
-        match balance(asked(&binding), &fleet, 1) {
+        match balance(request(&binding), &fleet, 1) {
             Balance::Violated(found) => found.cells,
             other => panic!("{other:?}"),
         }
@@ -413,10 +418,10 @@ fn room_is_no_reason_to_try_again() {
 type Pods = BTreeMap<String, BTreeMap<String, i32>>;
 
 /// Simulates members, which remove pods from their fullest zone and add pods to their emptiest.
-fn follow(pods: &mut Pods, to: &[TargetCluster]) {
+fn apply_in_members(pods: &mut Pods, to: &[TargetCluster]) {
     for (name, cells) in pods {
-        let wanted = to.iter().find(|target| target.name == *name);
-        let wanted = wanted.map_or(0, |target| target.replicas);
+        let desired = to.iter().find(|target| target.name == *name);
+        let desired = desired.map_or(0, |target| target.replicas);
         loop {
             let now: i32 = cells.values().sum();
             let least = cells
@@ -432,7 +437,7 @@ fn follow(pods: &mut Pods, to: &[TargetCluster]) {
                 .unwrap()
                 .0
                 .clone();
-            match now.cmp(&wanted) {
+            match now.cmp(&desired) {
                 std::cmp::Ordering::Equal => break,
                 std::cmp::Ordering::Less => *cells.get_mut(&least).unwrap() += 1,
                 std::cmp::Ordering::Greater => *cells.get_mut(&most).unwrap() -= 1,
@@ -444,7 +449,7 @@ fn follow(pods: &mut Pods, to: &[TargetCluster]) {
 proptest! {
     /// Every step reduces the excess, moves few replicas and loses none, so rebalancing terminates.
     #[test]
-    fn moves_make_it_better_and_end(
+    fn rebalancing_reduces_excess_and_terminates(
         spots in prop::collection::vec(prop::collection::btree_map("[a-d]", 0..7_i32, 1..4), 2..6),
         max_skew in 1..3,
         soft in any::<bool>(),
@@ -480,7 +485,7 @@ proptest! {
                 .filter(|(_, replicas)| *replicas > 0)
                 .collect();
             let binding = binding(total, &placement, &clusters);
-            let better = match balance(Asked { held: &held, ..asked(&binding) }, &fleet, 2) {
+            let better = match balance(SchedulingRequest { held: &held, ..request(&binding) }, &fleet, 2) {
                 Balance::Violated(found) => {
                     prop_assert!(before.is_none_or(|before| found.excess < before));
                     before = Some(found.excess);
@@ -501,7 +506,7 @@ proptest! {
                 })
                 .sum();
             prop_assert!((1..=2).contains(&gained));
-            follow(&mut pods, &better);
+            apply_in_members(&mut pods, &better);
         }
     }
 }

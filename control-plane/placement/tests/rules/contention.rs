@@ -3,10 +3,13 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_placement::{
-    capacity::{Replica, Taken},
-    decision::{Asked, Decision, decide, explanation::Answer},
+    capacity::{ReplicaRequests, ReservedCapacity},
+    decision::{Decision, SchedulingRequest, decide, explanation::ClusterOutcome},
     fleet::{ClusterView, Resources},
-    reservations::{Copy, Held, Holding, Occupancy, Others},
+    reservations::{
+        ClusterReplicas, OtherWorkloads, ReservationTracker, WorkloadPlacement,
+        WorkloadReservations,
+    },
 };
 use evenkeel_shared::binding::ResourceBindingSpec;
 use serde_json::{Value, json};
@@ -51,65 +54,66 @@ fn set(names: &[&str]) -> BTreeSet<Arc<str>> {
 }
 
 #[test]
-fn room_that_others_were_given_is_not_given_twice() {
+fn reserved_capacity_is_not_assigned_twice() {
     let fleet = [cluster("a", "eu", 10), cluster("b", "us", 9)];
     let binding = binding(8, &aggregated());
-    let mut taken = Taken::default();
-    taken.add(&Replica::default(), 6);
-    let others = Others {
+    let mut taken = ReservedCapacity::default();
+    taken.add(&ReplicaRequests::default(), 6);
+    let others = OtherWorkloads {
         taken: Arc::new([("a".into(), taken)].into_iter().collect()),
-        ..Others::default()
+        ..OtherWorkloads::default()
     };
-    let alone = decide(Asked::of(&binding), &fleet);
+    let alone = decide(SchedulingRequest::of(&binding), &fleet);
     assert_eq!(shares(&alone), ["a=8"]);
-    let asked = Asked {
+    let request = SchedulingRequest {
         others: Some(&others),
-        ..Asked::of(&binding)
+        ..SchedulingRequest::of(&binding)
     };
-    assert_eq!(shares(&decide(asked, &fleet)), ["b=8"]);
+    assert_eq!(shares(&decide(request, &fleet)), ["b=8"]);
 }
 
 /// Workloads scheduled in quick succession must not overcommit the last reported capacity (Karmada issues 4708 and 1385).
 #[test]
-fn many_that_are_placed_at_once_share_the_room_that_was_reported() {
-    let room = |used: i64| {
+fn a_burst_of_workloads_shares_the_reported_capacity() {
+    let resources_with = |used: i64| {
         let summary =
             json!({"allocatable": {"pods": "10"}, "allocated": {"pods": used.to_string()}});
         let summary = serde_json::from_value(summary).unwrap();
         Arc::new(Resources::new(Arc::default(), &summary))
     };
     let mut fleet = ["a", "b", "c"].map(|name| cluster(name, "eu", 10));
-    let mut occupancy = Occupancy::<usize>::default();
+    let mut tracker = ReservationTracker::<usize>::default();
     let mut placed = Vec::<Decision>::new();
-    let mut place = |occupancy: &mut Occupancy<usize>, fleet: &[ClusterView], replicas, now| {
-        occupancy.settle(now, |_| Some(0));
-        let number = placed.len();
-        let held = occupancy.withdraw(&number);
-        let binding = binding(replicas, &aggregated());
-        let others = occupancy.others(&held, "shop", None);
-        let asked = Asked {
-            others: Some(&others),
-            ..Asked::of(&binding)
+    let mut place =
+        |tracker: &mut ReservationTracker<usize>, fleet: &[ClusterView], replicas, now| {
+            tracker.settle(now, |_| Some(0));
+            let number = placed.len();
+            let held = tracker.withdraw(&number);
+            let binding = binding(replicas, &aggregated());
+            let others = tracker.others(&held, "shop", None);
+            let request = SchedulingRequest {
+                others: Some(&others),
+                ..SchedulingRequest::of(&binding)
+            };
+            let decision = decide(request, fleet);
+            let copies = decision.clusters.iter().map(|target| ClusterReplicas {
+                cluster: &target.name,
+                replicas: target.replicas.into(),
+                seen: 0,
+            });
+            let holding = WorkloadPlacement {
+                namespace: "shop",
+                groups: None,
+                requirements: None,
+                copies: &copies.collect::<Vec<_>>(),
+            };
+            tracker.put(&number, held, &holding, now);
+            placed.push(decision.clone());
+            decision
         };
-        let decision = decide(asked, fleet);
-        let copies = decision.clusters.iter().map(|target| Copy {
-            cluster: &target.name,
-            replicas: target.replicas.into(),
-            seen: 0,
-        });
-        let holding = Holding {
-            namespace: "shop",
-            groups: None,
-            requirements: None,
-            copies: &copies.collect::<Vec<_>>(),
-        };
-        occupancy.put(&number, held, &holding, now);
-        placed.push(decision.clone());
-        decision
-    };
     let mut used = [0_i64; 3];
     for _ in 0..7 {
-        let decision = place(&mut occupancy, &fleet, 4, 0);
+        let decision = place(&mut tracker, &fleet, 4, 0);
         assert!(decision.scheduled, "{decision:?}");
         for target in &decision.clusters {
             let at = fleet.iter().position(|one| one.name == target.name);
@@ -117,45 +121,45 @@ fn many_that_are_placed_at_once_share_the_room_that_was_reported() {
         }
     }
     assert!(used.iter().all(|used| *used <= 10), "{used:?}");
-    let last = place(&mut occupancy, &fleet, 4, 0);
+    let last = place(&mut tracker, &fleet, 4, 0);
     assert_eq!((last.scheduled, last.clusters.len()), (false, 0));
 
     // After the agents observe and report the replicas, they must not be counted twice.
     for (number, decision) in placed.iter().enumerate() {
-        let copies = decision.clusters.iter().map(|target| Copy {
+        let copies = decision.clusters.iter().map(|target| ClusterReplicas {
             cluster: &target.name,
             replicas: target.replicas.into(),
             seen: target.replicas.into(),
         });
-        let holding = Holding {
+        let holding = WorkloadPlacement {
             namespace: "shop",
             groups: None,
             requirements: None,
             copies: &copies.collect::<Vec<_>>(),
         };
-        let held = occupancy.withdraw(&number);
-        occupancy.put(&number, held, &holding, 1);
+        let held = tracker.withdraw(&number);
+        tracker.put(&number, held, &holding, 1);
     }
     for (cluster, used) in fleet.iter_mut().zip(used) {
-        cluster.resources = Some(room(used));
+        cluster.resources = Some(resources_with(used));
     }
-    occupancy.settle(4, |_| Some(4));
-    let others = occupancy.others(&Held::default(), "shop", None);
-    let asked = |replicas, others: &Others| {
+    tracker.settle(4, |_| Some(4));
+    let others = tracker.others(&WorkloadReservations::default(), "shop", None);
+    let request = |replicas, others: &OtherWorkloads| {
         let binding = binding(replicas, &aggregated());
-        let asked = Asked {
+        let request = SchedulingRequest {
             others: Some(others),
-            ..Asked::of(&binding)
+            ..SchedulingRequest::of(&binding)
         };
-        decide(asked, &fleet).scheduled
+        decide(request, &fleet).scheduled
     };
-    assert!(asked(2, &others) && !asked(3, &others), "{others:?}");
+    assert!(request(2, &others) && !request(3, &others), "{others:?}");
 }
 
 type Names = &'static [&'static str];
 
 #[test]
-fn workloads_are_together_or_apart_and_keep_their_places() {
+fn workload_affinity_filters_clusters_but_keeps_current_ones() {
     let fleet = ["a", "b", "c"].map(|name| cluster(name, "eu", 10));
     let table: [(&str, Option<Names>, Names, Names, Names); 6] = [
         ("no other workloads", None, &[], &[], &["a", "b", "c"]),
@@ -186,16 +190,16 @@ fn workloads_are_together_or_apart_and_keep_their_places() {
                 .collect::<Value>(),
         )
         .unwrap();
-        let others = Others {
+        let others = OtherWorkloads {
             near: near.map(set),
             away: set(away),
-            ..Others::default()
+            ..OtherWorkloads::default()
         };
-        let asked = Asked {
+        let request = SchedulingRequest {
             others: Some(&others),
-            ..Asked::of(&binding)
+            ..SchedulingRequest::of(&binding)
         };
-        let decision = decide(asked, &fleet);
+        let decision = decide(request, &fleet);
         let names = decision.clusters.iter().map(|target| target.name.as_str());
         assert!(names.eq(expected.iter().copied()), "{name}: {decision:?}");
         if expected.is_empty() {
@@ -206,7 +210,7 @@ fn workloads_are_together_or_apart_and_keep_their_places() {
 
 /// Requesting an explanation does not change the decision, and every term lists every cluster exactly once.
 #[test]
-fn a_decision_accounts_for_every_cluster() {
+fn an_explanation_covers_every_cluster() {
     let mut fleet = vec![
         cluster("a", "eu", 5),
         cluster("b", "eu", 0),
@@ -244,29 +248,32 @@ fn a_decision_accounts_for_every_cluster() {
     ];
     for (placement, expected) in table {
         let binding = binding(4, &placement);
-        let plain = decide(Asked::of(&binding), &fleet);
-        let asked = Asked {
+        let plain = decide(SchedulingRequest::of(&binding), &fleet);
+        let request = SchedulingRequest {
             accounted: true,
-            ..Asked::of(&binding)
+            ..SchedulingRequest::of(&binding)
         };
-        let mut told = decide(asked, &fleet);
-        let account = told.account.take().expect("an explanation was requested");
-        assert_eq!(told, plain, "{placement}");
+        let mut explained = decide(request, &fleet);
+        let account = explained
+            .account
+            .take()
+            .expect("an explanation was requested");
+        assert_eq!(explained, plain, "{placement}");
         for term in &account.terms {
             assert_eq!(term.clusters.len(), fleet.len(), "{placement}");
             let taken = term
                 .clusters
                 .iter()
-                .any(|one| matches!(one.answer, Answer::Chosen(_)));
+                .any(|one| matches!(one.answer, ClusterOutcome::Chosen(_)));
             assert_eq!(taken, term.refusal.is_none(), "{placement}");
         }
         let last = account.terms.last().expect("a term");
-        let said: Vec<_> = last
+        let outcomes: Vec<_> = last
             .clusters
             .iter()
             .map(|one| format!("{} {:?}", one.cluster, one.answer))
             .collect();
-        assert_eq!(said.join(", "), expected, "{placement}");
+        assert_eq!(outcomes.join(", "), expected, "{placement}");
         if placement.get("topologySpreadConstraints").is_some() {
             let regions = &last.planned[0];
             assert_eq!(
@@ -279,21 +286,21 @@ fn a_decision_accounts_for_every_cluster() {
 }
 
 #[test]
-fn one_line_says_who_was_chosen_and_another_why_others_were_not() {
+fn messages_list_chosen_clusters_and_why_others_were_not() {
     let mut fleet = vec![
         cluster("a", "eu", 5),
         cluster("b", "eu", 5),
         cluster("c", "us", 5),
     ];
     fleet[2].terminating = true;
-    let decision = decide(Asked::of(&binding(3, &aggregated())), &fleet);
+    let decision = decide(SchedulingRequest::of(&binding(3, &aggregated())), &fleet);
     assert_eq!(decision.message, "3 replicas placed in 1 cluster: a (3).");
     assert_eq!(
         decision.against(),
         "Not chosen: 1 cluster(s) is being deleted, 1 cluster(s) were eligible but not needed."
     );
     let many: Vec<_> = (0..9).map(|n| cluster(&format!("m{n}"), "eu", 1)).collect();
-    let decision = decide(Asked::of(&binding(0, &json!({}))), &many);
+    let decision = decide(SchedulingRequest::of(&binding(0, &json!({}))), &many);
     assert_eq!(
         decision.message,
         "Placed in 9 clusters: m0, m1, m2, m3, m4 and 4 more."

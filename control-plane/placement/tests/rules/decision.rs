@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use evenkeel_placement::{
-    decision::{Asked, Decision, Wait, cells::Pod, decide as decide_asked, reason},
+    decision::{
+        Decision, SchedulingRequest, WaitReason, cells::PodTemplateInfo, decide as decide_asked,
+        reason,
+    },
     fleet::{ClusterView, Resources},
 };
 use evenkeel_shared::binding::{ResourceBindingSpec, TargetCluster};
@@ -12,11 +15,11 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 fn decide(binding: &ResourceBindingSpec, affinity_in_use: &str, fleet: &[ClusterView]) -> Decision {
-    let asked = Asked {
+    let request = SchedulingRequest {
         affinity_in_use,
-        ..Asked::of(binding)
+        ..SchedulingRequest::of(binding)
     };
-    decide_asked(asked, fleet)
+    decide_asked(request, fleet)
 }
 
 fn cluster(name: &str) -> ClusterView {
@@ -46,7 +49,7 @@ fn terminating(name: &str) -> ClusterView {
     }
 }
 
-fn bare(name: &str) -> ClusterView {
+fn without_apis(name: &str) -> ClusterView {
     ClusterView {
         apis: Arc::default(),
         ..cluster(name)
@@ -81,7 +84,7 @@ fn decisions() {
         cluster("a"),
         tainted("b"),
         cluster("c"),
-        bare("d"),
+        without_apis("d"),
         terminating("e"),
     ];
     let table: &[(&str, Value, Names, Names, &str)] = &[
@@ -183,7 +186,7 @@ fn decisions() {
 }
 
 #[test]
-fn a_term_in_use_is_not_left_for_an_earlier_one() {
+fn the_term_in_use_is_preferred_to_earlier_terms() {
     let fleet = [cluster("a"), cluster("b")];
     let placement = json!({"clusterAffinities": [
         {"affinityName": "first", "clusterNames": ["a"]},
@@ -196,7 +199,7 @@ fn a_term_in_use_is_not_left_for_an_earlier_one() {
 
 #[test]
 fn the_reason_counts_every_cluster() {
-    let fleet = [tainted("a"), tainted("b"), bare("c")];
+    let fleet = [tainted("a"), tainted("b"), without_apis("c")];
     let decision = decide(&binding(&json!({}), &[]), "", &fleet);
     assert_eq!(
         decision.message,
@@ -211,17 +214,17 @@ fn the_reason_counts_every_cluster() {
 }
 
 #[test]
-fn what_waits_for_something_stays_where_it_is() {
+fn a_postponed_binding_keeps_its_clusters() {
     let binding = binding(&json!({}), &["b", "a"]);
-    let wait = Wait {
+    let wait = WaitReason {
         reason: "AwaitingOverrides",
         why: "the override policy x is not there",
     };
-    let asked = Asked {
+    let request = SchedulingRequest {
         held_back: Some(wait),
-        ..Asked::of(&binding)
+        ..SchedulingRequest::of(&binding)
     };
-    let decision = decide_asked(asked, &[cluster("a")]);
+    let decision = decide_asked(request, &[cluster("a")]);
     assert!(!decision.scheduled);
     assert_eq!(decision.reason, "AwaitingOverrides");
     assert_eq!(names(&decision), ["a"]);
@@ -230,7 +233,7 @@ fn what_waits_for_something_stays_where_it_is() {
 }
 
 /// Builds a cluster with a region, one zone, and capacity for `pods` pods.
-fn roomy(name: &str, region: &str, pods: u32) -> ClusterView {
+fn with_capacity(name: &str, region: &str, pods: u32) -> ClusterView {
     let summary = json!({"allocatable": {"pods": pods.to_string()}});
     ClusterView {
         region: region.to_owned(),
@@ -273,10 +276,10 @@ fn replicas_are_shared() {
     let spread = |field: &str, min: i32, max: i32| json!({"spreadByField": field, "minGroups": min, "maxGroups": max});
     let zone = |action: &str| json!({"maxSkew": 1, "topologyKey": "topology.kubernetes.io/region", "whenUnsatisfiable": action});
     let fleet = [
-        roomy("a", "eu", 10),
-        roomy("b", "eu", 20),
-        roomy("c", "us", 30),
-        roomy("d", "us", 0),
+        with_capacity("a", "eu", 10),
+        with_capacity("b", "eu", 20),
+        with_capacity("c", "us", 30),
+        with_capacity("d", "us", 0),
     ];
     let table: Vec<Case> = vec![
         (
@@ -414,13 +417,13 @@ fn replicas_are_shared() {
 }
 
 #[test]
-fn constraints_of_the_template_count_when_the_policy_says_so() {
+fn template_constraints_apply_when_the_policy_inherits_them() {
     let fleet = [
-        roomy("a", "eu", 9),
-        roomy("b", "eu", 9),
-        roomy("c", "us", 9),
+        with_capacity("a", "eu", 9),
+        with_capacity("b", "eu", 9),
+        with_capacity("c", "us", 9),
     ];
-    let pod = Pod {
+    let pod = PodTemplateInfo {
         labels: [("app".to_owned(), "web".to_owned())].into(),
         constraints: vec![
             serde_json::from_value(json!({
@@ -437,31 +440,35 @@ fn constraints_of_the_template_count_when_the_policy_says_so() {
     ] {
         let mut binding = binding(&json!({"inheritTopologySpreadConstraints": inherit}), &[]);
         binding.replicas = 4;
-        let asked = Asked {
+        let request = SchedulingRequest {
             pod: Some(&pod),
-            ..Asked::of(&binding)
+            ..SchedulingRequest::of(&binding)
         };
-        assert_eq!(shares(&decide_asked(asked, &fleet)), expected);
+        assert_eq!(shares(&decide_asked(request, &fleet)), expected);
     }
 }
 
 #[test]
-fn a_decision_from_scratch_forgets_where_things_are() {
-    let fleet = [roomy("a", "eu", 2), roomy("b", "us", 9)];
+fn rescheduling_from_scratch_ignores_current_clusters() {
+    let fleet = [with_capacity("a", "eu", 2), with_capacity("b", "us", 9)];
     let dynamic = divided("Weighted", &json!({"dynamicWeight": "AvailableReplicas"}));
     let mut binding = binding(&json!({"replicaScheduling": dynamic}), &["a"]);
     binding.replicas = 2;
-    let asked = |fresh| Asked {
+    let request = |fresh| SchedulingRequest {
         fresh,
-        ..Asked::of(&binding)
+        ..SchedulingRequest::of(&binding)
     };
-    assert_eq!(shares(&decide_asked(asked(false), &fleet)), ["a=2"]);
-    assert_eq!(shares(&decide_asked(asked(true), &fleet)), ["b=2"]);
+    assert_eq!(shares(&decide_asked(request(false), &fleet)), ["a=2"]);
+    assert_eq!(shares(&decide_asked(request(true), &fleet)), ["b=2"]);
 }
 
 #[test]
-fn what_has_no_place_is_said_in_words() {
-    let fleet = [roomy("a", "eu", 2), roomy("b", "us", 9), cluster("c")];
+fn the_message_explains_unplaced_replicas() {
+    let fleet = [
+        with_capacity("a", "eu", 2),
+        with_capacity("b", "us", 9),
+        cluster("c"),
+    ];
     let mut binding = binding(
         &json!({"topologySpreadConstraints": [
             {"maxSkew": 1, "topologyKey": "topology.kubernetes.io/region", "whenUnsatisfiable": "DoNotSchedule"}]}),
@@ -488,7 +495,7 @@ fn any_cluster() -> impl Strategy<Value = ClusterView> {
         0..9u32,
     )
         .prop_map(|(name, taint, gone, api, complete, region, pods)| {
-            let mut view = roomy(&name, region, pods);
+            let mut view = with_capacity(&name, region, pods);
             if taint {
                 view.taints = tainted(&name).taints;
             }
@@ -589,17 +596,21 @@ proptest! {
 }
 
 #[test]
-fn what_an_agent_has_not_seen_takes_room() {
-    let fleet = [roomy("a", "eu", 4), roomy("b", "us", 0)];
+fn unobserved_replicas_reduce_capacity() {
+    let fleet = [with_capacity("a", "eu", 4), with_capacity("b", "us", 0)];
     let dynamic = divided("Weighted", &json!({"dynamicWeight": "AvailableReplicas"}));
     let mut binding = binding(&json!({"replicaScheduling": dynamic}), &["a"]);
     binding.replicas = 6;
     for (seen, expected) in [(2, "a=6"), (1, "a=2"), (0, "a=2")] {
         let seen = [("a", seen)];
-        let asked = Asked {
+        let request = SchedulingRequest {
             seen: &seen,
-            ..Asked::of(&binding)
+            ..SchedulingRequest::of(&binding)
         };
-        assert_eq!(shares(&decide_asked(asked, &fleet)), [expected], "{seen:?}");
+        assert_eq!(
+            shares(&decide_asked(request, &fleet)),
+            [expected],
+            "{seen:?}"
+        );
     }
 }

@@ -2,10 +2,10 @@
 
 use evenkeel_placement::{
     division::{
-        assign::{Candidate, Demand, assign},
+        assign::{Candidate, DivisionRequest, assign},
         check::check,
-        completions::divide_on,
-        webster::{ByName, Party, allocate},
+        completions::divide_remainder,
+        webster::{Party, TieBreak, allocate},
     },
     fleet::ClusterView,
 };
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::cases::cases;
 
 /// Allocates seats one at a time, following the definition of Webster's method.
-fn seat_by_seat(parties: &mut [Party<'_>], seats: i64, tie: ByName) {
+fn seat_by_seat(parties: &mut [Party<'_>], seats: i64, tie: TieBreak) {
     for _ in 0..seats {
         let best = parties.iter_mut().max_by(|a, b| {
             let worth = |party: &Party<'_>| party.votes as f64 / (2 * party.seats + 1) as f64;
@@ -24,8 +24,8 @@ fn seat_by_seat(parties: &mut [Party<'_>], seats: i64, tie: ByName) {
                 .total_cmp(&worth(b))
                 .then(b.seats.cmp(&a.seats))
                 .then(match tie {
-                    ByName::Ascending => b.name.cmp(a.name),
-                    ByName::Descending => a.name.cmp(b.name),
+                    TieBreak::Ascending => b.name.cmp(a.name),
+                    TieBreak::Descending => a.name.cmp(b.name),
                 })
         });
         if let Some(best) = best {
@@ -38,12 +38,12 @@ proptest! {
     #![proptest_config(cases(2000))]
 
     #[test]
-    fn seats_in_bulk_are_seats_one_by_one(
+    fn bulk_allocation_equals_seat_by_seat_allocation(
         votes in prop::collection::vec((prop_oneof![Just(0i64), 1..20i64, 1..100_000i64], 0..9i64), 0..9),
         seats in 0..400i64,
         descending in any::<bool>(),
     ) {
-        let tie = if descending { ByName::Descending } else { ByName::Ascending };
+        let tie = if descending { TieBreak::Descending } else { TieBreak::Ascending };
         let names: Vec<String> = (0..votes.len()).map(|at| format!("m{at}")).collect();
         let mut parties: Vec<Party<'_>> = votes
             .iter()
@@ -68,7 +68,7 @@ fn two_billion_seats_take_no_time() {
                 seats: 0,
             })
             .collect();
-        allocate(&mut parties, 1 << 31, ByName::Ascending);
+        allocate(&mut parties, 1 << 31, TieBreak::Ascending);
         assert_eq!(
             parties.iter().map(|party| party.seats).sum::<i64>(),
             1 << 31,
@@ -96,7 +96,7 @@ proptest! {
     /// Dividing again, with each cluster's free capacity reduced by the replicas that it gained, must give the same
     /// assignment.
     #[test]
-    fn a_division_stands(
+    fn division_is_idempotent(
         strategy in any_strategy(),
         rooms in prop::collection::vec((0..12i64, prop::option::of(0..6i32)), 1..6),
         replicas in 0..30i32,
@@ -121,8 +121,8 @@ proptest! {
             .zip(&rooms)
             .map(|(cluster, &(allocatable, _))| Candidate { cluster, allocatable, tier: 0 })
             .collect();
-        let Ok(once) = assign(Demand::of(&spec, false), &candidates) else { return Ok(()) };
-        prop_assert_eq!(check(Demand::of(&spec, false), &candidates, &once), Ok(()));
+        let Ok(once) = assign(DivisionRequest::of(&spec, false), &candidates) else { return Ok(()) };
+        prop_assert_eq!(check(DivisionRequest::of(&spec, false), &candidates, &once), Ok(()));
         let had = |name: &str| spec.clusters.iter().find(|had| had.name == name).map_or(0, |had| had.replicas);
         let left: Vec<Candidate<'_>> = candidates
             .iter()
@@ -133,12 +133,12 @@ proptest! {
             })
             .collect();
         let again = ResourceBindingSpec { clusters: once.clone(), ..spec.clone() };
-        prop_assert_eq!(assign(Demand::of(&again, false), &left), Ok(once));
+        prop_assert_eq!(assign(DivisionRequest::of(&again, false), &left), Ok(once));
     }
 }
 
 /// A test case: its name, then by cluster the replicas, the current completions and the expected completions.
-type Move = (
+type Case = (
     &'static str,
     &'static [(&'static str, i32)],
     &'static [(&'static str, i64)],
@@ -148,7 +148,7 @@ type Move = (
 /// A Job's `completions` is immutable, so a move away from one cluster must not change the shares of the others. Their API
 /// servers would reject the update.
 #[test]
-fn completions_stay_where_they_are_and_the_rest_goes_to_the_new() {
+fn existing_clusters_keep_their_completions() {
     let on = |all: &[(&str, i32)]| -> Vec<TargetCluster> {
         let target = |&(name, replicas): &(&str, i32)| TargetCluster {
             name: name.to_owned(),
@@ -157,7 +157,7 @@ fn completions_stay_where_they_are_and_the_rest_goes_to_the_new() {
         };
         all.iter().map(target).collect()
     };
-    let table: [Move; 5] = [
+    let table: [Case; 5] = [
         (
             "one cluster replaced another",
             &[("a", 3), ("c", 4), ("d", 3)],
@@ -191,7 +191,7 @@ fn completions_stay_where_they_are_and_the_rest_goes_to_the_new() {
     ];
     for (name, clusters, held, expected) in table {
         let held = held.iter().copied().collect();
-        let shares = divide_on(10, &on(clusters), &held, "");
+        let shares = divide_remainder(10, &on(clusters), &held, "");
         let shares: Vec<(&str, i64)> = shares
             .iter()
             .map(|(name, share)| (name.as_str(), *share))

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use crate::cases::cases;
 
 /// Selects groups by enumerating all sets, as Karmada does.
-fn walk(groups: &[Group<'_>], limits: Limits, clusters: usize) -> Option<Vec<usize>> {
+fn enumerate_sets(groups: &[Group<'_>], limits: Limits, clusters: usize) -> Option<Vec<usize>> {
     fn extend(
         sorted: &[(usize, &Group<'_>)],
         from: usize,
@@ -82,7 +82,7 @@ proptest! {
     #![proptest_config(cases(3000))]
 
     #[test]
-    fn groups_are_those_of_the_walk(
+    fn selection_equals_exhaustive_enumeration(
         given in prop::collection::vec((1..5usize, 0..4i64), 0..9),
         min in 1..5usize,
         more in prop_oneof![Just(usize::MAX), 0..5usize],
@@ -95,7 +95,7 @@ proptest! {
             .map(|(&(size, weight), name)| Group { name, size, weight: weight * 1000 })
             .collect();
         let limits = Limits { min, max: min.saturating_add(more) };
-        prop_assert_eq!(choose(&groups, limits, clusters), walk(&groups, limits, clusters));
+        prop_assert_eq!(choose(&groups, limits, clusters), enumerate_sets(&groups, limits, clusters));
     }
 }
 

@@ -4,7 +4,7 @@ use evenkeel_placement::topology_spread::{
     axis::Axes,
     batch::{Request, place},
     nodes::by_name,
-    plan::{PlanError, Wish, plan},
+    plan::{PlanError, SpreadRequest, plan},
 };
 
 use crate::spread::{
@@ -56,14 +56,14 @@ fn two_billion_replicas_by_any_constraint() {
 }
 
 #[test]
-fn two_billion_replicas_into_room_for_fewer() {
+fn two_billion_replicas_with_insufficient_capacity() {
     let instance = cross(300, 3, &[(0, 1, true), (1, 5, false)], 1_000_000);
     let plan = planned(&instance, &vec![0; 900], MANY);
     assert_eq!(plan.unplaced, MANY - 900 * 1_000_000);
 }
 
 #[test]
-fn nothing_at_all() {
+fn no_nodes_or_no_constraints() {
     let instance = grid(&[], 1);
     assert_eq!(planned(&instance, &[], 5).unplaced, 5);
     assert_eq!(planned(&instance, &[], 0).unplaced, 0);
@@ -79,10 +79,10 @@ fn nothing_at_all() {
 }
 
 #[test]
-fn more_than_can_be_counted_is_refused() {
+fn oversized_and_inconsistent_requests_are_rejected() {
     let instance = grid(&[0, 1], 1);
     let order = by_name(&instance.names);
-    let wish = Wish {
+    let spread_request = SpreadRequest {
         axes: &instance.axes,
         order: &order,
         exclusions: &[None, None],
@@ -90,24 +90,24 @@ fn more_than_can_be_counted_is_refused() {
         previous: &[0, 0],
         replicas: u64::MAX,
     };
-    assert!(matches!(plan(wish), Err(PlanError::TooMuch(_))));
-    let full = Wish {
+    assert!(matches!(plan(spread_request), Err(PlanError::TooMuch(_))));
+    let full = SpreadRequest {
         previous: &[u64::MAX, u64::MAX],
         replicas: 3,
-        ..wish
+        ..spread_request
     };
     assert!(matches!(plan(full), Err(PlanError::TooMuch(_))));
     assert_eq!(
-        plan(Wish {
+        plan(SpreadRequest {
             previous: &[0],
-            ..wish
+            ..spread_request
         }),
         Err(PlanError::Places)
     );
     assert_eq!(
-        plan(Wish {
+        plan(SpreadRequest {
             order: &[0, 0],
-            ..wish
+            ..spread_request
         }),
         Err(PlanError::Places)
     );

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_placement::topology_spread::{
-    explain::{Answer, Explanation, Facts, explain},
+    explain::{Explanation, NodeDetails, NodeOutcome, explain},
     nodes::{Exclusion, by_name},
     plan::plan,
 };
 use serde_json::json;
 
-use crate::spread::{instances::grid, plans::wish};
+use crate::spread::{instances::grid, plans::spread_request};
 
 fn explained() -> Explanation {
     let mut instance = grid(&[0, 1, 2, 0], 1);
@@ -18,29 +18,29 @@ fn explained() -> Explanation {
     let mut exclusions = vec![None; 4];
     exclusions[3] = Some(Exclusion::Taint("disk=bad:NoSchedule".to_owned()));
     let previous = [1, 0, 0, 0];
-    let wish = wish(&instance, &order, &exclusions, &previous, 10);
+    let wish = spread_request(&instance, &order, &exclusions, &previous, 10);
     let names: Vec<&str> = instance.names.iter().map(String::as_str).collect();
     let known = BTreeMap::from([(
         "zone".to_owned(),
         BTreeSet::from(["v0".to_owned(), "v9".to_owned()]),
     )]);
-    let facts = Facts {
+    let details = NodeDetails {
         names: &names,
         empty: &[],
         known: Some(&known),
     };
-    explain(wish, &plan(wish).unwrap(), facts)
+    explain(wish, &plan(wish).unwrap(), details)
 }
 
 #[test]
-fn every_place_has_its_reason() {
+fn every_node_has_a_reason() {
     let explanation = explained();
-    let answers: Vec<_> = explanation
+    let outcomes: Vec<_> = explanation
         .places
         .iter()
         .map(|place| (place.replicas, &place.answer))
         .collect();
-    let skewed = |domain: &str| Answer::Skewed {
+    let skewed = |domain: &str| NodeOutcome::Skewed {
         topology_key: "zone".to_owned(),
         domain: domain.to_owned(),
         count: 3,
@@ -48,14 +48,14 @@ fn every_place_has_its_reason() {
         skew: 2,
         max_skew: 1,
     };
-    let tainted = Answer::Tainted {
+    let tainted = NodeOutcome::Tainted {
         taint: "disk=bad:NoSchedule".to_owned(),
     };
     assert_eq!(
-        answers,
+        outcomes,
         [
             (3, &skewed("v0")),
-            (2, &Answer::Full),
+            (2, &NodeOutcome::Full),
             (3, &skewed("v2")),
             (0, &tainted)
         ]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use evenkeel_placement::topology_spread::{
     axis::{Axes, Axis, HOSTNAME},
-    constraint::{Constraint, Counted},
+    constraint::{Constraint, CountedPods},
     nodes::TopologyKey,
 };
 use proptest::prelude::*;
@@ -17,11 +17,11 @@ pub struct Instance {
     pub replicas: u64,
 }
 
-fn any_axis(places: usize) -> impl Strategy<Value = Axis> {
+fn any_axis(node_count: usize) -> impl Strategy<Value = Axis> {
     let hostname = prop::bool::weighted(0.15);
-    let domains = prop::collection::vec(prop::option::weighted(0.95, 0..6u32), places);
-    let part = prop::collection::vec(prop::bool::weighted(0.9), places);
-    let pods = prop::collection::vec(prop_oneof![4 => Just(0u32), 1 => 0..5u32], places);
+    let domains = prop::collection::vec(prop::option::weighted(0.95, 0..6u32), node_count);
+    let part = prop::collection::vec(prop::bool::weighted(0.9), node_count);
+    let pods = prop::collection::vec(prop_oneof![4 => Just(0u32), 1 => 0..5u32], node_count);
     let skew = (
         1..4i64,
         prop_oneof![3 => Just(1i64), 1 => 1..8i64],
@@ -36,9 +36,9 @@ fn any_axis(places: usize) -> impl Strategy<Value = Axis> {
                 values[0] = String::new();
             }
             if hostname {
-                values = (0..places).map(|place| format!("h{place}")).collect();
-                for (place, domain) in domain.iter_mut().enumerate() {
-                    *domain = domain.map(|_| u32::try_from(place).unwrap());
+                values = (0..node_count).map(|node| format!("h{node}")).collect();
+                for (node, domain) in domain.iter_mut().enumerate() {
+                    *domain = domain.map(|_| u32::try_from(node).unwrap());
                 }
             }
             Axis {
@@ -47,7 +47,7 @@ fn any_axis(places: usize) -> impl Strategy<Value = Axis> {
                     max_skew,
                     min_domains,
                     hard,
-                    counted: Counted::Nothing,
+                    counted: CountedPods::Nothing,
                     honor_affinity: true,
                     honor_taints: false,
                 },
@@ -62,15 +62,15 @@ fn any_axis(places: usize) -> impl Strategy<Value = Axis> {
 }
 
 pub fn instance() -> impl Strategy<Value = Instance> {
-    (1..14usize).prop_flat_map(|places| {
-        let axes = prop::collection::vec(any_axis(places), 0..4);
+    (1..14usize).prop_flat_map(|node_count| {
+        let axes = prop::collection::vec(any_axis(node_count), 0..4);
         let capacity = prop::collection::vec(
             prop_oneof![1 => Just(0u64), 4 => 1..6u64, 2 => Just(u64::MAX)],
-            places,
+            node_count,
         );
         let names = Just(
-            (0..places)
-                .map(|place| format!("n{:02}", place * 7 % 16))
+            (0..node_count)
+                .map(|node| format!("n{:02}", node * 7 % 16))
                 .collect(),
         );
         (axes, capacity, names, any::<bool>(), 0..40u64).prop_map(
@@ -105,23 +105,24 @@ pub fn fleet() -> impl Strategy<Value = Instance> {
     let full = prop_oneof![3 => Just(None), 1 => (1..80u64).prop_map(Some)];
     (size, constraints, full, any::<bool>(), 0..500u64).prop_flat_map(
         |((zones, clusters), constraints, full, mixed, replicas)| {
-            let places = (zones * clusters) as usize;
-            let pods = prop::collection::vec(prop_oneof![6 => Just(0u32), 1 => 0..30u32], places);
+            let node_count = (zones * clusters) as usize;
+            let pods =
+                prop::collection::vec(prop_oneof![6 => Just(0u32), 1 => 0..30u32], node_count);
             let capacity = prop::collection::vec(
                 prop_oneof![1 => Just(0u64), 8 => Just(full.unwrap_or(u64::MAX)), 1 => 1..40u64],
-                places,
+                node_count,
             );
             (pods, capacity).prop_map(move |(pods, capacity)| {
                 let capacity = if mixed {
                     capacity
                 } else {
-                    vec![full.unwrap_or(u64::MAX); places]
+                    vec![full.unwrap_or(u64::MAX); node_count]
                 };
                 let axis = |&(key, max_skew, min_domains, hard): &(usize, i64, i64, bool)| {
-                    let domain = |place: u32| match key {
-                        0 => place % zones,
-                        1 => place / zones,
-                        _ => place,
+                    let domain = |node: u32| match key {
+                        0 => node % zones,
+                        1 => node / zones,
+                        _ => node,
                     };
                     Axis {
                         constraint: Constraint {
@@ -130,17 +131,17 @@ pub fn fleet() -> impl Strategy<Value = Instance> {
                             max_skew,
                             min_domains,
                             hard,
-                            counted: Counted::Nothing,
+                            counted: CountedPods::Nothing,
                             honor_affinity: true,
                             honor_taints: false,
                         },
                         key: Arc::new(TopologyKey {
-                            values: (0..places).map(|value| format!("v{value}")).collect(),
+                            values: (0..node_count).map(|value| format!("v{value}")).collect(),
                             domain: (0..zones * clusters)
-                                .map(|place| Some(domain(place)))
+                                .map(|node| Some(domain(node)))
                                 .collect(),
                         }),
-                        takes_part: vec![true; places],
+                        takes_part: vec![true; node_count],
                         pods: pods.clone(),
                         own: 1,
                         counts_copies: true,
@@ -156,8 +157,8 @@ pub fn fleet() -> impl Strategy<Value = Instance> {
                         soft,
                         need_all_keys: true,
                     },
-                    names: (0..places)
-                        .map(|place| format!("n{:02}", place * 7 % 31))
+                    names: (0..node_count)
+                        .map(|node| format!("n{:02}", node * 7 % 31))
                         .collect(),
                     capacity,
                     replicas,
@@ -179,7 +180,7 @@ pub fn one_soft() -> impl Strategy<Value = Instance> {
 
 /// Builds a constraint over the given domains, without existing pods.
 fn axis(key: &str, domain: Vec<Option<u32>>, max_skew: i64, hard: bool) -> Axis {
-    let places = domain.len();
+    let node_count = domain.len();
     let most = domain.iter().flatten().max().map_or(0, |most| most + 1);
     Axis {
         constraint: Constraint {
@@ -187,7 +188,7 @@ fn axis(key: &str, domain: Vec<Option<u32>>, max_skew: i64, hard: bool) -> Axis 
             max_skew,
             min_domains: 1,
             hard,
-            counted: Counted::Nothing,
+            counted: CountedPods::Nothing,
             honor_affinity: true,
             honor_taints: false,
         },
@@ -195,8 +196,8 @@ fn axis(key: &str, domain: Vec<Option<u32>>, max_skew: i64, hard: bool) -> Axis 
             values: (0..most).map(|value| format!("v{value}")).collect(),
             domain,
         }),
-        takes_part: vec![true; places],
-        pods: vec![0; places],
+        takes_part: vec![true; node_count],
+        pods: vec![0; node_count],
         own: 1,
         counts_copies: true,
     }
@@ -211,7 +212,7 @@ pub fn grid(zones: &[u32], max_skew: i64) -> Instance {
             soft: Vec::new(),
             need_all_keys: true,
         },
-        names: (0..zones.len()).map(|place| format!("n{place}")).collect(),
+        names: (0..zones.len()).map(|node| format!("n{node}")).collect(),
         capacity: vec![u64::MAX; zones.len()],
         replicas: 0,
     }
@@ -227,46 +228,46 @@ pub fn cross(
     let (hard, soft) = constraints
         .iter()
         .map(|&(kind, max_skew, hard)| {
-            let domain = |place: u32| match kind {
-                0 => place % zones,
-                1 => place / zones,
-                _ => place,
+            let domain = |node: u32| match kind {
+                0 => node % zones,
+                1 => node / zones,
+                _ => node,
             };
             axis(
                 "key",
                 (0..clusters * zones)
-                    .map(|place| Some(domain(place)))
+                    .map(|node| Some(domain(node)))
                     .collect(),
                 max_skew,
                 hard,
             )
         })
         .partition(|axis| axis.constraint.hard);
-    let places = (clusters * zones) as usize;
+    let node_count = (clusters * zones) as usize;
     Instance {
         axes: Axes {
             hard,
             soft,
             need_all_keys: true,
         },
-        names: (0..places).map(|place| format!("n{place:07}")).collect(),
-        capacity: vec![capacity; places],
+        names: (0..node_count).map(|node| format!("n{node:07}")).collect(),
+        capacity: vec![capacity; node_count],
         replicas: 0,
     }
 }
 
 /// Generates a few nodes under two or three hard or soft constraints that count the workload's replicas.
 pub fn several() -> impl Strategy<Value = Instance> {
-    (2..6usize, 2..4usize, 0..8u64).prop_flat_map(|(places, constraints, replicas)| {
+    (2..6usize, 2..4usize, 0..8u64).prop_flat_map(|(node_count, constraints, replicas)| {
         let one = (
-            prop::collection::vec(prop::option::weighted(0.95, 0..3u32), places),
+            prop::collection::vec(prop::option::weighted(0.95, 0..3u32), node_count),
             1..3i64,
             prop_oneof![3 => Just(1i64), 1 => 1..4i64],
             prop::bool::weighted(0.75),
         );
         let constraints = prop::collection::vec(one, constraints);
-        let pods = prop::collection::vec(prop_oneof![3 => Just(0u32), 1 => 0..3u32], places);
-        let capacity = prop::collection::vec(prop_oneof![3 => 0..4u64, 1 => Just(20)], places);
+        let pods = prop::collection::vec(prop_oneof![3 => Just(0u32), 1 => 0..3u32], node_count);
+        let capacity = prop::collection::vec(prop_oneof![3 => 0..4u64, 1 => Just(20)], node_count);
         (constraints, pods, capacity).prop_map(move |(constraints, pods, capacity)| {
             let (hard, soft) = constraints
                 .into_iter()
@@ -283,7 +284,7 @@ pub fn several() -> impl Strategy<Value = Instance> {
                     soft,
                     need_all_keys: true,
                 },
-                names: (0..places).map(|place| format!("n{place}")).collect(),
+                names: (0..node_count).map(|node| format!("n{node}")).collect(),
                 capacity,
                 replicas,
             }
@@ -293,10 +294,12 @@ pub fn several() -> impl Strategy<Value = Instance> {
 
 fn small(hard: bool) -> impl Strategy<Value = Instance> {
     (1..6usize, 1..4i64, 1..4i64, 0..9u64).prop_flat_map(
-        move |(places, max_skew, min_domains, replicas)| {
-            let domains = prop::collection::vec(0..3u32, places);
-            let pods = prop::collection::vec(prop_oneof![2 => Just(0u32), 1 => 0..4u32], places);
-            let capacity = prop::collection::vec(prop_oneof![3 => 0..4u64, 1 => Just(20)], places);
+        move |(node_count, max_skew, min_domains, replicas)| {
+            let domains = prop::collection::vec(0..3u32, node_count);
+            let pods =
+                prop::collection::vec(prop_oneof![2 => Just(0u32), 1 => 0..4u32], node_count);
+            let capacity =
+                prop::collection::vec(prop_oneof![3 => 0..4u64, 1 => Just(20)], node_count);
             (domains, pods, capacity).prop_map(move |(domains, pods, capacity)| {
                 let mut axis = axis(
                     "zone",
@@ -317,7 +320,7 @@ fn small(hard: bool) -> impl Strategy<Value = Instance> {
                         soft,
                         need_all_keys: true,
                     },
-                    names: (0..places).map(|place| format!("n{place}")).collect(),
+                    names: (0..node_count).map(|node| format!("n{node}")).collect(),
                     capacity,
                     replicas,
                 }

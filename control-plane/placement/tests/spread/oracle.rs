@@ -105,7 +105,7 @@ proptest! {
     }
 
     #[test]
-    fn no_other_way_down_spreads_better(
+    fn no_other_scale_down_spreads_better(
         (instance, previous) in one_hard().prop_flat_map(|instance| {
             let places = instance.names.len();
             (Just(instance), prop::collection::vec(0..3u64, places))

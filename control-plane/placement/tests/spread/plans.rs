@@ -5,7 +5,7 @@ use evenkeel_placement::topology_spread::{
     check::check,
     filter::Filter,
     nodes::{Exclusion, TopologyKey, by_name},
-    plan::{Plan, Wish, plan},
+    plan::{Plan, SpreadRequest, plan},
 };
 use proptest::{prelude::*, sample::Index};
 
@@ -18,20 +18,20 @@ use crate::{
 pub fn planned(instance: &Instance, previous: &[u64], replicas: u64) -> Plan {
     let order = by_name(&instance.names);
     let exclusions = vec![None; order.len()];
-    let wish = wish(instance, &order, &exclusions, previous, replicas);
+    let wish = spread_request(instance, &order, &exclusions, previous, replicas);
     let plan = plan(wish).unwrap();
     assert_eq!(check(wish, &plan), Ok(()));
     plan
 }
 
-pub fn wish<'a>(
+pub fn spread_request<'a>(
     instance: &'a Instance,
     order: &'a [u32],
     exclusions: &'a [Option<Exclusion>],
     previous: &'a [u64],
     replicas: u64,
-) -> Wish<'a> {
-    Wish {
+) -> SpreadRequest<'a> {
+    SpreadRequest {
         axes: &instance.axes,
         order,
         exclusions,
@@ -92,14 +92,14 @@ proptest! {
     #![proptest_config(cases(1500))]
 
     #[test]
-    fn a_plan_planned_again_is_the_same((instance, previous) in running()) {
+    fn planning_is_idempotent((instance, previous) in running()) {
         let once = planned(&instance, &previous, instance.replicas);
         let twice = planned(&instance, &once.replicas, instance.replicas);
         prop_assert_eq!(twice, once);
     }
 
     #[test]
-    fn the_order_of_places_does_not_matter(
+    fn the_order_of_nodes_does_not_matter(
         (instance, previous) in running(),
         swaps in prop::collection::vec(any::<(Index, Index)>(), 0..20),
     ) {
@@ -149,7 +149,7 @@ proptest! {
     }
 
     #[test]
-    fn room_never_makes_the_feasible_infeasible(
+    fn more_capacity_never_places_fewer_replicas(
         instance in one_hard(),
         at in any::<Index>(),
         more in 1..6u64,
@@ -163,7 +163,7 @@ proptest! {
     }
 
     #[test]
-    fn room_never_makes_the_feasible_infeasible_under_several(
+    fn more_capacity_keeps_several_constraints_feasible(
         instance in several(),
         at in any::<Index>(),
         more in 1..6u64,
@@ -177,7 +177,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_not_allowed_is_emptied_and_nothing_else_moves(
+    fn an_excluded_node_is_emptied_and_nothing_else_moves(
         (instance, previous) in running(),
         at in any::<Index>(),
     ) {
@@ -186,7 +186,7 @@ proptest! {
         let out = at.index(order.len());
         exclusions[out] = Some(Exclusion::Affinity);
         let total: u64 = previous.iter().zip(&instance.capacity).map(|(a, b)| a.min(b)).sum();
-        let wish = wish(&instance, &order, &exclusions, &previous, total);
+        let wish = spread_request(&instance, &order, &exclusions, &previous, total);
         let plan = plan(wish).unwrap();
         prop_assert_eq!(check(wish, &plan), Ok(()));
         prop_assert_eq!(plan.replicas[out], 0);
@@ -197,7 +197,7 @@ proptest! {
 
     /// Removing replicas in one batch must equal removing them one at a time.
     #[test]
-    fn many_steps_down_are_one((instance, previous) in running(), less in 1..60u64) {
+    fn batch_removal_equals_single_removals((instance, previous) in running(), less in 1..60u64) {
         let total: u64 = previous.iter().zip(&instance.capacity).map(|(a, b)| a.min(b)).sum();
         let target = total.saturating_sub(less);
         let at_once = planned(&instance, &previous, target);
@@ -210,7 +210,7 @@ proptest! {
 }
 
 #[test]
-fn the_fullest_domain_gives_first() {
+fn the_fullest_domain_is_scaled_down_first() {
     let instance = crate::spread::instances::grid(&[0, 0, 1], 1);
     let down = planned(&instance, &[3, 2, 4], 7);
     assert_eq!(

@@ -3,7 +3,7 @@
 use evenkeel_placement::topology_spread::{
     axis::Axes,
     batch::{Placed, Request, place},
-    filter::{Filter, Verdict},
+    filter::{Filter, FilterResult},
     nodes::by_name,
     score::score,
 };
@@ -17,7 +17,7 @@ use crate::{
 /// Places replicas one at a time with the Filter and Score phases.
 fn one_by_one(axes: &Axes, names: &[&str], capacity: &[u64], replicas: u64) -> Placed {
     let mut axes = axes.clone();
-    let mut room = capacity.to_vec();
+    let mut free_capacity = capacity.to_vec();
     let mut placed = Placed {
         replicas: vec![0; names.len()],
         unplaced: 0,
@@ -26,7 +26,7 @@ fn one_by_one(axes: &Axes, names: &[&str], capacity: &[u64], replicas: u64) -> P
         let best = {
             let filter = Filter::new(&axes);
             let feasible: Vec<usize> = (0..names.len())
-                .filter(|&at| room[at] > 0 && filter.verdict(at) == Verdict::Success)
+                .filter(|&at| free_capacity[at] > 0 && filter.verdict(at) == FilterResult::Success)
                 .collect();
             let scores = score(&axes, &feasible);
             let value = |at: usize| scores.as_ref().map_or(0, |scores| scores[at].normalised);
@@ -42,7 +42,7 @@ fn one_by_one(axes: &Axes, names: &[&str], capacity: &[u64], replicas: u64) -> P
             break;
         };
         placed.replicas[best] += 1;
-        room[best] = room[best].saturating_sub(1);
+        free_capacity[best] = free_capacity[best].saturating_sub(1);
         for axis in axes.hard.iter_mut().chain(&mut axes.soft) {
             axis.pods[best] += u32::from(axis.counts_copies);
         }
@@ -85,17 +85,17 @@ proptest! {
     #![proptest_config(cases(600))]
 
     #[test]
-    fn so_it_is_far_beyond_one_round(instance in instance(), more in 1..12u64) {
+    fn batch_agrees_over_many_rounds(instance in instance(), more in 1..12u64) {
         agrees(&Instance { replicas: instance.replicas * more, ..instance })?;
     }
 
     #[test]
-    fn so_it_is_for_few_places_under_several_constraints(instance in several()) {
+    fn batch_agrees_under_several_constraints(instance in several()) {
         agrees(&instance)?;
     }
 
     #[test]
-    fn so_it_is_for_clusters_in_zones(instance in fleet()) {
+    fn batch_agrees_for_clusters_in_zones(instance in fleet()) {
         agrees(&instance)?;
     }
 }

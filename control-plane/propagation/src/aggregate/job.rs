@@ -4,10 +4,10 @@ use evenkeel_shared::binding::AggregatedStatusItem;
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
-use super::{condition_of, is_true, number};
+use super::{is_true, number, true_condition};
 
 /// Returns the type of a Job's final condition, or `None` if the Job has not finished.
-fn end(status: &Value) -> Option<&str> {
+fn final_condition_type(status: &Value) -> Option<&str> {
     evenkeel_shared::job::final_condition(status)?["type"].as_str()
 }
 
@@ -19,7 +19,7 @@ pub(super) fn job(
     now: Timestamp,
 ) -> Option<Map<String, Value>> {
     let old = &template["status"];
-    if end(old).is_some() {
+    if final_condition_type(old).is_some() {
         return None;
     }
     let reported = || {
@@ -36,9 +36,9 @@ pub(super) fn job(
             status.insert(field.to_owned(), sum.into());
         }
     }
-    let all = |holds: &dyn Fn(&Value) -> bool| {
+    let all = |predicate: &dyn Fn(&Value) -> bool| {
         let mut statuses = items.iter().map(|item| item.status.as_ref());
-        !items.is_empty() && statuses.all(|status| status.is_some_and(holds))
+        !items.is_empty() && statuses.all(|status| status.is_some_and(predicate))
     };
     // The timestamps share one format, so they sort as strings.
     let times = |field: &str| -> Vec<&str> {
@@ -57,13 +57,13 @@ pub(super) fn job(
     }
 
     let failed = reported()
-        .filter(|(_, status)| end(status) == Some("Failed"))
+        .filter(|(_, status)| final_condition_type(status) == Some("Failed"))
         .map(|(cluster, _)| cluster)
         .collect::<Vec<_>>();
     let mut conditions = Vec::new();
     let mut condition = |type_: &str, reason: &str, message: String| {
-        if let Some(standing) = condition_of(old, type_) {
-            conditions.push(standing.clone());
+        if let Some(existing) = true_condition(old, type_) {
+            conditions.push(existing.clone());
             return;
         }
         let now = evenkeel_shared::condition::whole_second(now).to_string();
@@ -82,7 +82,7 @@ pub(super) fn job(
             ),
         );
     }
-    if all(&|status| end(status) == Some("Complete")) {
+    if all(&|status| final_condition_type(status) == Some("Complete")) {
         condition("Complete", "Completed", "Job completed".into());
         if all(&|status| is_true(status, "SuccessCriteriaMet")) {
             condition(

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use super::number;
 
 /// Returns the aggregated status, or `None` if the kind has no rule or there is nothing to aggregate.
-pub(super) fn of(
+pub(super) fn aggregate_kind(
     kind: &str,
     template: &Value,
     items: &[AggregatedStatusItem],
@@ -26,7 +26,7 @@ pub(super) fn of(
             let worst = phase(items, "Bound", &["Lost", "Pending"]);
             json!({"phase": worst.unwrap_or("Bound")})
         }
-        "PodDisruptionBudget" => budget(items),
+        "PodDisruptionBudget" => disruption_budget(items),
         "HorizontalPodAutoscaler" => sums(items, &["currentReplicas", "desiredReplicas"]),
         "Pod" if items.is_empty() => return None,
         "Pod" => pod(items),
@@ -58,10 +58,10 @@ fn addresses(items: &[AggregatedStatusItem]) -> Vec<Value> {
 
 /// Returns the first phase of `order` that any member reports. A member without a status counts as phase `unknown`.
 fn phase<'a>(items: &[AggregatedStatusItem], unknown: &str, order: &[&'a str]) -> Option<&'a str> {
-    let is_in = |wanted: &str| {
+    let is_in = |candidate: &str| {
         items.iter().any(|item| match &item.status {
-            Some(status) => status["phase"] == wanted,
-            None => unknown == wanted,
+            Some(status) => status["phase"] == candidate,
+            None => unknown == candidate,
         })
     };
     order.iter().copied().find(|phase| is_in(phase))
@@ -81,7 +81,7 @@ fn sums(items: &[AggregatedStatusItem], fields: &[&str]) -> Value {
 }
 
 /// Aggregates a PodDisruptionBudget: sums the counters, and prefixes each disrupted pod with its cluster.
-fn budget(items: &[AggregatedStatusItem]) -> Value {
+fn disruption_budget(items: &[AggregatedStatusItem]) -> Value {
     let mut status = sums(
         items,
         &[

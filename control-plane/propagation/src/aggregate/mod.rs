@@ -12,28 +12,28 @@ use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
 /// A status field that is summed over the members, and whether it is written when the sum is zero.
-type Sum = (&'static str, bool);
+type SummedField = (&'static str, bool);
 
-const DEPLOYMENT: &[Sum] = &[
+const DEPLOYMENT: &[SummedField] = &[
     ("replicas", false),
     ("readyReplicas", false),
     ("updatedReplicas", false),
     ("availableReplicas", false),
     ("unavailableReplicas", false),
 ];
-const REPLICA_SET: &[Sum] = &[
+const REPLICA_SET: &[SummedField] = &[
     ("replicas", true),
     ("readyReplicas", false),
     ("availableReplicas", false),
 ];
-const STATEFUL_SET: &[Sum] = &[
+const STATEFUL_SET: &[SummedField] = &[
     ("replicas", true),
     ("readyReplicas", false),
     ("updatedReplicas", false),
     ("availableReplicas", true),
     ("currentReplicas", false),
 ];
-const DAEMON_SET: &[Sum] = &[
+const DAEMON_SET: &[SummedField] = &[
     ("currentNumberScheduled", true),
     ("numberMisscheduled", true),
     ("desiredNumberScheduled", true),
@@ -65,19 +65,24 @@ pub fn aggregate(
         "DaemonSet" => summed(template, items, DAEMON_SET),
         "Job" => job::job(template, items, now)?,
         "CronJob" => job::cron_job(items),
-        kind => kinds::of(kind, template, items)?,
+        kind => kinds::aggregate_kind(kind, template, items)?,
     };
-    let standing = template
+    let current = template
         .get("status")
         .and_then(Value::as_object)
         .cloned()
         .unwrap_or_default();
-    (significant(&status) != significant(&standing)).then_some(Value::Object(status))
+    (without_empty_fields(&status) != without_empty_fields(&current))
+        .then_some(Value::Object(status))
 }
 
 /// Sums the members' counters. `observedGeneration` advances only when every member object was rendered from the template's
 /// current generation and the member's controller has observed it.
-fn summed(template: &Value, items: &[AggregatedStatusItem], sums: &[Sum]) -> Map<String, Value> {
+fn summed(
+    template: &Value,
+    items: &[AggregatedStatusItem],
+    sums: &[SummedField],
+) -> Map<String, Value> {
     let mut status = template
         .get("status")
         .and_then(Value::as_object)
@@ -113,7 +118,7 @@ fn number(value: &Value, field: &str) -> i64 {
 }
 
 /// Returns the condition of this type if its status is True.
-fn condition_of<'a>(status: &'a Value, type_: &str) -> Option<&'a Value> {
+fn true_condition<'a>(status: &'a Value, type_: &str) -> Option<&'a Value> {
     status["conditions"]
         .as_array()?
         .iter()
@@ -121,11 +126,11 @@ fn condition_of<'a>(status: &'a Value, type_: &str) -> Option<&'a Value> {
 }
 
 fn is_true(status: &Value, type_: &str) -> bool {
-    condition_of(status, type_).is_some()
+    true_condition(status, type_).is_some()
 }
 
 /// Drops null, zero and empty-list fields, so that they compare equal to absent fields.
-fn significant(status: &Map<String, Value>) -> Map<String, Value> {
+fn without_empty_fields(status: &Map<String, Value>) -> Map<String, Value> {
     status
         .iter()
         .filter(|(_, value)| {

@@ -7,10 +7,10 @@ use serde_json::{Map, Value, json};
 use super::number;
 
 /// The maximum number of clusters that a message names.
-const NAMED: usize = 3;
+const MAX_NAMED_CLUSTERS: usize = 3;
 
 /// Returns the status and the reason of a member object's condition.
-fn said<'a>(item: &'a AggregatedStatusItem, type_: &str) -> Option<(&'a str, &'a str)> {
+fn condition_status<'a>(item: &'a AggregatedStatusItem, type_: &str) -> Option<(&'a str, &'a str)> {
     let conditions = item.status.as_ref()?["conditions"].as_array()?;
     let condition = conditions
         .iter()
@@ -19,10 +19,10 @@ fn said<'a>(item: &'a AggregatedStatusItem, type_: &str) -> Option<(&'a str, &'a
     Some((condition["status"].as_str()?, reason))
 }
 
-fn named(items: &[&AggregatedStatusItem]) -> String {
-    let names = items.iter().take(NAMED);
+fn cluster_list(items: &[&AggregatedStatusItem]) -> String {
+    let names = items.iter().take(MAX_NAMED_CLUSTERS);
     let names: Vec<_> = names.map(|item| item.cluster_name.as_str()).collect();
-    let more = items.len().saturating_sub(NAMED);
+    let more = items.len().saturating_sub(MAX_NAMED_CLUSTERS);
     match more {
         0 => names.join(", "),
         more => format!("{} and {more} more", names.join(", ")),
@@ -30,30 +30,33 @@ fn named(items: &[&AggregatedStatusItem]) -> String {
 }
 
 /// The status, reason and message of a Deployment condition.
-type Verdict = (&'static str, &'static str, String);
+type ConditionFields = (&'static str, &'static str, String);
 
-fn available(items: &[AggregatedStatusItem]) -> Verdict {
-    let lacks = |item: &&AggregatedStatusItem| {
-        said(item, "Available").is_none_or(|(status, _)| status != "True")
+fn available(items: &[AggregatedStatusItem]) -> ConditionFields {
+    let is_unavailable = |item: &&AggregatedStatusItem| {
+        condition_status(item, "Available").is_none_or(|(status, _)| status != "True")
     };
-    let missing: Vec<_> = items.iter().filter(lacks).collect();
+    let missing: Vec<_> = items.iter().filter(is_unavailable).collect();
     if missing.is_empty() {
         let message = "Minimum availability in every cluster.".to_owned();
         return ("True", "MinimumReplicasAvailable", message);
     }
-    let message = format!("Availability is not confirmed in {}.", named(&missing));
+    let message = format!(
+        "Availability is not confirmed in {}.",
+        cluster_list(&missing)
+    );
     ("False", "MinimumReplicasUnavailable", message)
 }
 
 /// Returns whether a member object has exceeded its progress deadline.
 pub fn is_stuck(item: &AggregatedStatusItem) -> bool {
-    said(item, "Progressing").is_some_and(|(status, _)| status == "False")
+    condition_status(item, "Progressing").is_some_and(|(status, _)| status == "False")
 }
 
-fn progressing(items: &[AggregatedStatusItem], generation: i64) -> Verdict {
+fn progressing(items: &[AggregatedStatusItem], generation: i64) -> ConditionFields {
     let stuck: Vec<_> = items.iter().filter(|item| is_stuck(item)).collect();
     if !stuck.is_empty() {
-        let message = format!("Rollout timed out in {}.", named(&stuck));
+        let message = format!("Rollout timed out in {}.", cluster_list(&stuck));
         return ("False", "ProgressDeadlineExceeded", message);
     }
     let is_done = |item: &&AggregatedStatusItem| {
@@ -61,15 +64,15 @@ fn progressing(items: &[AggregatedStatusItem], generation: i64) -> Verdict {
         let is_current =
             status.is_some_and(|status| number(status, "resourceTemplateGeneration") == generation);
         is_current
-            && said(item, "Progressing")
+            && condition_status(item, "Progressing")
                 .is_some_and(|(_, reason)| reason == "NewReplicaSetAvailable")
     };
-    let open: Vec<_> = items.iter().filter(|item| !is_done(item)).collect();
-    if open.is_empty() {
+    let pending: Vec<_> = items.iter().filter(|item| !is_done(item)).collect();
+    if pending.is_empty() {
         let message = "The new version is available in every cluster.".to_owned();
         return ("True", "NewReplicaSetAvailable", message);
     }
-    let message = format!("Rollout is in progress in {}.", named(&open));
+    let message = format!("Rollout is in progress in {}.", cluster_list(&pending));
     ("True", "ReplicaSetUpdated", message)
 }
 
@@ -80,33 +83,36 @@ pub fn conditions(
     items: &[AggregatedStatusItem],
     now: Timestamp,
 ) {
-    if !items.iter().any(|item| said(item, "Available").is_some()) {
+    if !items
+        .iter()
+        .any(|item| condition_status(item, "Available").is_some())
+    {
         return;
     }
     let generation = number(metadata, "generation");
-    let standing = status.get("conditions").and_then(Value::as_array);
-    let mut all = standing.cloned().unwrap_or_default();
-    for (type_, (is, reason, message)) in [
+    let existing = status.get("conditions").and_then(Value::as_array);
+    let mut all = existing.cloned().unwrap_or_default();
+    for (type_, (condition_state, reason, message)) in [
         ("Available", available(items)),
         ("Progressing", progressing(items, generation)),
     ] {
-        let place = all.iter().position(|condition| condition["type"] == type_);
-        let before = place.map(|place| &all[place]);
+        let index = all.iter().position(|condition| condition["type"] == type_);
+        let before = index.map(|index| &all[index]);
         let same = |field: &str, value: &str| {
             before.is_some_and(|before| before[field].as_str() == Some(value))
         };
-        if same("status", is) && same("reason", reason) && same("message", &message) {
+        if same("status", condition_state) && same("reason", reason) && same("message", &message) {
             continue;
         }
         let time = json!(whole_second(now));
-        let turned = match before {
-            Some(before) if same("status", is) => before["lastTransitionTime"].clone(),
+        let transition_time = match before {
+            Some(before) if same("status", condition_state) => before["lastTransitionTime"].clone(),
             _ => time.clone(),
         };
-        let condition = json!({"type": type_, "status": is, "reason": reason, "message": message,
-            "lastUpdateTime": time, "lastTransitionTime": turned});
-        match place {
-            Some(place) => all[place] = condition,
+        let condition = json!({"type": type_, "status": condition_state, "reason": reason, "message": message,
+            "lastUpdateTime": time, "lastTransitionTime": transition_time});
+        match index {
+            Some(index) => all[index] = condition,
             None => all.push(condition),
         }
     }
@@ -162,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_are_true_when_they_are_everywhere() {
+    fn conditions_are_true_only_if_true_in_every_cluster() {
         let copy = |generation: i64, available: &str, progressing: (&str, &str)| {
             json!({"resourceTemplateGeneration": generation, "conditions": [
                 {"type": "Available", "status": available, "reason": "x"},
@@ -221,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn revisions_are_equal_when_every_copy_is_well() {
+    fn revisions_are_equal_once_every_member_is_healthy() {
         let copy = |well: bool, current: &str| json!({"well": well, "currentRevision": current, "updateRevision": "two"});
         for (name, copies, expected) in [
             (

@@ -17,17 +17,17 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     APPLICATION_PRODUCER, APPLICATION_REASON,
-    observed::Scene,
-    taint_eviction::{Due, Dues},
+    observed::ObservedState,
+    taint_eviction::{DueEviction, DueEvictions},
 };
 
 /// On a binding: the [`Timers`] as JSON.
 pub const TIMERS_ANNOTATION: &str = "failover.evenkeel.io/unhealthy";
 /// How long a workload has to stay Healthy before its timer is reset. If the policy's `tolerationSeconds` is shorter, that
 /// applies instead.
-const RECOVERED: i64 = 30;
+const RECOVERY_SECONDS: i64 = 30;
 /// The default of `decisionConditions.tolerationSeconds`.
-const TOLERATED: i32 = 300;
+const DEFAULT_TOLERATION_SECONDS: i32 = 300;
 
 /// The timer of a workload that is, or recently was, unhealthy in one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +41,7 @@ pub struct Timer {
 }
 
 impl Timer {
-    fn lasts(&self, now: Timestamp) -> i64 {
+    fn seconds_in_state(&self, now: Timestamp) -> i64 {
         // The result is never negative, even if the clock was set back.
         now.as_second()
             .saturating_sub(self.since.as_second())
@@ -51,7 +51,7 @@ impl Timer {
     /// Returns the total number of seconds for which the workload has been Unhealthy.
     fn unhealthy(&self, now: Timestamp) -> i64 {
         let running = if self.health == Health::Unhealthy {
-            self.lasts(now)
+            self.seconds_in_state(now)
         } else {
             0
         };
@@ -64,9 +64,9 @@ pub type Timers = BTreeMap<String, Timer>;
 
 /// Reads the timers from a binding. A missing or malformed annotation yields none.
 pub fn read(binding: &ResourceBinding) -> Timers {
-    let notes = binding.metadata.annotations.as_ref();
-    notes
-        .and_then(|notes| notes.get(TIMERS_ANNOTATION))
+    let annotations = binding.metadata.annotations.as_ref();
+    annotations
+        .and_then(|annotations| annotations.get(TIMERS_ANNOTATION))
         .and_then(|text| serde_json::from_str(text).ok())
         .unwrap_or_default()
 }
@@ -75,18 +75,18 @@ pub fn read(binding: &ResourceBinding) -> Timers {
 pub fn write(binding: &mut ResourceBinding, timers: &Timers) {
     let text = serde_json::to_string(timers).ok();
     let text = text.filter(|_| !timers.is_empty());
-    let notes = &mut binding.metadata.annotations;
+    let annotations = &mut binding.metadata.annotations;
     match text {
         Some(text) => {
-            let notes = notes.get_or_insert_default();
-            notes.insert(TIMERS_ANNOTATION.to_owned(), text);
+            let annotations = annotations.get_or_insert_default();
+            annotations.insert(TIMERS_ANNOTATION.to_owned(), text);
         }
         None => {
-            if let Some(all) = notes {
+            if let Some(all) = annotations {
                 all.remove(TIMERS_ANNOTATION);
                 // The store drops an empty map, and the binding must equal what is read back.
                 if all.is_empty() {
-                    *notes = None;
+                    *annotations = None;
                 }
             }
         }
@@ -94,11 +94,11 @@ pub fn write(binding: &mut ResourceBinding, timers: &Timers) {
 }
 
 /// Returns the timers, updated with the health that each cluster reports.
-pub fn observe(timers: &Timers, spec: &ResourceBindingSpec, scene: Scene<'_>) -> Timers {
-    let Some(rules) = rules(spec) else {
+pub fn observe(timers: &Timers, spec: &ResourceBindingSpec, observed: ObservedState<'_>) -> Timers {
+    let Some(rules) = behavior(spec) else {
         return Timers::new();
     };
-    let enough = RECOVERED.min(tolerated(rules));
+    let recovery_seconds = RECOVERY_SECONDS.min(toleration(rules));
     let mut after = Timers::new();
     // A cluster with an application failover task keeps its timer until the workload recovers there.
     let leaving = spec
@@ -108,31 +108,33 @@ pub fn observe(timers: &Timers, spec: &ResourceBindingSpec, scene: Scene<'_>) ->
         .map(|task| &task.from_cluster);
     let chosen = spec.clusters.iter().map(|target| &target.name);
     for name in chosen.chain(leaving) {
-        let Some(health) = scene.health(name) else {
+        let Some(health) = observed.health(name) else {
             continue;
         };
-        let known = timers.get(name).cloned().map(|timer| Timer {
+        let existing = timers.get(name).cloned().map(|timer| Timer {
             // The clock was set back.
-            since: timer.since.min(condition::whole_second(scene.now)),
+            since: timer.since.min(condition::whole_second(observed.now)),
             ..timer
         });
-        let timer = match known {
+        let timer = match existing {
             None if health != Health::Unhealthy => continue,
             None => Timer {
                 health,
-                since: condition::whole_second(scene.now),
+                since: condition::whole_second(observed.now),
                 unhealthy_seconds: 0,
             },
             Some(timer) if timer.health == health => {
-                if health == Health::Healthy && timer.lasts(scene.now) >= enough {
+                if health == Health::Healthy
+                    && timer.seconds_in_state(observed.now) >= recovery_seconds
+                {
                     continue;
                 }
                 timer
             }
             Some(timer) => Timer {
-                unhealthy_seconds: timer.unhealthy(scene.now),
+                unhealthy_seconds: timer.unhealthy(observed.now),
                 health,
-                since: condition::whole_second(scene.now),
+                since: condition::whole_second(observed.now),
             },
         };
         after.insert(name.clone(), timer);
@@ -141,20 +143,24 @@ pub fn observe(timers: &Timers, spec: &ResourceBindingSpec, scene: Scene<'_>) ->
 }
 
 /// Returns the evictions from the clusters in which the workload has been unhealthy for too long.
-pub fn due(timers: &Timers, spec: &ResourceBindingSpec, scene: Scene<'_>) -> Dues {
-    let mut dues = Dues::default();
-    let Some(rules) = rules(spec) else {
-        return dues;
+pub fn due_evictions(
+    timers: &Timers,
+    spec: &ResourceBindingSpec,
+    observed: ObservedState<'_>,
+) -> DueEvictions {
+    let mut evictions = DueEvictions::default();
+    let Some(rules) = behavior(spec) else {
+        return evictions;
     };
-    let tolerated = tolerated(rules);
+    let tolerated = toleration(rules);
     for (cluster, timer) in timers {
-        let unhealthy = timer.unhealthy(scene.now);
+        let unhealthy = timer.unhealthy(observed.now);
         let chosen = spec.clusters.iter().any(|target| target.name == *cluster);
         match timer.health {
             Health::Unhealthy if !chosen => {}
             Health::Unhealthy if unhealthy >= tolerated => {
                 let purge = rules.purge_mode.clone().unwrap_or(PurgeMode::Gracefully);
-                dues.now.push(Due {
+                evictions.now.push(DueEviction {
                     cluster: cluster.clone(),
                     reason: APPLICATION_REASON,
                     message: format!("unhealthy for {unhealthy}s (toleration: {tolerated}s)"),
@@ -162,25 +168,26 @@ pub fn due(timers: &Timers, spec: &ResourceBindingSpec, scene: Scene<'_>) -> Due
                     purge,
                     grace: rules.grace_period_seconds,
                     state: BTreeMap::new(),
-                    regardless: false,
+                    is_forced: false,
                 });
             }
-            Health::Unhealthy => dues.after(tolerated - unhealthy),
+            Health::Unhealthy => evictions.requeue_within(tolerated - unhealthy),
             Health::Healthy => {
-                let left = RECOVERED.min(tolerated) - timer.lasts(scene.now);
-                dues.after(left.max(1));
+                let remaining =
+                    RECOVERY_SECONDS.min(tolerated) - timer.seconds_in_state(observed.now);
+                evictions.requeue_within(remaining.max(1));
             }
             Health::Unknown | Health::Other(_) => {}
         }
     }
-    dues
+    evictions
 }
 
-fn rules(spec: &ResourceBindingSpec) -> Option<&ApplicationFailoverBehavior> {
+fn behavior(spec: &ResourceBindingSpec) -> Option<&ApplicationFailoverBehavior> {
     spec.failover.as_ref()?.application.as_ref()
 }
 
-fn tolerated(rules: &ApplicationFailoverBehavior) -> i64 {
-    let seconds = rules.decision_conditions.toleration_seconds;
-    i64::from(seconds.unwrap_or(TOLERATED)).max(0)
+fn toleration(behavior: &ApplicationFailoverBehavior) -> i64 {
+    let seconds = behavior.decision_conditions.toleration_seconds;
+    i64::from(seconds.unwrap_or(DEFAULT_TOLERATION_SECONDS)).max(0)
 }

@@ -9,65 +9,65 @@ use evenkeel_shared::{
 };
 
 use super::{
-    PLACEMENT_PRODUCER, PLACEMENT_REASON, Rules, application, graceful_eviction,
-    graceful_eviction::End,
-    observed::Scene,
-    taint_eviction::{Due, purge_mode},
+    FailoverRules, PLACEMENT_PRODUCER, PLACEMENT_REASON, application, graceful_eviction,
+    graceful_eviction::EndReason,
+    observed::ObservedState,
+    taint_eviction::{DueEviction, purge_mode},
 };
 
 /// A change in the state of an eviction or of a rebalancing move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum Transition {
     /// The eviction started.
-    Begun,
+    Started,
     /// The eviction task ended.
-    Ended(End),
+    Ended(EndReason),
     /// The eviction was cancelled, and the workload stays in the cluster.
-    CalledOff,
+    Cancelled,
     /// The eviction is due but cannot start, for example because no other cluster can take the replicas.
     Held,
     /// Some replicas move to satisfy topology spread constraints.
-    Rebalance(Stage),
+    Rebalance(RebalanceStage),
 }
 
-impl What {
+impl Transition {
     /// Returns the Event reason, which is also the `outcome` label of the failover metric.
-    pub fn word(self) -> &'static str {
+    pub fn event_reason(self) -> &'static str {
         match self {
-            Self::Begun => "Evicting",
-            Self::Ended(End::Replaced) => "Evicted",
-            Self::Ended(End::TimedOut) => "EvictedLate",
-            Self::Ended(End::Purged) => "Purged",
-            Self::Ended(End::Released) => "Released",
-            Self::Ended(End::ClusterGone) => "ClusterGone",
-            Self::CalledOff => "EvictionCalledOff",
+            Self::Started => "Evicting",
+            Self::Ended(EndReason::Replaced) => "Evicted",
+            Self::Ended(EndReason::TimedOut) => "EvictedLate",
+            Self::Ended(EndReason::Purged) => "Purged",
+            Self::Ended(EndReason::Released) => "Released",
+            Self::Ended(EndReason::ClusterGone) => "ClusterGone",
+            Self::Cancelled => "EvictionCalledOff",
             Self::Held => "EvictionHeld",
-            Self::Rebalance(Stage::Begun) => "Rebalancing",
-            Self::Rebalance(Stage::Done) => "Rebalanced",
-            Self::Rebalance(Stage::CalledOff) => "RebalanceCalledOff",
-            Self::Rebalance(Stage::Held) => "RebalanceHeld",
+            Self::Rebalance(RebalanceStage::Started) => "Rebalancing",
+            Self::Rebalance(RebalanceStage::Done) => "Rebalanced",
+            Self::Rebalance(RebalanceStage::Cancelled) => "RebalanceCalledOff",
+            Self::Rebalance(RebalanceStage::Held) => "RebalanceHeld",
         }
     }
 }
 
 /// The stage of a rebalancing move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum RebalanceStage {
     /// The target clusters get their additional replicas.
-    Begun,
+    Started,
     /// The new replicas are healthy, and the source clusters scale down.
     Done,
     /// The source clusters keep their replicas, and the new ones are removed.
-    CalledOff,
+    Cancelled,
     /// The constraints are violated, but no move improves the spread.
     Held,
 }
 
 /// A [`Transition`] in one cluster, to be recorded as an Event and counted in a metric.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Move {
+pub struct EvictionEvent {
     pub cluster: String,
-    pub what: What,
+    pub transition: Transition,
     /// The cause of the eviction, in CamelCase.
     pub reason: String,
     pub message: String,
@@ -75,29 +75,33 @@ pub struct Move {
 
 /// A scheduling decision after evictions and rebalancing were applied to it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Moved {
+pub struct AdjustedDecision {
     pub decision: Decision,
-    pub moves: Vec<Move>,
+    pub events: Vec<EvictionEvent>,
     /// The seconds after which to reconcile again.
-    pub next: Option<i64>,
+    pub requeue_after: Option<i64>,
     /// The number of evictions and rebalancing moves that start with this decision.
-    pub begun: usize,
+    pub started: usize,
     /// Whether the eviction gate held something back.
     pub gated: bool,
 }
 
 /// Returns the seconds until an eviction may progress without any watch event: a task's grace period ends, or the reports of
 /// a cluster that recently became Ready start to count.
-pub(crate) fn again(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> Option<i64> {
+pub(crate) fn next_check(
+    spec: &ResourceBindingSpec,
+    observed: ObservedState<'_>,
+    rules: FailoverRules,
+) -> Option<i64> {
     let waits = !spec.graceful_eviction_tasks.is_empty() || spec.failover.is_some();
     let tasks = spec.graceful_eviction_tasks.iter();
     let names = spec.clusters.iter().map(|target| &target.name);
-    let known = names
+    let untrusted_for = names
         .chain(tasks.map(|task| &task.from_cluster))
         .filter(|_| waits)
-        .filter_map(|name| scene.returned.left(name));
-    known
-        .chain(graceful_eviction::next(spec, scene, rules))
+        .filter_map(|name| observed.recently_ready.remaining_seconds(name));
+    untrusted_for
+        .chain(graceful_eviction::next_expiry(spec, observed, rules))
         .min()
 }
 
@@ -105,59 +109,67 @@ pub(crate) fn again(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) 
 pub fn finish(
     binding: &mut ResourceBinding,
     decision: Decision,
-    scene: Scene<'_>,
-    rules: Rules,
-) -> Moved {
+    observed: ObservedState<'_>,
+    rules: FailoverRules,
+) -> AdjustedDecision {
     application::write(binding, &application::Timers::new());
-    let mut moved = Moved::still(decision);
-    moved.moves = ended(binding, scene, rules);
-    moved.next = again(&binding.spec, scene, rules);
-    moved
+    let mut adjusted = AdjustedDecision::unadjusted(decision);
+    adjusted.events = remove_ended_tasks(binding, observed, rules);
+    adjusted.requeue_after = next_check(&binding.spec, observed, rules);
+    adjusted
 }
 
 /// Removes the eviction tasks that have ended, and returns an event for each.
-pub(crate) fn ended(binding: &mut ResourceBinding, scene: Scene<'_>, rules: Rules) -> Vec<Move> {
-    let over = graceful_eviction::settle(&mut binding.spec, scene, rules).into_iter();
-    over.map(|(task, end)| Move {
-        cluster: task.from_cluster,
-        what: What::Ended(end),
-        reason: task.reason,
-        message: task.message,
-    })
-    .collect()
+pub(crate) fn remove_ended_tasks(
+    binding: &mut ResourceBinding,
+    observed: ObservedState<'_>,
+    rules: FailoverRules,
+) -> Vec<EvictionEvent> {
+    let finished = graceful_eviction::remove_ended(&mut binding.spec, observed, rules).into_iter();
+    finished
+        .map(|(task, end)| EvictionEvent {
+            cluster: task.from_cluster,
+            transition: Transition::Ended(end),
+            reason: task.reason,
+            message: task.message,
+        })
+        .collect()
 }
 
-impl Moved {
+impl AdjustedDecision {
     /// Wraps a decision that involves no evictions.
-    pub fn still(decision: Decision) -> Self {
+    pub fn unadjusted(decision: Decision) -> Self {
         Self {
             decision,
-            moves: Vec::new(),
-            next: None,
-            begun: 0,
+            events: Vec::new(),
+            requeue_after: None,
+            started: 0,
             gated: false,
         }
     }
 
     /// Requests another reconcile after at most `seconds`.
-    pub(crate) fn after(&mut self, seconds: i64) {
-        self.next = Some(self.next.map_or(seconds, |next| next.min(seconds)));
+    pub(crate) fn requeue_within(&mut self, seconds: i64) {
+        self.requeue_after = Some(
+            self.requeue_after
+                .map_or(seconds, |requeue_after| requeue_after.min(seconds)),
+        );
     }
 
     /// Cancels the evictions that a placement change started, for the clusters that the decision chooses again.
-    pub(crate) fn stay_after_all(&mut self, binding: &mut ResourceBinding) {
+    pub(crate) fn cancel_if_chosen_again(&mut self, binding: &mut ResourceBinding) {
         let clusters = &self.decision.clusters;
-        let is_back = |task: &GracefulEvictionTask| {
+        let is_chosen_again = |task: &GracefulEvictionTask| {
             task.producer == PLACEMENT_PRODUCER
                 && clusters
                     .iter()
                     .any(|target| target.name == task.from_cluster)
         };
         let tasks = &mut binding.spec.graceful_eviction_tasks;
-        for task in tasks.extract_if(.., |task| is_back(task)) {
-            self.moves.push(Move {
+        for task in tasks.extract_if(.., |task| is_chosen_again(task)) {
+            self.events.push(EvictionEvent {
                 cluster: task.from_cluster,
-                what: What::CalledOff,
+                transition: Transition::Cancelled,
                 reason: task.reason,
                 message: task.message,
             });
@@ -170,12 +182,16 @@ impl Moved {
     /// The health of the old member object is ignored: its report may be out of date, and it may be the last healthy one.
     ///
     /// With `purgeMode: Directly` the order is reversed: the old member object is deleted first, and new ones wait for that.
-    pub(crate) fn new_before_old(&mut self, binding: &mut ResourceBinding, scene: Scene<'_>) {
+    pub(crate) fn evict_dropped_clusters(
+        &mut self,
+        binding: &mut ResourceBinding,
+        observed: ObservedState<'_>,
+    ) {
         let before = &binding.spec.clusters;
         let clusters = &self.decision.clusters;
         let had = |name: &str| before.iter().find(|target| target.name == name);
         let chosen = |name: &str| clusters.iter().any(|target| target.name == name);
-        let mut takers = clusters
+        let mut gaining = clusters
             .iter()
             .filter(|target| {
                 had(&target.name).is_none_or(|before| before.replicas < target.replicas)
@@ -184,23 +200,23 @@ impl Moved {
         let purge = purge_mode(&binding.spec);
         let directly = purge == PurgeMode::Directly;
         let names = clusters.iter().map(|target| target.name.as_str());
-        if takers.peek().is_none() && (directly || scene.any_well(names)) {
+        if gaining.peek().is_none() && (directly || observed.any_rolled_out(names)) {
             return;
         }
-        let left: Vec<String> = before
+        let dropped: Vec<String> = before
             .iter()
             .map(|target| &target.name)
             .filter(|name| !chosen(name))
-            .filter(|name| scene.is_there(name))
+            .filter(|name| observed.has_live_work(name))
             .cloned()
             .collect();
-        for cluster in left {
+        for cluster in dropped {
             let message = if directly {
                 "the placement changed, and purgeMode Directly deletes the old object first"
             } else {
                 "the placement changed"
             };
-            let due = Due {
+            let due = DueEviction {
                 cluster,
                 reason: PLACEMENT_REASON,
                 message: message.to_owned(),
@@ -208,35 +224,36 @@ impl Moved {
                 purge: purge.clone(),
                 grace: None,
                 state: BTreeMap::new(),
-                regardless: true,
+                is_forced: true,
             };
-            graceful_eviction::begin(&mut binding.spec, &due, scene);
+            graceful_eviction::start(&mut binding.spec, &due, observed);
             let message = due.message.clone();
-            self.moves.push(Move::of(&due, What::Begun, message));
+            self.events
+                .push(EvictionEvent::of(&due, Transition::Started, message));
         }
     }
 
-    pub(crate) fn took(
+    pub(crate) fn accept_trial(
         &mut self,
         binding: &mut ResourceBinding,
         (trial, decision): (ResourceBinding, Decision),
-        dues: &[Due],
+        evictions: &[DueEviction],
     ) {
         *binding = trial;
         self.decision = decision;
-        self.begun += dues.len();
-        let began = dues
+        self.started += evictions.len();
+        let started_events = evictions
             .iter()
-            .map(|due| Move::of(due, What::Begun, due.message.clone()));
-        self.moves.extend(began);
+            .map(|due| EvictionEvent::of(due, Transition::Started, due.message.clone()));
+        self.events.extend(started_events);
     }
 }
 
-impl Move {
-    pub(crate) fn of(due: &Due, what: What, message: String) -> Self {
+impl EvictionEvent {
+    pub(crate) fn of(due: &DueEviction, transition: Transition, message: String) -> Self {
         Self {
             cluster: due.cluster.clone(),
-            what,
+            transition,
             reason: due.reason.to_owned(),
             message,
         }

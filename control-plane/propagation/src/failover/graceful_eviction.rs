@@ -9,16 +9,16 @@ use evenkeel_shared::{
 use k8s_openapi::{api::core::v1::Toleration, apimachinery::pkg::apis::meta::v1::Time};
 
 use super::{
-    APPLICATION_PRODUCER, Rules, TAINT_PRODUCER, application::Timers, observed::Scene,
-    taint_eviction::Due,
+    APPLICATION_PRODUCER, FailoverRules, TAINT_PRODUCER, application::Timers,
+    observed::ObservedState, taint_eviction::DueEviction,
 };
 
 /// The maximum length of a task's message.
-const LONGEST_MESSAGE: usize = 1024;
+const MAX_MESSAGE_CHARS: usize = 1024;
 
 /// The reason for which an eviction task ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum EndReason {
     /// The workload is healthy and up to date in every target cluster.
     Replaced,
     /// The grace period expired, and the workload is healthy in at least one target cluster.
@@ -32,14 +32,14 @@ pub enum End {
 }
 
 /// Removes a cluster from the binding's targets, and adds an eviction task for it.
-pub fn begin(spec: &mut ResourceBindingSpec, due: &Due, scene: Scene<'_>) {
+pub fn start(spec: &mut ResourceBindingSpec, due: &DueEviction, observed: ObservedState<'_>) {
     let before = spec.clusters.iter().map(|target| target.name.clone());
     let before = before.collect();
     let target = spec
         .clusters
         .iter()
         .position(|target| target.name == due.cluster)
-        .map(|place| spec.clusters.remove(place));
+        .map(|index| spec.clusters.remove(index));
     spec.graceful_eviction_tasks.push(GracefulEvictionTask {
         from_cluster: due.cluster.clone(),
         purge_mode: Some(due.purge.clone()),
@@ -47,135 +47,143 @@ pub fn begin(spec: &mut ResourceBindingSpec, due: &Due, scene: Scene<'_>) {
             .map(|target| target.replicas)
             .filter(|&count| count > 0),
         reason: due.reason.to_owned(),
-        message: due.message.chars().take(LONGEST_MESSAGE).collect(),
+        message: due.message.chars().take(MAX_MESSAGE_CHARS).collect(),
         producer: due.producer.to_owned(),
         grace_period_seconds: due.grace,
         suppress_deletion: (due.purge == PurgeMode::Never).then_some(true),
         preserved_label_state: due.state.clone(),
-        creation_timestamp: Some(Time(condition::whole_second(scene.now))),
+        creation_timestamp: Some(Time(condition::whole_second(observed.now))),
         clusters_before_failover: before,
     });
 }
 
 /// Returns the seconds that remain of a task's grace period. The result is not positive once it has expired.
-fn left(task: &GracefulEvictionTask, scene: Scene<'_>, rules: Rules) -> i64 {
-    let whole = task.grace_period_seconds.map_or(rules.timeout, i64::from);
-    let Some(begun) = &task.creation_timestamp else {
-        return whole;
+fn remaining_seconds(
+    task: &GracefulEvictionTask,
+    observed: ObservedState<'_>,
+    rules: FailoverRules,
+) -> i64 {
+    let grace_period = task.grace_period_seconds.map_or(rules.timeout, i64::from);
+    let Some(started) = &task.creation_timestamp else {
+        return grace_period;
     };
-    let passed = scene.now.as_second().saturating_sub(begun.0.as_second());
-    whole.saturating_sub(passed.max(0))
+    let elapsed = observed
+        .now
+        .as_second()
+        .saturating_sub(started.0.as_second());
+    grace_period.saturating_sub(elapsed.max(0))
 }
 
-fn names(spec: &ResourceBindingSpec) -> impl Iterator<Item = &str> {
+fn target_names(spec: &ResourceBindingSpec) -> impl Iterator<Item = &str> {
     spec.clusters.iter().map(|target| target.name.as_str())
 }
 
 /// Returns why a task has ended, or `None` if it has not.
-fn ended(
+fn end_reason(
     task: &GracefulEvictionTask,
     spec: &ResourceBindingSpec,
-    scene: Scene<'_>,
-    rules: Rules,
-) -> Option<End> {
+    observed: ObservedState<'_>,
+    rules: FailoverRules,
+) -> Option<EndReason> {
     let from = task.from_cluster.as_str();
-    if scene
+    if observed
         .cluster(from)
         .is_none_or(|cluster| cluster.terminating)
     {
-        return Some(End::ClusterGone);
+        return Some(EndReason::ClusterGone);
     }
     if task.suppress_deletion == Some(true) || task.creation_timestamp.is_none() {
         return None;
     }
     // A user wrote the task, and the scheduler has not replaced the cluster yet.
-    if names(spec).any(|name| name == from) {
+    if target_names(spec).any(|name| name == from) {
         return None;
     }
-    let in_time = left(task, scene, rules) > 0;
+    let in_time = remaining_seconds(task, observed, rules) > 0;
     if task.purge_mode == Some(PurgeMode::Directly) {
-        let gone = !scene.works.contains_key(from);
+        let gone = !observed.works.contains_key(from);
         let is_over = if task.preserved_label_state.is_empty() {
             gone || !in_time
         } else {
             // The task supplies the preserved state labels, so it has to last until the replacement is healthy.
-            !spec.clusters.is_empty() && names(spec).all(|name| scene.is_well(name))
+            !spec.clusters.is_empty() && target_names(spec).all(|name| observed.is_rolled_out(name))
         };
-        return is_over.then_some(End::Purged);
+        return is_over.then_some(EndReason::Purged);
     }
-    if !spec.clusters.is_empty() && names(spec).all(|name| scene.is_well(name)) {
-        return Some(End::Replaced);
+    if !spec.clusters.is_empty() && target_names(spec).all(|name| observed.is_rolled_out(name)) {
+        return Some(EndReason::Replaced);
     }
-    if !scene.any_well(names(spec)) {
+    if !observed.any_rolled_out(target_names(spec)) {
         return None;
     }
     if task.suppress_deletion == Some(false) {
-        return Some(End::Released);
+        return Some(EndReason::Released);
     }
-    (!in_time).then_some(End::TimedOut)
+    (!in_time).then_some(EndReason::TimedOut)
 }
 
 /// Removes the tasks that have ended, and returns each with its reason. A remaining task gets the current time if its
 /// `creationTimestamp` is missing, or is in the future because the clock was set back.
-pub fn settle(
+pub fn remove_ended(
     spec: &mut ResourceBindingSpec,
-    scene: Scene<'_>,
-    rules: Rules,
-) -> Vec<(GracefulEvictionTask, End)> {
-    let mut over = Vec::new();
+    observed: ObservedState<'_>,
+    rules: FailoverRules,
+) -> Vec<(GracefulEvictionTask, EndReason)> {
+    let mut finished = Vec::new();
     for mut task in std::mem::take(&mut spec.graceful_eviction_tasks) {
-        if let Some(end) = ended(&task, spec, scene, rules) {
-            over.push((task, end));
+        if let Some(end) = end_reason(&task, spec, observed, rules) {
+            finished.push((task, end));
             continue;
         }
-        let begun = task.creation_timestamp.as_ref();
-        if begun.is_none_or(|begun| begun.0 > scene.now) {
-            task.creation_timestamp = Some(Time(condition::whole_second(scene.now)));
+        let started = task.creation_timestamp.as_ref();
+        if started.is_none_or(|started| started.0 > observed.now) {
+            task.creation_timestamp = Some(Time(condition::whole_second(observed.now)));
         }
         spec.graceful_eviction_tasks.push(task);
     }
-    over
+    finished
 }
 
 /// Returns the Ready clusters whose eviction can be cancelled: its cause is gone, and the workload is healthy there or the grace
 /// period has expired. `timers` holds the applications that have not recovered. Tasks of other producers are never cancelled.
-pub fn recovered(
+pub fn cancellable_clusters(
     spec: &ResourceBindingSpec,
-    scene: Scene<'_>,
+    observed: ObservedState<'_>,
     tolerations: &[Toleration],
     timers: &Timers,
-    rules: Rules,
+    rules: FailoverRules,
 ) -> Vec<String> {
     let is_over = |task: &&GracefulEvictionTask| {
-        let Some(cluster) = scene.cluster(&task.from_cluster) else {
+        let Some(cluster) = observed.cluster(&task.from_cluster) else {
             return false;
         };
-        let own = match task.producer.as_str() {
+        let cause_is_gone = match task.producer.as_str() {
             TAINT_PRODUCER => {
-                taint::eviction(&cluster.taints, tolerations, scene.now) != Eviction::Now
+                taint::eviction(&cluster.taints, tolerations, observed.now) != Eviction::Now
             }
             APPLICATION_PRODUCER => !timers.contains_key(&task.from_cluster),
             _ => false,
         };
-        let kept = matches!(
+        let is_irrevocable = matches!(
             task.purge_mode,
             Some(PurgeMode::Directly | PurgeMode::Never)
         );
-        let there = scene.works.contains_key(&task.from_cluster);
-        let is_worth_it = scene.is_alive(&task.from_cluster) || left(task, scene, rules) <= 0;
-        own && !kept && there && cluster.ready && is_worth_it
+        let has_work = observed.works.contains_key(&task.from_cluster);
+        let should_stay = observed.is_healthy(&task.from_cluster)
+            || remaining_seconds(task, observed, rules) <= 0;
+        cause_is_gone && !is_irrevocable && has_work && cluster.ready && should_stay
     };
     let tasks = spec.graceful_eviction_tasks.iter().filter(is_over);
     tasks.map(|task| task.from_cluster.clone()).collect()
 }
 
 /// Cancels an eviction and restores the cluster as a target. Its replacements are dropped unless other evictions are running.
-pub fn call_off(spec: &mut ResourceBindingSpec, cluster: &str) {
+pub fn cancel(spec: &mut ResourceBindingSpec, cluster: &str) {
     let tasks = &mut spec.graceful_eviction_tasks;
-    let Some(place) = tasks.iter().position(|task| task.from_cluster == cluster) else {
+    let Some(index) = tasks.iter().position(|task| task.from_cluster == cluster) else {
         return;
     };
-    let task = tasks.remove(place);
+    let task = tasks.remove(index);
     let before = &task.clusters_before_failover;
     if tasks.is_empty() && !before.is_empty() {
         spec.clusters.retain(|target| before.contains(&target.name));
@@ -191,17 +199,21 @@ pub fn call_off(spec: &mut ResourceBindingSpec, cluster: &str) {
 }
 
 /// Returns the seconds until the next grace period expires.
-pub fn next(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> Option<i64> {
+pub fn next_expiry(
+    spec: &ResourceBindingSpec,
+    observed: ObservedState<'_>,
+    rules: FailoverRules,
+) -> Option<i64> {
     let tasks = spec.graceful_eviction_tasks.iter();
     tasks
         .filter(|task| task.suppress_deletion != Some(true))
-        .map(|task| left(task, scene, rules))
+        .map(|task| remaining_seconds(task, observed, rules))
         .filter(|&left| left > 0)
         .min()
 }
 
 /// Returns the clusters that are being evicted from and keep their Work until the task ends.
-pub fn keeping(spec: &ResourceBindingSpec) -> impl Iterator<Item = &str> {
+pub fn clusters_keeping_work(spec: &ResourceBindingSpec) -> impl Iterator<Item = &str> {
     spec.graceful_eviction_tasks
         .iter()
         .filter(|task| task.purge_mode != Some(PurgeMode::Directly))
@@ -209,11 +221,15 @@ pub fn keeping(spec: &ResourceBindingSpec) -> impl Iterator<Item = &str> {
 }
 
 /// Returns whether new Works have to wait until a directly purged Work is gone or its grace period expires.
-pub fn waits_for_purge(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> bool {
+pub fn waits_for_purge(
+    spec: &ResourceBindingSpec,
+    observed: ObservedState<'_>,
+    rules: FailoverRules,
+) -> bool {
     spec.graceful_eviction_tasks.iter().any(|task| {
         task.purge_mode == Some(PurgeMode::Directly)
-            && scene.works.contains_key(&task.from_cluster)
-            && left(task, scene, rules) > 0
+            && observed.works.contains_key(&task.from_cluster)
+            && remaining_seconds(task, observed, rules) > 0
     })
 }
 
@@ -224,21 +240,21 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::failover::observed::Returned;
+    use crate::failover::observed::RecentlyReady;
 
     #[test]
-    fn a_task_has_the_time_that_it_was_given() {
-        let (works, returned) = (BTreeMap::new(), Returned::default());
-        let scene = Scene {
+    fn grace_period_counts_from_the_creation_of_the_task() {
+        let (works, returned) = (BTreeMap::new(), RecentlyReady::default());
+        let observed = ObservedState {
             works: &works,
             fleet: &[],
-            returned: &returned,
-            behind: &BTreeSet::new(),
+            recently_ready: &returned,
+            outdated: &BTreeSet::new(),
             generation: 1,
             now: "2026-01-02T03:10:00Z".parse().unwrap(),
         };
-        let rules = Rules::default();
-        for (grace, begun, expected) in [
+        let rules = FailoverRules::default();
+        for (grace, started, expected) in [
             (json!(120), json!("2026-01-02T03:09:00Z"), 60),
             (json!(30), json!("2026-01-02T03:09:00Z"), -30),
             (
@@ -248,9 +264,13 @@ mod tests {
             ),
             (json!(120), json!(null), 120),
         ] {
-            let task = json!({"gracePeriodSeconds": grace, "creationTimestamp": begun});
+            let task = json!({"gracePeriodSeconds": grace, "creationTimestamp": started});
             let task: GracefulEvictionTask = serde_json::from_value(task).unwrap();
-            assert_eq!(left(&task, scene, rules), expected, "{grace} {begun}");
+            assert_eq!(
+                remaining_seconds(&task, observed, rules),
+                expected,
+                "{grace} {started}"
+            );
         }
     }
 }

@@ -7,95 +7,100 @@ use std::{
 };
 
 /// If fewer clusters than this percentage are Ready, nothing is evicted from clusters that are not Ready.
-const ENOUGH: usize = 55;
+const MIN_READY_PERCENT: usize = 55;
 
 /// Returns whether so many clusters are not Ready that the control plane itself is probably cut off. A single cluster never
 /// reaches the threshold.
-pub fn brakes(ready: usize, all: usize) -> bool {
-    all.saturating_sub(ready) >= 2 && ready * 100 < all * ENOUGH
+pub fn is_fleet_unhealthy(ready: usize, all: usize) -> bool {
+    all.saturating_sub(ready) >= 2 && ready * 100 < all * MIN_READY_PERCENT
 }
 
 /// Admits one eviction per interval, first come, first served. `K` identifies the requester.
 #[derive(Debug)]
-pub struct Limiter<K> {
-    spacing: Duration,
+pub struct EvictionLimiter<K> {
+    interval: Duration,
     /// When the last eviction was admitted.
     last: Option<Duration>,
-    next: u64,
-    places: HashMap<K, Place>,
+    next_ticket: u64,
+    entries: HashMap<K, QueueEntry>,
     order: BTreeMap<u64, K>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Place {
-    number: u64,
+struct QueueEntry {
+    ticket: u64,
     /// When the requester last tried.
-    asked: Duration,
+    last_attempt: Duration,
 }
 
 /// The longest wait that is returned. Requesters further ahead may withdraw meanwhile.
-const PATIENCE: Duration = Duration::from_secs(30);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The head of the queue is dropped if it does not retry within this time.
-const FORGOTTEN: Duration = Duration::from_mins(1);
+const ENTRY_TIMEOUT: Duration = Duration::from_mins(1);
 
-impl<K: Clone + Eq + Hash> Limiter<K> {
+impl<K: Clone + Eq + Hash> EvictionLimiter<K> {
     /// Creates a limiter that admits one eviction per `interval`.
-    pub fn new(spacing: Duration) -> Self {
+    pub fn new(interval: Duration) -> Self {
         Self {
-            spacing,
+            interval,
             last: None,
-            next: 0,
-            places: HashMap::new(),
+            next_ticket: 0,
+            entries: HashMap::new(),
             order: BTreeMap::new(),
         }
     }
 
     /// Admits an eviction, or returns how long to wait before the next try. `now` comes from a monotonic clock.
-    pub fn ask(&mut self, who: &K, now: Duration) -> Result<(), Duration> {
+    pub fn try_acquire(&mut self, key: &K, now: Duration) -> Result<(), Duration> {
         while let Some((_, head)) = self.order.first_key_value()
-            && self.places[head].asked + FORGOTTEN < now
+            && self.entries[head].last_attempt + ENTRY_TIMEOUT < now
         {
             let head = head.clone();
             self.withdraw(&head);
         }
-        let before = match self.places.get(who) {
-            Some(place) => self.order.range(..place.number).count(),
+        let ahead = match self.entries.get(key) {
+            Some(entry) => self.order.range(..entry.ticket).count(),
             None => self.order.len(),
         };
         // A requester may pass those ahead of it once their intervals and its own have elapsed.
-        let intervals = u32::try_from(before).unwrap_or(u32::MAX).saturating_add(1);
+        let intervals = u32::try_from(ahead).unwrap_or(u32::MAX).saturating_add(1);
         let due = match self.last {
-            Some(last) => last.saturating_add(self.spacing.saturating_mul(intervals)),
-            None => self.spacing.saturating_mul(intervals - 1),
+            Some(last) => last.saturating_add(self.interval.saturating_mul(intervals)),
+            None => self.interval.saturating_mul(intervals - 1),
         };
         let wait = due.saturating_sub(now);
         if wait.is_zero() {
-            self.withdraw(who);
+            self.withdraw(key);
             self.last = Some(now);
             return Ok(());
         }
-        if let Some(place) = self.places.get_mut(who) {
-            place.asked = now;
+        if let Some(entry) = self.entries.get_mut(key) {
+            entry.last_attempt = now;
         } else {
-            let number = self.next;
-            self.next += 1;
-            self.places
-                .insert(who.clone(), Place { number, asked: now });
-            self.order.insert(number, who.clone());
+            let ticket = self.next_ticket;
+            self.next_ticket += 1;
+            self.entries.insert(
+                key.clone(),
+                QueueEntry {
+                    ticket,
+                    last_attempt: now,
+                },
+            );
+            self.order.insert(ticket, key.clone());
         }
-        Err(wait.min(PATIENCE))
+        Err(wait.min(MAX_RETRY_DELAY))
     }
 
     /// Removes a requester that has nothing to evict from the queue, so that it delays no other.
-    pub fn withdraw(&mut self, who: &K) {
-        if let Some(place) = self.places.remove(who) {
-            self.order.remove(&place.number);
+    pub fn withdraw(&mut self, key: &K) {
+        if let Some(entry) = self.entries.remove(key) {
+            self.order.remove(&entry.ticket);
         }
     }
 
     /// Returns the length of the queue.
     pub fn waiting(&self) -> usize {
-        self.places.len()
+        self.entries.len()
     }
 }
 
@@ -104,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn when_the_brake_holds() {
+    fn unhealthy_fleet_threshold() {
         let table = [
             (0, 0, false),
             (0, 1, false),
@@ -118,55 +123,59 @@ mod tests {
             (54, 100, true),
         ];
         for (ready, all, expected) in table {
-            assert_eq!(brakes(ready, all), expected, "{ready} of {all}");
+            assert_eq!(is_fleet_unhealthy(ready, all), expected, "{ready} of {all}");
         }
     }
 
     #[test]
-    fn one_begins_after_the_other() {
+    fn evictions_are_admitted_in_order() {
         let s = Duration::from_secs;
-        let mut limiter = Limiter::new(s(2));
-        assert_eq!(limiter.ask(&"a", s(10)), Ok(()));
-        assert_eq!(limiter.ask(&"b", s(10)), Err(s(2)));
-        assert_eq!(limiter.ask(&"c", s(11)), Err(s(3)));
-        assert_eq!(limiter.ask(&"b", s(11)), Err(s(1)), "b stays first");
-        assert_eq!(limiter.ask(&"c", s(13)), Err(s(1)), "c stays behind b");
-        assert_eq!(limiter.ask(&"b", s(13)), Ok(()));
+        let mut limiter = EvictionLimiter::new(s(2));
+        assert_eq!(limiter.try_acquire(&"a", s(10)), Ok(()));
+        assert_eq!(limiter.try_acquire(&"b", s(10)), Err(s(2)));
+        assert_eq!(limiter.try_acquire(&"c", s(11)), Err(s(3)));
+        assert_eq!(limiter.try_acquire(&"b", s(11)), Err(s(1)), "b stays first");
+        assert_eq!(
+            limiter.try_acquire(&"c", s(13)),
+            Err(s(1)),
+            "c stays behind b"
+        );
+        assert_eq!(limiter.try_acquire(&"b", s(13)), Ok(()));
         assert_eq!(limiter.waiting(), 1);
-        assert_eq!(limiter.ask(&"c", s(15)), Ok(()));
+        assert_eq!(limiter.try_acquire(&"c", s(15)), Ok(()));
         // Idle time does not allow a burst.
-        assert_eq!(limiter.ask(&"d", s(100)), Ok(()));
-        assert_eq!(limiter.ask(&"e", s(100)), Err(s(2)));
+        assert_eq!(limiter.try_acquire(&"d", s(100)), Ok(()));
+        assert_eq!(limiter.try_acquire(&"e", s(100)), Err(s(2)));
         // A requester that never retries delays the next by one interval, and is dropped eventually.
-        assert_eq!(limiter.ask(&"f", s(101)), Err(s(3)));
-        assert_eq!(limiter.ask(&"f", s(104)), Ok(()));
+        assert_eq!(limiter.try_acquire(&"f", s(101)), Err(s(3)));
+        assert_eq!(limiter.try_acquire(&"f", s(104)), Ok(()));
         assert_eq!(limiter.waiting(), 1);
-        assert_eq!(limiter.ask(&"g", s(161)), Ok(()));
+        assert_eq!(limiter.try_acquire(&"g", s(161)), Ok(()));
         assert_eq!(limiter.waiting(), 0);
     }
 
     /// When a cluster recovers, its ten thousand queued templates must not delay the next eviction by hours.
     #[test]
-    fn those_that_need_not_leave_any_more_keep_nobody_waiting() {
+    fn withdrawn_requests_delay_no_others() {
         let s = Duration::from_secs;
-        let mut limiter = Limiter::new(s(2));
-        for who in 0..10_000 {
-            assert_eq!(limiter.ask(&who, s(10)).is_ok(), who == 0);
+        let mut limiter = EvictionLimiter::new(s(2));
+        for key in 0..10_000 {
+            assert_eq!(limiter.try_acquire(&key, s(10)).is_ok(), key == 0);
         }
-        let late = limiter.ask(&10_000, s(10));
-        assert_eq!(late, Err(PATIENCE), "the wait is capped");
-        for who in 0..10_000 {
-            limiter.withdraw(&who);
+        let late = limiter.try_acquire(&10_000, s(10));
+        assert_eq!(late, Err(MAX_RETRY_DELAY), "the wait is capped");
+        for key in 0..10_000 {
+            limiter.withdraw(&key);
         }
-        assert_eq!(limiter.ask(&10_000, s(11)), Err(s(1)));
-        assert_eq!(limiter.ask(&10_000, s(12)), Ok(()));
+        assert_eq!(limiter.try_acquire(&10_000, s(11)), Err(s(1)));
+        assert_eq!(limiter.try_acquire(&10_000, s(12)), Ok(()));
     }
 
     #[test]
-    fn without_spacing_nobody_waits() {
-        let mut limiter = Limiter::new(Duration::ZERO);
-        for who in 0..10 {
-            assert_eq!(limiter.ask(&who, Duration::ZERO), Ok(()));
+    fn zero_interval_admits_everything() {
+        let mut limiter = EvictionLimiter::new(Duration::ZERO);
+        for key in 0..10 {
+            assert_eq!(limiter.try_acquire(&key, Duration::ZERO), Ok(()));
         }
     }
 }

@@ -52,7 +52,7 @@ pub const SPREAD_REASON: &str = "SpreadViolated";
 
 /// The failover settings that apply to all bindings. Durations are in seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rules {
+pub struct FailoverRules {
     /// The value of `--failover`. If it is false, no failover starts, and running evictions finish.
     pub enabled: bool,
     /// How long a cluster that is not Ready is tolerated, unless the placement has its own toleration.
@@ -64,7 +64,7 @@ pub struct Rules {
     pub rebalance: Option<i64>,
 }
 
-impl Default for Rules {
+impl Default for FailoverRules {
     fn default() -> Self {
         Self {
             enabled: false,
@@ -77,31 +77,31 @@ impl Default for Rules {
 
 /// Whether evictions may start now.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Gate {
+pub enum GateState {
     /// Evictions may start.
     #[default]
     Open,
     /// Too many clusters are not Ready, so nothing is evicted from those clusters.
-    Braked,
+    FleetUnhealthy,
     /// The control plane has just started, and has not received every cluster's heartbeat yet.
-    Settling,
+    WarmingUp,
     /// The eviction rate limit is exhausted.
-    Slow,
+    RateLimited,
 }
 
 /// The failover rules and the state of the eviction gate during one reconcile.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Situation {
-    pub rules: Rules,
-    pub gate: Gate,
+pub struct FailoverState {
+    pub rules: FailoverRules,
+    pub gate: GateState,
 }
 
 /// The failover configuration of the control plane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Knobs {
-    pub rules: Rules,
+pub struct FailoverConfig {
+    pub rules: FailoverRules,
     /// The minimum time between the starts of two evictions.
-    pub spacing: Duration,
+    pub interval: Duration,
     /// How long health reports are ignored after the control plane starts or a cluster becomes Ready.
-    pub settling: Duration,
+    pub warm_up: Duration,
 }

@@ -18,42 +18,42 @@ use crate::replicas::replicas;
 /// The clusters that became Ready so recently that their last reports may be out of date. An agent reports only changes, so
 /// no report confirms an unchanged status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Returned {
+pub struct RecentlyReady {
     /// The seconds for which this still applies to all clusters, because the control plane has just started.
     pub all: Option<i64>,
     /// The remaining seconds, by cluster.
     pub clusters: BTreeMap<String, i64>,
 }
 
-impl Returned {
+impl RecentlyReady {
     /// Returns the seconds until a cluster's reports count, or `None` if they count already.
-    pub fn left(&self, cluster: &str) -> Option<i64> {
+    pub fn remaining_seconds(&self, cluster: &str) -> Option<i64> {
         self.all.max(self.clusters.get(cluster).copied())
     }
 }
 
 /// The Works of one template and the clusters of the fleet, at one moment.
 #[derive(Clone, Copy, Debug)]
-pub struct Scene<'a> {
+pub struct ObservedState<'a> {
     /// The template's Works, by cluster.
     pub works: &'a BTreeMap<String, Work>,
     /// All clusters, sorted by name.
     pub fleet: &'a [Arc<ClusterView>],
-    pub returned: &'a Returned,
+    pub recently_ready: &'a RecentlyReady,
     /// The clusters whose Work is about to be written. Their reports describe an earlier manifest.
-    pub behind: &'a BTreeSet<String>,
+    pub outdated: &'a BTreeSet<String>,
     /// The template's generation.
     pub generation: i64,
     pub now: Timestamp,
 }
 
-impl<'a> Scene<'a> {
+impl<'a> ObservedState<'a> {
     /// Looks up a cluster by name.
     pub fn cluster(&self, name: &str) -> Option<&'a ClusterView> {
-        let place = self
+        let index = self
             .fleet
             .binary_search_by(|cluster| cluster.name.as_str().cmp(name));
-        place.ok().map(|place| self.fleet[place].as_ref())
+        index.ok().map(|index| self.fleet[index].as_ref())
     }
 
     /// Returns the Work in a cluster, unless it is terminating.
@@ -63,7 +63,7 @@ impl<'a> Scene<'a> {
     }
 
     /// Returns whether a cluster has a Work, and neither of the two is terminating.
-    pub fn is_there(&self, cluster: &str) -> bool {
+    pub fn has_live_work(&self, cluster: &str) -> bool {
         let stays = self.cluster(cluster).is_some_and(|view| !view.terminating);
         stays && self.work(cluster).is_some()
     }
@@ -74,13 +74,13 @@ impl<'a> Scene<'a> {
         let work = self.work(cluster)?;
         let status = work.status.as_ref()?;
         let applied = condition::find(&status.conditions, well_known::APPLIED)?;
-        let is_fresh = self.returned.left(cluster).is_none();
-        let known = view.ready && is_fresh && !view.terminating && applied.status == "True";
-        Some((work, status.manifest_statuses.first()?)).filter(|_| known)
+        let is_fresh = self.recently_ready.remaining_seconds(cluster).is_none();
+        let is_trusted = view.ready && is_fresh && !view.terminating && applied.status == "True";
+        Some((work, status.manifest_statuses.first()?)).filter(|_| is_trusted)
     }
 
     /// Returns the replica count in the manifest of a cluster's Work, unless the Work is terminating.
-    pub fn asked(&self, cluster: &str) -> Option<i64> {
+    pub fn desired_replicas(&self, cluster: &str) -> Option<i64> {
         let manifest = self.work(cluster)?.spec.workload.manifests.first()?;
         replicas(manifest).map(i64::from)
     }
@@ -104,13 +104,13 @@ impl<'a> Scene<'a> {
     }
 
     /// Returns whether the workload is Healthy in a cluster, at any generation.
-    pub fn is_alive(&self, cluster: &str) -> bool {
+    pub fn is_healthy(&self, cluster: &str) -> bool {
         self.health(cluster) == Some(Health::Healthy)
     }
 
     /// Returns whether the workload is Healthy in a cluster at the template's generation, with all of its replicas available.
-    pub fn is_well(&self, cluster: &str) -> bool {
-        if self.behind.contains(cluster) {
+    pub fn is_rolled_out(&self, cluster: &str) -> bool {
+        if self.outdated.contains(cluster) {
             return false;
         }
         let Some((work, reported)) = self.reported(cluster) else {
@@ -119,23 +119,24 @@ impl<'a> Scene<'a> {
         let Some(manifest) = work.spec.workload.manifests.first() else {
             return false;
         };
-        let notes = &manifest["metadata"]["annotations"];
-        let asked = notes[well_known::TEMPLATE_GENERATION_ANNOTATION].as_str();
-        let is_current = asked.and_then(|text| text.parse().ok()) == Some(self.generation);
+        let annotations = &manifest["metadata"]["annotations"];
+        let rendered_generation = annotations[well_known::TEMPLATE_GENERATION_ANNOTATION].as_str();
+        let is_current =
+            rendered_generation.and_then(|text| text.parse().ok()) == Some(self.generation);
         reported.health == Some(Health::Healthy)
             && work.is_applied()
             && is_current
-            && has_arrived(manifest, reported.status.as_ref(), self.generation)
+            && status_is_current(manifest, reported.status.as_ref(), self.generation)
     }
 
     /// Returns whether [`Self::is_rolled_out`] holds for any of the clusters.
-    pub fn any_well<'b>(&self, mut clusters: impl Iterator<Item = &'b str>) -> bool {
-        clusters.any(|cluster| self.is_well(cluster))
+    pub fn any_rolled_out<'b>(&self, mut clusters: impl Iterator<Item = &'b str>) -> bool {
+        clusters.any(|cluster| self.is_rolled_out(cluster))
     }
 }
 
 /// Returns whether a status shows the current generation with all replicas available. Only `apps/v1` workloads are checked.
-fn has_arrived(manifest: &Value, status: Option<&Value>, generation: i64) -> bool {
+fn status_is_current(manifest: &Value, status: Option<&Value>, generation: i64) -> bool {
     let kind = manifest["kind"].as_str().unwrap_or_default();
     if manifest["apiVersion"] != "apps/v1"
         || !matches!(
@@ -150,8 +151,8 @@ fn has_arrived(manifest: &Value, status: Option<&Value>, generation: i64) -> boo
     };
     // With retained replicas, the member's own autoscaler sets the count.
     let retained = manifest["metadata"]["labels"][well_known::RETAIN_REPLICAS_LABEL] == "true";
-    let wanted = manifest["spec"]["replicas"].as_i64().unwrap_or(0);
+    let desired = manifest["spec"]["replicas"].as_i64().unwrap_or(0);
     let available = status["availableReplicas"].as_i64().unwrap_or(0);
     status["resourceTemplateGeneration"].as_i64() == Some(generation)
-        && (kind == "DaemonSet" || retained || available >= wanted)
+        && (kind == "DaemonSet" || retained || available >= desired)
 }

@@ -10,7 +10,7 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::{APPLICATION_PRODUCER, observed::Scene, taint_eviction::Due};
+use super::{APPLICATION_PRODUCER, observed::ObservedState, taint_eviction::DueEviction};
 
 /// A failure to read the state. The eviction is then held, because the replacement would start without its state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,12 +18,12 @@ pub enum StateError {
     #[error("statePreservation has an invalid jsonPath {path:?}: {error}")]
     Path { path: String, error: PathError },
     #[error("statePreservation found no value at {0:?} in the member object's status")]
-    Nothing(String),
+    Missing(String),
     #[error("statePreservation found an invalid label value at {path:?}: {why}")]
     Value { path: String, why: String },
 }
 
-fn rules<'a>(spec: &'a ResourceBindingSpec, due: &Due) -> Option<&'a StatePreservation> {
+fn rules<'a>(spec: &'a ResourceBindingSpec, due: &DueEviction) -> Option<&'a StatePreservation> {
     let failover = spec.failover.as_ref()?;
     if due.producer == APPLICATION_PRODUCER {
         failover.application.as_ref()?.state_preservation.as_ref()
@@ -33,16 +33,16 @@ fn rules<'a>(spec: &'a ResourceBindingSpec, due: &Due) -> Option<&'a StatePreser
 }
 
 /// Evaluates the policy's rules on the status in the evicted cluster, and returns the labels for the replacement.
-pub fn state(
+pub fn read_state(
     spec: &ResourceBindingSpec,
-    due: &Due,
-    scene: Scene<'_>,
+    due: &DueEviction,
+    observed: ObservedState<'_>,
 ) -> Result<BTreeMap<String, String>, StateError> {
     let mut labels = BTreeMap::new();
     let Some(preserved) = rules(spec, due) else {
         return Ok(labels);
     };
-    let work = scene.works.get(&due.cluster);
+    let work = observed.works.get(&due.cluster);
     let reported = work
         .and_then(|work| {
             work.status
@@ -56,12 +56,12 @@ pub fn state(
     for rule in &preserved.rules {
         let path = rule.json_path.as_str();
         let bare = path.trim().trim_start_matches('{').trim_end_matches('}');
-        let read = JsonPath::parse(bare).map_err(|error| StateError::Path {
+        let parsed = JsonPath::parse(bare).map_err(|error| StateError::Path {
             path: path.to_owned(),
             error,
         })?;
-        let value = match read.first(reported) {
-            None | Some(Value::Null) => return Err(StateError::Nothing(path.to_owned())),
+        let value = match parsed.first(reported) {
+            None | Some(Value::Null) => return Err(StateError::Missing(path.to_owned())),
             Some(Value::String(text)) => text.clone(),
             Some(other) => other.to_string(),
         };

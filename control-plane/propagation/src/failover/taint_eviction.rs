@@ -9,11 +9,11 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Taint, Toleration};
 
-use super::{Rules, TAINT_PRODUCER, TAINT_REASON, observed::Scene};
+use super::{FailoverRules, TAINT_PRODUCER, TAINT_REASON, observed::ObservedState};
 
 /// An eviction from one cluster that should start now.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Due {
+pub struct DueEviction {
     pub cluster: String,
     /// The task's `reason`, in CamelCase.
     pub reason: &'static str,
@@ -26,24 +26,27 @@ pub struct Due {
     /// The preserved state, as labels for the replacement.
     pub state: BTreeMap<String, String>,
     /// Whether to evict even if no other cluster joins the placement or gains replicas.
-    pub regardless: bool,
+    pub is_forced: bool,
 }
 
 /// The evictions that are due now, and the seconds until the next one may be.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Dues {
-    pub now: Vec<Due>,
-    pub next: Option<i64>,
+pub struct DueEvictions {
+    pub now: Vec<DueEviction>,
+    pub requeue_after: Option<i64>,
 }
 
-impl Dues {
-    pub(crate) fn after(&mut self, seconds: i64) {
-        self.next = Some(self.next.map_or(seconds, |next| next.min(seconds)));
+impl DueEvictions {
+    pub(crate) fn requeue_within(&mut self, seconds: i64) {
+        self.requeue_after = Some(
+            self.requeue_after
+                .map_or(seconds, |requeue_after| requeue_after.min(seconds)),
+        );
     }
 }
 
 /// Returns the placement's tolerations, followed by the default tolerations of the not-ready and unreachable taints.
-pub fn tolerations(spec: &ResourceBindingSpec, rules: Rules) -> Vec<Toleration> {
+pub fn tolerations(spec: &ResourceBindingSpec, rules: FailoverRules) -> Vec<Toleration> {
     let given = spec.placement.as_ref();
     let mut all = given.map_or_else(Vec::new, |given| given.cluster_tolerations.clone());
     for key in [well_known::TAINT_NOT_READY, well_known::TAINT_UNREACHABLE] {
@@ -60,10 +63,10 @@ pub fn tolerations(spec: &ResourceBindingSpec, rules: Rules) -> Vec<Toleration> 
 
 /// Returns the fleet without the clusters from which a new Work would be evicted at once. The scheduler applies all other
 /// filters.
-pub fn lasting<'a>(
+pub fn schedulable_fleet<'a>(
     spec: &ResourceBindingSpec,
     fleet: &'a [Arc<ClusterView>],
-    rules: Rules,
+    rules: FailoverRules,
     now: Timestamp,
 ) -> Cow<'a, [Arc<ClusterView>]> {
     let evicts = |view: &ClusterView| {
@@ -75,8 +78,10 @@ pub fn lasting<'a>(
     }
     let tolerations = tolerations(spec, rules);
     let stays = |view: &&Arc<ClusterView>| {
-        let has_it = spec.clusters.iter().any(|one| one.name == view.name);
-        has_it || !evicts(view) || taint::eviction(&view.taints, &tolerations, now) != Eviction::Now
+        let is_target = spec.clusters.iter().any(|one| one.name == view.name);
+        is_target
+            || !evicts(view)
+            || taint::eviction(&view.taints, &tolerations, now) != Eviction::Now
     };
     fleet.iter().filter(stays).cloned().collect()
 }
@@ -91,11 +96,15 @@ pub fn purge_mode(spec: &ResourceBindingSpec) -> PurgeMode {
 }
 
 /// Returns the evictions that the taints of a binding's target clusters require.
-pub fn by_taints(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> Dues {
-    let mut dues = Dues::default();
+pub fn due_evictions(
+    spec: &ResourceBindingSpec,
+    observed: ObservedState<'_>,
+    rules: FailoverRules,
+) -> DueEvictions {
+    let mut evictions = DueEvictions::default();
     let mut tolerated = None;
     for target in &spec.clusters {
-        let Some(view) = scene.cluster(&target.name) else {
+        let Some(view) = observed.cluster(&target.name) else {
             continue;
         };
         let evicts = |taint: &&Taint| taint.effect == well_known::NO_EXECUTE;
@@ -103,25 +112,25 @@ pub fn by_taints(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> 
             continue;
         }
         let tolerations = tolerated.get_or_insert_with(|| tolerations(spec, rules));
-        match taint::eviction(&view.taints, tolerations, scene.now) {
+        match taint::eviction(&view.taints, tolerations, observed.now) {
             Eviction::Never => {}
-            Eviction::After(seconds) => dues.after(seconds),
+            Eviction::After(seconds) => evictions.requeue_within(seconds),
             Eviction::Now => {
                 let taints = view.taints.iter().filter(evicts);
-                let named: Vec<String> = taints.clone().map(shown).collect();
+                let named: Vec<String> = taints.clone().map(format_taint).collect();
                 // Any other taint is a request to drain the cluster, whereas a cluster that is not Ready may still run its pods.
                 let given = spec.placement.as_ref();
                 let given = given.map_or(&[][..], |given| &given.cluster_tolerations);
-                let regardless = taints
+                let is_forced = taints
                     .filter(|taint| {
                         ![well_known::TAINT_NOT_READY, well_known::TAINT_UNREACHABLE]
                             .contains(&taint.key.as_str())
                     })
                     .any(|taint| {
                         let one = std::slice::from_ref(taint);
-                        taint::eviction(one, given, scene.now) == Eviction::Now
+                        taint::eviction(one, given, observed.now) == Eviction::Now
                     });
-                dues.now.push(Due {
+                evictions.now.push(DueEviction {
                     cluster: target.name.clone(),
                     reason: TAINT_REASON,
                     message: format!("untolerated taint(s) {}", named.join(", ")),
@@ -129,15 +138,15 @@ pub fn by_taints(spec: &ResourceBindingSpec, scene: Scene<'_>, rules: Rules) -> 
                     purge: purge_mode(spec),
                     grace: None,
                     state: BTreeMap::new(),
-                    regardless,
+                    is_forced,
                 });
             }
         }
     }
-    dues
+    evictions
 }
 
-fn shown(taint: &Taint) -> String {
+fn format_taint(taint: &Taint) -> String {
     let value = taint.value.as_deref().unwrap_or_default();
     let equals = if value.is_empty() { "" } else { "=" };
     format!("{}{equals}{value}:{}", taint.key, taint.effect)
@@ -151,10 +160,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::failover::observed::Returned;
+    use crate::failover::observed::RecentlyReady;
 
     #[test]
-    fn taints_drive_away_what_does_not_tolerate_them() {
+    fn untolerated_taints_evict() {
         let now: jiff::Timestamp = "2026-01-02T03:10:00Z".parse().unwrap();
         let taint = |key: &str, ago: i64| Taint {
             key: key.into(),
@@ -224,7 +233,7 @@ mod tests {
                 false,
             ),
         ];
-        for (name, taints, tolerations, (count, next), regardless) in table {
+        for (name, taints, tolerations, (count, requeue_after), is_forced) in table {
             let fleet = [Arc::new(ClusterView {
                 name: "a".into(),
                 taints,
@@ -236,20 +245,24 @@ mod tests {
             }))
             .unwrap();
             let works = BTreeMap::new();
-            let returned = Returned::default();
+            let returned = RecentlyReady::default();
             let behind = BTreeSet::new();
-            let scene = Scene {
+            let observed = ObservedState {
                 works: &works,
                 fleet: &fleet,
-                returned: &returned,
-                behind: &behind,
+                recently_ready: &returned,
+                outdated: &behind,
                 generation: 1,
                 now,
             };
-            let dues = by_taints(&spec, scene, Rules::default());
-            assert_eq!((dues.now.len(), dues.next), (count, next), "{name}");
+            let evictions = due_evictions(&spec, observed, FailoverRules::default());
+            assert_eq!(
+                (evictions.now.len(), evictions.requeue_after),
+                (count, requeue_after),
+                "{name}"
+            );
             assert!(
-                dues.now.iter().all(|due| due.regardless == regardless),
+                evictions.now.iter().all(|due| due.is_forced == is_forced),
                 "{name}"
             );
         }

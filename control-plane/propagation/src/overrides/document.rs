@@ -7,18 +7,20 @@ use evenkeel_shared::{
 use serde_json::Value;
 
 use super::{
-    Fault, operation,
+    OverriderError, operation,
     patch::{self, PatchError},
 };
 
 /// Patches the document in a string field. An overrider with neither JSON nor YAML operations changes nothing.
-pub fn apply(object: &mut Value, overrider: &FieldOverrider) -> Result<(), Fault> {
+pub fn apply(object: &mut Value, overrider: &FieldOverrider) -> Result<(), OverriderError> {
     let path = &overrider.field_path;
     patch::check_pointer(path)?;
-    let place = object.pointer_mut(path);
-    let place = place.ok_or_else(|| PatchError::Missing(path.clone()))?;
-    let text = place.as_str().ok_or_else(|| Fault::NotText(path.clone()))?;
-    let unreadable = |error: String| Fault::Document(path.clone(), error);
+    let field = object.pointer_mut(path);
+    let field = field.ok_or_else(|| PatchError::Missing(path.clone()))?;
+    let text = field
+        .as_str()
+        .ok_or_else(|| OverriderError::NotString(path.clone()))?;
+    let unreadable = |error: String| OverriderError::Document(path.clone(), error);
     let (mut document, operations): (Value, _) = if !overrider.json.is_empty() {
         let document = untrusted(text).map_err(|error| unreadable(error.to_string()))?;
         (document, &overrider.json)
@@ -38,6 +40,6 @@ pub fn apply(object: &mut Value, overrider: &FieldOverrider) -> Result<(), Fault
     } else {
         document.to_string()
     };
-    *place = text.into();
+    *field = text.into();
     Ok(())
 }

@@ -14,7 +14,7 @@ pub enum ImageError {
 }
 
 /// The maximum length of a name in the image reference grammar.
-const LONGEST_NAME: usize = 255;
+const MAX_NAME_LEN: usize = 255;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Image {
@@ -153,7 +153,7 @@ fn is_name(name: &str) -> bool {
         .map_or((name, None), |(first, others)| (first, Some(others)));
     let others_fit = others.is_none_or(|others| others.split('/').all(is_path_part));
     let first_fits = is_path_part(first) || (others.is_some() && is_host(first));
-    name.len() <= LONGEST_NAME && first_fits && others_fit
+    name.len() <= MAX_NAME_LEN && first_fits && others_fit
 }
 
 /// Returns whether a path component has only lowercase letters and digits, separated by `.`, `_`, `__` or any number of `-`.
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn images_are_read_and_written() {
+    fn image_references_round_trip() {
         let digest = format!("sha256:{}", "0a".repeat(32));
         let both = format!("nginx:1@{digest}");
         for image in [
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_digest_goes_with_its_tag_and_stays_with_its_registry() {
+    fn a_new_tag_drops_the_digest_and_a_new_registry_keeps_it() {
         let digest = format!("sha256:{}", "0a".repeat(32));
         let change = |component, value: &str| ImageOverrider {
             component: Some(component),

@@ -16,7 +16,7 @@ use std::{borrow::Borrow, collections::BTreeMap};
 
 use evenkeel_placement::{
     affinity,
-    claim::{Closeness, Template, selects},
+    claim::{ImplicitPriority, Template, selects},
     fleet::ClusterView,
 };
 use evenkeel_shared::{
@@ -42,7 +42,7 @@ pub struct Policy {
     pub namespace: String,
     pub name: String,
     /// The error if the policy could not be decoded. The Works that it may select are then not updated.
-    pub unread: Option<String>,
+    pub decode_error: Option<String>,
     pub spec: OverrideSpec,
 }
 
@@ -56,7 +56,7 @@ impl Policy {
 
     /// Decodes an OverridePolicy or a ClusterOverridePolicy. A failure is recorded in `decode_error`.
     pub fn decode(namespace: &str, name: &str, json: &[u8]) -> Self {
-        let (spec, unread) = match serde_json::from_slice::<OverridePolicy>(json) {
+        let (spec, decode_error) = match serde_json::from_slice::<OverridePolicy>(json) {
             Ok(policy) => (policy.spec, None),
             Err(error) => {
                 let spec = OverrideSpec {
@@ -69,7 +69,7 @@ impl Policy {
         Self {
             namespace: namespace.to_owned(),
             name: name.to_owned(),
-            unread,
+            decode_error,
             spec,
         }
     }
@@ -84,31 +84,31 @@ fn selectors(json: &[u8]) -> Vec<ResourceSelector> {
 
 /// The failure of an override policy on one manifest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("override policy {policy}: {fault}")]
+#[error("override policy {policy}: {cause}")]
 pub struct OverrideError {
     /// The policy as `namespace/name`, or as `name` if it is cluster-wide.
     pub policy: String,
     #[source]
-    pub fault: Fault,
+    pub cause: OverriderError,
 }
 
 /// The reason why an override policy cannot be applied to a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum OverriderError {
     #[error(transparent)]
     Patch(#[from] PatchError),
     #[error(transparent)]
     Image(#[from] ImageError),
     #[error("the value at {0:?} is not a string")]
-    NotText(String),
+    NotString(String),
     #[error("unsupported operator {0:?}")]
     Operator(String),
     #[error("the value at {0:?} is not a valid JSON or YAML document: {1}")]
     Document(String, String),
     #[error("failed to decode the policy: {0}")]
-    Unread(String),
+    Undecodable(String),
     #[error("after the patch at {0:?}, the manifest or its metadata is not an object")]
-    Misshapen(String),
+    NotAnObject(String),
     #[error("it could add more than {MAX_WEIGHT} bytes to the containers")]
     TooLarge,
     #[error("it changes the object's {0}, which only a ClusterOverridePolicy may do")]
@@ -117,19 +117,19 @@ pub enum Fault {
 
 /// The applied overrides: the policy's name and the overriders, once for each rule.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Applied {
+pub struct AppliedOverrides {
     pub cluster_wide: Vec<(String, Overriders)>,
     pub namespaced: Vec<(String, Overriders)>,
 }
 
 /// Returns how specifically a policy selects a template, if it does. A policy without selectors selects everything.
-pub fn closeness(policy: &Policy, template: Template<'_>) -> Option<Closeness> {
+pub fn closeness(policy: &Policy, template: Template<'_>) -> Option<ImplicitPriority> {
     if !policy.namespace.is_empty() && policy.namespace != template.namespace {
         return None;
     }
     let selectors = &policy.spec.resource_selectors;
     if selectors.is_empty() {
-        return Some(Closeness::All);
+        return Some(ImplicitPriority::All);
     }
     selectors
         .iter()
@@ -159,16 +159,16 @@ pub fn apply<'a>(
     object: &mut Value,
     policies: impl IntoIterator<Item = &'a Policy>,
     cluster: &ClusterView,
-) -> Result<Applied, OverrideError> {
-    let mut applied = Applied::default();
-    let mut room = MAX_WEIGHT;
+) -> Result<AppliedOverrides, OverrideError> {
+    let mut applied = AppliedOverrides::default();
+    let mut budget = MAX_WEIGHT;
     for policy in policies {
-        let failed = |fault| OverrideError {
+        let failed = |cause| OverrideError {
             policy: full_name((&policy.namespace, &policy.name)),
-            fault,
+            cause,
         };
-        if let Some(why) = &policy.unread {
-            return Err(failed(Fault::Unread(why.clone())));
+        if let Some(why) = &policy.decode_error {
+            return Err(failed(OverriderError::Undecodable(why.clone())));
         }
         let deprecated = policy.spec.override_rules.is_empty();
         let old = (&policy.spec.target_cluster, &policy.spec.overriders);
@@ -179,29 +179,29 @@ pub fn apply<'a>(
             .map(|rule| (&rule.target_cluster, &rule.overriders))
             .chain(deprecated.then_some(old));
         for (target, overriders) in rules {
-            let is_for = target
+            let targets_cluster = target
                 .as_ref()
                 .is_none_or(|target| affinity::matches(target, cluster));
-            if !is_for {
+            if !targets_cluster {
                 continue;
             }
-            room = room
-                .checked_sub(growth(object, overriders))
-                .ok_or_else(|| failed(Fault::TooLarge))?;
+            budget = budget
+                .checked_sub(max_growth(object, overriders))
+                .ok_or_else(|| failed(OverriderError::TooLarge))?;
             let before = identity(object);
-            override_one(object, overriders).map_err(failed)?;
+            apply_overriders(object, overriders).map_err(failed)?;
             let mut fields = before.into_iter().zip(identity(object));
             if !policy.namespace.is_empty()
                 && let Some(((field, _), _)) = fields.find(|(before, after)| before != after)
             {
-                return Err(failed(Fault::Identity(field)));
+                return Err(failed(OverriderError::Identity(field)));
             }
-            let of_level = if policy.namespace.is_empty() {
+            let applied_in_scope = if policy.namespace.is_empty() {
                 &mut applied.cluster_wide
             } else {
                 &mut applied.namespaced
             };
-            of_level.push((policy.name.clone(), overriders.clone()));
+            applied_in_scope.push((policy.name.clone(), overriders.clone()));
         }
     }
     Ok(applied)
@@ -220,8 +220,8 @@ fn identity(object: &Value) -> [(&'static str, Value); 4] {
 }
 
 /// Returns an upper bound of the bytes that image, command and args overriders add, since they repeat for each container.
-fn growth(object: &Value, overriders: &Overriders) -> usize {
-    let containers = containers_of(object).and_then(|path| object.pointer(path)?.as_array());
+fn max_growth(object: &Value, overriders: &Overriders) -> usize {
+    let containers = containers_path(object).and_then(|path| object.pointer(path)?.as_array());
     let words = overriders
         .command_overrider
         .iter()
@@ -232,7 +232,7 @@ fn growth(object: &Value, overriders: &Overriders) -> usize {
     each.saturating_mul(containers.map_or(0, Vec::len))
 }
 
-fn override_one(object: &mut Value, overriders: &Overriders) -> Result<(), Fault> {
+fn apply_overriders(object: &mut Value, overriders: &Overriders) -> Result<(), OverriderError> {
     for overrider in &overriders.image_overrider {
         images(object, overrider)?;
     }
@@ -242,8 +242,8 @@ fn override_one(object: &mut Value, overriders: &Overriders) -> Result<(), Fault
     for overrider in &overriders.args_overrider {
         words(object, "args", overrider)?;
     }
-    marks(object, "labels", &overriders.labels_overrider)?;
-    marks(object, "annotations", &overriders.annotations_overrider)?;
+    override_metadata_map(object, "labels", &overriders.labels_overrider)?;
+    override_metadata_map(object, "annotations", &overriders.annotations_overrider)?;
     for overrider in &overriders.field_overrider {
         document::apply(object, overrider)?;
     }
@@ -254,7 +254,7 @@ fn override_one(object: &mut Value, overriders: &Overriders) -> Result<(), Fault
 }
 
 /// Returns the JSON pointer to the containers of a kind, or `None` if the kind is not known to have any.
-fn containers_of(object: &Value) -> Option<&'static str> {
+fn containers_path(object: &Value) -> Option<&'static str> {
     match object["kind"].as_str()? {
         "Pod" => Some("/spec/containers"),
         "Deployment" | "ReplicaSet" | "DaemonSet" | "StatefulSet" | "Job" => {
@@ -264,17 +264,19 @@ fn containers_of(object: &Value) -> Option<&'static str> {
     }
 }
 
-fn images(object: &mut Value, overrider: &ImageOverrider) -> Result<(), Fault> {
+fn images(object: &mut Value, overrider: &ImageOverrider) -> Result<(), OverriderError> {
     if let Some(predicate) = &overrider.predicate {
         let path = &predicate.path;
         patch::check_pointer(path)?;
-        let place = object.pointer_mut(path);
-        let place = place.ok_or_else(|| PatchError::Missing(path.clone()))?;
-        let image = place.as_str().ok_or_else(|| Fault::NotText(path.clone()))?;
-        *place = image::overridden(image, overrider)?.into();
+        let field_value = object.pointer_mut(path);
+        let field_value = field_value.ok_or_else(|| PatchError::Missing(path.clone()))?;
+        let image = field_value
+            .as_str()
+            .ok_or_else(|| OverriderError::NotString(path.clone()))?;
+        *field_value = image::overridden(image, overrider)?.into();
         return Ok(());
     }
-    let Some(path) = containers_of(object) else {
+    let Some(path) = containers_path(object) else {
         return Ok(());
     };
     let containers = object.pointer_mut(path).and_then(Value::as_array_mut);
@@ -286,8 +288,12 @@ fn images(object: &mut Value, overrider: &ImageOverrider) -> Result<(), Fault> {
 }
 
 /// Adds words to, or removes them from, a container's `command` or `args`. Other operators change nothing.
-fn words(object: &mut Value, field: &str, overrider: &CommandArgsOverrider) -> Result<(), Fault> {
-    let Some(path) = containers_of(object) else {
+fn words(
+    object: &mut Value,
+    field: &str,
+    overrider: &CommandArgsOverrider,
+) -> Result<(), OverriderError> {
+    let Some(path) = containers_path(object) else {
         return Ok(());
     };
     let containers = object.pointer_mut(path).and_then(Value::as_array_mut);
@@ -298,7 +304,7 @@ fn words(object: &mut Value, field: &str, overrider: &CommandArgsOverrider) -> R
         if container[field].is_null() {
             container[field] = json!([]);
         }
-        let not_text = || Fault::NotText(format!("{path}/{field}"));
+        let not_text = || OverriderError::NotString(format!("{path}/{field}"));
         let words = container[field].as_array_mut().ok_or_else(not_text)?;
         match &overrider.operator {
             Some(OverriderOperator::Add) => {
@@ -314,28 +320,28 @@ fn words(object: &mut Value, field: &str, overrider: &CommandArgsOverrider) -> R
 }
 
 /// Applies label or annotation overriders in order. `replace` and `remove` skip keys that do not exist.
-fn marks(
+fn override_metadata_map(
     object: &mut Value,
     field: &str,
     overriders: &[LabelAnnotationOverrider],
-) -> Result<(), Fault> {
+) -> Result<(), OverriderError> {
     for overrider in overriders {
         for (key, value) in &overrider.value {
-            let is_there = object["metadata"][field].get(key).is_some();
+            let exists = object["metadata"][field].get(key).is_some();
             let operation = match &overrider.operator {
                 Some(OverriderOperator::Add) => {
-                    let place = &mut object["metadata"][field];
-                    if !place.is_object() {
-                        *place = json!({});
+                    let field_value = &mut object["metadata"][field];
+                    if !field_value.is_object() {
+                        *field_value = json!({});
                     }
                     Operation::Add(value.as_str().into())
                 }
-                Some(OverriderOperator::Replace | OverriderOperator::Remove) if !is_there => {
+                Some(OverriderOperator::Replace | OverriderOperator::Remove) if !exists => {
                     continue;
                 }
                 Some(OverriderOperator::Replace) => Operation::Replace(value.as_str().into()),
                 Some(OverriderOperator::Remove) => Operation::Remove,
-                other => return Err(unknown(other.as_ref())),
+                other => return Err(unsupported_operator(other.as_ref())),
             };
             let key = key.replace('~', "~0").replace('/', "~1");
             patch::apply(object, &format!("/metadata/{field}/{key}"), operation)?;
@@ -350,12 +356,12 @@ fn marks(
     Ok(())
 }
 
-fn plaintext(object: &mut Value, overrider: &PlaintextOverrider) -> Result<(), Fault> {
+fn plaintext(object: &mut Value, overrider: &PlaintextOverrider) -> Result<(), OverriderError> {
     let operation = operation(overrider.operator.as_ref(), overrider.value.as_ref())?;
     patch::apply(object, &overrider.path, operation)?;
     let metadata = &object["metadata"];
     if !object.is_object() || !(metadata.is_object() || metadata.is_null()) {
-        return Err(Fault::Misshapen(overrider.path.clone()));
+        return Err(OverriderError::NotAnObject(overrider.path.clone()));
     }
     Ok(())
 }
@@ -364,36 +370,36 @@ fn plaintext(object: &mut Value, overrider: &PlaintextOverrider) -> Result<(), F
 fn operation(
     operator: Option<&OverriderOperator>,
     value: Option<&Value>,
-) -> Result<Operation, Fault> {
+) -> Result<Operation, OverriderError> {
     let value = value.cloned().unwrap_or_default();
     match operator {
         Some(OverriderOperator::Add) => Ok(Operation::Add(value)),
         Some(OverriderOperator::Replace) => Ok(Operation::Replace(value)),
         Some(OverriderOperator::Remove) => Ok(Operation::Remove),
-        other => Err(unknown(other)),
+        other => Err(unsupported_operator(other)),
     }
 }
 
-fn unknown(operator: Option<&OverriderOperator>) -> Fault {
-    Fault::Operator(operator.map(ToString::to_string).unwrap_or_default())
+fn unsupported_operator(operator: Option<&OverriderOperator>) -> OverriderError {
+    OverriderError::Operator(operator.map(ToString::to_string).unwrap_or_default())
 }
 
 /// The keys of the Work annotations that list the applied overrides: cluster-wide first, then namespaced.
-pub const NOTES: [&str; 2] = [
+pub const APPLIED_ANNOTATIONS: [&str; 2] = [
     "policy.karmada.io/applied-cluster-overrides",
     "policy.karmada.io/applied-overrides",
 ];
 
 /// Returns the Work annotations that list the applied overrides. Long ones name only the policies, because all annotations
 /// of an object share 256 KiB.
-pub fn notes(applied: &Applied) -> BTreeMap<String, String> {
-    const LONGEST: usize = 64 << 10;
+pub fn applied_annotations(applied: &AppliedOverrides) -> BTreeMap<String, String> {
+    const MAX_ANNOTATION_BYTES: usize = 64 << 10;
     let text = |items: &[(String, Overriders)]| {
         let whole = items.iter();
         let whole =
             whole.map(|(name, overriders)| json!({"policyName": name, "overriders": overriders}));
         let whole = json!({"appliedItems": whole.collect::<Vec<_>>()}).to_string();
-        if whole.len() <= LONGEST {
+        if whole.len() <= MAX_ANNOTATION_BYTES {
             return whole;
         }
         let mut names: Vec<_> = items
@@ -403,7 +409,7 @@ pub fn notes(applied: &Applied) -> BTreeMap<String, String> {
         names.dedup();
         json!({"appliedItems": names}).to_string()
     };
-    NOTES
+    APPLIED_ANNOTATIONS
         .into_iter()
         .zip([&applied.cluster_wide, &applied.namespaced])
         .filter(|(_, items)| !items.is_empty())
@@ -418,16 +424,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_would_bring_the_controller_down_is_a_fault_of_the_policy() {
+    fn malformed_or_oversized_results_are_policy_errors() {
         let put =
             |path: &str| json!({"plaintext": [{"path": path, "operator": "add", "value": []}]});
         let args = json!({"containerName": "a", "operator": "add", "value": ["x".repeat(100_000)]});
         for (overriders, want) in [
-            (put(""), Fault::Misshapen(String::new())),
-            (put("/metadata"), Fault::Misshapen("/metadata".into())),
+            (put(""), OverriderError::NotAnObject(String::new())),
+            (
+                put("/metadata"),
+                OverriderError::NotAnObject("/metadata".into()),
+            ),
             (put(&"/a".repeat(111)), PatchError::TooDeep.into()),
             (put(&format!("/{RESERVED}")), PatchError::Reserved.into()),
-            (json!({"argsOverrider": [args]}), Fault::TooLarge),
+            (json!({"argsOverrider": [args]}), OverriderError::TooLarge),
         ] {
             let label = json!({"labelsOverrider": [{"operator": "add", "value": {"a": "b"}}]});
             let rules =
@@ -435,13 +444,13 @@ mod tests {
             let policy = Policy {
                 namespace: "a".into(),
                 name: "p".into(),
-                unread: None,
+                decode_error: None,
                 spec: serde_json::from_value(rules).unwrap(),
             };
             let mut pod =
                 json!({"kind": "Pod", "spec": {"containers": vec![json!({"name": "a"}); 200]}});
             let error = apply(&mut pod, [&policy], &ClusterView::default()).unwrap_err();
-            assert_eq!(error.fault, want);
+            assert_eq!(error.cause, want);
         }
     }
 }

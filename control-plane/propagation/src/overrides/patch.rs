@@ -15,11 +15,11 @@ pub enum Operation {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatchError {
     #[error("path {0:?} must start with a slash")]
-    NoPointer(String),
+    InvalidPointer(String),
     #[error("path {0:?} does not exist")]
     Missing(String),
     #[error("the root can only be replaced by an object or a list")]
-    Whole,
+    InvalidRoot,
     #[error("a path must not have more than {MAX_DEPTH} segments")]
     TooDeep,
     #[error("the field name {RESERVED} is reserved")]
@@ -29,7 +29,7 @@ pub enum PatchError {
 /// Checks the syntax and the depth of a JSON pointer. The empty pointer names the whole object.
 pub fn check_pointer(path: &str) -> Result<(), PatchError> {
     if !path.is_empty() && !path.starts_with('/') {
-        Err(PatchError::NoPointer(path.to_owned()))
+        Err(PatchError::InvalidPointer(path.to_owned()))
     } else if path.matches('/').count() > MAX_DEPTH {
         Err(PatchError::TooDeep)
     } else if path.ends_with(RESERVED) {
@@ -50,7 +50,7 @@ pub fn apply(object: &mut Value, path: &str, operation: Operation) -> Result<(),
                 *object = value;
                 Ok(())
             }
-            _ => Err(PatchError::Whole),
+            _ => Err(PatchError::InvalidRoot),
         };
     }
     let applied = Location::of(object, path).and_then(|location| match operation {

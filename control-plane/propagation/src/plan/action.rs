@@ -4,34 +4,34 @@ use evenkeel_shared::{binding::ResourceBinding, work::Work};
 use serde_json::Value;
 
 use crate::{
-    events::{News, Notice},
-    failover::eviction::Move,
+    events::{SchedulingEvent, TemplateEvent},
+    failover::eviction::EvictionEvent,
 };
 
 /// The result of planning one template.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    pub steps: Vec<Step>,
+    pub steps: Vec<PlannedAction>,
     /// The eviction and rebalancing events, which are recorded after the writes succeed.
-    pub moves: Vec<Move>,
+    pub evictions: Vec<EvictionEvent>,
     /// The reason of the scheduling decision, or `None` if the template was not scheduled.
     pub outcome: Option<&'static str>,
     /// The Event about the scheduling decision, if that changed.
-    pub news: Option<News>,
+    pub scheduling_event: Option<SchedulingEvent>,
     /// Events about new problems in the clusters.
-    pub notices: Vec<Notice>,
+    pub problem_events: Vec<TemplateEvent>,
     /// The template is a Job whose `ttlSecondsAfterFinished` has ended, and is to be deleted.
     pub expired: bool,
     /// The seconds after which to reconcile again, even without a watch event.
-    pub next: Option<i64>,
+    pub requeue_after: Option<i64>,
     /// The number of evictions and rebalancing moves that this plan starts.
-    pub begun: usize,
+    pub started: usize,
     /// Whether the eviction gate held something back.
     pub gated: bool,
 }
 
 impl Plan {
-    pub(super) fn of(steps: impl IntoIterator<Item = Step>) -> Self {
+    pub(super) fn of(steps: impl IntoIterator<Item = PlannedAction>) -> Self {
         Self {
             steps: steps.into_iter().collect(),
             ..Self::default()
@@ -79,11 +79,11 @@ impl Action {
 
 /// An action, and the reason for it in the debug log.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Step {
+pub struct PlannedAction {
     pub action: Action,
     pub reason: &'static str,
 }
 
-pub(super) fn step(action: Action, reason: &'static str) -> Step {
-    Step { action, reason }
+pub(super) fn step(action: Action, reason: &'static str) -> PlannedAction {
+    PlannedAction { action, reason }
 }

@@ -8,43 +8,43 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::{Action, Placed, Plan, Snapshot, find, step, works::Works};
+use super::{Action, Placed, Plan, Snapshot, find_cluster, step, works::WorksPlan};
 use crate::{
     aggregate::aggregate,
     events,
     failover::{
-        eviction::{self, Moved},
+        eviction::{self, AdjustedDecision},
         graceful_eviction,
     },
     jobs, status,
 };
 
 /// Starts a plan, without writes, from a decision and its eviction events.
-fn decided(moved: Moved) -> (Plan, Decision) {
+fn plan_for_decision(adjusted: AdjustedDecision) -> (Plan, Decision) {
     let plan = Plan {
         steps: Vec::new(),
-        moves: moved.moves,
-        outcome: Some(moved.decision.reason),
-        news: None,
-        notices: Vec::new(),
+        evictions: adjusted.events,
+        outcome: Some(adjusted.decision.reason),
+        scheduling_event: None,
+        problem_events: Vec::new(),
         expired: false,
-        next: moved.next,
-        begun: moved.begun,
-        gated: moved.gated,
+        requeue_after: adjusted.requeue_after,
+        started: adjusted.started,
+        gated: adjusted.gated,
     };
-    (plan, moved.decision)
+    (plan, adjusted.decision)
 }
 
 /// Plans the update of a changed binding. Works and status follow in the next reconcile.
-pub(super) fn update_binding(Placed { binding, moved }: Placed) -> Plan {
-    let (mut plan, _) = decided(moved);
+pub(super) fn update_binding(Placed { binding, adjusted }: Placed) -> Plan {
+    let (mut plan, _) = plan_for_decision(adjusted);
     plan.steps.push(step(
         Action::UpdateBinding(binding),
         "the template, its policy or the fleet changed",
     ));
     // Held evictions are reported together with the status update.
-    plan.moves
-        .retain(|moved| moved.what != eviction::What::Held);
+    plan.evictions
+        .retain(|adjusted| adjusted.transition != eviction::Transition::Held);
     plan
 }
 
@@ -52,16 +52,16 @@ pub(super) fn update_binding(Placed { binding, moved }: Placed) -> Plan {
 pub(super) fn aggregate_status(
     snapshot: &Snapshot<'_>,
     object: &Value,
-    standing: &ResourceBinding,
-    moved: Moved,
-    works: Works,
+    current: &ResourceBinding,
+    adjusted: AdjustedDecision,
+    works: WorksPlan,
     now: Timestamp,
 ) -> Plan {
-    let (mut plan, decision) = decided(moved);
-    let Works {
+    let (mut plan, decision) = plan_for_decision(adjusted);
+    let WorksPlan {
         mut steps,
         delivery,
-        next,
+        requeue_after: next,
     } = works;
     let ttl = jobs::time_to_live(object, now);
     if ttl.is_some_and(|left| left <= 0) {
@@ -70,17 +70,17 @@ pub(super) fn aggregate_status(
             ..Plan::default()
         };
     }
-    plan.next = plan.next.into_iter().chain(next).chain(ttl).min();
+    plan.requeue_after = plan.requeue_after.into_iter().chain(next).chain(ttl).min();
     let items = status::reports(
         snapshot
             .works
             .iter()
             .map(|(cluster, work)| (cluster.as_str(), work)),
         &delivery.outdated,
-        |name| find(snapshot.fleet, name),
+        |name| find_cluster(snapshot.fleet, name),
     );
     // Clusters that are being evicted from are left out, so that their replicas do not count twice.
-    let leaving = graceful_eviction::keeping(&standing.spec).collect::<Vec<_>>();
+    let leaving = graceful_eviction::clusters_keeping_work(&current.spec).collect::<Vec<_>>();
     let counted = |item: &AggregatedStatusItem| {
         let cluster = &item.cluster_name;
         delivery.job.kept.contains(cluster)
@@ -91,9 +91,13 @@ pub(super) fn aggregate_status(
     if job::is_job(object) {
         let has_work = |cluster: &String| items.iter().any(|item| item.cluster_name == *cluster);
         let is_undelivered = delivery.job.unassigned > 0 || !delivery.targets.iter().all(has_work);
-        jobs::complete_reports(&mut staying, standing, is_undelivered);
+        jobs::complete_reports(&mut staying, current, is_undelivered);
     }
-    if let Some(status) = aggregate(object, &status::countable(&staying, &standing.spec), now) {
+    if let Some(status) = aggregate(
+        object,
+        &status::for_aggregation(&staying, &current.spec),
+        now,
+    ) {
         let mut object = object.clone();
         object["status"] = status;
         steps.push(step(
@@ -101,26 +105,26 @@ pub(super) fn aggregate_status(
             "the status of a member object changed",
         ));
     }
-    let before = standing.status.as_ref();
+    let before = current.status.as_ref();
     let problems = status::Problems::of(&snapshot.works, &delivery, |name| {
-        find(snapshot.fleet, name)
+        find_cluster(snapshot.fleet, name)
     });
-    let status = status::render(standing, &decision, items, &delivery, &problems, now);
-    plan.notices = events::notices(before, &status, &problems);
+    let status = status::render(current, &decision, items, &delivery, &problems, now);
+    plan.problem_events = events::problem_events(before, &status, &problems);
     // A held eviction is reported when the condition's message changes, not on every reconcile.
-    let said = |status: Option<&ResourceBindingStatus>| {
+    let scheduled_message = |status: Option<&ResourceBindingStatus>| {
         let scheduled = condition::find(&status?.conditions, well_known::SCHEDULED)?;
         Some(scheduled.message.clone())
     };
-    if said(before) == said(Some(&status)) {
-        plan.moves
-            .retain(|moved| moved.what != eviction::What::Held);
+    if scheduled_message(before) == scheduled_message(Some(&status)) {
+        plan.evictions
+            .retain(|adjusted| adjusted.transition != eviction::Transition::Held);
     }
     if snapshot.claim.is_some() {
-        plan.news = events::of(before, &decision);
+        plan.scheduling_event = events::scheduling_event(before, &decision);
     }
     if before != Some(&status) {
-        let mut binding = standing.clone();
+        let mut binding = current.clone();
         binding.status = Some(status);
         steps.push(step(
             Action::UpdateBindingStatus(binding),

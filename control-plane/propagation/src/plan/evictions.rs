@@ -5,51 +5,56 @@ use evenkeel_shared::binding::{ResourceBinding, TargetCluster};
 
 use super::scheduler::Scheduler;
 use crate::failover::{
-    Gate, Situation, application,
-    eviction::{self, Move, Moved, What},
+    FailoverState, GateState, application,
+    eviction::{self, AdjustedDecision, EvictionEvent, Transition},
     graceful_eviction,
-    observed::Scene,
+    observed::ObservedState,
     state_preservation,
-    taint_eviction::{self, Due, Dues},
+    taint_eviction::{self, DueEviction, DueEvictions},
 };
 
 /// The state of a binding's evictions before it is scheduled.
-pub(super) struct Observed {
+pub(super) struct PendingEvictions {
     /// The evictions that ended or were cancelled.
-    finished: Vec<Move>,
+    finished: Vec<EvictionEvent>,
     /// The evictions that should begin.
-    due: Dues,
+    due: DueEvictions,
 }
 
 /// Removes the eviction tasks that have ended or whose cluster has recovered, and finds the evictions that should begin.
 pub(super) fn observe(
     binding: &mut ResourceBinding,
-    scene: Scene<'_>,
-    situation: Situation,
+    observed: ObservedState<'_>,
+    failover: FailoverState,
     scheduler: &Scheduler<'_>,
-) -> Observed {
-    let rules = situation.rules;
+) -> PendingEvictions {
+    let rules = failover.rules;
     let timers = if rules.enabled {
-        application::observe(&application::read(binding), &binding.spec, scene)
+        application::observe(&application::read(binding), &binding.spec, observed)
     } else {
         application::Timers::new()
     };
     application::write(binding, &timers);
 
-    let mut finished = eviction::ended(binding, scene, rules);
+    let mut finished = eviction::remove_ended_tasks(binding, observed, rules);
     let tolerations = taint_eviction::tolerations(&binding.spec, rules);
-    let recovered =
-        graceful_eviction::recovered(&binding.spec, scene, &tolerations, &timers, rules);
+    let recovered = graceful_eviction::cancellable_clusters(
+        &binding.spec,
+        observed,
+        &tolerations,
+        &timers,
+        rules,
+    );
     finished.extend(
         recovered
             .into_iter()
             .filter_map(|cluster| cancel(binding, cluster, scheduler)),
     );
 
-    let mut due = taint_eviction::by_taints(&binding.spec, scene, rules);
-    let applications = application::due(&timers, &binding.spec, scene);
-    if let Some(next) = applications.next {
-        due.after(next);
+    let mut due = taint_eviction::due_evictions(&binding.spec, observed, rules);
+    let applications = application::due_evictions(&timers, &binding.spec, observed);
+    if let Some(next) = applications.requeue_after {
+        due.requeue_within(next);
     }
     for eviction in applications.now {
         if !due
@@ -60,7 +65,7 @@ pub(super) fn observe(
             due.now.push(eviction);
         }
     }
-    Observed { finished, due }
+    PendingEvictions { finished, due }
 }
 
 /// Begins the evictions that other clusters can absorb, and keeps a cluster that the decision leaves until its replacement is
@@ -68,19 +73,26 @@ pub(super) fn observe(
 pub(super) fn adjust(
     binding: &mut ResourceBinding,
     decision: Decision,
-    observed: Observed,
-    scene: Scene<'_>,
-    situation: Situation,
+    pending: PendingEvictions,
+    observed: ObservedState<'_>,
+    failover: FailoverState,
     scheduler: &Scheduler<'_>,
-) -> Moved {
-    let mut moved = begin(binding, decision, observed.due, scene, situation, scheduler);
-    moved.moves.splice(..0, observed.finished);
-    moved.stay_after_all(binding);
-    moved.new_before_old(binding, scene);
-    if let Some(next) = eviction::again(&binding.spec, scene, situation.rules) {
-        moved.after(next);
+) -> AdjustedDecision {
+    let mut adjusted = start_due_evictions(
+        binding,
+        decision,
+        pending.due,
+        observed,
+        failover,
+        scheduler,
+    );
+    adjusted.events.splice(..0, pending.finished);
+    adjusted.cancel_if_chosen_again(binding);
+    adjusted.evict_dropped_clusters(binding, observed);
+    if let Some(next) = eviction::next_check(&binding.spec, observed, failover.rules) {
+        adjusted.requeue_within(next);
     }
-    moved
+    adjusted
 }
 
 /// Cancels the eviction from a recovered cluster, if the scheduler would then keep the workload there.
@@ -88,9 +100,9 @@ fn cancel(
     binding: &mut ResourceBinding,
     cluster: String,
     scheduler: &Scheduler<'_>,
-) -> Option<Move> {
+) -> Option<EvictionEvent> {
     let mut trial = binding.clone();
-    graceful_eviction::call_off(&mut trial.spec, &cluster);
+    graceful_eviction::cancel(&mut trial.spec, &cluster);
     let targets = scheduler.schedule(&trial).clusters;
     if !targets.iter().any(|target| target.name == cluster) {
         return None;
@@ -101,66 +113,68 @@ fn cancel(
         (task.reason.clone(), task.message.clone())
     });
     *binding = trial;
-    Some(Move {
+    Some(EvictionEvent {
         cluster,
-        what: What::CalledOff,
+        transition: Transition::Cancelled,
         reason,
         message,
     })
 }
 
 /// Starts the due evictions that the gate admits and whose replicas other clusters can take.
-fn begin(
+fn start_due_evictions(
     binding: &mut ResourceBinding,
-    standing: Decision,
-    dues: Dues,
-    scene: Scene<'_>,
-    situation: Situation,
+    scheduled: Decision,
+    evictions: DueEvictions,
+    observed: ObservedState<'_>,
+    failover: FailoverState,
     scheduler: &Scheduler<'_>,
-) -> Moved {
-    let mut moved = Moved::still(standing);
-    moved.next = dues.next;
-    if !situation.rules.enabled {
-        let asked = binding.spec.failover.is_some();
-        if asked || !dues.now.is_empty() {
+) -> AdjustedDecision {
+    let mut adjusted = AdjustedDecision::unadjusted(scheduled);
+    adjusted.requeue_after = evictions.requeue_after;
+    if !failover.rules.enabled {
+        let policy_has_failover = binding.spec.failover.is_some();
+        if policy_has_failover || !evictions.now.is_empty() {
             let off = " Failover is disabled; start the control plane with --failover.";
-            moved.decision.message += off;
+            adjusted.decision.message += off;
         }
-        return moved;
+        return adjusted;
     }
     let mut held = Vec::new();
-    let mut open = Vec::new();
-    for mut due in dues.now {
-        let shut = match situation.gate {
-            Gate::Open => false,
+    let mut admitted = Vec::new();
+    for mut due in evictions.now {
+        let is_gated = match failover.gate {
+            GateState::Open => false,
             // A ClusterTaintPolicy may taint all unreachable clusters at once, so the source of the taint does not matter.
-            Gate::Braked => !scene.cluster(&due.cluster).is_some_and(|view| view.ready),
-            Gate::Settling | Gate::Slow => true,
+            GateState::FleetUnhealthy => !observed
+                .cluster(&due.cluster)
+                .is_some_and(|view| view.ready),
+            GateState::WarmingUp | GateState::RateLimited => true,
         };
-        if shut {
-            moved.gated = true;
-            if situation.gate == Gate::Braked {
+        if is_gated {
+            adjusted.gated = true;
+            if failover.gate == GateState::FleetUnhealthy {
                 held.push((due, "too many clusters are not Ready at once".to_owned()));
             }
             continue;
         }
-        match state_preservation::state(&binding.spec, &due, scene) {
+        match state_preservation::read_state(&binding.spec, &due, observed) {
             Ok(state) => due.state = state,
             Err(error) => {
                 held.push((due, error.to_string()));
                 continue;
             }
         }
-        open.push(due);
+        admitted.push(due);
     }
     let mut failed = None;
     // Try all evictions together first, then one by one in case only some fit.
-    match attempt(binding, &open, scene, scheduler) {
-        Ok(trial) => moved.took(binding, trial, &open),
+    match schedule_trial(binding, &admitted, observed, scheduler) {
+        Ok(trial) => adjusted.accept_trial(binding, trial, &admitted),
         Err(_) => {
-            for due in open {
-                match attempt(binding, std::slice::from_ref(&due), scene, scheduler) {
-                    Ok(trial) => moved.took(binding, trial, std::slice::from_ref(&due)),
+            for due in admitted {
+                match schedule_trial(binding, std::slice::from_ref(&due), observed, scheduler) {
+                    Ok(trial) => adjusted.accept_trial(binding, trial, std::slice::from_ref(&due)),
                     Err(Some(decision)) => {
                         failed = Some(decision.reason);
                         held.push((due, decision.message.trim_end_matches('.').to_owned()));
@@ -174,35 +188,37 @@ fn begin(
         }
     }
     if let Some(reason) = failed {
-        moved.decision.scheduled = false;
-        moved.decision.reason = reason;
+        adjusted.decision.scheduled = false;
+        adjusted.decision.reason = reason;
     }
     for (due, why) in held {
-        let Due {
+        let DueEviction {
             cluster, message, ..
         } = &due;
-        let said = format!(" Eviction from {cluster} ({message}) is on hold: {why}.");
-        moved.decision.message += &said;
+        let sentence = format!(" Eviction from {cluster} ({message}) is on hold: {why}.");
+        adjusted.decision.message += &sentence;
         let message = format!("{message}; on hold: {why}");
-        moved.moves.push(Move::of(&due, What::Held, message));
+        adjusted
+            .events
+            .push(EvictionEvent::of(&due, Transition::Held, message));
     }
-    moved
+    adjusted
 }
 
 /// Schedules the binding without the evicted clusters, and returns it with the decision if all replicas fit. `Err(None)` means
 /// that no cluster would join the placement or gain replicas.
-fn attempt(
+fn schedule_trial(
     binding: &ResourceBinding,
-    dues: &[Due],
-    scene: Scene<'_>,
+    evictions: &[DueEviction],
+    observed: ObservedState<'_>,
     scheduler: &Scheduler<'_>,
 ) -> Result<(ResourceBinding, Decision), Option<Box<Decision>>> {
-    if dues.is_empty() {
+    if evictions.is_empty() {
         return Err(None);
     }
     let mut trial = binding.clone();
-    for due in dues {
-        graceful_eviction::begin(&mut trial.spec, due, scene);
+    for due in evictions {
+        graceful_eviction::start(&mut trial.spec, due, observed);
     }
     let decision = scheduler.schedule(&trial);
     let before = &binding.spec.clusters;
@@ -212,18 +228,18 @@ fn attempt(
             .map(|target| i64::from(target.replicas))
             .sum()
     };
-    let whole =
+    let all_replicas_fit =
         decision.scheduled || (total(before) > 0 && total(&decision.clusters) >= total(before));
-    if !whole || decision.clusters.is_empty() {
+    if !all_replicas_fit || decision.clusters.is_empty() {
         return Err(Some(Box::new(decision)));
     }
     let is_gain = |target: &TargetCluster| {
         let had = before.iter().find(|had| had.name == target.name);
         had.is_none_or(|had| had.replicas < target.replicas)
     };
-    let is_worth_it =
-        dues.iter().all(|due| due.regardless) || decision.clusters.iter().any(is_gain);
-    if !is_worth_it {
+    let should_evict =
+        evictions.iter().all(|due| due.is_forced) || decision.clusters.iter().any(is_gain);
+    if !should_evict {
         return Err(None);
     }
     Ok((trial, decision))

@@ -7,18 +7,18 @@ use serde_json::Value;
 
 use super::{
     Snapshot, rebalance,
-    works::{Works, unwritten, works_of},
+    works::{WorksPlan, clusters_with_writes, plan_works},
 };
-use crate::{binding, template::Facts};
+use crate::{binding, template::TemplateInfo};
 
 /// A resource template at the time of a plan.
 pub struct Interpreted<'a> {
     /// The template, unless it is deleted, terminating or in a skipped namespace.
-    pub(super) template: Option<(&'a Value, Facts)>,
+    pub(super) template: Option<(&'a Value, TemplateInfo)>,
     /// Whether the template is to be propagated, and no earlier binding has to be deleted first.
     pub(super) is_schedulable: bool,
     /// The Works of the current binding. They are rendered early only while a replacement is awaited.
-    pub(super) works: Option<Works>,
+    pub(super) works: Option<WorksPlan>,
     /// The clusters whose Work is not yet as in `works`. Their status does not count for an eviction.
     pub(super) outdated: BTreeSet<String>,
     pub(super) now: Timestamp,
@@ -26,13 +26,15 @@ pub struct Interpreted<'a> {
 
 /// Interprets the template of a snapshot.
 pub fn interpret<'a>(snapshot: &Snapshot<'a>, now: Timestamp) -> Interpreted<'a> {
-    let template = snapshot.template.map(|object| (object, Facts::of(object)));
+    let template = snapshot
+        .template
+        .map(|object| (object, TemplateInfo::of(object)));
     let template = template
-        .filter(|(_, facts)| !facts.terminating && !snapshot.skipped.contains(&facts.namespace));
-    let is_schedulable = template.as_ref().is_some_and(|(_, facts)| {
+        .filter(|(_, info)| !info.terminating && !snapshot.skipped.contains(&info.namespace));
+    let is_schedulable = template.as_ref().is_some_and(|(_, info)| {
         snapshot.binding.as_ref().is_none_or(|current| {
             current.metadata.deletion_timestamp.is_none()
-                && !binding::has_former_owner(current, facts)
+                && !binding::has_former_owner(current, info)
         })
     });
     Interpreted::new(snapshot, template, is_schedulable, now)
@@ -41,22 +43,23 @@ pub fn interpret<'a>(snapshot: &Snapshot<'a>, now: Timestamp) -> Interpreted<'a>
 impl<'a> Interpreted<'a> {
     pub(super) fn new(
         snapshot: &Snapshot<'a>,
-        template: Option<(&'a Value, Facts)>,
+        template: Option<(&'a Value, TemplateInfo)>,
         is_schedulable: bool,
         now: Timestamp,
     ) -> Self {
         let awaits_replacement = snapshot.binding.as_ref().filter(|current| {
             is_schedulable
-                && (!current.spec.graceful_eviction_tasks.is_empty() || rebalance::moves(current))
+                && (!current.spec.graceful_eviction_tasks.is_empty()
+                    || rebalance::is_in_progress(current))
         });
         let works = template.as_ref().zip(awaits_replacement);
-        let works = works.map(|((object, _), current)| works_of(snapshot, object, current, now));
+        let works = works.map(|((object, _), current)| plan_works(snapshot, object, current, now));
         Self {
             template,
             is_schedulable,
             outdated: works
                 .as_ref()
-                .map(|works| unwritten(&works.steps))
+                .map(|works| clusters_with_writes(&works.steps))
                 .unwrap_or_default(),
             works,
             now,
@@ -64,7 +67,7 @@ impl<'a> Interpreted<'a> {
     }
 
     /// Returns the template's interpreted fields, if it is to be propagated.
-    pub fn facts(&self) -> Option<&Facts> {
-        self.template.as_ref().map(|(_, facts)| facts)
+    pub fn info(&self) -> Option<&TemplateInfo> {
+        self.template.as_ref().map(|(_, info)| info)
     }
 }

@@ -18,16 +18,16 @@ use jiff::Timestamp;
 use self::{
     action::step,
     aggregate::{aggregate_status, update_binding},
-    snapshot::find,
-    works::works_of,
+    snapshot::find_cluster,
+    works::plan_works,
 };
 pub use self::{
-    action::{Action, Plan, Step},
+    action::{Action, Plan, PlannedAction},
     interpret::{Interpreted, interpret},
     schedule::{Placed, Scheduled, adjust_for_evictions, schedule},
     snapshot::{Priority, Snapshot},
 };
-use crate::{binding, template::Facts};
+use crate::{binding, template::TemplateInfo};
 
 /// Returns the next writes for a template, whose policy [`crate::policies::activated`] has matched into the snapshot. Applying
 /// plan after plan leads to a state whose plan is empty.
@@ -58,10 +58,10 @@ pub fn render_and_aggregate(
     if current.metadata.deletion_timestamp.is_some() {
         return Plan::of(removal::terminating(snapshot, current));
     }
-    let Some((object, facts)) = template.template else {
+    let Some((object, info)) = template.template else {
         return Plan::of([step(Action::DeleteBinding, "the template is gone")]);
     };
-    if binding::has_former_owner(current, &facts) {
+    if binding::has_former_owner(current, &info) {
         return Plan::of([step(Action::DeleteBinding, "the template was recreated")]);
     }
     let Some(placed) = placed else {
@@ -76,14 +76,26 @@ pub fn render_and_aggregate(
     }
     let works = template
         .works
-        .unwrap_or_else(|| works_of(snapshot, object, current, template.now));
-    aggregate_status(snapshot, object, current, placed.moved, works, template.now)
+        .unwrap_or_else(|| plan_works(snapshot, object, current, template.now));
+    aggregate_status(
+        snapshot,
+        object,
+        current,
+        placed.adjusted,
+        works,
+        template.now,
+    )
 }
 
 /// Schedules an existing binding without writing anything. Returns the binding as it would be, and the decision.
-pub fn explained(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<(ResourceBinding, Decision)> {
+pub fn dry_run(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<(ResourceBinding, Decision)> {
     let (object, _) = snapshot.template.zip(snapshot.binding.as_ref())?;
-    let template = Interpreted::new(snapshot, Some((object, Facts::of(object))), true, now);
+    let template = Interpreted::new(
+        snapshot,
+        Some((object, TemplateInfo::of(object))),
+        true,
+        now,
+    );
     let placed = adjust_for_evictions(snapshot, schedule(snapshot, &template)?);
-    Some((placed.binding, placed.moved.decision))
+    Some((placed.binding, placed.adjusted.decision))
 }

@@ -22,9 +22,9 @@ use serde::{Deserialize, Serialize};
 
 use super::scheduler::Scheduler;
 use crate::failover::{
-    Gate, SPREAD_REASON, Situation,
-    eviction::{Move, Moved, Stage, What},
-    observed::Scene,
+    FailoverState, GateState, SPREAD_REASON,
+    eviction::{AdjustedDecision, EvictionEvent, RebalanceStage, Transition},
+    observed::ObservedState,
 };
 
 /// On a binding: the [`RebalanceState`] as JSON.
@@ -36,28 +36,28 @@ type Shares = BTreeMap<String, i32>;
 /// The rebalancing state of a binding.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Memory {
+pub struct RebalanceState {
     /// When the violation was first seen, or when the last move ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<Timestamp>,
     /// The move in progress.
     #[serde(skip_serializing_if = "Option::is_none")]
-    moving: Option<Moving>,
+    moving: Option<ActiveMove>,
     /// The last attempt. Another move starts only if the violation is smaller, or the cells or the template changed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    tried: Option<Tried>,
+    tried: Option<Attempt>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Moving {
+struct ActiveMove {
     begun: Timestamp,
     from: Shares,
     to: Shares,
-    tried: Tried,
+    tried: Attempt,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Tried {
+struct Attempt {
     excess: Excess,
     /// A hash of the cells, the constraints and the replica count at the time of the attempt.
     cells: u64,
@@ -82,7 +82,7 @@ fn targets(shares: &Shares) -> Vec<TargetCluster> {
         .collect()
 }
 
-impl Moving {
+impl ActiveMove {
     /// Returns the replicas during the move: the targets have scaled up, and the sources have not scaled down.
     fn surge(&self) -> Shares {
         let mut all = self.from.clone();
@@ -101,54 +101,54 @@ impl Moving {
             .map(|(name, _)| name.as_str())
     }
 
-    fn giving(&self) -> String {
+    fn source_names(&self) -> String {
         let gets = |name: &String| self.to.get(name).copied().unwrap_or(0);
-        let giving = self.from.iter();
-        let names: Vec<&str> = giving
+        let source_names = self.from.iter();
+        let names: Vec<&str> = source_names
             .filter(|(name, replicas)| **replicas > gets(name))
             .map(|(name, _)| name.as_str())
             .collect();
         names.join(", ")
     }
 
-    fn told(&self, stage: Stage, message: String) -> Move {
-        Move {
-            cluster: self.giving(),
-            what: What::Rebalance(stage),
+    fn event(&self, stage: RebalanceStage, message: String) -> EvictionEvent {
+        EvictionEvent {
+            cluster: self.source_names(),
+            transition: Transition::Rebalance(stage),
             reason: SPREAD_REASON.to_owned(),
             message,
         }
     }
 }
 
-impl Memory {
+impl RebalanceState {
     /// Reads the state from a binding. A missing or malformed annotation yields the default.
     pub fn read(binding: &ResourceBinding) -> Self {
-        let notes = binding.metadata.annotations.as_ref();
-        notes
-            .and_then(|notes| notes.get(ANNOTATION))
+        let annotations = binding.metadata.annotations.as_ref();
+        annotations
+            .and_then(|annotations| annotations.get(ANNOTATION))
             .and_then(|text| serde_json::from_str(text).ok())
             .unwrap_or_default()
     }
 
     fn write(&self, binding: &mut ResourceBinding) {
-        let notes = &mut binding.metadata.annotations;
+        let annotations = &mut binding.metadata.annotations;
         if *self != Self::default() {
             if let Ok(text) = serde_json::to_string(self) {
-                let notes = notes.get_or_insert_default();
-                notes.insert(ANNOTATION.to_owned(), text);
+                let annotations = annotations.get_or_insert_default();
+                annotations.insert(ANNOTATION.to_owned(), text);
             }
-        } else if let Some(all) = notes {
+        } else if let Some(all) = annotations {
             all.remove(ANNOTATION);
             // The store drops an empty map, and the binding must equal what is read back.
             if all.is_empty() {
-                *notes = None;
+                *annotations = None;
             }
         }
     }
 
     /// Clamps the timestamps to `now`, in case the clock was set back.
-    fn no_later(&mut self, now: Timestamp) {
+    fn clamp_to(&mut self, now: Timestamp) {
         self.since = self.since.map(|since| since.min(now));
         if let Some(moving) = &mut self.moving {
             moving.begun = moving.begun.min(now);
@@ -156,7 +156,7 @@ impl Memory {
     }
 
     /// Restores the clusters from before a move, so that scheduling and failover ignore the surge replicas.
-    pub fn set_aside(&self, binding: &mut ResourceBinding) {
+    pub fn remove_surge(&self, binding: &mut ResourceBinding) {
         if let Some(moving) = &self.moving {
             binding.spec.clusters = targets(&moving.from);
         }
@@ -164,206 +164,216 @@ impl Memory {
 }
 
 /// Cancels a move and clears the state, for a binding that is not scheduled again.
-pub fn call_off(binding: &mut ResourceBinding) {
-    Memory::read(binding).set_aside(binding);
-    Memory::default().write(binding);
+pub fn cancel(binding: &mut ResourceBinding) {
+    RebalanceState::read(binding).remove_surge(binding);
+    RebalanceState::default().write(binding);
 }
 
 /// Returns whether a move is in progress.
-pub fn moves(binding: &ResourceBinding) -> bool {
-    Memory::read(binding).moving.is_some()
+pub fn is_in_progress(binding: &ResourceBinding) -> bool {
+    RebalanceState::read(binding).moving.is_some()
 }
 
 /// Returns how many replicas move at a time: a tenth of them, but between 1 and 20.
-fn few(replicas: i32) -> u64 {
+fn batch_size(replicas: i32) -> u64 {
     u64::try_from(replicas / 10).unwrap_or(0).clamp(1, 20)
 }
 
 /// Adjusts a decision for rebalancing. The binding must have its clusters without surge replicas.
-pub(super) fn decide(
+pub(super) fn adjust(
     binding: &mut ResourceBinding,
-    mut memory: Memory,
-    mut moved: Moved,
-    asked_anew: bool,
-    scene: Scene<'_>,
-    situation: Situation,
+    mut state: RebalanceState,
+    mut adjusted: AdjustedDecision,
+    placement_changed: bool,
+    observed: ObservedState<'_>,
+    failover: FailoverState,
     scheduler: &Scheduler<'_>,
-) -> Moved {
-    let wanted = binding.spec.placement.as_ref().is_some_and(|placement| {
+) -> AdjustedDecision {
+    let is_enabled = binding.spec.placement.as_ref().is_some_and(|placement| {
         let spreads = !placement.topology_spread_constraints.is_empty()
             || placement.inherit_topology_spread_constraints;
         spreads && placement.rebalance != Some(Rebalance::Never)
     });
-    let settling = situation.rules.rebalance.filter(|_| wanted);
-    let at_rest = !asked_anew
-        && moved.begun == 0
-        && moved.decision.scheduled
-        && moved.decision.clusters == binding.spec.clusters
+    let delay = failover.rules.rebalance.filter(|_| is_enabled);
+    let is_stable = !placement_changed
+        && adjusted.started == 0
+        && adjusted.decision.scheduled
+        && adjusted.decision.clusters == binding.spec.clusters
         && binding.spec.graceful_eviction_tasks.is_empty();
-    memory.no_later(condition::whole_second(scene.now));
-    if let Some(moving) = memory.moving.take() {
-        let stays = |name: &str| scene.cluster(name).is_some_and(|view| !view.terminating);
-        if settling.is_none() || !at_rest || !moving.to.keys().all(|name| stays(name)) {
+    state.clamp_to(condition::whole_second(observed.now));
+    if let Some(moving) = state.moving.take() {
+        let stays = |name: &str| observed.cluster(name).is_some_and(|view| !view.terminating);
+        if delay.is_none() || !is_stable || !moving.to.keys().all(|name| stays(name)) {
             let why = "the placement changed during the move".to_owned();
-            moved.moves.push(moving.told(Stage::CalledOff, why));
-            memory = Memory::default();
+            adjusted
+                .events
+                .push(moving.event(RebalanceStage::Cancelled, why));
+            state = RebalanceState::default();
         } else {
-            go_on(&mut memory, moving, &mut moved, scene, situation);
+            continue_move(&mut state, moving, &mut adjusted, observed, failover);
         }
-    } else if let Some(settling) = settling {
+    } else if let Some(delay) = delay {
         let mut names = binding.spec.clusters.iter().map(|target| &*target.name);
-        if at_rest && names.all(|name| scene.is_well(name)) {
-            begin(
-                &mut memory,
-                &mut moved,
+        if is_stable && names.all(|name| observed.is_rolled_out(name)) {
+            start_move(
+                &mut state,
+                &mut adjusted,
                 binding,
-                settling,
-                scene,
-                situation,
+                delay,
+                observed,
+                failover,
                 scheduler,
             );
         }
     } else {
-        memory = Memory::default();
+        state = RebalanceState::default();
     }
     // No watch event marks the moment when the reports of these clusters start to count.
-    let waited_for = moved
+    let waited_for = adjusted
         .decision
         .clusters
         .iter()
-        .filter(|_| settling.is_some());
-    let left = waited_for.filter_map(|target| scene.returned.left(&target.name));
-    if let Some(left) = left.min() {
-        moved.after(left);
+        .filter(|_| delay.is_some());
+    let remaining =
+        waited_for.filter_map(|target| observed.recently_ready.remaining_seconds(&target.name));
+    if let Some(remaining) = remaining.min() {
+        adjusted.requeue_within(remaining);
     }
-    memory.write(binding);
-    moved
+    state.write(binding);
+    adjusted
 }
 
 /// Completes a move once all new replicas are healthy, and cancels it after the timeout.
-fn go_on(
-    memory: &mut Memory,
-    moving: Moving,
-    moved: &mut Moved,
-    scene: Scene<'_>,
-    situation: Situation,
+fn continue_move(
+    state: &mut RebalanceState,
+    moving: ActiveMove,
+    adjusted: &mut AdjustedDecision,
+    observed: ObservedState<'_>,
+    failover: FailoverState,
 ) {
-    let passed = scene.now.as_second() - moving.begun.as_second();
-    let left = situation.rules.timeout - passed.max(0);
+    let elapsed = observed.now.as_second() - moving.begun.as_second();
+    let remaining = failover.rules.timeout - elapsed.max(0);
     // No replicas are removed while the health reports cannot be trusted.
-    let is_shut = matches!(situation.gate, Gate::Braked | Gate::Settling);
-    if !is_shut && moving.gaining().all(|name| scene.is_well(name)) {
-        moved.decision.clusters = targets(&moving.to);
+    let is_gated = matches!(
+        failover.gate,
+        GateState::FleetUnhealthy | GateState::WarmingUp
+    );
+    if !is_gated && moving.gaining().all(|name| observed.is_rolled_out(name)) {
+        adjusted.decision.clusters = targets(&moving.to);
         let message = "all new replicas are healthy".to_owned();
-        moved.moves.push(moving.told(Stage::Done, message));
-        memory.since = Some(condition::whole_second(scene.now));
-        memory.tried = Some(moving.tried);
-    } else if !is_shut && left <= 0 {
+        adjusted
+            .events
+            .push(moving.event(RebalanceStage::Done, message));
+        state.since = Some(condition::whole_second(observed.now));
+        state.tried = Some(moving.tried);
+    } else if !is_gated && remaining <= 0 {
         let message = "the new replicas did not become healthy in time".to_owned();
-        moved.moves.push(moving.told(Stage::CalledOff, message));
-        memory.since = None;
-        memory.tried = Some(Tried {
+        adjusted
+            .events
+            .push(moving.event(RebalanceStage::Cancelled, message));
+        state.since = None;
+        state.tried = Some(Attempt {
             excess: Excess::default(),
             ..moving.tried
         });
     } else {
-        moved.decision.clusters = targets(&moving.surge());
-        moved.gated |= is_shut;
-        if left > 0 {
-            moved.after(left);
+        adjusted.decision.clusters = targets(&moving.surge());
+        adjusted.gated |= is_gated;
+        if remaining > 0 {
+            adjusted.requeue_within(remaining);
         }
-        memory.moving = Some(moving);
+        state.moving = Some(moving);
     }
 }
 
 /// Checks the spread, and starts a move if the constraints have been violated for long enough.
-fn begin(
-    memory: &mut Memory,
-    moved: &mut Moved,
+fn start_move(
+    state: &mut RebalanceState,
+    adjusted: &mut AdjustedDecision,
     binding: &ResourceBinding,
-    settling: i64,
-    scene: Scene<'_>,
-    situation: Situation,
+    delay: i64,
+    observed: ObservedState<'_>,
+    failover: FailoverState,
     scheduler: &Scheduler<'_>,
 ) {
     let violation = match scheduler.balance(binding, 0) {
         Balance::Violated(violation) => violation,
         Balance::Kept => {
-            *memory = Memory::default();
+            *state = RebalanceState::default();
             return;
         }
         // This is usual right after a move, so the last attempt is kept.
         Balance::Unknown => return,
     };
     let Violation { excess, cells, .. } = violation;
-    let tried = Tried {
+    let tried = Attempt {
         excess,
         cells,
-        generation: scene.generation,
+        generation: observed.generation,
     };
-    let in_vain = |before: &Tried| {
+    let was_ineffective = |before: &Attempt| {
         let same = (before.cells, before.generation) == (tried.cells, tried.generation);
         same && before.excess <= tried.excess
     };
-    if memory.tried.as_ref().is_some_and(in_vain) {
+    if state.tried.as_ref().is_some_and(was_ineffective) {
         // Right after a move, the agents may not have reported the new pod locations yet.
-        if let Some(since) = memory.since {
-            let left = settling - (scene.now.as_second() - since.as_second()).max(0);
-            if left > 0 {
-                moved.after(left);
+        if let Some(since) = state.since {
+            let remaining = delay - (observed.now.as_second() - since.as_second()).max(0);
+            if remaining > 0 {
+                adjusted.requeue_within(remaining);
             } else {
-                memory.since = None;
+                state.since = None;
                 let why = "the last move did not improve the spread";
-                moved.moves.push(held(binding, &violation, why));
+                adjusted.events.push(held_event(binding, &violation, why));
             }
         }
         return;
     }
-    let since = memory
+    let since = state
         .since
-        .get_or_insert_with(|| condition::whole_second(scene.now));
-    let left = settling - (scene.now.as_second() - since.as_second()).max(0);
-    if left > 0 {
-        moved.after(left);
+        .get_or_insert_with(|| condition::whole_second(observed.now));
+    let remaining = delay - (observed.now.as_second() - since.as_second()).max(0);
+    if remaining > 0 {
+        adjusted.requeue_within(remaining);
         return;
     }
-    if situation.gate != Gate::Open {
-        moved.gated = true;
+    if failover.gate != GateState::Open {
+        adjusted.gated = true;
         return;
     }
-    let better = match scheduler.balance(binding, few(binding.spec.replicas)) {
+    let better = match scheduler.balance(binding, batch_size(binding.spec.replicas)) {
         Balance::Violated(Violation { better, .. }) => better,
         Balance::Unknown | Balance::Kept => return,
     };
     let Some(better) = better else {
         let why = "found no move that improves the spread";
-        moved.moves.push(held(binding, &violation, why));
-        memory.since = None;
-        memory.tried = Some(tried);
+        adjusted.events.push(held_event(binding, &violation, why));
+        state.since = None;
+        state.tried = Some(tried);
         return;
     };
-    let moving = Moving {
-        begun: condition::whole_second(scene.now),
+    let moving = ActiveMove {
+        begun: condition::whole_second(observed.now),
         from: shares(&binding.spec.clusters),
         to: shares(&better),
         tried,
     };
-    moved.decision.clusters = targets(&moving.surge());
-    moved
-        .moves
-        .push(moving.told(Stage::Begun, violation.message));
-    moved.begun += 1;
-    moved.after(situation.rules.timeout);
-    memory.moving = Some(moving);
+    adjusted.decision.clusters = targets(&moving.surge());
+    adjusted
+        .events
+        .push(moving.event(RebalanceStage::Started, violation.message));
+    adjusted.started += 1;
+    adjusted.requeue_within(failover.rules.timeout);
+    state.moving = Some(moving);
 }
 
 /// Returns the event for a violation that stays until the template or the nodes change. It is recorded once.
-fn held(binding: &ResourceBinding, violation: &Violation, why: &str) -> Move {
+fn held_event(binding: &ResourceBinding, violation: &Violation, why: &str) -> EvictionEvent {
     let names = binding.spec.clusters.iter();
     let names: Vec<&str> = names.map(|target| target.name.as_str()).collect();
-    Move {
+    EvictionEvent {
         cluster: names.join(", "),
-        what: What::Rebalance(Stage::Held),
+        transition: Transition::Rebalance(RebalanceStage::Held),
         reason: SPREAD_REASON.to_owned(),
         message: format!("{}; {why}", violation.message),
     }

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use evenkeel_shared::{binding::ResourceBinding, condition, work::Work};
 use jiff::Timestamp;
 
-use super::{Action, Plan, Snapshot, Step, find, step};
+use super::{Action, Plan, PlannedAction, Snapshot, find_cluster, step};
 use crate::{
     binding,
     binding::{annotate, annotation, finalizer},
-    template::{Facts, is_volume},
+    template::{TemplateInfo, is_volume},
     work::targets,
 };
 
@@ -17,14 +17,14 @@ use crate::{
 pub(super) const UNNEEDED_ANNOTATION: &str = "propagation.evenkeel.io/unneeded-since";
 /// The seconds for which such a volume stays placed. `kubectl delete -f` and Helm delete a workload just before its claim, and
 /// deleting the template no longer reaches a claim that was released in between.
-const UNNEEDED_VOLUME_STAYS: i64 = 10;
+const UNNEEDED_VOLUME_GRACE_SECONDS: i64 = 10;
 
 /// On the binding of a dependency: the clusters, separated by commas, in which a released workload may still use it.
 const PRESERVED_ANNOTATION: &str = "propagation.evenkeel.io/preserved-in";
 
 /// The reason for which a Work is deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Departure {
+pub(super) enum RemovalCause {
     TemplateDeleted,
     /// The template and the cluster still exist, but the cluster is not in the placement.
     ClusterNotChosen,
@@ -34,18 +34,18 @@ pub(super) enum Departure {
     NamespaceSkipped,
 }
 
-impl Departure {
+impl RemovalCause {
     /// Returns why the Works of a deleted or terminating binding are removed.
     pub(super) fn of_binding(snapshot: &Snapshot<'_>) -> Self {
-        let facts = snapshot.template.map(Facts::of);
-        let is_replaced = |facts: &Facts| {
+        let info = snapshot.template.map(TemplateInfo::of);
+        let is_replaced = |info: &TemplateInfo| {
             let binding = snapshot.binding.as_ref();
-            binding.is_some_and(|binding| !binding::is_made_for(binding, facts))
+            binding.is_some_and(|binding| !binding::is_bound_to(binding, info))
         };
-        match facts {
+        match info {
             None => Self::TemplateDeleted,
-            Some(facts) if facts.terminating || is_replaced(&facts) => Self::TemplateDeleted,
-            Some(facts) if snapshot.skipped.contains(&facts.namespace) => Self::NamespaceSkipped,
+            Some(info) if info.terminating || is_replaced(&info) => Self::TemplateDeleted,
+            Some(info) if snapshot.skipped.contains(&info.namespace) => Self::NamespaceSkipped,
             Some(_) => Self::Unbound,
         }
     }
@@ -66,73 +66,79 @@ impl Departure {
 /// 2. A flag of the control plane never deletes anything.
 /// 3. After a move the old object is deleted in spite of `preserveResourcesOnDeletion`. It would run beside its replacement, and
 ///    keep the workload out when it returns.
-fn preserves(work: &Work, departure: Departure, binding: Option<&ResourceBinding>) -> bool {
+fn preserves(work: &Work, cause: RemovalCause, binding: Option<&ResourceBinding>) -> bool {
     let current = work.spec.preserve_resources_on_deletion;
     let Some(spec) = binding.map(|binding| &binding.spec) else {
-        return current || departure == Departure::NamespaceSkipped;
+        return current || cause == RemovalCause::NamespaceSkipped;
     };
-    let asked = spec.preserve_resources_on_deletion == Some(true);
+    let policy_preserves = spec.preserve_resources_on_deletion == Some(true);
     match (
-        departure,
+        cause,
         is_volume(&spec.resource.api_version, &spec.resource.kind),
     ) {
-        (Departure::TemplateDeleted, true) => asked,
-        (_, true) | (Departure::NamespaceSkipped, _) => true,
-        (Departure::ClusterNotChosen, false) => false,
-        (Departure::TemplateDeleted | Departure::Unbound, false) => current || asked,
+        (RemovalCause::TemplateDeleted, true) => policy_preserves,
+        (_, true) | (RemovalCause::NamespaceSkipped, _) => true,
+        (RemovalCause::ClusterNotChosen, false) => false,
+        (RemovalCause::TemplateDeleted | RemovalCause::Unbound, false) => {
+            current || policy_preserves
+        }
     }
 }
 
 /// Returns the next step of removing a Work: first an update of `preserveResourcesOnDeletion` if needed, then the deletion.
 pub(super) fn remove_work(
     cluster: &str,
-    standing: &Work,
-    departure: Departure,
+    existing: &Work,
+    cause: RemovalCause,
     binding: Option<&ResourceBinding>,
-) -> Option<Step> {
-    if standing.metadata.deletion_timestamp.is_some() {
+) -> Option<PlannedAction> {
+    if existing.metadata.deletion_timestamp.is_some() {
         return None;
     }
     let is_still_used =
         binding.is_some_and(|binding| preserved_in(binding).any(|name| name == cluster));
-    let preserves = is_still_used || preserves(standing, departure, binding);
+    let preserves = is_still_used || preserves(existing, cause, binding);
     let cluster = cluster.to_owned();
-    if preserves == standing.spec.preserve_resources_on_deletion {
-        return Some(step(Action::DeleteWork { cluster }, departure.reason()));
+    if preserves == existing.spec.preserve_resources_on_deletion {
+        return Some(step(Action::DeleteWork { cluster }, cause.reason()));
     }
-    let mut work = standing.clone();
+    let mut work = existing.clone();
     work.status = None;
     work.spec.preserve_resources_on_deletion = preserves;
-    Some(step(
-        Action::UpdateWork { cluster, work },
-        departure.reason(),
-    ))
+    Some(step(Action::UpdateWork { cluster, work }, cause.reason()))
 }
 
 /// Returns the steps that remove all Works of a binding that is gone or being deleted.
-pub(super) fn remove_works(snapshot: &Snapshot<'_>) -> Vec<Step> {
+pub(super) fn remove_works(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {
     if snapshot.works.is_empty() {
         return Vec::new();
     }
-    let (departure, binding) = (Departure::of_binding(snapshot), snapshot.binding.as_ref());
+    let (cause, binding) = (
+        RemovalCause::of_binding(snapshot),
+        snapshot.binding.as_ref(),
+    );
     let works = snapshot.works.iter();
     works
-        .filter_map(|(cluster, work)| remove_work(cluster, work, departure, binding))
+        .filter_map(|(cluster, work)| remove_work(cluster, work, cause, binding))
         .collect()
 }
 
 /// Returns the steps for a binding that is being deleted. It waits until the agents have removed its objects, but neither for
 /// an unreachable cluster nor while a new template needs its name. A Work that outlives it keeps its own finalizer.
-pub(super) fn terminating(snapshot: &Snapshot<'_>, standing: &ResourceBinding) -> Vec<Step> {
+pub(super) fn terminating(
+    snapshot: &Snapshot<'_>,
+    existing: &ResourceBinding,
+) -> Vec<PlannedAction> {
     let steps = remove_works(snapshot);
-    let is_ready = |cluster: &String| find(snapshot.fleet, cluster).is_some_and(|view| view.ready);
-    let facts = snapshot.template.map(Facts::of);
-    let is_name_needed = facts.is_some_and(|facts| !facts.terminating);
+    let is_ready =
+        |cluster: &String| find_cluster(snapshot.fleet, cluster).is_some_and(|view| view.ready);
+    let info = snapshot.template.map(TemplateInfo::of);
+    let is_name_needed = info.is_some_and(|info| !info.terminating);
     if !steps.is_empty() || (!is_name_needed && snapshot.works.keys().any(is_ready)) {
         return steps;
     }
-    let finalizer = finalizer(standing.namespace());
-    let mut binding = standing.clone();
+    let finalizer = finalizer(existing.namespace());
+    let mut binding = existing.clone();
     let finalizers = binding.metadata.finalizers.get_or_insert_default();
     let before = finalizers.len();
     finalizers.retain(|name| name != finalizer);
@@ -146,21 +152,21 @@ pub(super) fn terminating(snapshot: &Snapshot<'_>, standing: &ResourceBinding) -
 }
 
 /// Returns the plan for a binding that no policy claims and no workload needs.
-pub(super) fn unneeded(standing: &ResourceBinding, now: Timestamp) -> Plan {
+pub(super) fn unneeded(existing: &ResourceBinding, now: Timestamp) -> Plan {
     let reason = "no policy claims the template, and nothing needs it";
-    let resource = &standing.spec.resource;
+    let resource = &existing.spec.resource;
     if is_volume(&resource.api_version, &resource.kind) {
-        let since = annotation(standing, UNNEEDED_ANNOTATION);
+        let since = annotation(existing, UNNEEDED_ANNOTATION);
         let Some(since) = since.and_then(|text| text.parse::<Timestamp>().ok()) else {
-            let mut binding = standing.clone();
+            let mut binding = existing.clone();
             let since = condition::whole_second(now).to_string();
             annotate(&mut binding, UNNEEDED_ANNOTATION, Some(since));
             return Plan::of([step(Action::UpdateBinding(binding), reason)]);
         };
-        let left = UNNEEDED_VOLUME_STAYS - (now.as_second() - since.as_second());
-        if (1..=UNNEEDED_VOLUME_STAYS).contains(&left) {
+        let left = UNNEEDED_VOLUME_GRACE_SECONDS - (now.as_second() - since.as_second());
+        if (1..=UNNEEDED_VOLUME_GRACE_SECONDS).contains(&left) {
             return Plan {
-                next: Some(left),
+                requeue_after: Some(left),
                 ..Plan::default()
             };
         }
@@ -173,7 +179,7 @@ pub(super) fn unneeded(standing: &ResourceBinding, now: Timestamp) -> Plan {
 pub(super) fn release_with_dependents(
     snapshot: &Snapshot<'_>,
     chosen: &ResourceBinding,
-) -> Vec<Step> {
+) -> Vec<PlannedAction> {
     if snapshot.dependents_deleted_in.is_empty() {
         return Vec::new();
     }
@@ -184,7 +190,7 @@ pub(super) fn release_with_dependents(
             remove_work(
                 cluster,
                 snapshot.works.get(cluster)?,
-                Departure::Unbound,
+                RemovalCause::Unbound,
                 binding,
             )
         })
@@ -198,11 +204,11 @@ fn preserved_in(binding: &ResourceBinding) -> impl Iterator<Item = &str> {
 
 /// Records where a preserved workload was deleted while other workloads keep its dependency placed.
 pub(super) fn record_preserved(snapshot: &Snapshot<'_>, binding: &mut ResourceBinding) {
-    let Some(standing) = &snapshot.binding else {
+    let Some(existing) = &snapshot.binding else {
         return;
     };
-    let mut clusters: BTreeSet<&str> = preserved_in(standing).collect();
-    if standing.spec.preserve_resources_on_deletion == Some(true) {
+    let mut clusters: BTreeSet<&str> = preserved_in(existing).collect();
+    if existing.spec.preserve_resources_on_deletion == Some(true) {
         clusters.extend(snapshot.dependents_deleted_in.iter().map(String::as_str));
     }
     clusters.retain(|cluster| snapshot.works.contains_key(*cluster));

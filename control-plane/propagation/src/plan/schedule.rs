@@ -1,6 +1,6 @@
 //! Chooses the clusters of a binding, with failover and rebalancing.
 
-use evenkeel_placement::decision::{self, Decision, Tally, reason};
+use evenkeel_placement::decision::{self, Decision, FilterCounts, reason};
 use evenkeel_shared::{
     binding::{BindingPriority, ResourceBinding},
     names,
@@ -10,23 +10,23 @@ use super::{
     Priority, Snapshot, evictions,
     interpret::Interpreted,
     rebalance,
-    rebalance::Memory,
+    rebalance::RebalanceState,
     removal::{UNNEEDED_ANNOTATION, record_preserved},
     scheduler::Scheduler,
 };
 use crate::{
     binding,
     binding::Claim,
-    failover::{eviction, eviction::Moved, observed::Scene},
+    failover::{eviction, eviction::AdjustedDecision, observed::ObservedState},
     jobs, lazy,
-    template::Facts,
+    template::TemplateInfo,
 };
 
 /// A binding with the scheduler's decision, before evictions are taken into account.
 pub struct Scheduled<'a> {
     binding: ResourceBinding,
     decision: Decision,
-    scene: Scene<'a>,
+    observed: ObservedState<'a>,
     source: Source<'a>,
 }
 
@@ -39,8 +39,8 @@ enum Source<'a> {
     /// A policy claims the template.
     Policy {
         scheduler: Scheduler<'a>,
-        evictions: evictions::Observed,
-        rebalance: Memory,
+        evictions: evictions::PendingEvictions,
+        rebalance: RebalanceState,
         placement_changed: bool,
     },
     /// The workload stays where it is.
@@ -52,7 +52,7 @@ enum Source<'a> {
 /// A binding in its desired state, with the decision and the evictions that led to it.
 pub struct Placed {
     pub binding: ResourceBinding,
-    pub(super) moved: Moved,
+    pub(super) adjusted: AdjustedDecision,
 }
 
 /// Builds the desired binding and chooses its clusters. Returns `None` if the template should have no binding.
@@ -60,34 +60,34 @@ pub fn schedule<'a>(
     snapshot: &'a Snapshot<'a>,
     template: &'a Interpreted<'_>,
 ) -> Option<Scheduled<'a>> {
-    let facts = template.facts().filter(|_| template.is_schedulable)?;
-    let scene = Scene {
+    let info = template.info().filter(|_| template.is_schedulable)?;
+    let observed = ObservedState {
         works: &snapshot.works,
         fleet: snapshot.fleet,
-        returned: &snapshot.returned,
-        behind: &template.outdated,
-        generation: facts.generation,
+        recently_ready: &snapshot.recently_ready,
+        outdated: &template.outdated,
+        generation: info.generation,
         now: template.now,
     };
     let current = snapshot.binding.as_ref();
     let stays = current.filter(|binding| {
-        binding::is_made_for(binding, facts)
-            && (snapshot.unread.is_some() || binding::is_placed(binding))
+        binding::is_bound_to(binding, info)
+            && (snapshot.undecodable_policy.is_some() || binding::is_placed(binding))
             && (snapshot.claim.is_none() || snapshot.template.is_some_and(jobs::is_finished))
     });
     let ((binding, decision), source) = match (stays, &snapshot.claim) {
-        (Some(current), _) => (kept(snapshot, facts, current), Source::Unchanged),
-        (None, Some(claim)) => return Some(schedule_claimed(snapshot, facts, claim, scene)),
+        (Some(current), _) => (keep_placement(snapshot, info, current), Source::Unchanged),
+        (None, Some(claim)) => return Some(schedule_claimed(snapshot, info, claim, observed)),
         (None, None) if snapshot.required_by.is_empty() => return None,
         (None, None) => (
-            (binding::attached(facts, current), follows_dependents()),
+            (binding::attached(info, current), follows_dependents()),
             Source::Dependents,
         ),
     };
     Some(Scheduled {
         binding,
         decision,
-        scene,
+        observed,
         source,
     })
 }
@@ -97,40 +97,43 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
     let Scheduled {
         mut binding,
         decision,
-        scene,
+        observed,
         source,
     } = scheduled;
     let failover = snapshot.failover;
-    let moved = match source {
+    let adjusted = match source {
         Source::Policy {
             scheduler,
             evictions,
             rebalance,
             placement_changed,
         } => {
-            let moved = evictions::adjust(
+            let adjusted = evictions::adjust(
                 &mut binding,
                 decision,
                 evictions,
-                scene,
+                observed,
                 failover,
                 &scheduler,
             );
-            rebalance::decide(
+            rebalance::adjust(
                 &mut binding,
                 rebalance,
-                moved,
+                adjusted,
                 placement_changed,
-                scene,
+                observed,
                 failover,
                 &scheduler,
             )
         }
-        Source::Unchanged => eviction::finish(&mut binding, decision, scene, failover.rules),
-        Source::Dependents => Moved::still(decision),
+        Source::Unchanged => eviction::finish(&mut binding, decision, observed, failover.rules),
+        Source::Dependents => AdjustedDecision::unadjusted(decision),
     };
-    binding.spec.clusters.clone_from(&moved.decision.clusters);
-    binding::chosen_by(&mut binding, &moved.decision.affinity_name);
+    binding
+        .spec
+        .clusters
+        .clone_from(&adjusted.decision.clusters);
+    binding::set_affinity_in_use(&mut binding, &adjusted.decision.affinity_name);
     binding.spec.required_by.clone_from(&snapshot.required_by);
     snapshot.inherited.apply(&mut binding.spec);
     record_preserved(snapshot, &mut binding);
@@ -144,18 +147,18 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
         binding.metadata.name =
             Some(name.unwrap_or_else(|| names::binding_name(&resource.kind, &resource.name)));
     }
-    binding::decided(&mut binding);
-    Placed { binding, moved }
+    binding::mark_rescheduled(&mut binding);
+    Placed { binding, adjusted }
 }
 
 fn schedule_claimed<'a>(
     snapshot: &'a Snapshot<'a>,
-    facts: &Facts,
+    info: &TemplateInfo,
     claim: &Claim,
-    scene: Scene<'a>,
+    observed: ObservedState<'a>,
 ) -> Scheduled<'a> {
     let current = snapshot.binding.as_ref();
-    let mut binding = binding::wanted(facts, claim, current);
+    let mut binding = binding::desired(info, claim, current);
     let seen = snapshot.template.filter(|_| lazy::is_lazy(claim));
     binding::annotate(
         &mut binding,
@@ -164,21 +167,21 @@ fn schedule_claimed<'a>(
     );
     match &snapshot.priority {
         Priority::Unset => binding.spec.schedule_priority = None,
-        &Priority::Of(priority) => {
+        &Priority::Value(priority) => {
             binding.spec.schedule_priority = Some(BindingPriority { priority });
         }
-        Priority::NoClass(_) => {}
+        Priority::MissingClass(_) => {}
     }
     let placement_changed =
         current.is_none_or(|current| current.spec.placement != binding.spec.placement);
-    let rebalance = Memory::read(&binding);
-    rebalance.set_aside(&mut binding);
-    let scheduler = Scheduler::new(snapshot, facts, scene.now);
-    let evictions = evictions::observe(&mut binding, scene, snapshot.failover, &scheduler);
+    let rebalance = RebalanceState::read(&binding);
+    rebalance.remove_surge(&mut binding);
+    let scheduler = Scheduler::new(snapshot, info, observed.now);
+    let evictions = evictions::observe(&mut binding, observed, snapshot.failover, &scheduler);
     Scheduled {
         decision: scheduler.schedule(&binding),
         binding,
-        scene,
+        observed,
         source: Source::Policy {
             scheduler,
             evictions,
@@ -195,7 +198,7 @@ fn follows_dependents() -> Decision {
         reason: reason::SUCCESS,
         message: "Propagated with the workloads that depend on it.".to_owned(),
         affinity_name: String::new(),
-        tally: Tally::default(),
+        tally: FilterCounts::default(),
         account: None,
     }
 }
@@ -205,18 +208,18 @@ const UNREADABLE_POLICY: &str = "PolicyUnreadable";
 
 /// Keeps the current placement, because the policy was deleted, does not select the template or cannot be decoded, or because
 /// a Job has finished. The clusters and their replica counts stay until the template is deleted or a policy claims it.
-fn kept(
+fn keep_placement(
     snapshot: &Snapshot<'_>,
-    facts: &Facts,
-    standing: &ResourceBinding,
+    info: &TemplateInfo,
+    current: &ResourceBinding,
 ) -> (ResourceBinding, Decision) {
-    let is_claimed = snapshot.unread.is_some() || snapshot.claim.is_some();
-    let mut binding = binding::kept(facts, standing, is_claimed);
+    let is_claimed = snapshot.undecodable_policy.is_some() || snapshot.claim.is_some();
+    let mut binding = binding::with_current_placement(info, current, is_claimed);
     if let Some(claim) = &snapshot.claim {
         binding.spec.preserve_resources_on_deletion = claim.spec.preserve_resources_on_deletion;
     }
-    rebalance::call_off(&mut binding);
-    let (reason, message) = match &snapshot.unread {
+    rebalance::cancel(&mut binding);
+    let (reason, message) = match &snapshot.undecodable_policy {
         Some(policy) => (
             UNREADABLE_POLICY,
             format!("Failed to decode policy {policy}; the placement is kept."),
@@ -231,12 +234,12 @@ fn kept(
         ),
     };
     let decision = Decision {
-        clusters: decision::standing(&binding.spec, snapshot.fleet),
-        scheduled: snapshot.unread.is_none(),
+        clusters: decision::remaining_clusters(&binding.spec, snapshot.fleet),
+        scheduled: snapshot.undecodable_policy.is_none(),
         reason,
         message,
-        affinity_name: binding::affinity_in_use(standing).to_owned(),
-        tally: Tally::default(),
+        affinity_name: binding::affinity_in_use(current).to_owned(),
+        tally: FilterCounts::default(),
         account: None,
     };
     (binding, decision)

@@ -3,7 +3,9 @@
 use std::{borrow::Cow, sync::Arc};
 
 use evenkeel_placement::{
-    decision::{self, Asked, Decision, Wait, balance::Balance, cells::Pod},
+    decision::{
+        self, Decision, SchedulingRequest, WaitReason, balance::Balance, cells::PodTemplateInfo,
+    },
     fleet::ClusterView,
 };
 use evenkeel_shared::{
@@ -18,7 +20,7 @@ use crate::{
     binding,
     failover::{PLACEMENT_PRODUCER, taint_eviction},
     jobs, status,
-    template::Facts,
+    template::TemplateInfo,
 };
 
 /// The reason of the Scheduled condition while a policy's `dependentOverrides` do not all exist.
@@ -27,15 +29,15 @@ pub const AWAITING_OVERRIDES: &str = "AwaitingOverrides";
 pub const AWAITING_PRIORITY: &str = "AwaitingPriorityClass";
 
 /// Returns the reason and the message if the policy names a missing object. Nothing new is scheduled until it exists.
-fn waits(snapshot: &Snapshot<'_>) -> Option<(&'static str, String)> {
-    if !snapshot.awaited.is_empty() {
-        let names = snapshot.awaited.join(", ");
+fn blocker(snapshot: &Snapshot<'_>) -> Option<(&'static str, String)> {
+    if !snapshot.missing_overrides.is_empty() {
+        let names = snapshot.missing_overrides.join(", ");
         let why = format!(
             "waiting for the override policies in dependentOverrides to be created: {names}"
         );
         return Some((AWAITING_OVERRIDES, why));
     }
-    let Priority::NoClass(name) = &snapshot.priority else {
+    let Priority::MissingClass(name) = &snapshot.priority else {
         return None;
     };
     let why = format!("waiting for PriorityClass {name}, named in schedulePriority, to be created");
@@ -43,7 +45,7 @@ fn waits(snapshot: &Snapshot<'_>) -> Option<(&'static str, String)> {
 }
 
 /// Returns the spec without the eviction tasks of placement changes, so that the scheduler may choose those clusters again.
-fn open_to_return(spec: &ResourceBindingSpec) -> Cow<'_, ResourceBindingSpec> {
+fn without_placement_tasks(spec: &ResourceBindingSpec) -> Cow<'_, ResourceBindingSpec> {
     let own = |task: &GracefulEvictionTask| task.producer == PLACEMENT_PRODUCER;
     if !spec.graceful_eviction_tasks.iter().any(own) {
         return Cow::Borrowed(spec);
@@ -55,11 +57,11 @@ fn open_to_return(spec: &ResourceBindingSpec) -> Cow<'_, ResourceBindingSpec> {
 
 /// Schedules the real and the trial bindings of one template.
 pub struct Scheduler<'a> {
-    pod: Option<Pod>,
+    pod: Option<PodTemplateInfo>,
     /// The cells in which the workload's pods run, by cluster.
-    held: Vec<(&'a str, &'a [CellPods])>,
+    pod_cells: Vec<(&'a str, &'a [CellPods])>,
     /// The reason and the message if nothing new may be scheduled yet.
-    waits: Option<(&'static str, String)>,
+    blocker: Option<(&'static str, String)>,
     snapshot: &'a Snapshot<'a>,
     /// Whether rebalancing may move the workload's replicas between clusters.
     movable: bool,
@@ -68,52 +70,56 @@ pub struct Scheduler<'a> {
 
 impl<'a> Scheduler<'a> {
     /// Collects the inputs that do not depend on the binding.
-    pub fn new(snapshot: &'a Snapshot<'a>, facts: &Facts, now: Timestamp) -> Self {
-        let mut pod = facts.pod.clone();
+    pub fn new(snapshot: &'a Snapshot<'a>, info: &TemplateInfo, now: Timestamp) -> Self {
+        let mut pod = info.pod.clone();
         if let Some(pod) = &mut pod {
-            pod.selected |= snapshot.served;
+            pod.selected |= snapshot.selected_by_service;
         }
-        let held = snapshot.works.iter().filter_map(|(cluster, work)| {
+        let pod_cells = snapshot.works.iter().filter_map(|(cluster, work)| {
             let cells = &work.status.as_ref()?.cells;
             (!cells.is_empty()).then_some((cluster.as_str(), cells.as_slice()))
         });
         // Pods with an identity (StatefulSets) or an end (Jobs) do not move, and a member's own autoscaler would undo a move.
-        let retained = facts.labels.get(well_known::RETAIN_REPLICAS_LABEL);
-        let movable = ["Deployment", "ReplicaSet"].contains(&facts.kind.as_str());
+        let retained = info.labels.get(well_known::RETAIN_REPLICAS_LABEL);
+        let movable = ["Deployment", "ReplicaSet"].contains(&info.kind.as_str());
         Self {
             pod,
-            held: held.collect(),
-            waits: waits(snapshot),
+            pod_cells: pod_cells.collect(),
+            blocker: blocker(snapshot),
             snapshot,
             now,
             movable: movable && retained.is_none_or(|retained| retained != "true"),
         }
     }
 
-    fn ask<T>(&self, binding: &ResourceBinding, answer: impl FnOnce(Asked<'_>) -> T) -> T {
+    fn with_request<T>(
+        &self,
+        binding: &ResourceBinding,
+        evaluate: impl FnOnce(SchedulingRequest<'_>) -> T,
+    ) -> T {
         let status = binding.status.as_ref();
-        let seen = status.map(status::seen).unwrap_or_default();
-        answer(Asked {
+        let seen = status.map(status::reported_replicas).unwrap_or_default();
+        evaluate(SchedulingRequest {
             affinity_in_use: binding::affinity_in_use(binding),
-            fresh: binding::is_fresh_asked(binding),
+            fresh: binding::is_reschedule_requested(binding),
             seen: &seen,
-            held: &self.held,
+            held: &self.pod_cells,
             pod: self.pod.as_ref(),
             defaults: &self.snapshot.defaults,
             others: Some(&self.snapshot.others),
             held_back: self
-                .waits
+                .blocker
                 .as_ref()
-                .map(|(reason, why)| Wait { reason, why }),
-            accounted: self.snapshot.accounted,
-            ..Asked::of(&open_to_return(&binding.spec))
+                .map(|(reason, why)| WaitReason { reason, why }),
+            accounted: self.snapshot.explain,
+            ..SchedulingRequest::of(&without_placement_tasks(&binding.spec))
         })
     }
 
     /// Returns the fleet without the clusters whose taints would evict a new Work at once.
     fn fleet(&self, binding: &ResourceBinding) -> Cow<'a, [Arc<ClusterView>]> {
         let snapshot = self.snapshot;
-        taint_eviction::lasting(
+        taint_eviction::schedulable_fleet(
             &binding.spec,
             snapshot.fleet,
             snapshot.failover.rules,
@@ -123,8 +129,8 @@ impl<'a> Scheduler<'a> {
 
     /// Chooses the clusters of a binding, and divides its replicas.
     pub fn schedule(&self, binding: &ResourceBinding) -> Decision {
-        let mut decision = self.ask(binding, |asked| {
-            decision::decide(asked, &self.fleet(binding))
+        let mut decision = self.with_request(binding, |request| {
+            decision::decide(request, &self.fleet(binding))
         });
         if self.snapshot.template.is_some_and(jobs::is_indexed) {
             jobs::keep_whole(&mut decision, &binding.spec);
@@ -133,12 +139,12 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Evaluates the spread of the running pods, and proposes moves of up to `max_moves` replicas that improve it.
-    pub fn balance(&self, binding: &ResourceBinding, few: u64) -> Balance {
+    pub fn balance(&self, binding: &ResourceBinding, max_moves: u64) -> Balance {
         if !self.movable {
             return Balance::Unknown;
         }
-        self.ask(binding, |asked| {
-            decision::balance(asked, &self.fleet(binding), few)
+        self.with_request(binding, |request| {
+            decision::balance(request, &self.fleet(binding), max_moves)
         })
     }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use evenkeel_placement::{
-    fleet::ClusterView, reservations::Others, topology_spread::defaults::Defaults,
+    fleet::ClusterView, reservations::OtherWorkloads, topology_spread::defaults::Defaults,
 };
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding},
@@ -15,8 +15,8 @@ use evenkeel_shared::{
 use serde_json::Value;
 
 use crate::{
-    binding::{Claim, Inherited},
-    failover::{Situation, observed::Returned},
+    binding::{Claim, InheritedSettings},
+    failover::{FailoverState, observed::RecentlyReady},
     overrides,
     skipped::SkippedNamespaces,
 };
@@ -29,11 +29,11 @@ pub struct Snapshot<'a> {
     /// The policy that claims the template.
     pub claim: Option<Claim>,
     /// The name of the claiming policy, if that policy cannot be decoded.
-    pub unread: Option<String>,
+    pub undecodable_policy: Option<String>,
     /// The bindings of the workloads that depend on the template.
     pub required_by: Vec<BindingSnapshot>,
     /// The settings that the template inherits from those bindings.
-    pub inherited: Inherited,
+    pub inherited: InheritedSettings,
     /// The clusters of the workloads that needed it and have been deleted.
     pub dependents_deleted_in: BTreeSet<String>,
     /// The namespaces that are not propagated.
@@ -49,25 +49,25 @@ pub struct Snapshot<'a> {
     /// The binding's Works, by cluster.
     pub works: BTreeMap<String, Work>,
     /// The policy's `dependentOverrides` that do not exist.
-    pub awaited: Vec<String>,
+    pub missing_overrides: Vec<String>,
     /// The override policies that select the template, in the order in which they apply.
     pub overrides: Vec<Arc<overrides::Policy>>,
     /// All clusters, sorted by name.
     pub fleet: &'a [Arc<ClusterView>],
     /// The failover rules and the state of the eviction gate.
-    pub failover: Situation,
+    pub failover: FailoverState,
     /// The clusters whose health reports do not count yet.
-    pub returned: Returned,
+    pub recently_ready: RecentlyReady,
     /// The topology spread constraints of workloads that have none.
     pub defaults: Arc<Defaults>,
     /// Whether a Service selects the workload's pods.
-    pub served: bool,
+    pub selected_by_service: bool,
     /// The template's scheduling priority.
     pub priority: Priority,
     /// The capacity reservations and affinity groups of the other workloads.
-    pub others: Others,
+    pub others: OtherWorkloads,
     /// Whether the scheduler records an explanation of its decision.
-    pub accounted: bool,
+    pub explain: bool,
 }
 
 /// The scheduling priority from a policy's `schedulePriority`.
@@ -77,25 +77,28 @@ pub enum Priority {
     #[default]
     Unset,
     /// The value of the PriorityClass.
-    Of(i32),
+    Value(i32),
     /// The name of a PriorityClass that does not exist.
-    NoClass(String),
+    MissingClass(String),
 }
 
 impl Priority {
     /// Returns the priority, by default 0. Higher priorities are reconciled first.
     pub fn value(&self) -> i32 {
         match self {
-            Self::Of(value) => *value,
-            Self::Unset | Self::NoClass(_) => 0,
+            Self::Value(value) => *value,
+            Self::Unset | Self::MissingClass(_) => 0,
         }
     }
 }
 
 /// Looks up a cluster in a fleet that is sorted by name.
-pub(super) fn find<'a>(fleet: &'a [Arc<ClusterView>], name: &str) -> Option<&'a ClusterView> {
+pub(super) fn find_cluster<'a>(
+    fleet: &'a [Arc<ClusterView>],
+    name: &str,
+) -> Option<&'a ClusterView> {
     fleet
         .binary_search_by(|cluster| cluster.name.as_str().cmp(name))
         .ok()
-        .map(|place| fleet[place].as_ref())
+        .map(|index| fleet[index].as_ref())
 }

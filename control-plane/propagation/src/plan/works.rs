@@ -10,110 +10,110 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::{
-    Action, Snapshot, Step, find,
-    removal::{self, Departure},
+    Action, PlannedAction, Snapshot, find_cluster,
+    removal::{self, RemovalCause},
     step,
 };
 use crate::{
-    failover::{graceful_eviction, handover, handover::Held, observed::Scene},
+    failover::{graceful_eviction, handover, handover::Handover, observed::ObservedState},
     jobs,
     prune::prune,
     status::Delivery,
     template::group_of,
     work,
-    work::Slot,
+    work::WorkParams,
 };
 
 /// The planned writes to a binding's Works, and the resulting delivery state.
-pub(super) struct Works {
-    pub steps: Vec<Step>,
+pub(super) struct WorksPlan {
+    pub steps: Vec<PlannedAction>,
     pub delivery: Delivery,
     /// The seconds after which to reconcile again.
-    pub next: Option<i64>,
+    pub requeue_after: Option<i64>,
 }
 
-pub(super) fn works_of(
+pub(super) fn plan_works(
     snapshot: &Snapshot<'_>,
     template: &Value,
     binding: &ResourceBinding,
     now: Timestamp,
-) -> Works {
-    let scene = Scene {
+) -> WorksPlan {
+    let observed = ObservedState {
         works: &snapshot.works,
         fleet: snapshot.fleet,
-        returned: &snapshot.returned,
-        behind: &BTreeSet::new(),
+        recently_ready: &snapshot.recently_ready,
+        outdated: &BTreeSet::new(),
         generation: 0,
         now,
     };
     let rules = snapshot.failover.rules;
     let overrides = &snapshot.overrides;
     let overridden = |target: &TargetCluster| {
-        let view = find(snapshot.fleet, &target.name).filter(|_| !overrides.is_empty())?;
-        work::overridden(template, &binding.spec, view, overrides)
+        let view = find_cluster(snapshot.fleet, &target.name).filter(|_| !overrides.is_empty())?;
+        work::overridden_replicas(template, &binding.spec, view, overrides)
     };
-    let held = handover::held(&binding.spec, scene, rules, overridden);
-    let asked = asked(binding, &held);
+    let pending_handover = handover::handover(&binding.spec, observed, rules, overridden);
+    let requested = with_handover(binding, &pending_handover);
     let job = jobs::assign(template, binding, &snapshot.works);
-    let (mut targets, mut wanted) = (work::targets(&binding.spec), work::wanted_in(&binding.spec));
-    for clusters in [&mut targets, &mut wanted] {
+    let (mut targets, mut desired) = (
+        work::targets(&binding.spec),
+        work::desired_clusters(&binding.spec),
+    );
+    for clusters in [&mut targets, &mut desired] {
         clusters.extend(job.kept.iter().map(String::as_str));
         clusters.retain(|cluster| !job.idle.contains(*cluster));
     }
-    let (mut steps, mut faults) = (Vec::new(), snapshot.rejected.clone());
+    let (mut steps, mut errors) = (Vec::new(), snapshot.rejected.clone());
     let mut outdated = BTreeSet::new();
-    for (cluster, standing) in &snapshot.works {
+    for (cluster, current) in &snapshot.works {
         if !targets.contains(cluster.as_str()) {
-            let departure = match find(snapshot.fleet, cluster) {
-                Some(view) if !view.terminating => Departure::ClusterNotChosen,
-                _ => Departure::Unbound,
+            let cause = match find_cluster(snapshot.fleet, cluster) {
+                Some(view) if !view.terminating => RemovalCause::ClusterNotChosen,
+                _ => RemovalCause::Unbound,
             };
-            steps.extend(removal::remove_work(
-                cluster,
-                standing,
-                departure,
-                Some(binding),
-            ));
+            steps.extend(removal::remove_work(cluster, current, cause, Some(binding)));
         }
     }
     let resource = &binding.spec.resource;
-    let usual = names::work_name(&resource.kind, &resource.name, &resource.namespace);
+    let karmada_name = names::work_name(&resource.kind, &resource.name, &resource.namespace);
     let group = group_of(&resource.api_version);
     let unique = names::unique_name(group, &resource.kind, &resource.namespace, &resource.name);
-    let is_usual_valid = names::is_valid(&usual);
-    let waits = graceful_eviction::waits_for_purge(&binding.spec, scene, rules);
+    let is_karmada_name_valid = names::is_valid(&karmada_name);
+    let waits = graceful_eviction::waits_for_purge(&binding.spec, observed, rules);
     // Prune once, because the result is the same for hundreds of clusters.
     let mut pruned = template.clone();
     prune(&mut pruned);
     for &cluster in &targets {
-        let standing = snapshot.works.get(cluster);
+        let current = snapshot.works.get(cluster);
         // A Work that is being evicted is not updated. With `purgeMode: Directly`, new Works wait until the old one is gone.
-        if !wanted.contains(cluster) || (waits && standing.is_none()) {
+        if !desired.contains(cluster) || (waits && current.is_none()) {
             continue;
         }
-        let Some(view) = find(snapshot.fleet, cluster) else {
+        let Some(view) = find_cluster(snapshot.fleet, cluster) else {
             continue;
         };
         // A terminating Work is recreated once it is gone, and a terminating cluster gets none.
-        if standing.is_some_and(|work| work.metadata.deletion_timestamp.is_some())
+        if current.is_some_and(|work| work.metadata.deletion_timestamp.is_some())
             || view.terminating
         {
             continue;
         }
-        let name = match standing {
-            Some(standing) => standing.name(),
-            None if is_usual_valid && !snapshot.work_name_taken.contains(cluster) => &usual,
+        let name = match current {
+            Some(current) => current.name(),
+            None if is_karmada_name_valid && !snapshot.work_name_taken.contains(cluster) => {
+                &karmada_name
+            }
             None => &unique,
         };
-        let slot = Slot {
+        let slot = WorkParams {
             name,
             completions: job.completions.get(cluster).copied(),
-            standing,
+            current,
         };
         let mut work = match work::render(
             &template["metadata"],
             &pruned,
-            &asked,
+            &requested,
             view,
             &snapshot.overrides,
             slot,
@@ -121,23 +121,26 @@ pub(super) fn works_of(
             Ok(work) => work,
             Err(error) => {
                 // Keep the existing Work, because an outdated manifest is safer than a wrong one.
-                faults.insert(cluster.to_owned(), error.to_string());
+                errors.insert(cluster.to_owned(), error.to_string());
                 continue;
             }
         };
-        if let Some(standing) = standing {
-            jobs::keep_manifest(&mut work, standing);
+        if let Some(current) = current {
+            jobs::keep_manifest(&mut work, current);
         }
-        let since = held.copies.get(cluster).map(|(_, since)| *since);
-        handover::note(&mut work, since);
+        let since = pending_handover
+            .clusters
+            .get(cluster)
+            .map(|(_, since)| *since);
+        handover::annotate(&mut work, since);
         let cluster = cluster.to_owned();
-        match standing {
+        match current {
             None => steps.push(step(
                 Action::CreateWork { cluster, work },
                 "the cluster was chosen",
             )),
-            Some(standing) if work.spec != standing.spec || work.metadata != standing.metadata => {
-                if work.spec != standing.spec {
+            Some(current) if work.spec != current.spec || work.metadata != current.metadata => {
+                if work.spec != current.spec {
                     outdated.insert(cluster.clone());
                 }
                 steps.push(step(
@@ -148,29 +151,32 @@ pub(super) fn works_of(
             Some(_) => {}
         }
     }
-    faults.retain(|cluster, _| targets.contains(cluster.as_str()));
-    outdated.extend(faults.keys().cloned());
+    errors.retain(|cluster, _| targets.contains(cluster.as_str()));
+    outdated.extend(errors.keys().cloned());
     let delivery = Delivery {
         targets: targets.into_iter().map(str::to_owned).collect(),
         outdated,
-        faults,
+        errors,
         job,
     };
-    Works {
+    WorksPlan {
         steps,
         delivery,
-        next: held.next,
+        requeue_after: pending_handover.requeue_after,
     }
 }
 
 /// Returns the binding with the temporary replica counts of a handover.
-fn asked<'a>(binding: &'a ResourceBinding, held: &Held) -> Cow<'a, ResourceBinding> {
-    if held.copies.is_empty() {
+fn with_handover<'a>(
+    binding: &'a ResourceBinding,
+    pending_handover: &Handover,
+) -> Cow<'a, ResourceBinding> {
+    if pending_handover.clusters.is_empty() {
         return Cow::Borrowed(binding);
     }
     let mut binding = binding.clone();
     for target in &mut binding.spec.clusters {
-        if let Some((replicas, _)) = held.copies.get(&target.name) {
+        if let Some((replicas, _)) = pending_handover.clusters.get(&target.name) {
             target.replicas = *replicas;
         }
     }
@@ -178,8 +184,8 @@ fn asked<'a>(binding: &'a ResourceBinding, held: &Held) -> Cow<'a, ResourceBindi
 }
 
 /// Returns the clusters whose Works are about to be created or updated.
-pub(super) fn unwritten(steps: &[Step]) -> BTreeSet<String> {
-    let cluster = |step: &Step| match &step.action {
+pub(super) fn clusters_with_writes(steps: &[PlannedAction]) -> BTreeSet<String> {
+    let cluster = |step: &PlannedAction| match &step.action {
         Action::CreateWork { cluster, .. } | Action::UpdateWork { cluster, .. } => {
             Some(cluster.clone())
         }

@@ -48,7 +48,7 @@ fn with(mut object: Value, path: &str, value: Value) -> Value {
 }
 
 #[test]
-fn a_cluster_is_written_by_its_agent_in_its_own_fields() {
+fn an_agent_writes_only_its_own_cluster_fields() {
     let north = || cluster("north", "id-north");
     let taint = || json!([{"key": "k", "effect": "NoSchedule"}]);
     let cases = [
@@ -154,30 +154,30 @@ fn a_cluster_is_written_by_its_agent_in_its_own_fields() {
             "may not change metadata.annotations",
         ),
     ];
-    for (what, by, old, new, expected) in cases {
+    for (case, by, old, new, expected) in cases {
         let outcome = admit(
             &agent(by),
             &attributes("cluster.karmada.io/clusters", ""),
             old.as_ref(),
             new,
         );
-        check(what, outcome, expected);
+        check(case, outcome, expected);
     }
 }
 
-fn check(what: &str, outcome: Result<(), String>, expected: &str) {
+fn check(case: &str, outcome: Result<(), String>, expected: &str) {
     match outcome {
-        Ok(()) => assert_eq!(expected, "", "{what} was admitted"),
+        Ok(()) => assert_eq!(expected, "", "{case} was admitted"),
         Err(why) => assert!(
             !expected.is_empty() && why.contains(expected),
-            "{what}: {why}"
+            "{case}: {why}"
         ),
     }
 }
 
 #[test]
-fn what_is_created_has_the_names_that_are_the_agents_own() {
-    for (resource, namespace, name, good) in [
+fn an_agent_creates_objects_only_under_its_own_names() {
+    for (resource, namespace, name, allowed) in [
         (
             "coordination.k8s.io/leases",
             "karmada-cluster",
@@ -216,16 +216,16 @@ fn what_is_created_has_the_names_that_are_the_agents_own() {
         );
         assert_eq!(
             outcome.is_ok(),
-            good,
+            allowed,
             "{resource} {namespace}/{name}: {outcome:?}"
         );
     }
 }
 
 #[test]
-fn of_a_work_an_agent_takes_finalizers_away_and_nothing_else() {
+fn an_agent_may_only_remove_finalizers_from_a_work() {
     let work = || json!({"metadata": {"name": "w", "finalizers": ["a", "b"], "resourceVersion": "1"}, "spec": {"workload": {}}, "status": {}});
-    for (what, new, expected) in [
+    for (case, new, expected) in [
         (
             "one finalizer",
             with(work(), "/metadata/finalizers", json!(["b"])),
@@ -263,14 +263,14 @@ fn of_a_work_an_agent_takes_finalizers_away_and_nothing_else() {
             Some(&work()),
             new,
         );
-        check(what, outcome, expected);
+        check(case, outcome, expected);
     }
 }
 
 #[test]
-fn outside_its_namespace_an_agent_tells_of_its_own_cluster() {
+fn events_outside_the_execution_namespace_must_be_about_the_agents_cluster() {
     let event = |field: &str, kind: &str, name: &str| json!({"metadata": {"name": "e"}, field: {"kind": kind, "name": name}});
-    for (resource, namespace, event, good) in [
+    for (resource, namespace, event, allowed) in [
         (
             "/events",
             "default",
@@ -318,7 +318,7 @@ fn outside_its_namespace_an_agent_tells_of_its_own_cluster() {
         both["involvedObject"] = json!({"kind": "Cluster", "name": "south"});
         let attributes = attributes(resource, namespace);
         let outcome = admit(&agent("north"), &attributes, None, event.clone());
-        assert_eq!(outcome.is_ok(), good, "{event}: {outcome:?}");
+        assert_eq!(outcome.is_ok(), allowed, "{event}: {outcome:?}");
         if namespace == "default" {
             assert!(admit(&agent("north"), &attributes, None, both.clone()).is_err());
             let over = admit(&agent("north"), &attributes, Some(&both), event);
@@ -328,28 +328,28 @@ fn outside_its_namespace_an_agent_tells_of_its_own_cluster() {
 }
 
 #[test]
-fn requests_of_newcomers_are_judged_when_they_are_made() {
+fn csrs_of_bootstrap_users_are_checked_on_creation() {
     let token = |groups: &[&str]| UserInfo {
         name: "system:bootstrap:abcdef".into(),
         groups: groups.iter().map(|&group| group.to_owned()).collect(),
         ..UserInfo::default()
     };
-    let make = attributes("certificates.k8s.io/certificatesigningrequests", "");
+    let create = attributes("certificates.k8s.io/certificatesigningrequests", "");
     let full = token(&[BOOTSTRAP_GROUP, BOOTSTRAP_AGENTS_GROUP]);
-    assert_eq!(admit(&full, &make, None, agent_request("south")), Ok(()));
-    let taken = admit(&full, &make, None, agent_request("north")).unwrap_err();
+    assert_eq!(admit(&full, &create, None, agent_request("south")), Ok(()));
+    let taken = admit(&full, &create, None, agent_request("north")).unwrap_err();
     assert!(taken.contains("the name \"north\" is taken"), "{taken}");
-    let mut lying = agent_request("north");
-    lying["spec"]["username"] = "system:karmada:agent:north".into();
-    lying["spec"]["groups"] = json!([AGENTS_GROUP]);
+    let mut forged = agent_request("north");
+    forged["spec"]["username"] = "system:karmada:agent:north".into();
+    forged["spec"]["groups"] = json!([AGENTS_GROUP]);
     assert!(
-        admit(&full, &make, None, lying).is_err(),
+        admit(&full, &create, None, forged).is_err(),
         "the requester named in the body must be ignored"
     );
     assert_eq!(
         admit(
             &token(&["devs"]),
-            &make,
+            &create,
             None,
             json!({"spec": {"request": "noise"}})
         ),
@@ -359,7 +359,7 @@ fn requests_of_newcomers_are_judged_when_they_are_made() {
 }
 
 #[test]
-fn others_are_not_looked_at() {
+fn other_users_are_not_restricted() {
     let user = UserInfo {
         name: "alice".into(),
         ..UserInfo::default()

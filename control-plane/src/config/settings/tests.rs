@@ -10,7 +10,7 @@ fn resolve(flags: &[&str]) -> Result<Settings, String> {
 }
 
 #[test]
-fn an_audit_log_is_what_its_flags_say() {
+fn audit_flags_are_validated() {
     let log = |target, level, max_size, max_backups| audit::Options {
         target,
         level,
@@ -74,7 +74,7 @@ fn an_audit_log_is_what_its_flags_say() {
 }
 
 #[test]
-fn hosted_clusters_are_read_at_a_bounded_rate() {
+fn the_hosted_refresh_interval_is_bounded() {
     let table = [
         (&[][..], Ok(300)),
         (&["--hosted-refresh-interval=30s"], Ok(30)),
@@ -101,7 +101,7 @@ fn hosted_clusters_are_read_at_a_bounded_rate() {
 }
 
 #[test]
-fn failover_is_off_until_it_is_asked_for() {
+fn failover_is_off_by_default() {
     let table = [
         (&[][..], Ok((false, 300, 600))),
         (&["--failover"], Ok((true, 300, 600))),
@@ -144,7 +144,7 @@ fn failover_is_off_until_it_is_asked_for() {
 }
 
 #[test]
-fn the_file_may_hold_them_too() {
+fn flags_override_the_config_file() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("config.yaml");
     std::fs::write(
@@ -174,7 +174,7 @@ fn every_flag_of_every_command_has_a_variable() {
 }
 
 #[test]
-fn every_flag_has_its_variable_and_its_key() {
+fn every_serve_flag_has_a_matching_variable_and_config_key() {
     use clap::CommandFactory as _;
     for argument in Cli::command().get_arguments() {
         let Some(long) = argument.get_long() else {

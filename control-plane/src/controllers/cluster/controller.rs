@@ -9,7 +9,7 @@ use std::{
 use evenkeel_api::{
     kind::{Kind, Table},
     loopback::{Client, Preconditions},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
@@ -25,24 +25,24 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    plan::{Action, Left, NamespaceState, State, WorkState, decide},
+    plan::{Action, Leftover, NamespaceState, State, WorkState, plan_cluster},
     taints,
-    taints::{Asked, Memory},
+    taints::{ConditionHistory, TaintChanges},
 };
 use crate::{
     cache::{
         fleet,
-        fleet::{Fleet, Summary},
+        fleet::{ClusterSummary, Fleet},
     },
     clock,
     clock::Stopwatch,
-    controllers::registration::FleetView,
+    controllers::registration::ClusterIndex,
 };
 
 /// The number of clusters that are reconciled concurrently.
 const CONCURRENCY: usize = 32;
 /// The requeue delay for a terminating cluster, and after a write conflict.
-const ENDING: Duration = Duration::from_millis(500);
+const TERMINATING_REQUEUE: Duration = Duration::from_millis(500);
 
 /// The kinds that the controller reads or writes.
 #[derive(Clone)]
@@ -85,11 +85,11 @@ pub struct Controller {
     pub failover: bool,
     pub stopwatch: Stopwatch,
     /// The registration index, in which removed clusters are recorded.
-    pub joining: Arc<FleetView>,
+    pub cluster_index: Arc<ClusterIndex>,
     /// The deletion timestamp of each terminating cluster.
-    pub ending: Mutex<HashMap<Arc<str>, Timestamp>>,
+    pub deletion_times: Mutex<HashMap<Arc<str>, Timestamp>>,
     /// How long each condition of each cluster has had its status.
-    pub memory: Mutex<Memory>,
+    pub condition_history: Mutex<ConditionHistory>,
     /// The ClusterTaintPolicies, by name.
     pub policies: RwLock<BTreeMap<String, ClusterTaintPolicySpec>>,
 }
@@ -106,7 +106,7 @@ impl evenkeel_runtime::Controller for Controller {
             if event.kind == EventKind::Deleted {
                 this.policies.write().remove(event.object.key.name());
             } else {
-                this.know(&event.object);
+                this.cache_policy(&event.object);
             }
             changes.add_all(this.fleet.names());
         };
@@ -130,45 +130,45 @@ impl evenkeel_runtime::Controller for Controller {
     async fn reconcile(&self, name: Arc<str>) -> ReconcileResult {
         let key = Key::new(fleet::resource(), None, &name);
         let Some(object) = self.store.get(&key) else {
-            self.memory.lock().forget(&name);
-            return self.gone(&name).await;
+            self.condition_history.lock().forget(&name);
+            return self.reconcile_missing(&name).await;
         };
         // The cache may lag, so summarize the stored object: writes are conditional on its revision.
         let Ok(summary) = self.fleet.summarize(&object.json) else {
             return ReconcileResult::Done;
         };
         if summary.terminating {
-            let terminal = serde_json::from_slice::<Terminal>(&object.json).ok();
-            let since = terminal
+            let partial = serde_json::from_slice::<PartialObject>(&object.json).ok();
+            let since = partial
                 .and_then(|cluster| cluster.metadata.deletion_timestamp?.parse().ok())
                 .unwrap_or_else(clock::now);
-            self.ending.lock().insert(Arc::clone(&name), since);
+            self.deletion_times.lock().insert(Arc::clone(&name), since);
         } else {
-            self.ending.lock().remove(&name);
+            self.deletion_times.lock().remove(&name);
         }
-        let (asked, again) = self.asked(&name, &summary);
-        let state = self.state(&name, &summary, asked);
-        for step in decide(&state, clock::now()) {
+        let (taint_changes, requeue_after) = self.requested_taints(&name, &summary);
+        let state = self.state(&name, &summary, taint_changes);
+        for step in plan_cluster(&state, clock::now()) {
             tracing::debug!(cluster = %name, action = ?step.action, reason = step.reason, "cluster action planned");
-            if let Err(failure) = self.act(&object, &step.action).await {
+            if let Err(failure) = self.apply_action(&object, &step.action).await {
                 // An object that the plan relied on has changed or is gone, so plan again shortly.
                 if matches!(failure.code.as_u16(), 404 | 409) {
-                    return ReconcileResult::RequeueAfter(ENDING);
+                    return ReconcileResult::RequeueAfter(TERMINATING_REQUEUE);
                 }
                 tracing::warn!(cluster = %name, action = ?step.action, error = %failure.message, "failed to reconcile cluster");
                 return ReconcileResult::Failed;
             }
         }
         if summary.terminating {
-            ReconcileResult::RequeueAfter(ENDING)
+            ReconcileResult::RequeueAfter(TERMINATING_REQUEUE)
         } else {
-            again.map_or(ReconcileResult::Done, ReconcileResult::RequeueAfter)
+            requeue_after.map_or(ReconcileResult::Done, ReconcileResult::RequeueAfter)
         }
     }
 }
 
 impl Controller {
-    fn know(&self, object: &Object) {
+    fn cache_policy(&self, object: &Object) {
         let name = object.key.name();
         match serde_json::from_slice::<ClusterTaintPolicy>(&object.json) {
             Ok(policy) => {
@@ -182,26 +182,33 @@ impl Controller {
     }
 
     /// Returns the taint changes that policies request for a cluster, and the time until its next condition becomes stable.
-    fn asked(&self, name: &str, summary: &Summary) -> (Asked, Option<Duration>) {
+    fn requested_taints(
+        &self,
+        name: &str,
+        summary: &ClusterSummary,
+    ) -> (TaintChanges, Option<Duration>) {
         let policies = self.policies.read();
         if policies.is_empty() {
-            return (Asked::default(), None);
+            return (TaintChanges::default(), None);
         }
         let now = self.stopwatch.read();
-        let (steady, next) = self.memory.lock().steady(name, &summary.conditions, now);
+        let (steady, next) = self
+            .condition_history
+            .lock()
+            .observe(name, &summary.conditions, now);
         (
-            taints::asked(policies.values(), &summary.view, &steady),
+            taints::requested_changes(policies.values(), &summary.view, &steady),
             next,
         )
     }
 
     /// Handles a missing Cluster. If it was terminating, another client removed the finalizer, and its credentials
     /// are still revoked. Any other Cluster was lost in a restore from an older backup, so its agent may register again.
-    async fn gone(&self, name: &str) -> ReconcileResult {
-        let Some(asked) = self.ending.lock().get(name).copied() else {
+    async fn reconcile_missing(&self, name: &str) -> ReconcileResult {
+        let Some(deleted_at) = self.deletion_times.lock().get(name).copied() else {
             return ReconcileResult::Done;
         };
-        match self.forget(name, asked).await {
+        match self.record_removal(name, deleted_at).await {
             Ok(()) => ReconcileResult::Done,
             Err(error) => {
                 tracing::warn!(cluster = name, %error, "failed to record cluster removal, retrying");
@@ -211,33 +218,33 @@ impl Controller {
     }
 
     /// Records the removal of a cluster, which revokes the certificates and tokens that were issued for it.
-    async fn forget(&self, name: &str, asked: Timestamp) -> Result<(), CommitError> {
-        let (removals, leader) = (self.joining.removals(), self.client.leader());
+    async fn record_removal(&self, name: &str, deleted_at: Timestamp) -> Result<(), CommitError> {
+        let (removals, leader) = (self.cluster_index.removals(), self.client.leader());
         // Certificate times are whole seconds, and a certificate from earlier in this second must be revoked too.
         let done = clock::now() + Duration::from_secs(1);
-        removals.remember(leader, name, asked, done).await?;
-        self.ending.lock().remove(name);
+        removals.record(leader, name, deleted_at, done).await?;
+        self.deletion_times.lock().remove(name);
         Ok(())
     }
 
-    fn state(&self, name: &str, summary: &Summary, asked: Asked) -> State {
+    fn state(&self, name: &str, summary: &ClusterSummary, taint_changes: TaintChanges) -> State {
         let namespace = names::execution_namespace(name);
         let mut state = State {
             failover: self.failover,
             ready: summary.readiness(),
             terminating: summary.terminating,
-            held: summary.held,
+            has_finalizer: summary.has_finalizer,
             taints: summary.taints.clone(),
-            asked,
+            taint_changes,
             namespace: self.namespace(&namespace),
             works: Vec::new(),
             bound: false,
-            left: Vec::new(),
+            leftovers: Vec::new(),
         };
         if summary.terminating {
             state.works = self.works(&namespace);
             state.bound = self.is_bound(name);
-            state.left = self.left(name);
+            state.leftovers = self.leftovers(name);
         }
         state
     }
@@ -252,8 +259,8 @@ impl Controller {
             .labels
             .iter()
             .any(|(key, value)| &**key == well_known::SYSTEM_LABEL && &**value == "true");
-        match serde_json::from_slice::<Terminal>(&object.json) {
-            Ok(terminal) if terminal.metadata.deletion_timestamp.is_some() => {
+        match serde_json::from_slice::<PartialObject>(&object.json) {
+            Ok(partial) if partial.metadata.deletion_timestamp.is_some() => {
                 NamespaceState::Terminating
             }
             _ if labelled => NamespaceState::Active,
@@ -266,15 +273,16 @@ impl Controller {
         self.objects(&scope)
             .iter()
             .map(|object| {
-                let held = serde_json::from_slice::<Terminal>(&object.json).is_ok_and(|work| {
-                    work.metadata
-                        .finalizers
-                        .iter()
-                        .any(|name| name == well_known::EXECUTION_FINALIZER)
-                });
+                let has_finalizer = serde_json::from_slice::<PartialObject>(&object.json)
+                    .is_ok_and(|work| {
+                        work.metadata
+                            .finalizers
+                            .iter()
+                            .any(|name| name == well_known::EXECUTION_FINALIZER)
+                    });
                 WorkState {
                     name: object.key.name().to_owned(),
-                    held,
+                    has_finalizer,
                 }
             })
             .collect()
@@ -286,7 +294,7 @@ impl Controller {
             .iter()
             .flat_map(|kind| self.objects(&Scope::all(kind.resource())))
             .any(|object| {
-                serde_json::from_slice::<Bound>(&object.json).is_ok_and(|binding| {
+                serde_json::from_slice::<PartialBinding>(&object.json).is_ok_and(|binding| {
                     binding
                         .spec
                         .clusters
@@ -296,18 +304,18 @@ impl Controller {
             })
     }
 
-    fn left(&self, name: &str) -> Vec<Left> {
-        let is_there = |kind: &Kind, name: &str| {
+    fn leftovers(&self, name: &str) -> Vec<Leftover> {
+        let exists = |kind: &Kind, name: &str| {
             let key = Key::new(kind.resource(), Some(names::CLUSTER_NAMESPACE), name);
             self.store.get(&key).is_some()
         };
         let mut left = Vec::new();
-        if is_there(&self.kinds.leases, name) {
-            left.push(Left::Lease);
+        if exists(&self.kinds.leases, name) {
+            left.push(Leftover::Lease);
         }
         for secret in [name.to_owned(), format!("{name}-impersonator")] {
-            if is_there(&self.kinds.secrets, &secret) {
-                left.push(Left::Secret(secret));
+            if exists(&self.kinds.secrets, &secret) {
+                left.push(Leftover::Secret(secret));
             }
         }
         left
@@ -321,10 +329,10 @@ impl Controller {
             .unwrap_or_default()
     }
 
-    async fn act(&self, cluster: &Object, action: &Action) -> Result<(), Failure> {
+    async fn apply_action(&self, cluster: &Object, action: &Action) -> Result<(), StatusError> {
         let name = cluster.key.name();
         let namespace = names::execution_namespace(name);
-        let anyway = Preconditions::default();
+        let no_preconditions = Preconditions::default();
         match action {
             Action::CreateNamespace => {
                 let object = json!({"metadata": {
@@ -349,13 +357,13 @@ impl Controller {
             }
             Action::DeleteNamespace => {
                 self.client
-                    .delete(&self.kinds.namespaces, None, &namespace, &anyway)
+                    .delete(&self.kinds.namespaces, None, &namespace, &no_preconditions)
                     .await?;
             }
             Action::Update { taints } => self.update(cluster, taints.as_deref()).await?,
-            Action::ReleaseWork(work) => {
+            Action::RemoveWorkFinalizer(work) => {
                 let kind = &self.kinds.works;
-                self.release(
+                self.remove_finalizer(
                     kind,
                     Some(&namespace),
                     work,
@@ -365,21 +373,26 @@ impl Controller {
             }
             Action::Delete(left) => {
                 let (kind, object) = match left {
-                    Left::Lease => (&self.kinds.leases, name),
-                    Left::Secret(secret) => (&self.kinds.secrets, secret.as_str()),
+                    Leftover::Lease => (&self.kinds.leases, name),
+                    Leftover::Secret(secret) => (&self.kinds.secrets, secret.as_str()),
                 };
                 self.client
-                    .delete(kind, Some(names::CLUSTER_NAMESPACE), object, &anyway)
+                    .delete(
+                        kind,
+                        Some(names::CLUSTER_NAMESPACE),
+                        object,
+                        &no_preconditions,
+                    )
                     .await?;
             }
-            Action::Release => {
+            Action::RemoveFinalizer => {
                 // Record the removal first, so that the agent never has a chance to recreate the Cluster.
-                let asked = self.ending.lock().get(name).copied();
-                self.forget(name, asked.unwrap_or_else(clock::now))
+                let deleted_at = self.deletion_times.lock().get(name).copied();
+                self.record_removal(name, deleted_at.unwrap_or_else(clock::now))
                     .await
-                    .map_err(|error| Failure::internal(error.to_string()))?;
+                    .map_err(|error| StatusError::internal(error.to_string()))?;
                 let kind = &self.kinds.clusters;
-                self.release(kind, None, name, well_known::CLUSTER_FINALIZER)
+                self.remove_finalizer(kind, None, name, well_known::CLUSTER_FINALIZER)
                     .await?;
                 tracing::info!(cluster = name, "cluster removed");
             }
@@ -387,7 +400,7 @@ impl Controller {
         Ok(())
     }
 
-    async fn update(&self, object: &Object, taints: Option<&[Taint]>) -> Result<(), Failure> {
+    async fn update(&self, object: &Object, taints: Option<&[Taint]>) -> Result<(), StatusError> {
         let mut cluster = decode(&object.json)?;
         match taints {
             Some([]) => {
@@ -416,13 +429,13 @@ impl Controller {
     }
 
     /// Removes a finalizer from an object.
-    async fn release(
+    async fn remove_finalizer(
         &self,
         kind: &Arc<Kind>,
         namespace: Option<&str>,
         name: &str,
         finalizer: &str,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         let key = Key::new(kind.resource(), namespace, name);
         let Some(object) = self.store.get(&key) else {
             return Ok(());
@@ -436,36 +449,36 @@ impl Controller {
     }
 }
 
-fn decode(json: &[u8]) -> Result<Value, Failure> {
-    serde_json::from_slice(json).map_err(|error| Failure::internal(error.to_string()))
+fn decode(json: &[u8]) -> Result<Value, StatusError> {
+    serde_json::from_slice(json).map_err(|error| StatusError::internal(error.to_string()))
 }
 
 #[derive(Deserialize)]
-struct Terminal {
-    metadata: TerminalMetadata,
+struct PartialObject {
+    metadata: PartialMetadata,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct TerminalMetadata {
+struct PartialMetadata {
     deletion_timestamp: Option<String>,
     #[serde(default)]
     finalizers: Vec<String>,
 }
 
 #[derive(Deserialize)]
-struct Bound {
+struct PartialBinding {
     #[serde(default)]
-    spec: BoundSpec,
+    spec: PartialBindingSpec,
 }
 
 #[derive(Default, Deserialize)]
-struct BoundSpec {
+struct PartialBindingSpec {
     #[serde(default)]
-    clusters: Vec<BoundTarget>,
+    clusters: Vec<PartialTarget>,
 }
 
 #[derive(Deserialize)]
-struct BoundTarget {
+struct PartialTarget {
     name: String,
 }

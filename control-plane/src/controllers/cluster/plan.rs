@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Taint;
 
-use super::taints::{self, Asked};
+use super::taints::{self, TaintChanges};
 use crate::{cache::readiness::Ready, controllers::cluster_health::conditions};
 
 /// The state of a cluster's execution namespace, which holds its Works.
@@ -21,7 +21,7 @@ pub enum NamespaceState {
 pub struct WorkState {
     pub name: String,
     /// Whether the Work has the execution finalizer, which the agent removes after it has cleaned up the member.
-    pub held: bool,
+    pub has_finalizer: bool,
 }
 
 /// The input of the planner for one cluster.
@@ -32,22 +32,22 @@ pub struct State {
     pub ready: Ready,
     pub terminating: bool,
     /// Whether the Cluster has the control plane's finalizer.
-    pub held: bool,
+    pub has_finalizer: bool,
     pub taints: Vec<Taint>,
     /// The taint changes that ClusterTaintPolicies request.
-    pub asked: Asked,
+    pub taint_changes: TaintChanges,
     pub namespace: NamespaceState,
     /// The cluster's Works. Set only while the cluster is terminating.
     pub works: Vec<WorkState>,
     /// Whether a binding still lists the cluster. Set only while the cluster is terminating.
     pub bound: bool,
     /// The cluster's remaining Lease and Secrets. Set only while the cluster is terminating.
-    pub left: Vec<Left>,
+    pub leftovers: Vec<Leftover>,
 }
 
 /// An object that belongs to a cluster but is outside its execution namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Left {
+pub enum Leftover {
     Lease,
     Secret(String),
 }
@@ -63,15 +63,15 @@ pub enum Action {
         taints: Option<Vec<Taint>>,
     },
     /// Removes the execution finalizer from the named Work.
-    ReleaseWork(String),
-    Delete(Left),
+    RemoveWorkFinalizer(String),
+    Delete(Leftover),
     /// Removes the finalizer from the Cluster, which completes its deletion.
-    Release,
+    RemoveFinalizer,
 }
 
 /// An action and the reason for it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Step {
+pub struct PlannedAction {
     pub action: Action,
     pub reason: &'static str,
 }
@@ -85,9 +85,9 @@ pub struct Step {
 /// 2. If the cluster is not Ready, this controller removes those finalizers and the member objects are orphaned. If an agent
 ///    dies halfway, its cluster soon becomes Unknown, so deletion takes bounded time.
 /// 3. Once the namespace is gone and no binding lists the cluster, its Lease and Secrets are deleted, and then its finalizer.
-pub fn decide(state: &State, now: Timestamp) -> Vec<Step> {
+pub fn plan_cluster(state: &State, now: Timestamp) -> Vec<PlannedAction> {
     if state.terminating {
-        return ending(state);
+        return plan_deletion(state);
     }
     let mut steps = Vec::new();
     match state.namespace {
@@ -103,14 +103,14 @@ pub fn decide(state: &State, now: Timestamp) -> Vec<Step> {
     }
     let implied = conditions::taints(&state.taints, state.ready, state.failover, now);
     let mut taints = implied.unwrap_or_else(|| state.taints.clone());
-    taints::apply(&mut taints, &state.taints, &state.asked, now);
+    taints::apply(&mut taints, &state.taints, &state.taint_changes, now);
     let taints = (taints != state.taints).then_some(taints);
     if taints.is_some() {
         steps.push(step(
             Action::Update { taints },
             "the taints do not match the conditions",
         ));
-    } else if !state.held {
+    } else if !state.has_finalizer {
         steps.push(step(
             Action::Update { taints: None },
             "the finalizer is missing",
@@ -119,16 +119,16 @@ pub fn decide(state: &State, now: Timestamp) -> Vec<Step> {
     steps
 }
 
-fn ending(state: &State) -> Vec<Step> {
+fn plan_deletion(state: &State) -> Vec<PlannedAction> {
     // This controller's cleanup is complete, and only other finalizers keep the object.
-    if !state.held {
+    if !state.has_finalizer {
         return Vec::new();
     }
     let mut steps = Vec::new();
     if state.ready != Ready::True {
-        for work in state.works.iter().filter(|work| work.held) {
+        for work in state.works.iter().filter(|work| work.has_finalizer) {
             steps.push(step(
-                Action::ReleaseWork(work.name.clone()),
+                Action::RemoveWorkFinalizer(work.name.clone()),
                 "the cluster is being deleted and is not Ready",
             ));
         }
@@ -140,8 +140,8 @@ fn ending(state: &State) -> Vec<Step> {
         )),
         NamespaceState::Terminating => {}
         NamespaceState::Absent if state.bound => {}
-        NamespaceState::Absent if !state.left.is_empty() => {
-            for left in &state.left {
+        NamespaceState::Absent if !state.leftovers.is_empty() => {
+            for left in &state.leftovers {
                 steps.push(step(
                     Action::Delete(left.clone()),
                     "the cluster is being deleted",
@@ -149,14 +149,14 @@ fn ending(state: &State) -> Vec<Step> {
             }
         }
         NamespaceState::Absent => {
-            steps.push(step(Action::Release, "cluster cleanup is complete"));
+            steps.push(step(Action::RemoveFinalizer, "cluster cleanup is complete"));
         }
     }
     steps
 }
 
-fn step(action: Action, reason: &'static str) -> Step {
-    Step { action, reason }
+fn step(action: Action, reason: &'static str) -> PlannedAction {
+    PlannedAction { action, reason }
 }
 
 #[cfg(test)]
@@ -167,40 +167,40 @@ mod tests {
         "2026-01-02T03:04:05Z".parse().unwrap()
     }
 
-    fn settled() -> State {
+    fn reconciled() -> State {
         State {
             failover: false,
             ready: Ready::True,
             terminating: false,
-            held: true,
+            has_finalizer: true,
             taints: Vec::new(),
-            asked: Asked::default(),
+            taint_changes: TaintChanges::default(),
             namespace: NamespaceState::Active,
             works: Vec::new(),
             bound: false,
-            left: Vec::new(),
+            leftovers: Vec::new(),
         }
     }
 
     fn actions(state: &State) -> Vec<Action> {
-        decide(state, now())
+        plan_cluster(state, now())
             .into_iter()
             .map(|step| step.action)
             .collect()
     }
 
     #[test]
-    fn a_settled_cluster_needs_nothing() {
-        assert!(actions(&settled()).is_empty());
+    fn a_reconciled_cluster_needs_no_action() {
+        assert!(actions(&reconciled()).is_empty());
     }
 
     #[test]
     fn a_new_cluster_gets_its_namespace_taint_and_finalizer() {
         let state = State {
             ready: Ready::Never,
-            held: false,
+            has_finalizer: false,
             namespace: NamespaceState::Absent,
-            ..settled()
+            ..reconciled()
         };
         let actions = actions(&state);
         assert_eq!(actions[0], Action::CreateNamespace);
@@ -216,16 +216,16 @@ mod tests {
 
     /// Karmada issues 1847, 1035, 3740 and 4431: the finalizers of Works must not block the deletion of an unreachable cluster.
     #[test]
-    fn endings() {
-        let work = |held| {
+    fn deletion_proceeds_in_order() {
+        let work = |has_finalizer| {
             vec![WorkState {
                 name: "w".into(),
-                held,
+                has_finalizer,
             }]
         };
         let end = State {
             terminating: true,
-            ..settled()
+            ..reconciled()
         };
         let table = [
             ("starts", end.clone(), vec![Action::DeleteNamespace]),
@@ -246,7 +246,7 @@ mod tests {
                     works: work(true),
                     ..end.clone()
                 },
-                vec![Action::ReleaseWork("w".into())],
+                vec![Action::RemoveWorkFinalizer("w".into())],
             ),
             (
                 "does not wait for a cluster that was never Ready",
@@ -255,7 +255,10 @@ mod tests {
                     works: work(true),
                     ..end.clone()
                 },
-                vec![Action::ReleaseWork("w".into()), Action::DeleteNamespace],
+                vec![
+                    Action::RemoveWorkFinalizer("w".into()),
+                    Action::DeleteNamespace,
+                ],
             ),
             (
                 "a Work without the finalizer needs no action",
@@ -272,7 +275,7 @@ mod tests {
                 State {
                     namespace: NamespaceState::Absent,
                     bound: true,
-                    left: vec![Left::Lease],
+                    leftovers: vec![Leftover::Lease],
                     ..end.clone()
                 },
                 vec![],
@@ -281,12 +284,12 @@ mod tests {
                 "then lease and secrets",
                 State {
                     namespace: NamespaceState::Absent,
-                    left: vec![Left::Lease, Left::Secret("m1".into())],
+                    leftovers: vec![Leftover::Lease, Leftover::Secret("m1".into())],
                     ..end.clone()
                 },
                 vec![
-                    Action::Delete(Left::Lease),
-                    Action::Delete(Left::Secret("m1".into())),
+                    Action::Delete(Leftover::Lease),
+                    Action::Delete(Leftover::Secret("m1".into())),
                 ],
             ),
             (
@@ -295,11 +298,14 @@ mod tests {
                     namespace: NamespaceState::Absent,
                     ..end.clone()
                 },
-                vec![Action::Release],
+                vec![Action::RemoveFinalizer],
             ),
             (
                 "no action without the finalizer",
-                State { held: false, ..end },
+                State {
+                    has_finalizer: false,
+                    ..end
+                },
                 vec![],
             ),
         ];

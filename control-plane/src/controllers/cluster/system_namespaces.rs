@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_api::{kind::Kind, loopback::Client, status::Failure};
+use evenkeel_api::{kind::Kind, loopback::Client, status::StatusError};
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::names;
 use evenkeel_store::Event;
@@ -18,7 +18,7 @@ pub const NAMESPACES: [&str; 5] = [
 ];
 
 /// Creates the system namespaces that do not exist.
-pub async fn ensure(client: &Client, namespaces: &Arc<Kind>) -> Result<(), Failure> {
+pub async fn ensure(client: &Client, namespaces: &Arc<Kind>) -> Result<(), StatusError> {
     for name in NAMESPACES {
         if client.get(namespaces, None, name).await.is_ok() {
             continue;

@@ -14,20 +14,20 @@ use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::Taint, apimachinery::pkg::apis::meta::v1::Time};
 
 /// How long a condition must keep its status before policies match it, so that a flapping condition evicts nothing.
-pub const STEADY: Duration = Duration::from_secs(5);
+pub const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// The status of each condition of a cluster, by condition type.
 pub type Conditions = BTreeMap<String, String>;
 
 /// When each condition of each cluster took its current status, on this process's monotonic clock.
 #[derive(Debug, Default)]
-pub struct Memory {
+pub struct ConditionHistory {
     clusters: HashMap<String, BTreeMap<String, (String, Duration)>>,
 }
 
-impl Memory {
+impl ConditionHistory {
     /// Records a cluster's conditions. Returns the stable ones, and the time until the next one becomes stable.
-    pub fn steady(
+    pub fn observe(
         &mut self,
         cluster: &str,
         conditions: &Conditions,
@@ -44,7 +44,7 @@ impl Memory {
             if entry.0 != *status {
                 *entry = (status.clone(), now);
             }
-            let left = (entry.1 + STEADY).saturating_sub(now);
+            let left = (entry.1 + STABLE_AFTER).saturating_sub(now);
             if left.is_zero() {
                 steady.insert(type_.clone(), status.clone());
             } else {
@@ -62,44 +62,46 @@ impl Memory {
 
 /// The taints that policies add to or remove from one cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Asked {
+pub struct TaintChanges {
     pub add: Vec<PolicyTaint>,
     pub remove: Vec<PolicyTaint>,
 }
 
 /// Returns the taint changes that the policies request, in policy order. An empty list of conditions never matches, and
 /// neither does a condition that is absent or not yet stable.
-pub fn asked<'a>(
+pub fn requested_changes<'a>(
     policies: impl IntoIterator<Item = &'a ClusterTaintPolicySpec>,
     cluster: &ClusterView,
     steady: &Conditions,
-) -> Asked {
-    let mut asked = Asked::default();
+) -> TaintChanges {
+    let mut requested_changes = TaintChanges::default();
     for policy in policies {
-        let concerns = policy
+        let is_targeted = policy
             .target_clusters
             .as_ref()
             .is_none_or(|target| affinity::matches(target, cluster));
-        if !concerns {
+        if !is_targeted {
             continue;
         }
         let holds = |conditions: &[MatchCondition]| {
-            !conditions.is_empty() && conditions.iter().all(|one| fits(one, steady))
+            !conditions.is_empty() && conditions.iter().all(|one| condition_matches(one, steady))
         };
         if holds(&policy.add_on_conditions) {
-            asked.add.extend(policy.taints.iter().cloned());
+            requested_changes.add.extend(policy.taints.iter().cloned());
         }
         if holds(&policy.remove_on_conditions) {
-            asked.remove.extend(policy.taints.iter().cloned());
+            requested_changes
+                .remove
+                .extend(policy.taints.iter().cloned());
         }
     }
-    asked
+    requested_changes
 }
 
-fn fits(wanted: &MatchCondition, steady: &Conditions) -> bool {
-    steady.get(&wanted.condition_type).is_some_and(|status| {
-        let named = wanted.status_values.contains(status);
-        match &wanted.operator {
+fn condition_matches(matcher: &MatchCondition, steady: &Conditions) -> bool {
+    steady.get(&matcher.condition_type).is_some_and(|status| {
+        let named = matcher.status_values.contains(status);
+        match &matcher.operator {
             Some(MatchConditionOperator::In) => named,
             Some(MatchConditionOperator::NotIn) => !named,
             Some(MatchConditionOperator::Other(_)) | None => false,
@@ -108,21 +110,26 @@ fn fits(wanted: &MatchCondition, steady: &Conditions) -> bool {
 }
 
 /// Applies the changes to `taints`. A taint in `current` keeps its `timeAdded`. Removal wins if both are requested.
-pub fn apply(taints: &mut Vec<Taint>, standing: &[Taint], asked: &Asked, now: Timestamp) {
-    for wanted in &asked.add {
+pub fn apply(
+    taints: &mut Vec<Taint>,
+    current: &[Taint],
+    requested_changes: &TaintChanges,
+    now: Timestamp,
+) {
+    for wanted in &requested_changes.add {
         let same = |taint: &&Taint| taint.key == wanted.key && taint.effect == wanted.effect;
         if taints.iter().any(|taint| same(&taint)) {
             continue;
         }
-        let stood = standing.iter().find(same).cloned();
-        taints.push(stood.unwrap_or_else(|| Taint {
+        let existing = current.iter().find(same).cloned();
+        taints.push(existing.unwrap_or_else(|| Taint {
             key: wanted.key.clone(),
             value: (!wanted.value.is_empty()).then(|| wanted.value.clone()),
             effect: wanted.effect.clone(),
             time_added: Some(Time(condition::whole_second(now))),
         }));
     }
-    for unwanted in &asked.remove {
+    for unwanted in &requested_changes.remove {
         taints.retain(|taint| taint.key != unwanted.key || taint.effect != unwanted.effect);
     }
 }
@@ -139,13 +146,13 @@ mod tests {
     }
 
     #[test]
-    fn conditions_count_when_they_are_steady() {
+    fn conditions_match_only_once_stable() {
         let s = Duration::from_secs;
         let (up, down) = (
             conditions(&[("Ready", "True")]),
             conditions(&[("Ready", "False")]),
         );
-        let mut memory = Memory::default();
+        let mut memory = ConditionHistory::default();
         let table = [
             (0, &up, false, Some(5)),
             (4, &up, false, Some(1)),
@@ -157,13 +164,13 @@ mod tests {
             (17, &up, true, None),
         ];
         for (at, given, steady, next) in table {
-            let (found, again) = memory.steady("a", given, s(at));
+            let (found, again) = memory.observe("a", given, s(at));
             assert_eq!((!found.is_empty(), again), (steady, next.map(s)), "at {at}");
         }
     }
 
     #[test]
-    fn what_policies_ask_for() {
+    fn policies_add_and_remove_taints() {
         let policy: ClusterTaintPolicySpec = serde_json::from_value(json!({
             "targetClusters": {"clusterNames": ["a"]},
             "addOnConditions": [
@@ -205,35 +212,42 @@ mod tests {
                 name: cluster.into(),
                 ..ClusterView::default()
             };
-            let asked = asked([&policy], &view, &conditions(given));
-            assert_eq!((asked.add.len(), asked.remove.len()), expected, "{name}");
+            let requested = requested_changes([&policy], &view, &conditions(given));
+            assert_eq!(
+                (requested.add.len(), requested.remove.len()),
+                expected,
+                "{name}"
+            );
         }
         let none = ClusterTaintPolicySpec {
             taints: policy.taints.clone(),
             ..ClusterTaintPolicySpec::default()
         };
         let view = ClusterView::default();
-        assert_eq!(asked([&none], &view, &Conditions::new()), Asked::default());
+        assert_eq!(
+            requested_changes([&none], &view, &Conditions::new()),
+            TaintChanges::default()
+        );
 
         let now: Timestamp = "2026-01-02T03:04:05Z".parse().unwrap();
-        let both = Asked {
+        let both = TaintChanges {
             add: policy.taints.clone(),
             remove: Vec::new(),
         };
         let mut taints = Vec::new();
         apply(&mut taints, &[], &both, now);
         assert_eq!(taints[0].value.as_deref(), Some("yes"));
-        let standing = taints.clone();
+        let current = taints.clone();
         let later = now + jiff::SignedDuration::from_secs(60);
-        for mut before in [standing.clone(), Vec::new()] {
-            apply(&mut before, &standing, &both, later);
-            assert_eq!(before, standing, "timeAdded is preserved");
+        for mut before in [current.clone(), Vec::new()] {
+            apply(&mut before, &current, &both, later);
+            assert_eq!(before, current, "timeAdded is preserved");
         }
-        let over = Asked {
+        let over = TaintChanges {
             add: policy.taints.clone(),
             remove: policy.taints.clone(),
         };
-        apply(&mut taints, &standing, &over, later);
+        apply(&mut taints, &current, &over, later);
         assert!(taints.is_empty());
     }
 }

@@ -11,8 +11,8 @@ pub const NAME: &str = "liveness/last-heard";
 /// Encodes one line per cluster: the Unix time in seconds, a space, and the cluster's name.
 pub fn encode(times: &[(Arc<str>, Timestamp)]) -> Bytes {
     let mut text = String::new();
-    for (cluster, heard) in times {
-        text.push_str(&heard.as_second().to_string());
+    for (cluster, last_heartbeat) in times {
+        text.push_str(&last_heartbeat.as_second().to_string());
         text.push(' ');
         text.push_str(cluster);
         text.push('\n');
@@ -26,8 +26,8 @@ pub fn decode(text: &[u8]) -> BTreeMap<String, Timestamp> {
         .lines()
         .filter_map(|line| {
             let (seconds, cluster) = line.split_once(' ')?;
-            let heard = Timestamp::from_second(seconds.parse().ok()?).ok()?;
-            Some((cluster.to_owned(), heard))
+            let last_heartbeat = Timestamp::from_second(seconds.parse().ok()?).ok()?;
+            Some((cluster.to_owned(), last_heartbeat))
         })
         .collect()
 }
@@ -37,12 +37,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_kept_comes_back() {
-        let heard = Timestamp::from_second(1_700_000_000).unwrap();
-        let text = encode(&[("a".into(), heard), ("b-2".into(), heard)]);
+    fn checkpoint_round_trips() {
+        let last_heartbeat = Timestamp::from_second(1_700_000_000).unwrap();
+        let text = encode(&[("a".into(), last_heartbeat), ("b-2".into(), last_heartbeat)]);
         let times = decode(&text);
         assert_eq!(times.len(), 2);
-        assert_eq!(times["b-2"], heard);
+        assert_eq!(times["b-2"], last_heartbeat);
         assert!(decode(b"garbage\n12\n\xff\xfe x\nx y\n").is_empty());
     }
 }

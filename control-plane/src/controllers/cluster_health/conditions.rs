@@ -9,43 +9,40 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{Condition, Time},
 };
 
-use super::evaluate::Silence;
-use crate::{cache::readiness::Ready, controllers::event::Note};
+use super::evaluate::UnknownCause;
+use crate::{cache::readiness::Ready, controllers::event::EventRecord};
 
 /// Returns the `Ready=Unknown` condition. Its `lastTransitionTime` is `now`, because the monitor writes it only when the status
 /// is not already Unknown.
 pub fn unknown(
-    verdict: Silence,
-    silence: Duration,
-    heard: Option<Timestamp>,
+    cause: UnknownCause,
+    heartbeat_age: Duration,
+    last_heartbeat: Option<Timestamp>,
     now: Timestamp,
 ) -> Condition {
-    let message = match verdict {
-        Silence::Stopped => format!(
+    let message = match cause {
+        UnknownCause::Stopped => format!(
             "The agent stopped reporting: {}.",
-            last_heard(heard, silence)
+            describe_heartbeat(last_heartbeat, heartbeat_age)
         ),
-        Silence::NeverUpdated => format!(
+        UnknownCause::NeverUpdated => format!(
             "The agent never posted a status: {}.",
-            last_heard(heard, silence)
+            describe_heartbeat(last_heartbeat, heartbeat_age)
         ),
     };
-    condition::new(
-        well_known::READY,
-        "Unknown",
-        verdict.reason(),
-        &message,
-        now,
-    )
+    condition::new(well_known::READY, "Unknown", cause.reason(), &message, now)
 }
 
 /// Describes a cluster's last heartbeat, or how long the control plane has waited for the first one.
-fn last_heard(heard: Option<Timestamp>, silence: Duration) -> String {
-    match heard {
-        Some(heard) => format!("last heartbeat at {}", condition::whole_second(heard)),
+fn describe_heartbeat(last_heartbeat: Option<Timestamp>, heartbeat_age: Duration) -> String {
+    match last_heartbeat {
+        Some(last_heartbeat) => format!(
+            "last heartbeat at {}",
+            condition::whole_second(last_heartbeat)
+        ),
         None => format!(
             "no heartbeat since monitoring started {} ago",
-            humantime::format_duration(Duration::from_secs(silence.as_secs()))
+            humantime::format_duration(Duration::from_secs(heartbeat_age.as_secs()))
         ),
     }
 }
@@ -74,13 +71,13 @@ pub fn taints(
         .filter_map(|taint| taint.time_added.as_ref())
         .map(|added| added.0)
         .min();
-    for (key, wanted) in keys {
-        changed |= if wanted {
+    for (key, desired) in keys {
+        changed |= if desired {
             taint::add(&mut taints, key, well_known::NO_SCHEDULE, now)
         } else {
             taint::remove(&mut taints, key, well_known::NO_SCHEDULE)
         };
-        if !wanted {
+        if !desired {
             changed |= taint::remove(&mut taints, key, well_known::NO_EXECUTE);
         } else if failover && ready != Ready::Never {
             let since = since.unwrap_or(now);
@@ -100,7 +97,7 @@ pub fn taints(
 
 /// An event about a change of a cluster's Ready condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct ReadyEvent {
     pub cluster: String,
     pub uid: String,
     /// The reason of the condition, in CamelCase.
@@ -110,14 +107,14 @@ pub struct Told {
     pub warning: bool,
 }
 
-impl Told {
+impl ReadyEvent {
     /// Builds the event for a transition of the Ready condition.
     pub fn readiness(
         cluster: &str,
         uid: &str,
         from: Ready,
         to: &Condition,
-        heard: Option<Timestamp>,
+        last_heartbeat: Option<Timestamp>,
     ) -> Self {
         let detail = to.message.trim_end_matches('.');
         let was = match from {
@@ -125,9 +122,9 @@ impl Told {
             from => format!(" (was {})", from.as_str()),
         };
         let mut message = format!("Ready changed to {}{was}: {detail}", to.status);
-        if let Some(heard) = heard.filter(|_| to.status != "Unknown") {
-            let heard = condition::whole_second(heard);
-            message = format!("{message}; last heartbeat at {heard}");
+        if let Some(last_heartbeat) = last_heartbeat.filter(|_| to.status != "Unknown") {
+            let last_heartbeat = condition::whole_second(last_heartbeat);
+            message = format!("{message}; last heartbeat at {last_heartbeat}");
         }
         Self {
             cluster: cluster.to_owned(),
@@ -139,8 +136,8 @@ impl Told {
     }
 
     /// Returns the Event to record. There is one per cluster and reason, so a repetition increments its count.
-    pub fn note(&self) -> Note<'_> {
-        Note {
+    pub fn record(&self) -> EventRecord<'_> {
+        EventRecord {
             api_version: "cluster.karmada.io/v1alpha1",
             kind: "Cluster",
             name: &self.cluster,
@@ -228,11 +225,11 @@ mod tests {
     }
 
     #[test]
-    fn with_failover_trouble_drives_work_away_and_its_beginning_is_kept() {
+    fn failover_adds_no_execute_and_keeps_the_start_of_the_outage() {
         type Row = (&'static str, Ready, u8, &'static [(&'static str, u8)]);
         const NOT_READY: &str = well_known::TAINT_NOT_READY;
         const UNREACHABLE: &str = well_known::TAINT_UNREACHABLE;
-        let mut standing = Vec::new();
+        let mut current = Vec::new();
         let table: [Row; 6] = [
             ("new", Ready::Never, 0, &[]),
             ("joined", Ready::True, 1, &[]),
@@ -243,13 +240,13 @@ mod tests {
         ];
         for (name, ready, minute, expected) in table {
             let now: Timestamp = format!("2026-01-02T03:0{minute}:00Z").parse().unwrap();
-            standing = taints(&standing, ready, true, now).unwrap_or(standing);
+            current = taints(&current, ready, true, now).unwrap_or(current);
             assert_eq!(
-                taints(&standing, ready, true, now),
+                taints(&current, ready, true, now),
                 None,
                 "{name}: not idempotent"
             );
-            let evicting: Vec<_> = standing
+            let evicting: Vec<_> = current
                 .iter()
                 .filter(|taint| taint.effect == well_known::NO_EXECUTE)
                 .map(|taint| {
@@ -266,12 +263,12 @@ mod tests {
     }
 
     #[test]
-    fn the_condition_names_the_time_last_heard() {
-        let heard = "2026-01-02T03:03:24Z".parse().unwrap();
+    fn the_condition_names_the_last_heartbeat() {
+        let last_heartbeat = "2026-01-02T03:03:24Z".parse().unwrap();
         let condition = unknown(
-            Silence::Stopped,
+            UnknownCause::Stopped,
             Duration::from_millis(41_678),
-            Some(heard),
+            Some(last_heartbeat),
             now(),
         );
         assert_eq!(condition.status, "Unknown");
@@ -280,34 +277,39 @@ mod tests {
             condition.message,
             "The agent stopped reporting: last heartbeat at 2026-01-02T03:03:24Z."
         );
-        let never = unknown(Silence::NeverUpdated, Duration::from_secs(61), None, now());
+        let never = unknown(
+            UnknownCause::NeverUpdated,
+            Duration::from_secs(61),
+            None,
+            now(),
+        );
         assert_eq!(never.reason, "ClusterStatusNeverUpdated");
         assert!(never.message.contains("monitoring started 1m 1s ago"));
     }
 
     #[test]
     fn a_repeated_event_is_counted() {
-        let heard = "2026-01-02T03:03:24Z".parse().unwrap();
+        let last_heartbeat = "2026-01-02T03:03:24Z".parse().unwrap();
         let to = unknown(
-            Silence::Stopped,
+            UnknownCause::Stopped,
             Duration::from_secs(41),
-            Some(heard),
+            Some(last_heartbeat),
             now(),
         );
-        let told = Told::readiness("m1", "u1", Ready::True, &to, Some(heard));
-        assert!(told.message.contains("2026-01-02T03:03:24Z"));
-        let first = told.note().event(None, now());
+        let event = ReadyEvent::readiness("m1", "u1", Ready::True, &to, Some(last_heartbeat));
+        assert!(event.message.contains("2026-01-02T03:03:24Z"));
+        let first = event.record().event(None, now());
         assert_eq!(first["count"], 1);
-        assert_eq!(first["metadata"]["name"], told.note().event_name());
+        assert_eq!(first["metadata"]["name"], event.record().event_name());
         let later = now() + jiff::SignedDuration::from_secs(60);
-        let second = told.note().event(Some(&first), later);
+        let second = event.record().event(Some(&first), later);
         assert_eq!(second["count"], 2);
         assert_eq!(second["firstTimestamp"], first["firstTimestamp"]);
         assert_eq!(second["lastTimestamp"], "2026-01-02T03:05:05Z");
-        let other = Told {
+        let other = ReadyEvent {
             uid: "u2".into(),
-            ..told.clone()
+            ..event.clone()
         };
-        assert_ne!(other.note().event_name(), told.note().event_name());
+        assert_ne!(other.record().event_name(), event.record().event_name());
     }
 }

@@ -6,7 +6,7 @@ use crate::cache::readiness::{Mode, Ready};
 
 /// The timing of the cluster monitor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Knobs {
+pub struct MonitorConfig {
     /// The interval between two checks of all clusters.
     pub period: Duration,
     /// How long a cluster may go without a heartbeat.
@@ -15,7 +15,7 @@ pub struct Knobs {
     pub startup_grace: Duration,
 }
 
-impl Default for Knobs {
+impl Default for MonitorConfig {
     fn default() -> Self {
         Self {
             period: Duration::from_secs(5),
@@ -27,14 +27,14 @@ impl Default for Knobs {
 
 /// Why a cluster is Unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Silence {
+pub enum UnknownCause {
     /// The cluster has posted a status, but has sent no heartbeat for the grace period.
     Stopped,
     /// The cluster has never posted a status.
     NeverUpdated,
 }
 
-impl Silence {
+impl UnknownCause {
     /// Returns the reason for the Ready condition.
     pub fn reason(self) -> &'static str {
         match self {
@@ -52,22 +52,22 @@ impl Silence {
 /// 3. A cluster that has never posted a status gets the startup grace period from when it became known, even if its Lease is
 ///    renewed: without a status, the scheduler knows nothing about the member.
 /// 4. A heartbeat age of exactly the grace period is still within it.
-pub fn judge(
+pub fn evaluate_health(
     mode: Mode,
     ready: Ready,
-    silence: Duration,
+    heartbeat_age: Duration,
     age: Duration,
-    knobs: &Knobs,
-) -> Option<Silence> {
+    config: &MonitorConfig,
+) -> Option<UnknownCause> {
     if mode == Mode::Push {
         return None;
     }
-    let (waited, limit, verdict) = match ready {
+    let (waited, limit, cause) = match ready {
         Ready::Unknown => return None,
-        Ready::Never => (age, knobs.startup_grace, Silence::NeverUpdated),
-        Ready::True | Ready::False => (silence, knobs.grace, Silence::Stopped),
+        Ready::Never => (age, config.startup_grace, UnknownCause::NeverUpdated),
+        Ready::True | Ready::False => (heartbeat_age, config.grace, UnknownCause::Stopped),
     };
-    (waited > limit).then_some(verdict)
+    (waited > limit).then_some(cause)
 }
 
 #[cfg(test)]
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn verdicts() {
+    fn unknown_only_after_the_grace_period() {
         let s = Duration::from_secs;
         let ms = Duration::from_millis;
         let table = [
@@ -95,7 +95,7 @@ mod tests {
                 Ready::True,
                 ms(40_001),
                 s(900),
-                Some(Silence::Stopped),
+                Some(UnknownCause::Stopped),
             ),
             (
                 "an unhealthy member can miss heartbeats too",
@@ -103,7 +103,7 @@ mod tests {
                 Ready::False,
                 s(41),
                 s(900),
-                Some(Silence::Stopped),
+                Some(UnknownCause::Stopped),
             ),
             (
                 "Unknown stays",
@@ -127,7 +127,7 @@ mod tests {
                 Ready::Never,
                 s(61),
                 s(61),
-                Some(Silence::NeverUpdated),
+                Some(UnknownCause::NeverUpdated),
             ),
             (
                 "never posted, old, and its lease is renewed",
@@ -135,7 +135,7 @@ mod tests {
                 Ready::Never,
                 s(1),
                 s(61),
-                Some(Silence::NeverUpdated),
+                Some(UnknownCause::NeverUpdated),
             ),
             (
                 "push never",
@@ -162,9 +162,9 @@ mod tests {
                 None,
             ),
         ];
-        for (name, mode, ready, silence, age, expected) in table {
+        for (name, mode, ready, heartbeat_age, age, expected) in table {
             assert_eq!(
-                judge(mode, ready, silence, age, &Knobs::default()),
+                evaluate_health(mode, ready, heartbeat_age, age, &MonitorConfig::default()),
                 expected,
                 "{name}"
             );

@@ -12,43 +12,47 @@ use crate::clock::Stopwatch;
 ///
 /// A heartbeat is a write of a cluster's Lease, or a write of its status by its own agent. It is timed on this process's
 /// monotonic clock. The time inside the Lease is ignored, so a clock step in a member does not make it look dead.
-pub struct Hearing {
+pub struct Heartbeats {
     stopwatch: Stopwatch,
-    heard: Mutex<HashMap<Arc<str>, Duration>>,
+    received: Mutex<HashMap<Arc<str>, Duration>>,
 }
 
-impl Hearing {
+impl Heartbeats {
     pub fn new(stopwatch: Stopwatch) -> Self {
         Self {
             stopwatch,
-            heard: Mutex::default(),
+            received: Mutex::default(),
         }
     }
 
     /// Returns the latest heartbeat of each cluster since the previous call.
     pub fn take(&self) -> HashMap<Arc<str>, Duration> {
-        std::mem::take(&mut *self.heard.lock())
+        std::mem::take(&mut *self.received.lock())
     }
 
     /// Returns whether a cluster has sent a heartbeat since the last [`take`](Self::take).
     pub fn has(&self, cluster: &str) -> bool {
-        self.heard.lock().contains_key(cluster)
+        self.received.lock().contains_key(cluster)
     }
 
-    fn note(&self, cluster: &str) {
+    fn record(&self, cluster: &str) {
         let now = self.stopwatch.read();
-        let mut heard = self.heard.lock();
-        match heard.get_mut(cluster) {
+        let mut received = self.received.lock();
+        match received.get_mut(cluster) {
             Some(at) => *at = now,
             None => {
-                heard.insert(cluster.into(), now);
+                received.insert(cluster.into(), now);
             }
         }
     }
 }
 
 /// Returns the cluster for which a served request counts as a heartbeat, if any.
-fn speaker<'a>(user: &UserInfo, attributes: &'a Attributes, code: u16) -> Option<&'a str> {
+fn heartbeat_cluster<'a>(
+    user: &UserInfo,
+    attributes: &'a Attributes,
+    code: u16,
+) -> Option<&'a str> {
     let written = (200..300).contains(&code)
         && matches!(attributes.verb.as_str(), "create" | "update" | "patch")
         && !attributes.name.is_empty();
@@ -66,10 +70,10 @@ fn speaker<'a>(user: &UserInfo, attributes: &'a Attributes, code: u16) -> Option
     (lease || status).then_some(attributes.name.as_str())
 }
 
-impl Observer for Hearing {
+impl Observer for Heartbeats {
     fn served(&self, user: &Arc<UserInfo>, attributes: &Attributes, code: u16) {
-        if let Some(cluster) = speaker(user, attributes, code) {
-            self.note(cluster);
+        if let Some(cluster) = heartbeat_cluster(user, attributes, code) {
+            self.record(cluster);
         }
     }
 }
@@ -79,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_heard() {
+    fn which_requests_count_as_heartbeats() {
         let agent = |cluster: &str| UserInfo {
             name: identity::agent_user(cluster),
             groups: vec![identity::AGENTS_GROUP.into()],
@@ -165,7 +169,7 @@ mod tests {
             ),
         ];
         for (name, user, attributes, code, expected) in table {
-            let heard = speaker(&user, &attributes, code) == Some("m1");
+            let heard = heartbeat_cluster(&user, &attributes, code) == Some("m1");
             assert_eq!(heard, expected, "{name}");
         }
     }

@@ -8,7 +8,7 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
-use super::tracker::Tally;
+use super::tracker::HealthCounts;
 use crate::cache::readiness::Ready;
 
 type Seconds = Gauge<f64, AtomicU64>;
@@ -72,19 +72,19 @@ pub enum WriteResult {
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
     clusters: Family<ByReady, Gauge>,
-    silence: Seconds,
+    max_heartbeat_age: Seconds,
     transitions: Family<ByTransition, Counter>,
     lateness: Seconds,
     lateness_total: Counter<f64, AtomicU64>,
-    passes: Pass,
+    check_duration: CheckDuration,
     writes: Family<ByResult, Counter>,
 }
 
 /// The histogram of the time that one check of all clusters takes.
 #[derive(Clone, Debug)]
-struct Pass(Histogram);
+struct CheckDuration(Histogram);
 
-impl Default for Pass {
+impl Default for CheckDuration {
     fn default() -> Self {
         Self(Histogram::new([0.000_1, 0.001, 0.01, 0.1, 1.0]))
     }
@@ -93,8 +93,8 @@ impl Default for Pass {
 impl Metrics {
     pub fn register(&self, registry: &mut Registry) {
         // Export the series that alerts use from the start, because a series that first appears at 1 shows no increase.
-        let silenced = ByTransition::of(Ready::True, Ready::Unknown);
-        self.transitions.get_or_create(&silenced).inc_by(0);
+        let to_unknown = ByTransition::of(Ready::True, Ready::Unknown);
+        self.transitions.get_or_create(&to_unknown).inc_by(0);
         registry.register(
             "evenkeel_clusters",
             "Clusters by the status of their Ready condition",
@@ -104,7 +104,7 @@ impl Metrics {
             "evenkeel_cluster_silence_max",
             "Age of the oldest last heartbeat among pull-mode clusters, at most the time since this replica became leader",
             Unit::Seconds,
-            self.silence.clone(),
+            self.max_heartbeat_age.clone(),
         );
         registry.register(
             "evenkeel_cluster_ready_transitions",
@@ -127,7 +127,7 @@ impl Metrics {
             "evenkeel_monitor_pass",
             "Duration of the cluster monitor's check of all clusters",
             Unit::Seconds,
-            self.passes.0.clone(),
+            self.check_duration.0.clone(),
         );
         registry.register(
             "evenkeel_monitor_writes",
@@ -136,33 +136,34 @@ impl Metrics {
         );
     }
 
-    pub(super) fn beat(&self, lateness: Duration, pause: Duration) {
+    pub(super) fn record_tick(&self, lateness: Duration, pause: Duration) {
         self.lateness.set(lateness.as_secs_f64());
         self.lateness_total.inc_by(pause.as_secs_f64());
     }
 
-    pub(super) fn pass(&self, tally: &Tally, took: Duration) {
+    pub(super) fn record_check(&self, counts: &HealthCounts, took: Duration) {
         for (ready, count) in [
-            (Ready::Never, tally.never),
-            (Ready::True, tally.ready),
-            (Ready::False, tally.not_ready),
-            (Ready::Unknown, tally.unknown),
+            (Ready::Never, counts.never),
+            (Ready::True, counts.ready),
+            (Ready::False, counts.not_ready),
+            (Ready::Unknown, counts.unknown),
         ] {
             let count = i64::try_from(count).unwrap_or(i64::MAX);
             let ready = ready.into();
             self.clusters.get_or_create(&ByReady { ready }).set(count);
         }
-        self.silence.set(tally.longest_silence.as_secs_f64());
-        self.passes.0.observe(took.as_secs_f64());
+        self.max_heartbeat_age
+            .set(counts.max_heartbeat_age.as_secs_f64());
+        self.check_duration.0.observe(took.as_secs_f64());
     }
 
-    pub(super) fn transition(&self, from: Ready, to: Ready) {
+    pub(super) fn record_transition(&self, from: Ready, to: Ready) {
         self.transitions
             .get_or_create(&ByTransition::of(from, to))
             .inc();
     }
 
-    pub(super) fn written(&self, result: WriteResult) {
+    pub(super) fn record_write(&self, result: WriteResult) {
         self.writes.get_or_create(&ByResult { result }).inc();
     }
 }

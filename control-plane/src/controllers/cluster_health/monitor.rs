@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_api::{kind::Kind, loopback::Client, status::Failure};
+use evenkeel_api::{kind::Kind, loopback::Client, status::StatusError};
 use evenkeel_runtime::WorkQueue;
 use evenkeel_shared::{cluster::Cluster, condition, well_known};
 use evenkeel_store::{Key, Store};
@@ -20,18 +20,18 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     checkpoint, conditions,
-    conditions::Told,
-    evaluate::Knobs,
-    heartbeats::Hearing,
+    conditions::ReadyEvent,
+    evaluate::MonitorConfig,
+    heartbeats::Heartbeats,
     metrics::{Metrics, WriteResult},
-    pending::Docket,
-    relay::{Pace, Relayed},
-    tracker::{Ledger, Overdue},
+    pending::PendingUpdates,
+    relay::{RelayTiming, RelayedHeartbeats},
+    tracker::{HeartbeatTracker, Overdue},
 };
 use crate::{
     cache::{
         fleet,
-        fleet::{Fleet, Summary},
+        fleet::{ClusterSummary, Fleet},
         readiness::Ready,
     },
     clock,
@@ -39,13 +39,13 @@ use crate::{
 };
 
 /// The interval at which the loop collects heartbeats and cluster changes, and detects its own pauses.
-const BEAT: Duration = Duration::from_millis(500);
+const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval at which the last heartbeat times are persisted.
-const CHECKPOINT: Duration = Duration::from_mins(1);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_mins(1);
 /// The maximum number of concurrent writes. Concurrent writes share group commits.
-const WRITES: usize = 64;
+const MAX_CONCURRENT_WRITES: usize = 64;
 /// The maximum number of queued events. Further ones are dropped, but their transitions still show in conditions and metrics.
-const WAITING_EVENTS: usize = 20_000;
+const MAX_QUEUED_EVENTS: usize = 20_000;
 
 /// The cluster monitor, which runs on the leader.
 pub struct Monitor {
@@ -56,75 +56,76 @@ pub struct Monitor {
     pub clusters: Arc<Kind>,
     pub events: Arc<Kind>,
     pub fleet: Arc<Fleet>,
-    pub hearing: Arc<Hearing>,
+    pub heartbeats: Arc<Heartbeats>,
     pub stopwatch: Stopwatch,
-    pub knobs: Knobs,
+    pub config: MonitorConfig,
     pub metrics: Metrics,
 }
 
 /// A write that has finished.
-enum Done {
-    Verdict(Arc<str>, WriteResult),
+enum FinishedWrite {
+    Condition(Arc<str>, WriteResult),
     Event,
 }
 
-type Writing<'a> = FuturesUnordered<Pin<Box<dyn Future<Output = Done> + Send + 'a>>>;
+type InFlightWrites<'a> =
+    FuturesUnordered<Pin<Box<dyn Future<Output = FinishedWrite> + Send + 'a>>>;
 
 impl Monitor {
     /// Monitors clusters until `stop` is cancelled. Every existing cluster starts with a fresh grace period.
     pub async fn run(&self, stop: CancellationToken) {
-        let mut memory = Memory::new(self);
-        let mut writing = Writing::new();
-        let mut beats = tokio::time::interval(BEAT.min(self.knobs.period));
-        beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut state = MonitorState::new(self);
+        let mut in_flight = InFlightWrites::new();
+        let mut ticks = tokio::time::interval(TICK_INTERVAL.min(self.config.period));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            while writing.len() < WRITES {
-                let Some(write) = memory.next_write(self) else {
+            while in_flight.len() < MAX_CONCURRENT_WRITES {
+                let Some(write) = state.next_write(self) else {
                     break;
                 };
-                writing.push(write);
+                in_flight.push(write);
             }
             tokio::select! {
                 () = stop.cancelled() => break,
-                _ = beats.tick() => memory.beat(self).await,
-                Some(done) = writing.next(), if !writing.is_empty() => memory.done(self, done),
+                _ = ticks.tick() => state.tick(self).await,
+                Some(done) = in_flight.next(), if !in_flight.is_empty() => state.finish_write(self, done),
             }
         }
-        while writing.next().await.is_some() {}
-        memory.keep(self).await;
+        while in_flight.next().await.is_some() {}
+        state.save_checkpoint(self).await;
     }
 
     /// Sets the Ready condition to Unknown, unless the cluster has sent a heartbeat or changed in the meantime.
-    async fn say_unknown(&self, overdue: Overdue) -> Done {
-        let result = self.try_unknown(&overdue).await;
+    async fn set_unknown(&self, overdue: Overdue) -> FinishedWrite {
+        let result = self.try_set_unknown(&overdue).await;
         let result = result.unwrap_or_else(|error| {
             tracing::warn!(cluster = %overdue.cluster, error = %error.message, "failed to set Ready condition to Unknown");
             WriteResult::Failed
         });
-        Done::Verdict(overdue.cluster, result)
+        FinishedWrite::Condition(overdue.cluster, result)
     }
 
-    async fn try_unknown(&self, overdue: &Overdue) -> Result<WriteResult, Failure> {
+    async fn try_set_unknown(&self, overdue: &Overdue) -> Result<WriteResult, StatusError> {
         let key = Key::new(fleet::resource(), None, &overdue.cluster);
-        if self.hearing.has(&overdue.cluster) {
+        if self.heartbeats.has(&overdue.cluster) {
             return Ok(WriteResult::Overtaken);
         }
         let Some(object) = self.store.get(&key) else {
             return Ok(WriteResult::Overtaken);
         };
-        let internal = |error: serde_json::Error| Failure::internal(error.to_string());
+        let internal = |error: serde_json::Error| StatusError::internal(error.to_string());
         let mut value: Value = serde_json::from_slice(&object.json).map_err(internal)?;
         let cluster: Cluster = serde_json::from_slice(&object.json).map_err(internal)?;
-        let standing = cluster
+        let current = cluster
             .condition(well_known::READY)
             .map_or(Ready::Never, |ready| Ready::from_status(&ready.status));
-        if standing == Ready::Unknown {
+        if current == Ready::Unknown {
             return Ok(WriteResult::Overtaken);
         }
         let unknown = conditions::unknown(
-            overdue.verdict,
-            overdue.silence,
-            overdue.heard,
+            overdue.cause,
+            overdue.heartbeat_age,
+            overdue.last_heartbeat,
             clock::now(),
         );
         let mut conditions = cluster.status.unwrap_or_default().conditions;
@@ -135,8 +136,8 @@ impl Monitor {
             Ok(_) => {
                 tracing::info!(
                     cluster = %overdue.cluster,
-                    reason = overdue.verdict.reason(),
-                    heartbeat_age = %humantime::format_duration(Duration::from_secs(overdue.silence.as_secs())),
+                    reason = overdue.cause.reason(),
+                    heartbeat_age = %humantime::format_duration(Duration::from_secs(overdue.heartbeat_age.as_secs())),
                     "Ready condition set to Unknown"
                 );
                 Ok(WriteResult::Written)
@@ -148,61 +149,61 @@ impl Monitor {
         }
     }
 
-    async fn tell(&self, told: Told) -> Done {
-        let note = told.note();
-        let written = note.write(&self.client, &self.events, clock::now());
+    async fn record_event(&self, event: ReadyEvent) -> FinishedWrite {
+        let record = event.record();
+        let written = record.write(&self.client, &self.events, clock::now());
         if let Err(failure) = written.await {
-            tracing::warn!(cluster = %told.cluster, reason = told.reason, error = %failure.message, "failed to record event");
+            tracing::warn!(cluster = %event.cluster, reason = event.reason, error = %failure.message, "failed to record event");
         }
-        Done::Event
+        FinishedWrite::Event
     }
 }
 
 /// The mutable state of the loop.
-struct Memory {
-    ledger: Ledger,
+struct MonitorState {
+    tracker: HeartbeatTracker,
     changed: WorkQueue<Arc<str>>,
     /// The UID and the last observed Ready condition of each cluster.
     seen: HashMap<Arc<str>, (Arc<str>, Option<Condition>)>,
     /// The last heartbeat times from the previous leader's checkpoint.
-    kept: BTreeMap<String, Timestamp>,
-    next_pass: Duration,
+    checkpointed: BTreeMap<String, Timestamp>,
+    next_check: Duration,
     next_checkpoint: Duration,
-    docket: Docket,
-    told: VecDeque<Told>,
-    relayed: Relayed,
+    pending: PendingUpdates,
+    queued_events: VecDeque<ReadyEvent>,
+    relayed: RelayedHeartbeats,
 }
 
-impl Memory {
+impl MonitorState {
     fn new(monitor: &Monitor) -> Self {
         let now = monitor.stopwatch.read();
-        let mut ledger = Ledger::new(BEAT.min(monitor.knobs.period));
-        ledger.advance(now);
-        let kept = monitor
+        let mut tracker = HeartbeatTracker::new(TICK_INTERVAL.min(monitor.config.period));
+        tracker.advance(now);
+        let checkpointed = monitor
             .store
             .state(checkpoint::NAME)
             .map(|text| checkpoint::decode(&text))
             .unwrap_or_default();
-        let mut memory = Self {
-            ledger,
+        let mut state = Self {
+            tracker,
             changed: monitor.fleet.subscribe(),
             seen: HashMap::new(),
-            kept,
-            next_pass: now + monitor.knobs.period,
-            next_checkpoint: now + CHECKPOINT,
-            docket: Docket::default(),
-            told: VecDeque::new(),
-            relayed: Relayed::default(),
+            checkpointed,
+            next_check: now + monitor.config.period,
+            next_checkpoint: now + CHECKPOINT_INTERVAL,
+            pending: PendingUpdates::default(),
+            queued_events: VecDeque::new(),
+            relayed: RelayedHeartbeats::default(),
         };
-        memory.take_changes(monitor, now, false);
-        memory
+        state.take_changes(monitor, now, false);
+        state
     }
 
-    async fn beat(&mut self, monitor: &Monitor) {
+    async fn tick(&mut self, monitor: &Monitor) {
         let now = monitor.stopwatch.read();
-        let lateness = self.ledger.advance(now);
-        monitor.metrics.beat(lateness, self.ledger.pause());
-        if !self.ledger.pause().is_zero() {
+        let lateness = self.tracker.advance(now);
+        monitor.metrics.record_tick(lateness, self.tracker.pause());
+        if !self.tracker.pause().is_zero() {
             let paused = humantime::format_duration(Duration::from_millis(
                 u64::try_from(lateness.as_millis()).unwrap_or(u64::MAX),
             ));
@@ -210,52 +211,61 @@ impl Memory {
         }
         self.take_changes(monitor, now, true);
         let wall = clock::now();
-        let pace = Pace::of(&monitor.knobs);
-        let elsewhere = self
+        let timing = RelayTiming::of(&monitor.config);
+        let relayed = self
             .relayed
-            .take(&monitor.replica, &monitor.store.notices(), now, &pace);
-        for (cluster, at) in monitor.hearing.take().into_iter().chain(elsewhere) {
+            .take(&monitor.replica, &monitor.store.notices(), now, &timing);
+        for (cluster, at) in monitor.heartbeats.take().into_iter().chain(relayed) {
             let ago = jiff::SignedDuration::try_from(now.saturating_sub(at)).unwrap_or_default();
-            let heard = wall.checked_sub(ago).unwrap_or(wall);
-            self.ledger.hear(&cluster, at, heard);
+            let last_heartbeat = wall.checked_sub(ago).unwrap_or(wall);
+            self.tracker.record_heartbeat(&cluster, at, last_heartbeat);
         }
-        if now >= self.next_pass {
-            self.next_pass = now + monitor.knobs.period;
-            self.pass(monitor, now);
+        if now >= self.next_check {
+            self.next_check = now + monitor.config.period;
+            self.check_clusters(monitor, now);
         }
         if now >= self.next_checkpoint {
-            self.next_checkpoint = now + CHECKPOINT;
-            self.keep(monitor).await;
+            self.next_checkpoint = now + CHECKPOINT_INTERVAL;
+            self.save_checkpoint(monitor).await;
         }
     }
 
-    fn pass(&mut self, monitor: &Monitor, began: Duration) {
-        self.docket.fill(&self.ledger, &monitor.knobs);
+    fn check_clusters(&mut self, monitor: &Monitor, began: Duration) {
+        self.pending.enqueue_overdue(&self.tracker, &monitor.config);
         let took = monitor.stopwatch.read().saturating_sub(began);
-        monitor.metrics.pass(&self.ledger.tally(), took);
+        monitor.metrics.record_check(&self.tracker.counts(), took);
     }
 
     /// Updates the tracker with the clusters that changed. With `emit_events`, Ready transitions are recorded as events.
-    fn take_changes(&mut self, monitor: &Monitor, now: Duration, tell: bool) {
+    fn take_changes(&mut self, monitor: &Monitor, now: Duration, emit_events: bool) {
         for name in self.changed.take() {
             let Some(summary) = monitor.fleet.get(&name) else {
-                self.ledger.forget(&name);
+                self.tracker.forget(&name);
                 self.seen.remove(&name);
                 continue;
             };
-            let heard = self.kept.get(name.as_ref()).copied();
-            self.ledger.observe(&name, summary.standing(), now, heard);
-            if let Some((before, told)) = self.notice(&name, &summary).filter(|_| tell) {
-                monitor.metrics.transition(before, summary.readiness());
-                if self.told.len() < WAITING_EVENTS {
-                    self.told.push_back(told);
+            let last_heartbeat = self.checkpointed.get(name.as_ref()).copied();
+            self.tracker
+                .observe(&name, summary.health_state(), now, last_heartbeat);
+            if let Some((before, event)) =
+                self.observe_ready(&name, &summary).filter(|_| emit_events)
+            {
+                monitor
+                    .metrics
+                    .record_transition(before, summary.readiness());
+                if self.queued_events.len() < MAX_QUEUED_EVENTS {
+                    self.queued_events.push_back(event);
                 }
             }
         }
     }
 
     /// Stores a cluster's Ready condition. If its status changed, returns the previous status and the event to record.
-    fn notice(&mut self, name: &Arc<str>, summary: &Summary) -> Option<(Ready, Told)> {
+    fn observe_ready(
+        &mut self,
+        name: &Arc<str>,
+        summary: &ClusterSummary,
+    ) -> Option<(Ready, ReadyEvent)> {
         let now = (Arc::clone(&summary.uid), summary.ready.clone());
         let before = self.seen.insert(Arc::clone(name), now);
         let before = before
@@ -264,10 +274,10 @@ impl Memory {
             .map_or(Ready::Never, |ready| Ready::from_status(&ready.status));
         let to = summary.ready.as_ref()?;
         (before != summary.readiness()).then(|| {
-            let heard = self.ledger.heard(name);
+            let last_heartbeat = self.tracker.last_heartbeat(name);
             (
                 before,
-                Told::readiness(name, &summary.uid, before, to, heard),
+                ReadyEvent::readiness(name, &summary.uid, before, to, last_heartbeat),
             )
         })
     }
@@ -275,30 +285,30 @@ impl Memory {
     fn next_write<'a>(
         &mut self,
         monitor: &'a Monitor,
-    ) -> Option<Pin<Box<dyn Future<Output = Done> + Send + 'a>>> {
-        if let Some(overdue) = self.docket.next(&self.ledger, &monitor.knobs) {
-            return Some(Box::pin(monitor.say_unknown(overdue)));
+    ) -> Option<Pin<Box<dyn Future<Output = FinishedWrite> + Send + 'a>>> {
+        if let Some(overdue) = self.pending.next(&self.tracker, &monitor.config) {
+            return Some(Box::pin(monitor.set_unknown(overdue)));
         }
-        let told = self.told.pop_front()?;
-        Some(Box::pin(monitor.tell(told)))
+        let event = self.queued_events.pop_front()?;
+        Some(Box::pin(monitor.record_event(event)))
     }
 
-    fn done(&mut self, monitor: &Monitor, done: Done) {
-        if let Done::Verdict(cluster, result) = done {
-            self.docket.close(&cluster);
-            monitor.metrics.written(result);
+    fn finish_write(&mut self, monitor: &Monitor, done: FinishedWrite) {
+        if let FinishedWrite::Condition(cluster, result) = done {
+            self.pending.finish(&cluster);
+            monitor.metrics.record_write(result);
         }
     }
 
     /// Persists the last heartbeat times, including those loaded from the previous checkpoint.
-    async fn keep(&mut self, monitor: &Monitor) {
-        let times = checkpoint::encode(&self.ledger.times_heard());
+    async fn save_checkpoint(&mut self, monitor: &Monitor) {
+        let times = checkpoint::encode(&self.tracker.last_heartbeats());
         if monitor.store.state(checkpoint::NAME).as_ref() == Some(&times) {
             return;
         }
         let leader = monitor.client.leader();
-        let kept = monitor.store.set_state_as(leader, checkpoint::NAME, times);
-        if let Err(error) = kept.await {
+        let saved = monitor.store.set_state_as(leader, checkpoint::NAME, times);
+        if let Err(error) = saved.await {
             tracing::warn!(%error, "failed to persist last heartbeat times");
         }
     }

@@ -7,41 +7,41 @@ use std::{
 };
 
 use super::{
-    evaluate::Knobs,
-    tracker::{Ledger, Overdue},
+    evaluate::MonitorConfig,
+    tracker::{HeartbeatTracker, Overdue},
 };
 
 /// Overdue clusters whose Ready condition has not been written yet.
 #[derive(Debug, Default)]
-pub struct Docket {
+pub struct PendingUpdates {
     waiting: VecDeque<Arc<str>>,
     /// The clusters that are queued or being written.
-    open: HashSet<Arc<str>>,
+    unfinished: HashSet<Arc<str>>,
 }
 
-impl Docket {
+impl PendingUpdates {
     /// Enqueues every overdue cluster that is not already queued or being written.
-    pub fn fill(&mut self, ledger: &Ledger, knobs: &Knobs) {
-        for Overdue { cluster, .. } in ledger.overdue(knobs) {
-            if self.open.insert(Arc::clone(&cluster)) {
+    pub fn enqueue_overdue(&mut self, tracker: &HeartbeatTracker, config: &MonitorConfig) {
+        for Overdue { cluster, .. } in tracker.overdue(config) {
+            if self.unfinished.insert(Arc::clone(&cluster)) {
                 self.waiting.push_back(cluster);
             }
         }
     }
 
     /// Dequeues the next cluster that is still overdue. It is not enqueued again until [`finish`](Self::finish) is called.
-    pub fn next(&mut self, ledger: &Ledger, knobs: &Knobs) -> Option<Overdue> {
+    pub fn next(&mut self, tracker: &HeartbeatTracker, config: &MonitorConfig) -> Option<Overdue> {
         loop {
             let cluster = self.waiting.pop_front()?;
-            match ledger.verdict(&cluster, knobs) {
+            match tracker.evaluate(&cluster, config) {
                 Some(overdue) => return Some(overdue),
-                None => self.close(&cluster),
+                None => self.finish(&cluster),
             }
         }
     }
 
-    pub fn close(&mut self, cluster: &str) {
-        self.open.remove(cluster);
+    pub fn finish(&mut self, cluster: &str) {
+        self.unfinished.remove(cluster);
     }
 }
 
@@ -50,38 +50,38 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::cache::readiness::{Mode, Ready, Standing};
+    use crate::cache::readiness::{HealthState, Mode, Ready};
 
     #[test]
-    fn a_cluster_that_is_heard_while_its_verdict_waits_is_not_called_unknown() {
+    fn a_heartbeat_cancels_a_queued_update() {
         let minute = Duration::from_mins(1);
-        let knobs = Knobs {
+        let config = MonitorConfig {
             period: minute,
             grace: minute / 2,
             startup_grace: minute,
         };
-        let mut ledger = Ledger::new(minute);
-        ledger.advance(Duration::ZERO);
+        let mut tracker = HeartbeatTracker::new(minute);
+        tracker.advance(Duration::ZERO);
         for name in ["back", "gone"] {
-            let standing = Standing {
+            let state = HealthState {
                 uid: name.into(),
                 mode: Mode::Pull,
                 ready: Ready::True,
             };
-            ledger.observe(&name.into(), standing, Duration::ZERO, None);
+            tracker.observe(&name.into(), state, Duration::ZERO, None);
         }
-        let mut docket = Docket::default();
-        let written = |docket: &mut Docket, ledger: &Ledger| {
-            let all = std::iter::from_fn(|| docket.next(ledger, &knobs));
+        let mut pending = PendingUpdates::default();
+        let written = |pending: &mut PendingUpdates, tracker: &HeartbeatTracker| {
+            let all = std::iter::from_fn(|| pending.next(tracker, &config));
             all.map(|one| one.cluster.to_string()).collect::<Vec<_>>()
         };
-        ledger.advance(minute);
-        docket.fill(&ledger, &knobs);
-        ledger.hear("back", minute, jiff::Timestamp::UNIX_EPOCH);
-        assert_eq!(written(&mut docket, &ledger), ["gone"]);
+        tracker.advance(minute);
+        pending.enqueue_overdue(&tracker, &config);
+        tracker.record_heartbeat("back", minute, jiff::Timestamp::UNIX_EPOCH);
+        assert_eq!(written(&mut pending, &tracker), ["gone"]);
         // The first cluster misses its heartbeats again while the other one is still being written.
-        ledger.advance(minute * 2);
-        docket.fill(&ledger, &knobs);
-        assert_eq!(written(&mut docket, &ledger), ["back"]);
+        tracker.advance(minute * 2);
+        pending.enqueue_overdue(&tracker, &config);
+        assert_eq!(written(&mut pending, &tracker), ["back"]);
     }
 }

@@ -18,7 +18,9 @@ use bytes::Bytes;
 use evenkeel_store::Store;
 use tokio::time::MissedTickBehavior;
 
-use super::{evaluate::Knobs, heartbeats::Hearing, isolation::Isolation, tracker::Monotonic};
+use super::{
+    evaluate::MonitorConfig, heartbeats::Heartbeats, isolation::Isolation, tracker::Monotonic,
+};
 use crate::clock::Stopwatch;
 
 const AGENTS: &str = "agents/";
@@ -31,36 +33,42 @@ pub fn replica_name() -> Arc<str> {
 
 /// The relay's period and heartbeat age thresholds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pace {
+pub struct RelayTiming {
     pub period: Duration,
     /// A cluster with a heartbeat up to this old is omitted from the beat notice, and the leader assumes exactly this age.
-    usual: Duration,
+    usual_age: Duration,
     /// A cluster with an older heartbeat has moved to another replica or stopped, and is dropped from the list.
-    gone: Duration,
+    max_age: Duration,
 }
 
-impl Pace {
+impl RelayTiming {
     /// Derives the timing from the grace period. An agent sends four heartbeats in it, and `usual_age + period` is far less.
-    pub fn of(knobs: &Knobs) -> Self {
+    pub fn of(config: &MonitorConfig) -> Self {
         Self {
-            period: knobs.grace / 8,
-            usual: knobs.grace * 3 / 10,
-            gone: knobs.grace * 2,
+            period: config.grace / 8,
+            usual_age: config.grace * 3 / 10,
+            max_age: config.grace * 2,
         }
     }
 }
 
 /// The last heartbeat of each cluster that is connected to this replica.
 #[derive(Debug, Default)]
-struct Heard(BTreeMap<Arc<str>, Monotonic>);
+struct LocalHeartbeats(BTreeMap<Arc<str>, Monotonic>);
 
-impl Heard {
-    fn take(&mut self, heard: HashMap<Arc<str>, Monotonic>, now: Monotonic, pace: &Pace) {
-        self.0.extend(heard);
-        self.0.retain(|_, at| now.saturating_sub(*at) <= pace.gone);
+impl LocalHeartbeats {
+    fn merge(
+        &mut self,
+        last_seen: HashMap<Arc<str>, Monotonic>,
+        now: Monotonic,
+        timing: &RelayTiming,
+    ) {
+        self.0.extend(last_seen);
+        self.0
+            .retain(|_, at| now.saturating_sub(*at) <= timing.max_age);
     }
 
-    fn agents(&self) -> String {
+    fn agents_notice(&self) -> String {
         let mut text = String::new();
         for cluster in self.0.keys() {
             text.push_str(cluster);
@@ -69,13 +77,13 @@ impl Heard {
         text
     }
 
-    fn beat(&self, count: u64, now: Monotonic, pace: &Pace) -> String {
+    fn beat_notice(&self, count: u64, now: Monotonic, timing: &RelayTiming) -> String {
         let mut text = format!("{count}\n");
         for (cluster, at) in &self.0 {
-            let silence = now.saturating_sub(*at);
-            if silence > pace.usual {
+            let age = now.saturating_sub(*at);
+            if age > timing.usual_age {
                 // Writing to a `String` cannot fail.
-                let _ = writeln!(text, "{cluster} {}", silence.as_millis());
+                let _ = writeln!(text, "{cluster} {}", age.as_millis());
             }
         }
         text
@@ -83,44 +91,44 @@ impl Heard {
 }
 
 /// Publishes this replica's heartbeats for the leader until the future is dropped.
-pub async fn tell(
+pub async fn relay_heartbeats(
     store: &Store,
     replica: &str,
-    hearing: &Hearing,
+    heartbeats: &Heartbeats,
     isolation: &Isolation,
     stopwatch: Stopwatch,
-    pace: Pace,
+    timing: RelayTiming,
 ) {
     let (agents, beat) = (format!("{AGENTS}{replica}"), format!("{BEAT}{replica}"));
-    let mut heard = Heard::default();
-    let mut ticks = tokio::time::interval(pace.period);
+    let mut last_seen = LocalHeartbeats::default();
+    let mut ticks = tokio::time::interval(timing.period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for count in 0.. {
         ticks.tick().await;
         let now = stopwatch.read();
-        heard.take(hearing.take(), now, &pace);
-        let told = heard.agents();
-        let standing = store.notices();
-        let is_told = standing
+        last_seen.merge(heartbeats.take(), now, &timing);
+        let update = last_seen.agents_notice();
+        let published = store.notices();
+        let is_published = published
             .iter()
-            .any(|(name, notice)| **name == *agents && *notice == told);
-        let told = if is_told {
+            .any(|(name, notice)| **name == *agents && *notice == update);
+        let update = if is_published {
             Ok(())
         } else {
-            store.post(&agents, told.into()).await
+            store.post(&agents, update.into()).await
         };
-        let told = match told {
+        let update = match update {
             Ok(()) => {
                 store
-                    .post(&beat, heard.beat(count, now, &pace).into())
+                    .post(&beat, last_seen.beat_notice(count, now, &timing).into())
                     .await
             }
             failed => failed,
         };
         // The leader extends the grace period of a replica's agents if that replica has published before.
-        let is_known = standing.iter().any(|(name, _)| **name == *beat);
-        isolation.set_mute(told.is_err() && !is_known);
-        if let Err(error) = told {
+        let is_known = published.iter().any(|(name, _)| **name == *beat);
+        isolation.set_relay_failed(update.is_err() && !is_known);
+        if let Err(error) = update {
             tracing::warn!(%error, "failed to relay heartbeats to the leader");
         }
     }
@@ -128,17 +136,17 @@ pub async fn tell(
 
 /// The leader's record of the notices that it has read from the other replicas.
 #[derive(Debug, Default)]
-pub struct Relayed(HashMap<Arc<str>, Replica>);
+pub struct RelayedHeartbeats(HashMap<Arc<str>, Replica>);
 
 #[derive(Debug, Default)]
 struct Replica {
     beat: Bytes,
     agents: Bytes,
     /// When the leader last saw the beat notice change.
-    told: Monotonic,
+    updated_at: Monotonic,
 }
 
-impl Relayed {
+impl RelayedHeartbeats {
     /// Returns the heartbeats that other replicas have relayed since the last call. The clusters of a replica that is gone get a
     /// heartbeat at `now`, so their agents have time to reconnect. So do those of a replica whose notices stall because etcd
     /// renews its lease but rejects its writes. Notices that `own` published before it became leader are ignored.
@@ -147,10 +155,10 @@ impl Relayed {
         own: &str,
         notices: &[(Arc<str>, Bytes)],
         now: Monotonic,
-        pace: &Pace,
+        timing: &RelayTiming,
     ) -> Vec<(Arc<str>, Monotonic)> {
-        let mut heard = Vec::new();
-        let mut there = HashSet::new();
+        let mut last_seen = Vec::new();
+        let mut present = HashSet::new();
         let agents: HashMap<&str, &Bytes> = notices
             .iter()
             .filter_map(|(name, notice)| Some((name.strip_prefix(AGENTS)?, notice)))
@@ -159,31 +167,32 @@ impl Relayed {
             let Some(name) = name.strip_prefix(BEAT).filter(|name| *name != own) else {
                 continue;
             };
-            there.insert(name);
+            present.insert(name);
             let replica = self.0.entry(name.into()).or_default();
             if replica.beat == *beat {
-                if now.saturating_sub(replica.told) > pace.period * 3 {
-                    heard.extend(lines(&replica.agents).map(|cluster| (Arc::from(cluster), now)));
+                if now.saturating_sub(replica.updated_at) > timing.period * 3 {
+                    last_seen
+                        .extend(lines(&replica.agents).map(|cluster| (Arc::from(cluster), now)));
                 }
                 continue;
             }
-            replica.told = now;
+            replica.updated_at = now;
             replica.beat = beat.clone();
             replica.agents = agents.get(name).copied().cloned().unwrap_or_default();
-            let silent = silences(beat);
-            heard.extend(lines(&replica.agents).map(|cluster| {
-                let silence = silent.get(cluster).copied().unwrap_or(pace.usual);
-                (Arc::from(cluster), now.saturating_sub(silence))
+            let ages = heartbeat_ages(beat);
+            last_seen.extend(lines(&replica.agents).map(|cluster| {
+                let age = ages.get(cluster).copied().unwrap_or(timing.usual_age);
+                (Arc::from(cluster), now.saturating_sub(age))
             }));
         }
         self.0.retain(|name, replica| {
-            let stays = there.contains(&**name);
+            let stays = present.contains(&**name);
             if !stays {
-                heard.extend(lines(&replica.agents).map(|cluster| (Arc::from(cluster), now)));
+                last_seen.extend(lines(&replica.agents).map(|cluster| (Arc::from(cluster), now)));
             }
             stays
         });
-        heard
+        last_seen
     }
 }
 
@@ -191,11 +200,11 @@ fn lines(text: &Bytes) -> impl Iterator<Item = &str> {
     std::str::from_utf8(text).unwrap_or_default().lines()
 }
 
-fn silences(beat: &Bytes) -> HashMap<&str, Duration> {
+fn heartbeat_ages(beat: &Bytes) -> HashMap<&str, Duration> {
     lines(beat)
         .filter_map(|line| {
-            let (cluster, silence) = line.split_once(' ')?;
-            Some((cluster, Duration::from_millis(silence.parse().ok()?)))
+            let (cluster, age) = line.split_once(' ')?;
+            Some((cluster, Duration::from_millis(age.parse().ok()?)))
         })
         .collect()
 }
@@ -208,43 +217,49 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    fn pace() -> Pace {
-        Pace::of(&Knobs::default())
+    fn timing() -> RelayTiming {
+        RelayTiming::of(&MonitorConfig::default())
     }
 
     /// Returns the notices that a replica publishes at `now`.
-    fn notices(heard: &Heard, count: u64, now: Monotonic) -> Vec<(Arc<str>, Bytes)> {
+    fn notices(last_seen: &LocalHeartbeats, count: u64, now: Monotonic) -> Vec<(Arc<str>, Bytes)> {
         vec![
-            ("agents/r1".into(), heard.agents().into()),
-            ("beat/r1".into(), heard.beat(count, now, &pace()).into()),
+            ("agents/r1".into(), last_seen.agents_notice().into()),
+            (
+                "beat/r1".into(),
+                last_seen.beat_notice(count, now, &timing()).into(),
+            ),
         ]
     }
 
     #[test]
-    fn who_is_heard_as_usual_costs_nothing_in_a_beat() {
-        let mut heard = Heard::default();
+    fn recent_heartbeats_are_omitted_from_the_beat_notice() {
+        let mut last_seen = LocalHeartbeats::default();
         let many = (0..10_000).map(|n| (Arc::from(format!("m{n}")), s(100)));
-        heard.take(many.collect(), s(105), &pace());
-        assert_eq!(heard.beat(7, s(105), &pace()), "7\n");
-        heard.take([(Arc::from("late"), s(90))].into(), s(105), &pace());
-        assert_eq!(heard.beat(8, s(105), &pace()), "8\nlate 15000\n");
-        heard.take(HashMap::new(), s(181), &pace());
-        assert!(heard.agents().is_empty());
+        last_seen.merge(many.collect(), s(105), &timing());
+        assert_eq!(last_seen.beat_notice(7, s(105), &timing()), "7\n");
+        last_seen.merge([(Arc::from("late"), s(90))].into(), s(105), &timing());
+        assert_eq!(
+            last_seen.beat_notice(8, s(105), &timing()),
+            "8\nlate 15000\n"
+        );
+        last_seen.merge(HashMap::new(), s(181), &timing());
+        assert!(last_seen.agents_notice().is_empty());
     }
 
     #[test]
-    fn silence_is_told_exactly_and_a_lost_replica_gives_time() {
-        let mut heard = Heard::default();
+    fn old_heartbeats_are_exact_and_a_lost_replica_extends_the_grace() {
+        let mut last_seen = LocalHeartbeats::default();
         let times = [("a", s(100)), ("b", s(80))];
-        heard.take(
+        last_seen.merge(
             times.map(|(name, at)| (Arc::from(name), at)).into(),
             s(102),
-            &pace(),
+            &timing(),
         );
-        let mut relayed = Relayed::default();
-        let first = notices(&heard, 1, s(102));
+        let mut relayed = RelayedHeartbeats::default();
+        let first = notices(&last_seen, 1, s(102));
         // The leader has a different monotonic clock.
-        let mut taken = relayed.take("me", &first, s(1000), &pace());
+        let mut taken = relayed.take("me", &first, s(1000), &timing());
         taken.sort();
         assert_eq!(
             taken,
@@ -252,46 +267,49 @@ mod tests {
             "a gets the usual age, b its exact age"
         );
         assert!(
-            relayed.take("me", &first, s(1001), &pace()).is_empty(),
+            relayed.take("me", &first, s(1001), &timing()).is_empty(),
             "no new notice"
         );
-        let mut taken = relayed.take("me", &[], s(1005), &pace());
+        let mut taken = relayed.take("me", &[], s(1005), &timing());
         taken.sort();
         assert_eq!(taken, [("a".into(), s(1005)), ("b".into(), s(1005))]);
-        assert!(relayed.take("me", &[], s(1006), &pace()).is_empty(), "once");
+        assert!(
+            relayed.take("me", &[], s(1006), &timing()).is_empty(),
+            "once"
+        );
     }
 
     /// Notices stall while etcd is out of space. The clusters of other replicas must not become Unknown when etcd recovers.
     #[test]
-    fn nobody_is_blamed_for_a_replica_that_cannot_write() {
-        let mut heard = Heard::default();
-        heard.take([(Arc::from("a"), s(100))].into(), s(101), &pace());
-        let mut relayed = Relayed::default();
-        let standing = notices(&heard, 1, s(101));
-        relayed.take("me", &standing, s(101), &pace());
-        assert!(relayed.take("me", &standing, s(110), &pace()).is_empty());
+    fn a_replica_that_cannot_write_makes_no_cluster_overdue() {
+        let mut last_seen = LocalHeartbeats::default();
+        last_seen.merge([(Arc::from("a"), s(100))].into(), s(101), &timing());
+        let mut relayed = RelayedHeartbeats::default();
+        let published = notices(&last_seen, 1, s(101));
+        relayed.take("me", &published, s(101), &timing());
+        assert!(relayed.take("me", &published, s(110), &timing()).is_empty());
         for now in [s(117), s(200), s(500)] {
             assert_eq!(
-                relayed.take("me", &standing, now, &pace()),
+                relayed.take("me", &published, now, &timing()),
                 [("a".into(), now)]
             );
         }
-        heard.take(HashMap::new(), s(502), &pace());
-        let next = notices(&heard, 2, s(502));
-        assert!(relayed.take("me", &next, s(502), &pace()).is_empty());
+        last_seen.merge(HashMap::new(), s(502), &timing());
+        let next = notices(&last_seen, 2, s(502));
+        assert!(relayed.take("me", &next, s(502), &timing()).is_empty());
     }
 
     /// Otherwise the stale notices from its time as a follower would keep its clusters alive forever.
     #[test]
-    fn who_leads_does_not_listen_to_itself() {
-        let mut heard = Heard::default();
-        heard.take([(Arc::from("a"), s(100))].into(), s(101), &pace());
-        let standing = notices(&heard, 1, s(101));
-        let mut relayed = Relayed::default();
+    fn the_leader_ignores_its_own_notices() {
+        let mut last_seen = LocalHeartbeats::default();
+        last_seen.merge([(Arc::from("a"), s(100))].into(), s(101), &timing());
+        let published = notices(&last_seen, 1, s(101));
+        let mut relayed = RelayedHeartbeats::default();
         for now in [s(101), s(200)] {
-            assert!(relayed.take("r1", &standing, now, &pace()).is_empty());
+            assert!(relayed.take("r1", &published, now, &timing()).is_empty());
         }
-        assert_eq!(relayed.take("r2", &standing, s(200), &pace()).len(), 1);
+        assert_eq!(relayed.take("r2", &published, s(200), &timing()).len(), 1);
     }
 
     /// Replicas with the same name would overwrite each other's notices, and the clusters of followers would become Unknown.
@@ -301,23 +319,23 @@ mod tests {
     }
 
     #[test]
-    fn who_is_heard_elsewhere_is_never_overdue_for_that() {
-        let (knobs, pace) = (Knobs::default(), pace());
+    fn relay_delay_stays_within_the_grace_period() {
+        let (config, relay_timing) = (MonitorConfig::default(), timing());
         // The worst case is a heartbeat of the usual age and one missed notice.
-        assert!(pace.usual + pace.period * 2 + knobs.period < knobs.grace);
+        assert!(relay_timing.usual_age + relay_timing.period * 2 + config.period < config.grace);
         // An agent renews every 10 s by default.
-        assert!(pace.usual > s(10));
+        assert!(relay_timing.usual_age > s(10));
     }
 
     #[test]
-    fn what_cannot_be_read_is_passed_over() {
+    fn malformed_notices_are_skipped() {
         let notices = vec![
             ("beat/r1".into(), Bytes::from_static(b"\xff\xfe")),
             ("beat/r2".into(), Bytes::from_static(b"1\nx y\n")),
             ("agents/r2".into(), Bytes::from_static(b"x\n")),
             ("else".into(), Bytes::new()),
         ];
-        let taken = Relayed::default().take("me", &notices, s(100), &pace());
+        let taken = RelayedHeartbeats::default().take("me", &notices, s(100), &timing());
         assert_eq!(taken, [("x".into(), s(88))]);
     }
 }

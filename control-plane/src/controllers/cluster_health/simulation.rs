@@ -15,18 +15,18 @@ use proptest::{
 };
 
 use super::{
-    evaluate::Knobs,
-    tracker::{Ledger, PAUSES, TOLERANCE},
+    evaluate::MonitorConfig,
+    tracker::{HeartbeatTracker, MAX_CONSECUTIVE_PAUSES, TOLERANCE},
 };
-use crate::cache::readiness::{Mode, Ready, Standing};
+use crate::cache::readiness::{HealthState, Mode, Ready};
 
 /// The simulation's time step, in milliseconds.
-const TICK: u64 = 250;
-const BEAT: Duration = Duration::from_millis(500);
+const STEP_MS: u64 = 250;
+const MONITOR_TICK: Duration = Duration::from_millis(500);
 /// The milliseconds between two ticks of an overloaded monitor. In the long run, each counts as 1.5 s.
-const SLOW_BEAT: u64 = 2_250;
+const SLOW_TICK_MS: u64 = 2_250;
 const CLUSTERS: usize = 3;
-const KNOBS: Knobs = Knobs {
+const CONFIG: MonitorConfig = MonitorConfig {
     period: Duration::from_secs(5),
     grace: Duration::from_secs(40),
     startup_grace: Duration::from_mins(1),
@@ -49,7 +49,7 @@ enum Disturbance {
     /// The cluster is registered again under the same name.
     Replaced { cluster: usize },
     /// The agent renews its Lease but posts no status.
-    Mute { cluster: usize, lasts: u64 },
+    NoStatus { cluster: usize, lasts: u64 },
     /// Every tick of the monitor is late.
     Slow { lasts: u64 },
 }
@@ -66,7 +66,7 @@ fn disturbance() -> impl Strategy<Value = (u64, Disturbance)> {
                 7 => Disturbance::Status { cluster, ready },
                 8 | 9 => Disturbance::Pause { lasts },
                 10 => Disturbance::Restart { lasts },
-                11 | 12 => Disturbance::Mute { cluster, lasts },
+                11 | 12 => Disturbance::NoStatus { cluster, lasts },
                 13 => Disturbance::Slow { lasts },
                 _ => Disturbance::Replaced { cluster },
             }
@@ -80,7 +80,7 @@ struct Agent {
     ready: Ready,
     down_until: u64,
     cut_until: u64,
-    mute_until: u64,
+    no_status_until: u64,
     next_renewal: u64,
     /// The control plane's run time in milliseconds since this cluster's last heartbeat, or since its own last start.
     silent: u64,
@@ -91,32 +91,32 @@ struct Agent {
     /// The milliseconds during which every tick was late. Here and in `slow_periods`, index 0 counts from the last heartbeat
     /// and index 1 from when the cluster became known.
     slow: [u64; 2],
-    spells: [u32; 2],
+    slow_periods: [u32; 2],
 }
 
 impl Agent {
     /// Restarts all counters, as when the control plane first sees the cluster.
     fn reset(&mut self) {
-        self.heard();
+        self.record_heartbeat();
         self.known = 0;
         self.slow[1] = 0;
-        self.spells[1] = 1;
+        self.slow_periods[1] = 1;
     }
 
-    fn heard(&mut self) {
+    fn record_heartbeat(&mut self) {
         self.silent = 0;
         self.pauses = 0;
         self.slow[0] = 0;
-        self.spells[0] = 1;
+        self.slow_periods[0] = 1;
     }
 }
 
 struct World {
     now: u64,
     agents: Vec<Agent>,
-    ledger: Ledger,
-    next_beat: u64,
-    next_pass: u64,
+    tracker: HeartbeatTracker,
+    next_tick: u64,
+    next_check: u64,
     stopped_until: u64,
     slow_until: u64,
     /// Requests that arrived while the control plane was suspended and wait in its sockets.
@@ -140,21 +140,21 @@ impl World {
                 ready: Ready::Never,
                 down_until: 0,
                 cut_until: 0,
-                mute_until: 0,
+                no_status_until: 0,
                 next_renewal: index as u64 * 1_300,
                 silent: 0,
                 pauses: 0,
                 known: 0,
                 slow: [0; 2],
-                spells: [1; 2],
+                slow_periods: [1; 2],
             })
             .collect();
         let mut world = Self {
             now: 0,
             agents,
-            ledger: Ledger::new(BEAT),
-            next_beat: 0,
-            next_pass: 0,
+            tracker: HeartbeatTracker::new(MONITOR_TICK),
+            next_tick: 0,
+            next_check: 0,
             stopped_until: 0,
             slow_until: 0,
             queued: Vec::new(),
@@ -165,10 +165,10 @@ impl World {
 
     /// Starts the control plane, which reads all clusters from the store.
     fn start(&mut self) {
-        self.ledger = Ledger::new(BEAT);
-        self.ledger.advance(ms(self.now));
-        self.next_pass = self.now + 5_000;
-        self.next_beat = self.now + 500;
+        self.tracker = HeartbeatTracker::new(MONITOR_TICK);
+        self.tracker.advance(ms(self.now));
+        self.next_check = self.now + 5_000;
+        self.next_tick = self.now + 500;
         for index in 0..CLUSTERS {
             self.agents[index].reset();
             self.observe(index);
@@ -177,23 +177,22 @@ impl World {
 
     fn observe(&mut self, index: usize) {
         let agent = &self.agents[index];
-        let standing = Standing {
+        let state = HealthState {
             uid: agent.uid.to_string().into(),
             mode: Mode::Pull,
             ready: agent.ready,
         };
-        self.ledger
-            .observe(&agent.name, standing, ms(self.now), None);
+        self.tracker.observe(&agent.name, state, ms(self.now), None);
     }
 
-    fn heard(&mut self, index: usize, status: Option<bool>) {
+    fn receive_heartbeat(&mut self, index: usize, status: Option<bool>) {
         if let Some(ready) = status {
             self.agents[index].ready = if ready { Ready::True } else { Ready::False };
             self.observe(index);
         }
-        self.agents[index].heard();
-        self.ledger
-            .hear(&self.agents[index].name, ms(self.now), wall(self.now));
+        self.agents[index].record_heartbeat();
+        self.tracker
+            .record_heartbeat(&self.agents[index].name, ms(self.now), wall(self.now));
     }
 
     fn disturb(&mut self, what: &Disturbance) {
@@ -208,7 +207,10 @@ impl World {
             Disturbance::ClockStep { cluster } => self.agents[cluster].next_renewal = self.now,
             Disturbance::Status { cluster, ready } => {
                 let agent = &self.agents[cluster];
-                let until = agent.down_until.max(agent.cut_until).max(agent.mute_until);
+                let until = agent
+                    .down_until
+                    .max(agent.cut_until)
+                    .max(agent.no_status_until);
                 if self.now >= until {
                     self.queued.push((cluster, Some(ready)));
                 }
@@ -231,29 +233,29 @@ impl World {
                 self.agents[cluster].reset();
                 self.observe(cluster);
             }
-            Disturbance::Mute { cluster, lasts } => {
-                self.agents[cluster].mute_until = self.now + lasts;
+            Disturbance::NoStatus { cluster, lasts } => {
+                self.agents[cluster].no_status_until = self.now + lasts;
             }
             Disturbance::Slow { lasts } => {
                 self.slow_until = self.slow_until.max(self.now + lasts);
                 for agent in &mut self.agents {
-                    agent.spells = agent.spells.map(|spells| spells + 1);
+                    agent.slow_periods = agent.slow_periods.map(|slow_periods| slow_periods + 1);
                 }
             }
         }
     }
 
     fn tick(&mut self) -> Result<(), TestCaseError> {
-        self.now += TICK;
+        self.now += STEP_MS;
         for index in 0..CLUSTERS {
             let agent = &mut self.agents[index];
             if self.now >= agent.next_renewal {
                 agent.next_renewal = self.now + 10_000;
                 if self.now >= agent.down_until.max(agent.cut_until) {
                     // An agent that reconnects posts its status, which is the only way to clear Unknown.
-                    let posts = self.now >= agent.mute_until;
-                    let news = matches!(agent.ready, Ready::Unknown | Ready::Never);
-                    let status = (posts && news).then_some(true);
+                    let posts = self.now >= agent.no_status_until;
+                    let needs_status = matches!(agent.ready, Ready::Unknown | Ready::Never);
+                    let status = (posts && needs_status).then_some(true);
                     self.queued.push((index, status));
                 }
             }
@@ -261,7 +263,7 @@ impl World {
         if self.now < self.stopped_until {
             return Ok(());
         }
-        let ran = TICK.min(self.now - self.stopped_until);
+        let ran = STEP_MS.min(self.now - self.stopped_until);
         let slow = self.now < self.slow_until;
         for agent in &mut self.agents {
             agent.silent += ran;
@@ -271,21 +273,21 @@ impl World {
             }
         }
         for (index, status) in std::mem::take(&mut self.queued) {
-            self.heard(index, status);
+            self.receive_heartbeat(index, status);
         }
-        if self.now >= self.next_beat {
-            self.next_beat = self.now + if slow { SLOW_BEAT } else { 500 };
-            self.ledger.advance(ms(self.now));
-            if self.now >= self.next_pass {
-                self.next_pass = self.now + 5_000;
-                self.pass()?;
+        if self.now >= self.next_tick {
+            self.next_tick = self.now + if slow { SLOW_TICK_MS } else { 500 };
+            self.tracker.advance(ms(self.now));
+            if self.now >= self.next_check {
+                self.next_check = self.now + 5_000;
+                self.check_clusters()?;
             }
         }
-        self.check()
+        self.check_invariant()
     }
 
-    fn pass(&mut self) -> Result<(), TestCaseError> {
-        for overdue in self.ledger.overdue(&KNOBS) {
+    fn check_clusters(&mut self) -> Result<(), TestCaseError> {
+        for overdue in self.tracker.overdue(&CONFIG) {
             let index = self
                 .agents
                 .iter()
@@ -293,10 +295,10 @@ impl World {
                 .expect("a known cluster");
             let agent = &self.agents[index];
             let (waited, grace) = match agent.ready {
-                Ready::Never => (agent.known, KNOBS.startup_grace),
-                _ => (agent.silent, KNOBS.grace),
+                Ready::Never => (agent.known, CONFIG.startup_grace),
+                _ => (agent.silent, CONFIG.grace),
             };
-            let silent = ms(waited) + (BEAT + TOLERANCE) * agent.pauses;
+            let silent = ms(waited) + (MONITOR_TICK + TOLERANCE) * agent.pauses;
             prop_assert!(
                 silent >= grace,
                 "{} was set to Unknown at a heartbeat age of {silent:?}",
@@ -308,18 +310,21 @@ impl World {
         Ok(())
     }
 
-    fn check(&self) -> Result<(), TestCaseError> {
+    fn check_invariant(&self) -> Result<(), TestCaseError> {
         for agent in &self.agents {
             let (waited, grace, of) = match agent.ready {
-                Ready::Never => (agent.known, KNOBS.startup_grace, 1),
-                _ => (agent.silent, KNOBS.grace, 0),
+                Ready::Never => (agent.known, CONFIG.startup_grace, 1),
+                _ => (agent.silent, CONFIG.grace, 0),
             };
             // A late tick counts two thirds of its length, the first ones of a slow period less, and a check may wait for one.
             let late = match agent.slow[of] {
                 0 => Duration::ZERO,
-                slow => ms(slow / 3 + SLOW_BEAT) + TOLERANCE * PAUSES * agent.spells[of],
+                slow => {
+                    ms(slow / 3 + SLOW_TICK_MS)
+                        + TOLERANCE * MAX_CONSECUTIVE_PAUSES * agent.slow_periods[of]
+                }
             };
-            let bound = grace + KNOBS.period + Duration::from_secs(1) + late;
+            let bound = grace + CONFIG.period + Duration::from_secs(1) + late;
             prop_assert!(
                 agent.ready == Ready::Unknown || ms(waited) <= bound,
                 "{} is {:?} after {waited} ms without a heartbeat",
@@ -350,7 +355,7 @@ fn the_two_invariants_hold_in_every_schedule() {
                 }
                 world.disturb(what);
             }
-            for _ in 0..(120_000 / TICK) {
+            for _ in 0..(120_000 / STEP_MS) {
                 world.tick()?;
             }
             Ok(())

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_api::{kind::Kind, loopback::Client, status::Failure};
+use evenkeel_api::{kind::Kind, loopback::Client, status::StatusError};
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
     hosted::{HOSTED_PHASE, HOSTED_PROVIDER, HOSTED_VERSION, Provider},
@@ -19,7 +19,7 @@ use crate::cache::fleet::Fleet;
 const CONCURRENCY: usize = 8;
 
 /// The controller that annotates each Cluster with the state of its HostedCluster.
-pub struct Joined {
+pub struct ClusterSync {
     pub store: Store,
     pub client: Client,
     pub clusters: Arc<Kind>,
@@ -28,7 +28,7 @@ pub struct Joined {
 }
 
 /// Returns the annotations that a Cluster should have. Without a HostedCluster, all values are null.
-fn wanted(hosted: Option<&Value>) -> Value {
+fn desired(hosted: Option<&Value>) -> Value {
     let config = hosted.and_then(|hosted| Provider::of(&hosted["spec"]));
     let status = hosted.map(|hosted| &hosted["status"]);
     let text = |value: &Value| value.as_str().map(str::to_owned);
@@ -45,7 +45,7 @@ fn wanted(hosted: Option<&Value>) -> Value {
 /// A Cluster of which only the annotations are decoded. A whole Cluster is 8 kB of JSON and ten times that when decoded, and
 /// every cluster in the fleet is reconciled.
 #[derive(Deserialize)]
-struct Seen {
+struct PartialCluster {
     metadata: Metadata,
 }
 
@@ -55,19 +55,19 @@ struct Metadata {
 }
 
 /// Returns a merge patch with the desired annotations that differ from those in a Cluster's JSON, or `None` if none do.
-fn missing(cluster: &[u8], wanted: Value) -> Option<Value> {
-    let seen: Seen = serde_json::from_slice(cluster).ok()?;
-    let standing = seen.metadata.annotations.unwrap_or_default();
-    let Value::Object(wanted) = wanted else {
+fn annotation_patch(cluster: &[u8], desired: Value) -> Option<Value> {
+    let partial: PartialCluster = serde_json::from_slice(cluster).ok()?;
+    let current = partial.metadata.annotations.unwrap_or_default();
+    let Value::Object(desired) = desired else {
         return None;
     };
-    let differ = wanted.into_iter();
-    let differ = differ.filter(|(name, value)| standing.get(name).unwrap_or(&Value::Null) != value);
+    let differ = desired.into_iter();
+    let differ = differ.filter(|(name, value)| current.get(name).unwrap_or(&Value::Null) != value);
     let differ = differ.collect::<Map<_, _>>();
     (!differ.is_empty()).then(|| json!({"metadata": {"annotations": differ}}))
 }
 
-impl evenkeel_runtime::Controller for Joined {
+impl evenkeel_runtime::Controller for ClusterSync {
     type Key = Arc<str>;
     const NAME: &'static str = "hosted_cluster_sync";
     const CONCURRENCY: usize = CONCURRENCY;
@@ -90,7 +90,7 @@ impl evenkeel_runtime::Controller for Joined {
         };
         let hosted = read(&self.hosted);
         let hosted = hosted.and_then(|hosted| serde_json::from_slice(&hosted.json).ok());
-        let Some(patch) = missing(&cluster.json, wanted(hosted.as_ref())) else {
+        let Some(patch) = annotation_patch(&cluster.json, desired(hosted.as_ref())) else {
             return ReconcileResult::Done;
         };
         match self.write(&name, &patch).await {
@@ -105,8 +105,8 @@ impl evenkeel_runtime::Controller for Joined {
     }
 }
 
-impl Joined {
-    async fn write(&self, name: &str, patch: &Value) -> Result<(), Failure> {
+impl ClusterSync {
+    async fn write(&self, name: &str, patch: &Value) -> Result<(), StatusError> {
         let manager = well_known::CONTROL_PLANE_MANAGER;
         self.client
             .patch_merge(&self.clusters, None, name, None, patch, manager)
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_on_a_cluster() {
+    fn only_changed_annotations_are_patched() {
         let hosted = json!({
             "spec": {"gkeConfig": {}},
             "status": {"phase": "Active", "gkeStatus": {"upstreamSpec": {"kubernetesVersion": "1.34.1-gke.1"}}},
@@ -160,7 +160,7 @@ mod tests {
         ];
         for (name, hosted, annotations, want) in table {
             let cluster = json!({"metadata": {"annotations": annotations}});
-            let found = missing(cluster.to_string().as_bytes(), wanted(hosted));
+            let found = annotation_patch(cluster.to_string().as_bytes(), desired(hosted));
             let want = want.map(|want| json!({"metadata": {"annotations": want}}));
             assert_eq!(found, want, "{name}");
         }

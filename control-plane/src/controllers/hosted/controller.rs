@@ -6,7 +6,7 @@ use evenkeel_api::{auth::Clock, kind::Kind, loopback::Client};
 use evenkeel_hosted::{
     provider::{Class, Cloud, CloudError, Clouds, Target},
     reconcile,
-    reconcile::{Told, WriteError, turn},
+    reconcile::{HostedEvent, WriteError, reconcile},
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::hosted::{GROUP, HostedCluster, VERSION};
@@ -20,28 +20,28 @@ use super::{
     credentials,
     credentials::SecretName,
     install::Installer,
-    instrumented::{Notes, Watched},
+    instrumented::{CloudFeedback, InstrumentedCloud},
     metrics::Metrics,
-    rate_limit::Accounts,
-    schedule::{Facts, Next, Place, wait},
-    state::{Standing, Standings},
-    writer::ApiLedger,
+    rate_limit::AccountLimiter,
+    schedule::{CloudRef, NextSync, Triggers, wait},
+    state::{SyncState, SyncStates},
+    writer::ApiWriter,
 };
-use crate::controllers::event::Note;
+use crate::controllers::event::EventRecord;
 
 /// The timeout of a whole reconcile, including its writes. Each cloud call also has its own timeout.
-const LONGEST: Duration = Duration::from_mins(5);
+const RECONCILE_TIMEOUT: Duration = Duration::from_mins(5);
 /// The minimum delay before a requeue that a reconcile requests.
-const SHORTEST: Duration = Duration::from_secs(1);
+const MIN_REQUEUE: Duration = Duration::from_secs(1);
 /// The requeue delay after a reconcile that could not finish.
-const AFTER_FAILURE: Duration = Duration::from_secs(30);
+const FAILURE_REQUEUE: Duration = Duration::from_secs(30);
 /// The cap on a cloud's `Retry-After`.
-const LONGEST_ASKED: Duration = Duration::from_mins(15);
+const MAX_RETRY_AFTER: Duration = Duration::from_mins(15);
 /// The retry delays for a rejected credential, because a new one takes minutes to propagate in a cloud. After these retries,
 /// the controller waits for the Secret to change.
-const UNKNOWN_YET: [Duration; 2] = [Duration::from_mins(1), Duration::from_mins(5)];
+const CREDENTIAL_RETRIES: [Duration; 2] = [Duration::from_mins(1), Duration::from_mins(5)];
 /// The maximum number of events per reconcile. The last one says how many more were omitted.
-const EVENTS: usize = 20;
+const MAX_EVENTS: usize = 20;
 
 /// Reconciles HostedClusters with their clouds.
 pub struct Controller {
@@ -55,34 +55,34 @@ pub struct Controller {
     /// The interval between two refreshes of a cluster from its cloud.
     pub interval: Duration,
     pub metrics: Metrics,
-    pub standings: Arc<Standings>,
-    pub accounts: Accounts,
+    pub states: Arc<SyncStates>,
+    pub limiter: AccountLimiter,
     pub installer: Installer,
 }
 
 /// A HostedCluster and its related state, as read at the start of a reconcile.
-struct Look {
+struct Snapshot {
     object: Value,
-    place: Place,
-    facts: Facts,
-    standing: Standing,
+    cloud_ref: CloudRef,
+    triggers: Triggers,
+    state: SyncState,
     secret: Option<Arc<Object>>,
 }
 
-impl Look {
+impl Snapshot {
     fn wait(&self) -> Option<Duration> {
-        let attempted = self.standing.attempted.as_ref();
-        wait(&self.facts, attempted, self.standing.next, Instant::now())
+        let attempted = self.state.attempted.as_ref();
+        wait(&self.triggers, attempted, self.state.next, Instant::now())
     }
 }
 
 /// The result of one reconcile attempt.
-struct Went {
-    turn: reconcile::Turn,
-    ended: Result<(), WriteError>,
-    notes: Notes,
+struct Attempt {
+    outcome: reconcile::ReconcileOutcome,
+    result: Result<(), WriteError>,
+    feedback: CloudFeedback,
     /// The object as last written, if it was written.
-    left: Option<Value>,
+    written: Option<Value>,
 }
 
 impl evenkeel_runtime::Controller for Controller {
@@ -97,14 +97,14 @@ impl evenkeel_runtime::Controller for Controller {
         let queue = WorkQueue::default();
         let (this, changes) = (Arc::clone(self), queue.clone());
         let cluster_changed = move |event: &Event| match event.kind {
-            EventKind::Deleted => this.standings.remove(event.object.key.name()),
+            EventKind::Deleted => this.states.remove(event.object.key.name()),
             _ => changes.add_all(this.put(&event.object)),
         };
         runtime.watch(self.kind.resource(), cluster_changed).await;
         let (this, changes) = (Arc::clone(self), queue.clone());
         let secret_changed = move |event: &Event| {
             let key = &event.object.key;
-            changes.add_all(this.standings.users(&SecretName {
+            changes.add_all(this.states.users(&SecretName {
                 namespace: key.namespace().unwrap_or_default().to_owned(),
                 name: key.name().to_owned(),
             }));
@@ -114,35 +114,35 @@ impl evenkeel_runtime::Controller for Controller {
     }
 
     async fn reconcile(&self, name: Arc<str>) -> ReconcileResult {
-        let Some(look) = self.look(&name) else {
+        let Some(snapshot) = self.snapshot(&name) else {
             return ReconcileResult::Done;
         };
-        match look.wait() {
+        match snapshot.wait() {
             None => return ReconcileResult::Done,
             Some(wait) if !wait.is_zero() => return ReconcileResult::RequeueAfter(wait),
             Some(_) => {}
         }
-        let account = look.place.account;
-        let pause = self.accounts.pause(&account);
-        if !pause.is_zero() {
-            return ReconcileResult::RequeueAfter(pause);
+        let account = snapshot.cloud_ref.account;
+        let backoff = self.limiter.remaining_backoff(&account);
+        if !backoff.is_zero() {
+            return ReconcileResult::RequeueAfter(backoff);
         }
-        let Some(_permit) = self.accounts.enter(&account, look.standing.slow).await else {
+        let Some(_permit) = self.limiter.acquire(&account, snapshot.state.slow).await else {
             return ReconcileResult::Done;
         };
         // The wait for a permit can be long, so read the cluster again.
-        let Some(look) = self.look(&name) else {
+        let Some(snapshot) = self.snapshot(&name) else {
             return ReconcileResult::Done;
         };
-        if look.place.account != account {
+        if snapshot.cloud_ref.account != account {
             return ReconcileResult::RequeueAfter(Duration::ZERO);
         }
-        let standing = self.take(&name, &look).await;
-        match standing.next {
-            Next::At(at) => {
+        let state = self.sync_cluster(&name, &snapshot).await;
+        match state.next {
+            NextSync::At(at) => {
                 ReconcileResult::RequeueAfter(at.saturating_duration_since(Instant::now()))
             }
-            Next::WhenTold => ReconcileResult::Done,
+            NextSync::OnChange => ReconcileResult::Done,
         }
     }
 }
@@ -152,19 +152,19 @@ impl Controller {
     fn put(&self, object: &Object) -> Option<Arc<str>> {
         let name: Arc<str> = object.key.name().into();
         let value = serde_json::from_slice::<Value>(&object.json).ok();
-        let read = value.and_then(|value| Some((Place::of(&value)?, value)));
-        let Some((place, value)) = read else {
+        let read = value.and_then(|value| Some((CloudRef::of(&value)?, value)));
+        let Some((cloud_ref, value)) = read else {
             tracing::warn!(hosted = %name, "failed to decode HostedCluster, ignoring it");
-            self.standings.remove(&name);
+            self.states.remove(&name);
             return None;
         };
         let status = &value["status"];
         let refreshed = status["lastRefreshTime"].as_str();
         let conflicts = status["conflicts"].as_array().map_or(0, Vec::len);
-        self.standings.put(
+        self.states.put(
             &name,
             &value["metadata"]["uid"].as_str().unwrap_or_default().into(),
-            place,
+            cloud_ref,
             refreshed.and_then(|time| time.parse().ok()),
             conflicts,
             (self.clock)(),
@@ -172,184 +172,198 @@ impl Controller {
         Some(name)
     }
 
-    fn look(&self, name: &str) -> Option<Look> {
+    fn snapshot(&self, name: &str) -> Option<Snapshot> {
         let object = self
             .store
             .get(&Key::new(self.kind.resource(), None, name))?;
         let object = serde_json::from_slice::<Value>(&object.json).ok()?;
-        let place = Place::of(&object)?;
-        let secret = place.secret.as_ref();
+        let cloud_ref = CloudRef::of(&object)?;
+        let secret = cloud_ref.secret.as_ref();
         let secret = secret.and_then(|secret| self.store.get(&secret.key()));
-        let facts = Facts::of(&object, secret.as_ref().map(|secret| secret.revision));
-        let pending = facts.is_pending(&object);
-        let standing = self
-            .standings
-            .standing(name, pending, self.interval, (self.clock)())?;
-        Some(Look {
+        let triggers = Triggers::of(&object, secret.as_ref().map(|secret| secret.revision));
+        let pending = triggers.is_pending(&object);
+        let state = self
+            .states
+            .state(name, pending, self.interval, (self.clock)())?;
+        Some(Snapshot {
             object,
-            place,
-            facts,
-            standing,
+            cloud_ref,
+            triggers,
+            state,
             secret,
         })
     }
 
     /// Reconciles a cluster and installs its agent. Returns the new sync state, which it has already stored.
-    async fn take(&self, name: &str, look: &Look) -> Standing {
+    async fn sync_cluster(&self, name: &str, snapshot: &Snapshot) -> SyncState {
         let now = (self.clock)();
-        let notes = Arc::new(Mutex::new(Notes::default()));
-        let mut went = self.pass(look, &notes).await;
-        if went.ended.is_ok() && went.notes.observed {
-            let object = went.left.as_ref().unwrap_or(&look.object);
-            let connect = || self.connect(look, &notes);
-            let seen_to = self.installer.see_to(object, connect, now).await;
-            went.left = seen_to.or(went.left);
+        let feedback = Arc::new(Mutex::new(CloudFeedback::default()));
+        let mut attempt = self.run_attempt(snapshot, &feedback).await;
+        if attempt.result.is_ok() && attempt.feedback.observed {
+            let object = attempt.written.as_ref().unwrap_or(&snapshot.object);
+            let connect = || self.connect(snapshot, &feedback);
+            let with_agent_status = self.installer.reconcile_agent(object, connect, now).await;
+            attempt.written = with_agent_status.or(attempt.written);
         }
-        for told in &went.turn.told {
-            self.metrics.told(look.place.provider, told.reason);
+        for notice in &attempt.outcome.told {
+            self.metrics
+                .record_event(snapshot.cloud_ref.provider, notice.reason);
         }
-        self.tell(name, &look.facts.uid, &went.turn.told).await;
-        if let Err(error) = &went.ended
+        self.record_events(name, &snapshot.triggers.uid, &attempt.outcome.told)
+            .await;
+        if let Err(error) = &attempt.result
             && *error != WriteError::Overtaken
         {
             tracing::warn!(hosted = name, %error, "failed to reconcile HostedCluster");
         }
-        let account = &look.place.account;
-        if let Some(asked) = went.notes.throttled {
-            self.metrics.throttled(look.place.provider);
-            let pause = self
-                .accounts
-                .throttled(account, asked, rand::random::<f64>());
+        let account = &snapshot.cloud_ref.account;
+        if let Some(retry_after) = attempt.feedback.throttled {
+            self.metrics.record_throttle(snapshot.cloud_ref.provider);
+            let backoff = self
+                .limiter
+                .back_off(account, retry_after, rand::random::<f64>());
             tracing::info!(
                 hosted = name,
-                provider = look.place.provider.name(),
-                ?pause,
+                provider = snapshot.cloud_ref.provider.name(),
+                pause = ?backoff,
                 "throttled by the cloud, backing off for this account and region"
             );
-        } else if went.notes.answered {
-            self.accounts.answered(account);
+        } else if attempt.feedback.responded {
+            self.limiter.reset_backoff(account);
         }
-        let before = look.standing.attempted.as_ref();
-        let is_same = before.is_some_and(|before| before.secret == look.facts.secret);
-        let refusals = match (went.notes.refused, is_same) {
+        let before = snapshot.state.attempted.as_ref();
+        let is_same = before.is_some_and(|before| before.secret == snapshot.triggers.secret);
+        let rejections = match (attempt.feedback.credential_rejected, is_same) {
             (false, _) => 0,
             (true, false) => 1,
-            (true, true) => look.standing.refusals + 1,
+            (true, true) => snapshot.state.rejections + 1,
         };
-        let standing = Standing {
-            next: self.next(look, &went, refusals),
-            refusals,
-            attempted: Some(match &went.left {
-                Some(left) => Facts::of(left, look.facts.secret),
-                None => look.facts.clone(),
+        let state = SyncState {
+            next: self.next_sync(snapshot, &attempt, rejections),
+            rejections,
+            attempted: Some(match &attempt.written {
+                Some(written) => Triggers::of(written, snapshot.triggers.secret),
+                None => snapshot.triggers.clone(),
             }),
-            slow: went.notes.timed_out,
+            slow: attempt.feedback.timed_out,
         };
-        let refreshed = went.notes.observed.then_some(now);
-        self.standings.keep(name, standing.clone(), refreshed);
-        standing
+        let refreshed = attempt.feedback.observed.then_some(now);
+        self.states.update(name, state.clone(), refreshed);
+        state
     }
 
-    async fn pass(&self, look: &Look, notes: &Arc<Mutex<Notes>>) -> Went {
-        let cloud = self.connect(look, notes);
-        let mut ledger = ApiLedger {
+    async fn run_attempt(
+        &self,
+        snapshot: &Snapshot,
+        feedback: &Arc<Mutex<CloudFeedback>>,
+    ) -> Attempt {
+        let cloud = self.connect(snapshot, feedback);
+        let mut writer = ApiWriter {
             client: self.client.clone(),
             kind: Arc::clone(&self.kind),
-            left: None,
+            last_written: None,
         };
         let token = Uuid::new_v4().to_string();
-        let pass = turn(
-            look.object.clone(),
+        let pass = reconcile(
+            snapshot.object.clone(),
             cloud,
-            &mut ledger,
+            &mut writer,
             &token,
             (self.clock)(),
         );
-        let (turn, ended) = tokio::time::timeout(LONGEST, pass)
+        let (outcome, result) = tokio::time::timeout(RECONCILE_TIMEOUT, pass)
             .await
             .unwrap_or_else(|_| {
-                let words = format!("timed out after {} s", LONGEST.as_secs());
-                (reconcile::Turn::default(), Err(WriteError::Failed(words)))
+                let message = format!("timed out after {} s", RECONCILE_TIMEOUT.as_secs());
+                (
+                    reconcile::ReconcileOutcome::default(),
+                    Err(WriteError::Failed(message)),
+                )
             });
-        let notes = notes.lock().clone();
-        Went {
-            turn,
-            ended,
-            notes,
-            left: ledger.left,
+        let feedback = feedback.lock().clone();
+        Attempt {
+            outcome,
+            result,
+            feedback,
+            written: writer.last_written,
         }
     }
 
     fn connect(
         &self,
-        look: &Look,
-        notes: &Arc<Mutex<Notes>>,
+        snapshot: &Snapshot,
+        feedback: &Arc<Mutex<CloudFeedback>>,
     ) -> Result<Box<dyn Cloud>, CloudError> {
-        let provider = look.place.provider;
-        let credential = look.place.secret.as_ref();
+        let provider = snapshot.cloud_ref.provider;
+        let credential = snapshot.cloud_ref.secret.as_ref();
         let credential = credential
-            .map(|name| credentials::data(provider, name, look.secret.as_deref()))
+            .map(|name| credentials::data(provider, name, snapshot.secret.as_deref()))
             .transpose();
         let inner = credential.and_then(|credential| {
             self.clouds.connect(&Target {
                 provider,
-                config: look.object["spec"][provider.config_field()].clone(),
+                config: snapshot.object["spec"][provider.config_field()].clone(),
                 credential,
             })
         });
         let inner = inner.inspect_err(|error| {
-            notes.lock().refused = error.class == Class::Credentials;
+            feedback.lock().credential_rejected = error.class == Class::Credentials;
         })?;
-        Ok(Box::new(Watched {
+        Ok(Box::new(InstrumentedCloud {
             inner,
             provider,
             metrics: self.metrics.clone(),
-            notes: Arc::clone(notes),
+            feedback: Arc::clone(feedback),
         }))
     }
 
     /// Returns when a cluster is reconciled next: at its slot, or sooner if the reconcile requested it, but never before the
     /// cloud's `Retry-After` has passed.
-    fn next(&self, look: &Look, went: &Went, refusals: usize) -> Next {
-        if refusals > 0 && look.place.secret.is_some() {
-            let wait = UNKNOWN_YET.get(refusals - 1);
-            return wait.map_or(Next::WhenTold, |wait| Next::At(Instant::now() + *wait));
+    fn next_sync(&self, snapshot: &Snapshot, attempt: &Attempt, rejections: usize) -> NextSync {
+        if rejections > 0 && snapshot.cloud_ref.secret.is_some() {
+            let wait = CREDENTIAL_RETRIES.get(rejections - 1);
+            return wait.map_or(NextSync::OnChange, |wait| {
+                NextSync::At(Instant::now() + *wait)
+            });
         }
         let slot = self
-            .standings
-            .until(&look.facts.uid, self.interval, (self.clock)());
-        let again = match &went.ended {
-            Ok(()) => went.turn.again.map(|again| again.max(SHORTEST)),
-            Err(WriteError::Overtaken) => Some(SHORTEST),
-            Err(WriteError::Failed(_)) => Some(AFTER_FAILURE),
+            .states
+            .until_slot(&snapshot.triggers.uid, self.interval, (self.clock)());
+        let requeue = match &attempt.result {
+            Ok(()) => attempt
+                .outcome
+                .again
+                .map(|requeue| requeue.max(MIN_REQUEUE)),
+            Err(WriteError::Overtaken) => Some(MIN_REQUEUE),
+            Err(WriteError::Failed(_)) => Some(FAILURE_REQUEUE),
         };
-        let asked = went.notes.retry_after.unwrap_or_default();
-        let wait = again.map_or(slot, |again| again.min(slot));
-        Next::At(Instant::now() + wait.max(asked.min(LONGEST_ASKED)))
+        let retry_after = attempt.feedback.retry_after.unwrap_or_default();
+        let wait = requeue.map_or(slot, |requeue| requeue.min(slot));
+        NextSync::At(Instant::now() + wait.max(retry_after.min(MAX_RETRY_AFTER)))
     }
 
-    async fn tell(&self, name: &str, uid: &str, told: &[Told]) {
-        let left = told.len().saturating_sub(EVENTS);
-        for (i, told) in told.iter().take(EVENTS).enumerate() {
-            let mut message = told.message.clone();
-            if i + 1 == EVENTS && left > 0 {
-                message = format!("{message}; and {left} more");
+    async fn record_events(&self, name: &str, uid: &str, notice: &[HostedEvent]) {
+        let omitted = notice.len().saturating_sub(MAX_EVENTS);
+        for (i, notice) in notice.iter().take(MAX_EVENTS).enumerate() {
+            let mut message = notice.message.clone();
+            if i + 1 == MAX_EVENTS && omitted > 0 {
+                message = format!("{message}; and {omitted} more");
             }
             let api_version = format!("{GROUP}/{VERSION}");
-            let note = Note {
+            let record = EventRecord {
                 api_version: &api_version,
                 kind: HostedCluster::KIND,
                 name,
                 uid,
                 component: "hosted-sync",
-                reason: told.reason,
-                key: &format!("{}/{message}", told.reason),
+                reason: notice.reason,
+                key: &format!("{}/{message}", notice.reason),
                 message: &message,
-                warning: told.warning,
+                warning: notice.warning,
             };
-            let written = note.write(&self.client, &self.events, (self.clock)());
+            let written = record.write(&self.client, &self.events, (self.clock)());
             if let Err(failure) = written.await {
-                tracing::warn!(hosted = name, reason = told.reason, error = %failure.message, "failed to record event");
+                tracing::warn!(hosted = name, reason = notice.reason, error = %failure.message, "failed to record event");
             }
         }
     }

@@ -48,7 +48,7 @@ pub fn data(
         provider.config_field(),
         provider.secret_field()
     );
-    let refused = |code: &str, why: String| CloudError {
+    let credential_error = |code: &str, why: String| CloudError {
         class: Class::Credentials,
         code: code.to_owned(),
         message: format!("{field}: {why}"),
@@ -57,13 +57,13 @@ pub fn data(
     let SecretName { namespace, name } = name;
     let Some(secret) = secret else {
         let why = format!("Secret {name} not found in namespace {namespace}");
-        return Err(refused("SecretNotFound", why));
+        return Err(credential_error("SecretNotFound", why));
     };
     let unreadable = || {
         let why = format!("failed to decode Secret {name} in namespace {namespace}");
-        refused("SecretUnreadable", why)
+        credential_error("SecretUnreadable", why)
     };
-    let stored: Stored = serde_json::from_slice(&secret.json).map_err(|_| unreadable())?;
+    let stored: PartialSecret = serde_json::from_slice(&secret.json).map_err(|_| unreadable())?;
     stored
         .data
         .unwrap_or_default()
@@ -76,7 +76,7 @@ pub fn data(
 }
 
 #[derive(Deserialize)]
-struct Stored {
+struct PartialSecret {
     data: Option<BTreeMap<String, String>>,
 }
 
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_that_is_not_there_is_told_with_the_field() {
+    fn a_missing_secret_is_reported_with_its_field() {
         let name = SecretName {
             namespace: "clouds".into(),
             name: "aws".into(),

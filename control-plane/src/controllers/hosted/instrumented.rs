@@ -5,7 +5,9 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use evenkeel_hosted::{
     operation::Operation,
-    provider::{Access, Class, Cloud, CloudError, Found, Observation, Progress, Started},
+    provider::{
+        Class, Cloud, CloudError, ClusterAccess, Observation, OperationLookup, Progress, Started,
+    },
 };
 use evenkeel_shared::hosted::Provider;
 use futures::{FutureExt, future::BoxFuture};
@@ -15,19 +17,19 @@ use tokio::time::Instant;
 use super::metrics::Metrics;
 
 /// The timeout of one call. A call may make many requests, because it reads every page of a list.
-pub const DEADLINE: Duration = Duration::from_mins(1);
+pub const CALL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How the cloud responded during one reconcile.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Notes {
+pub struct CloudFeedback {
     /// Whether any call finished before its timeout, successfully or not.
-    pub answered: bool,
+    pub responded: bool,
     /// Whether any call timed out.
     pub timed_out: bool,
     /// Set if the cloud throttled a call. The inner value is its `Retry-After`, if it sent one.
     pub throttled: Option<Option<Duration>>,
     /// Whether the cloud rejected the credential.
-    pub refused: bool,
+    pub credential_rejected: bool,
     /// The longest `Retry-After` of any response.
     pub retry_after: Option<Duration>,
     /// Whether the cluster was read from the cloud.
@@ -35,14 +37,14 @@ pub struct Notes {
 }
 
 /// The cloud client for one reconcile.
-pub struct Watched {
+pub struct InstrumentedCloud {
     pub inner: Box<dyn Cloud>,
     pub provider: Provider,
     pub metrics: Metrics,
-    pub notes: Arc<Mutex<Notes>>,
+    pub feedback: Arc<Mutex<CloudFeedback>>,
 }
 
-impl Watched {
+impl InstrumentedCloud {
     /// Runs one call. A timeout is reported as an error of `class`.
     async fn call<T>(
         &self,
@@ -51,36 +53,36 @@ impl Watched {
         future: impl Future<Output = Result<T, CloudError>>,
     ) -> Result<T, CloudError> {
         let began = Instant::now();
-        let in_time = tokio::time::timeout(DEADLINE, future).await;
-        let answered = in_time.is_ok();
-        let answer = in_time.unwrap_or_else(|_| {
+        let in_time = tokio::time::timeout(CALL_TIMEOUT, future).await;
+        let responded = in_time.is_ok();
+        let response = in_time.unwrap_or_else(|_| {
             Err(CloudError {
                 class,
                 code: "timeout".into(),
-                message: format!("no response within {} s", DEADLINE.as_secs()),
+                message: format!("no response within {} s", CALL_TIMEOUT.as_secs()),
                 retry_after: None,
             })
         });
-        let error = answer.as_ref().err();
+        let error = response.as_ref().err();
         let outcome = match error {
             None => "ok",
-            Some(_) if !answered => "timeout",
+            Some(_) if !responded => "timeout",
             Some(error) => class_name(&error.class),
         };
         self.metrics
-            .called(self.provider, call, outcome, began.elapsed());
-        let mut notes = self.notes.lock();
-        notes.answered |= answered;
-        notes.timed_out |= !answered;
+            .record_call(self.provider, call, outcome, began.elapsed());
+        let mut feedback = self.feedback.lock();
+        feedback.responded |= responded;
+        feedback.timed_out |= !responded;
         if let Some(error) = error {
-            notes.retry_after = notes.retry_after.max(error.retry_after);
+            feedback.retry_after = feedback.retry_after.max(error.retry_after);
             match error.class {
-                Class::Throttled => notes.throttled = Some(error.retry_after),
-                Class::Credentials => notes.refused = true,
+                Class::Throttled => feedback.throttled = Some(error.retry_after),
+                Class::Credentials => feedback.credential_rejected = true,
                 _ => {}
             }
         }
-        answer
+        response
     }
 }
 
@@ -101,12 +103,12 @@ fn class_name(class: &Class) -> &'static str {
     }
 }
 
-impl Cloud for Watched {
+impl Cloud for InstrumentedCloud {
     fn observe(&self) -> BoxFuture<'_, Result<Option<Observation>, CloudError>> {
         async {
             let seen = self.inner.observe();
             let seen = self.call("observe", Class::Unavailable, seen).await;
-            self.notes.lock().observed |= seen.is_ok();
+            self.feedback.lock().observed |= seen.is_ok();
             seen
         }
         .boxed()
@@ -135,7 +137,7 @@ impl Cloud for Watched {
         &'a self,
         operation: &'a Operation,
         token: &'a str,
-    ) -> BoxFuture<'a, Result<Found, CloudError>> {
+    ) -> BoxFuture<'a, Result<OperationLookup, CloudError>> {
         let found = self.inner.find(operation, token);
         self.call("find", Class::Unavailable, found).boxed()
     }
@@ -145,7 +147,7 @@ impl Cloud for Watched {
         self.call("account", Class::Unavailable, account).boxed()
     }
 
-    fn access(&self) -> BoxFuture<'_, Result<Access, CloudError>> {
+    fn access(&self) -> BoxFuture<'_, Result<ClusterAccess, CloudError>> {
         let access = self.inner.access();
         self.call("access", Class::Unavailable, access).boxed()
     }

@@ -16,7 +16,7 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
-use super::state::Standings;
+use super::state::SyncStates;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ByCall {
@@ -57,7 +57,7 @@ pub struct Metrics {
     calls: Family<ByOutcome, Counter>,
     latency: Family<ByCall, Histogram, Latency>,
     throttles: Family<ByProvider, Counter>,
-    told: Family<ByReason, Counter>,
+    events: Family<ByReason, Counter>,
 }
 
 impl Default for Metrics {
@@ -66,14 +66,14 @@ impl Default for Metrics {
             calls: Family::default(),
             latency: Family::new_with_constructor(Latency),
             throttles: Family::default(),
-            told: Family::default(),
+            events: Family::default(),
         }
     }
 }
 
 impl Metrics {
     /// Registers these metrics and a collector that reads `states` at scrape time.
-    pub fn register(&self, registry: &mut Registry, standings: Arc<Standings>, clock: Clock) {
+    pub fn register(&self, registry: &mut Registry, states: Arc<SyncStates>, clock: Clock) {
         registry.register(
             "evenkeel_hosted_calls",
             "Cloud API calls by outcome; one call may make several HTTP requests",
@@ -93,12 +93,12 @@ impl Metrics {
         registry.register(
             "evenkeel_hosted_events",
             "Events about hosted clusters, by reason: Adopted, Conflict, Pushed, PushSucceeded, PushFailed and others",
-            self.told.clone(),
+            self.events.clone(),
         );
-        registry.register_collector(Box::new(Fleet { standings, clock }));
+        registry.register_collector(Box::new(StateCollector { states, clock }));
     }
 
-    pub(super) fn called(
+    pub(super) fn record_call(
         &self,
         provider: Provider,
         call: &'static str,
@@ -106,45 +106,45 @@ impl Metrics {
         took: Duration,
     ) {
         let provider = provider.name();
-        let ended = ByOutcome {
+        let labels = ByOutcome {
             provider,
             call,
             outcome,
         };
-        self.calls.get_or_create(&ended).inc();
+        self.calls.get_or_create(&labels).inc();
         self.latency
             .get_or_create(&ByCall { provider, call })
             .observe(took.as_secs_f64());
     }
 
-    pub(super) fn throttled(&self, provider: Provider) {
+    pub(super) fn record_throttle(&self, provider: Provider) {
         let provider = provider.name();
         self.throttles.get_or_create(&ByProvider { provider }).inc();
     }
 
-    pub(super) fn told(&self, provider: Provider, reason: &'static str) {
+    pub(super) fn record_event(&self, provider: Provider, reason: &'static str) {
         let provider = provider.name();
-        self.told
+        self.events
             .get_or_create(&ByReason { provider, reason })
             .inc();
     }
 }
 
 /// Sums up the state of all hosted clusters at scrape time.
-struct Fleet {
-    standings: Arc<Standings>,
+struct StateCollector {
+    states: Arc<SyncStates>,
     clock: Clock,
 }
 
-impl std::fmt::Debug for Fleet {
+impl std::fmt::Debug for StateCollector {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("StateCollector").finish_non_exhaustive()
     }
 }
 
-impl Collector for Fleet {
+impl Collector for StateCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
-        let sums = self.standings.sums((self.clock)());
+        let sums = self.states.totals((self.clock)());
         let (clusters, conflicts, ages) = (
             Family::<ByProvider, Gauge>::default(),
             Family::<ByProvider, Gauge>::default(),

@@ -15,17 +15,17 @@ use tokio::{
 use super::credentials::SecretName;
 
 /// The maximum number of concurrent reconciles per account and region.
-const PLACES: usize = 16;
+const MAX_CONCURRENT: usize = 16;
 /// The separate limit for clusters whose last reconcile timed out.
-const SLOW_PLACES: usize = 4;
+const MAX_CONCURRENT_SLOW: usize = 4;
 /// The minimum time between the starts of two reconciles, which allows 20 per second.
 const SPACING: Duration = Duration::from_millis(50);
 /// The upper bound of the first backoff. It doubles each time the cloud throttles again.
-const FIRST_PAUSE: Duration = Duration::from_secs(2);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(2);
 /// The cap on the exponential backoff.
-const LAST_PAUSE: Duration = Duration::from_mins(2);
+const MAX_BACKOFF: Duration = Duration::from_mins(2);
 /// The cap on a cloud's `Retry-After`.
-const LONGEST_ASKED: Duration = Duration::from_mins(15);
+const MAX_RETRY_AFTER: Duration = Duration::from_mins(15);
 
 /// The scope of a cloud's API quota: a credential and a region, plus the project in GKE.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -51,41 +51,41 @@ impl Account {
 
 /// The rate limits of all accounts in use.
 #[derive(Debug, Default)]
-pub struct Accounts {
+pub struct AccountLimiter {
     limits: Mutex<HashMap<Account, Arc<Limits>>>,
 }
 
 #[derive(Debug)]
 struct Limits {
-    places: Arc<Semaphore>,
-    slow_places: Arc<Semaphore>,
-    pace: Mutex<Pace>,
+    slots: Arc<Semaphore>,
+    slow_slots: Arc<Semaphore>,
+    rate: Mutex<RateState>,
 }
 
 #[derive(Debug, Default)]
-struct Pace {
+struct RateState {
     /// The earliest time at which the next reconcile may start.
     next: Option<Instant>,
     /// The end of the current backoff, before which no reconcile starts.
-    paused: Option<Instant>,
+    backoff_until: Option<Instant>,
     /// The number of consecutive times that the cloud has throttled.
     throttles: u32,
 }
 
-impl Pace {
+impl RateState {
     fn is_idle(&self, now: Instant) -> bool {
-        self.throttles == 0 && self.paused.is_none_or(|until| until <= now)
+        self.throttles == 0 && self.backoff_until.is_none_or(|until| until <= now)
     }
 }
 
 /// The permission to run one reconcile. Dropping it frees the concurrency slot.
 #[derive(Debug)]
 pub struct Permit {
-    _place: OwnedSemaphorePermit,
+    _slot: OwnedSemaphorePermit,
     _limits: Arc<Limits>,
 }
 
-impl Accounts {
+impl AccountLimiter {
     fn limits(&self, account: &Account) -> Arc<Limits> {
         let mut limits = self.limits.lock();
         if let Some(known) = limits.get(account) {
@@ -94,75 +94,88 @@ impl Accounts {
         // Drop the limits of accounts that are not in use.
         let now = Instant::now();
         limits
-            .retain(|_, limits| Arc::strong_count(limits) > 1 || !limits.pace.lock().is_idle(now));
+            .retain(|_, limits| Arc::strong_count(limits) > 1 || !limits.rate.lock().is_idle(now));
         let new = Arc::new(Limits {
-            places: Arc::new(Semaphore::new(PLACES)),
-            slow_places: Arc::new(Semaphore::new(SLOW_PLACES)),
-            pace: Mutex::default(),
+            slots: Arc::new(Semaphore::new(MAX_CONCURRENT)),
+            slow_slots: Arc::new(Semaphore::new(MAX_CONCURRENT_SLOW)),
+            rate: Mutex::default(),
         });
         limits.insert(account.clone(), Arc::clone(&new));
         new
     }
 
     /// Returns the remaining backoff of an account.
-    pub fn pause(&self, account: &Account) -> Duration {
+    pub fn remaining_backoff(&self, account: &Account) -> Duration {
         let limits = self.limits.lock().get(account).cloned();
-        let paused = limits.and_then(|limits| limits.pace.lock().paused);
-        paused.map_or(Duration::ZERO, |until| {
+        let backoff_until = limits.and_then(|limits| limits.rate.lock().backoff_until);
+        backoff_until.map_or(Duration::ZERO, |until| {
             until.saturating_duration_since(Instant::now())
         })
     }
 
     /// Waits for a concurrency slot and for the rate limit. `slow` means that the cluster's last reconcile timed out.
-    pub async fn enter(&self, account: &Account, slow: bool) -> Option<Permit> {
+    pub async fn acquire(&self, account: &Account, slow: bool) -> Option<Permit> {
         let limits = self.limits(account);
-        let places = if slow {
-            &limits.slow_places
+        let slots = if slow {
+            &limits.slow_slots
         } else {
-            &limits.places
+            &limits.slots
         };
         // The semaphore is never closed, so this does not fail.
-        let place = Arc::clone(places).acquire_owned().await.ok()?;
+        let slot = Arc::clone(slots).acquire_owned().await.ok()?;
         let begin = {
-            let mut pace = limits.pace.lock();
+            let mut rate = limits.rate.lock();
             let now = Instant::now();
-            let begin = pace.next.map_or(now, |next| next.max(now));
-            pace.next = Some(begin + SPACING);
+            let begin = rate.next.map_or(now, |next| next.max(now));
+            rate.next = Some(begin + SPACING);
             begin
         };
         tokio::time::sleep_until(begin).await;
         Some(Permit {
-            _place: place,
+            _slot: slot,
             _limits: limits,
         })
     }
 
     /// Starts or extends the account's backoff after the cloud throttled, and returns its length. That is `retry_after` plus an
     /// exponential delay scaled by `jitter`, a random number from 0 to 1.
-    pub fn throttled(&self, account: &Account, asked: Option<Duration>, draw: f64) -> Duration {
+    pub fn back_off(
+        &self,
+        account: &Account,
+        retry_after: Option<Duration>,
+        jitter: f64,
+    ) -> Duration {
         let limits = self.limits(account);
-        let mut pace = limits.pace.lock();
+        let mut rate = limits.rate.lock();
         let now = Instant::now();
         // Concurrent reconciles are throttled together, which counts as one time.
-        if pace.paused.is_none_or(|until| until <= now) {
-            pace.throttles = pace.throttles.saturating_add(1);
+        if rate.backoff_until.is_none_or(|until| until <= now) {
+            rate.throttles = rate.throttles.saturating_add(1);
         }
-        let longest =
-            backoff::exponential(FIRST_PAUSE, LAST_PAUSE, pace.throttles.saturating_sub(1));
-        let asked = asked.unwrap_or_default().min(LONGEST_ASKED);
-        let until = now + asked + longest.mul_f64(draw.clamp(0.0, 1.0));
-        let until = pace.paused.map_or(until, |paused| paused.max(until));
-        pace.paused = Some(until);
+        let longest = backoff::exponential(
+            INITIAL_BACKOFF,
+            MAX_BACKOFF,
+            rate.throttles.saturating_sub(1),
+        );
+        let retry_after = retry_after.unwrap_or_default().min(MAX_RETRY_AFTER);
+        let until = now + retry_after + longest.mul_f64(jitter.clamp(0.0, 1.0));
+        let until = rate
+            .backoff_until
+            .map_or(until, |backoff_until| backoff_until.max(until));
+        rate.backoff_until = Some(until);
         until.saturating_duration_since(now)
     }
 
     /// Resets the exponential backoff after a response without throttling, unless a backoff is still in progress.
-    pub fn answered(&self, account: &Account) {
+    pub fn reset_backoff(&self, account: &Account) {
         let limits = self.limits.lock().get(account).cloned();
         if let Some(limits) = limits {
-            let mut pace = limits.pace.lock();
-            if pace.paused.is_none_or(|until| until <= Instant::now()) {
-                pace.throttles = 0;
+            let mut rate = limits.rate.lock();
+            if rate
+                .backoff_until
+                .is_none_or(|until| until <= Instant::now())
+            {
+                rate.throttles = 0;
             }
         }
     }
@@ -182,67 +195,64 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn places_are_of_one_account_and_slow_ones_are_apart() {
-        let accounts = Accounts::default();
+    async fn concurrency_is_per_account_and_separate_for_slow_clusters() {
+        let limiter = AccountLimiter::default();
         let (here, there) = (account("a"), account("b"));
         let mut held = Vec::new();
-        for _ in 0..SLOW_PLACES {
-            held.push(accounts.enter(&here, true).await);
+        for _ in 0..MAX_CONCURRENT_SLOW {
+            held.push(limiter.acquire(&here, true).await);
         }
         let minute = Duration::from_mins(1);
-        let slow = tokio::time::timeout(minute, accounts.enter(&here, true));
+        let slow = tokio::time::timeout(minute, limiter.acquire(&here, true));
         assert!(slow.await.is_err(), "slow ones wait for each other");
-        for _ in 0..PLACES {
-            held.push(accounts.enter(&here, false).await);
+        for _ in 0..MAX_CONCURRENT {
+            held.push(limiter.acquire(&here, false).await);
         }
-        let more = tokio::time::timeout(minute, accounts.enter(&here, false));
+        let more = tokio::time::timeout(minute, limiter.acquire(&here, false));
         assert!(more.await.is_err(), "concurrency is limited");
-        let elsewhere = tokio::time::timeout(minute, accounts.enter(&there, false));
+        let elsewhere = tokio::time::timeout(minute, limiter.acquire(&there, false));
         assert!(elsewhere.await.is_ok(), "another region has its own");
         held.clear();
-        let again = tokio::time::timeout(minute, accounts.enter(&here, false));
+        let again = tokio::time::timeout(minute, limiter.acquire(&here, false));
         assert!(again.await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn turns_begin_at_a_bounded_rate() {
-        let accounts = Accounts::default();
+    async fn reconciles_start_at_a_bounded_rate() {
+        let limiter = AccountLimiter::default();
         let began = Instant::now();
         for _ in 0..41 {
-            accounts.enter(&account("a"), false).await;
+            limiter.acquire(&account("a"), false).await;
         }
         assert_eq!(began.elapsed(), Duration::from_secs(2));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn throttling_pauses_the_account() {
-        let accounts = Accounts::default();
+    async fn throttling_backs_off_the_whole_account() {
+        let limiter = AccountLimiter::default();
         let (here, there) = (account("a"), account("b"));
         let seconds = Duration::from_secs;
-        assert_eq!(accounts.throttled(&here, None, 0.5), seconds(1));
+        assert_eq!(limiter.back_off(&here, None, 0.5), seconds(1));
         assert_eq!(
-            accounts.throttled(&here, None, 0.5),
+            limiter.back_off(&here, None, 0.5),
             seconds(1),
             "counted once"
         );
-        assert_eq!(accounts.pause(&here), seconds(1));
-        assert_eq!(accounts.pause(&there), Duration::ZERO);
+        assert_eq!(limiter.remaining_backoff(&here), seconds(1));
+        assert_eq!(limiter.remaining_backoff(&there), Duration::ZERO);
         tokio::time::advance(seconds(1)).await;
-        assert_eq!(accounts.throttled(&here, None, 1.0), seconds(4), "it grows");
+        assert_eq!(limiter.back_off(&here, None, 1.0), seconds(4), "it grows");
+        assert_eq!(limiter.back_off(&here, Some(seconds(30)), 0.0), seconds(30));
         assert_eq!(
-            accounts.throttled(&here, Some(seconds(30)), 0.0),
-            seconds(30)
-        );
-        assert_eq!(
-            accounts.throttled(&here, None, 0.0),
+            limiter.back_off(&here, None, 0.0),
             seconds(30),
             "never shorter"
         );
         tokio::time::advance(seconds(30)).await;
         let day = Duration::from_hours(24);
-        assert_eq!(accounts.throttled(&here, Some(day), 0.0), LONGEST_ASKED);
-        tokio::time::advance(LONGEST_ASKED).await;
-        accounts.answered(&here);
-        assert_eq!(accounts.throttled(&here, None, 1.0), FIRST_PAUSE, "reset");
+        assert_eq!(limiter.back_off(&here, Some(day), 0.0), MAX_RETRY_AFTER);
+        tokio::time::advance(MAX_RETRY_AFTER).await;
+        limiter.reset_backoff(&here);
+        assert_eq!(limiter.back_off(&here, None, 1.0), INITIAL_BACKOFF, "reset");
     }
 }

@@ -12,7 +12,7 @@ use super::{credentials::SecretName, rate_limit::Account};
 /// The values whose change triggers an immediate reconcile. A reconcile's own writes trigger nothing, because these values are
 /// recorded from the object as it was last written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Facts {
+pub struct Triggers {
     pub uid: Arc<str>,
     pub generation: i64,
     /// The annotation [`REFRESH`].
@@ -20,12 +20,12 @@ pub struct Facts {
     /// The annotation [`ALLOW_LAST_POOL`].
     pub last_pool: Option<String>,
     /// Whether the object has a deletion timestamp.
-    pub ending: bool,
+    pub terminating: bool,
     /// The revision of the credential's Secret, or `None` if the config names none or it does not exist.
     pub secret: Option<Revision>,
 }
 
-impl Facts {
+impl Triggers {
     /// Reads the triggers from a HostedCluster and the revision of its Secret.
     pub fn of(object: &Value, secret: Option<Revision>) -> Self {
         let metadata = &object["metadata"];
@@ -35,7 +35,7 @@ impl Facts {
             generation: metadata["generation"].as_i64().unwrap_or_default(),
             refresh: annotation(REFRESH),
             last_pool: annotation(ALLOW_LAST_POOL),
-            ending: !metadata["deletionTimestamp"].is_null(),
+            terminating: !metadata["deletionTimestamp"].is_null(),
             secret,
         }
     }
@@ -50,7 +50,7 @@ impl Facts {
             Some("Succeeded") => operation["settled"] != true,
             Some(_) => false,
         };
-        self.ending
+        self.terminating
             || open
             || status["observedGeneration"].as_i64() != Some(self.generation)
             || status["lastRefreshRequest"].as_str() != self.refresh.as_deref()
@@ -59,13 +59,13 @@ impl Facts {
 
 /// The provider, account and credential of a HostedCluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct CloudRef {
     pub provider: Provider,
     pub account: Account,
     pub secret: Option<SecretName>,
 }
 
-impl Place {
+impl CloudRef {
     /// Returns `None` unless the spec has exactly one provider config, which validation ensures.
     pub fn of(object: &Value) -> Option<Self> {
         let (provider, config) = Provider::of(&object["spec"])?;
@@ -79,26 +79,26 @@ impl Place {
 
 /// When a cluster is reconciled next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum NextSync {
     /// At this time, unless a trigger changes earlier.
     At(Instant),
     /// Only when a trigger changes. The cloud rejected the credential, and only a new Secret or an edit can fix that.
-    WhenTold,
+    OnChange,
 }
 
 /// Returns the delay until the next reconcile, or `None` to wait for a change. `attempted` holds the last reconcile's triggers.
 pub fn wait(
-    facts: &Facts,
-    attempted: Option<&Facts>,
-    next: Next,
+    triggers: &Triggers,
+    attempted: Option<&Triggers>,
+    next: NextSync,
     now: Instant,
 ) -> Option<Duration> {
-    if attempted.is_some_and(|attempted| attempted != facts) {
+    if attempted.is_some_and(|attempted| attempted != triggers) {
         return Some(Duration::ZERO);
     }
     match next {
-        Next::At(at) => Some(at.saturating_duration_since(now)),
-        Next::WhenTold => None,
+        NextSync::At(at) => Some(at.saturating_duration_since(now)),
+        NextSync::OnChange => None,
     }
 }
 
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_new_run_looks_at_at_once() {
+    fn pending_clusters_are_reconciled_at_startup() {
         let table = [
             ("nothing new", json!({}), false),
             ("never reconciled", json!({"/status": null}), true),
@@ -151,19 +151,23 @@ mod tests {
         ];
         for (name, changes, want) in table {
             let object = object(&changes);
-            assert_eq!(Facts::of(&object, None).is_pending(&object), want, "{name}");
+            assert_eq!(
+                Triggers::of(&object, None).is_pending(&object),
+                want,
+                "{name}"
+            );
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_asks_for_a_turn_at_once() {
+    async fn changed_triggers_cause_an_immediate_reconcile() {
         let now = Instant::now();
         let minute = Duration::from_mins(1);
-        let before = Facts::of(&object(&json!({})), Some(Revision(1)));
-        let with = |changes: &Value, secret| Facts::of(&object(changes), secret);
+        let before = Triggers::of(&object(&json!({})), Some(Revision(1)));
+        let with = |changes: &Value, secret| Triggers::of(&object(changes), secret);
         let one = Some(Revision(1));
         let edited = with(&json!({"/metadata/generation": 4}), one);
-        let asked = with(&json!({"/metadata/annotations": {REFRESH: "b"}}), one);
+        let requested = with(&json!({"/metadata/annotations": {REFRESH: "b"}}), one);
         let allowed = with(
             &json!({"/metadata/annotations": {REFRESH: "a", ALLOW_LAST_POOL: "true"}}),
             one,
@@ -183,7 +187,7 @@ mod tests {
             ),
             (
                 "a request",
-                &asked,
+                &requested,
                 Some(Duration::ZERO),
                 Some(Duration::ZERO),
             ),
@@ -207,14 +211,14 @@ mod tests {
             ),
             ("a label, a status", &labelled, Some(minute), None),
         ];
-        for (name, facts, at, told) in table {
-            let next = Next::At(now + minute);
-            assert_eq!(wait(facts, Some(&before), next, now), at, "{name}");
-            let refused = wait(facts, Some(&before), Next::WhenTold, now);
-            assert_eq!(refused, told, "{name}, after a rejection");
+        for (name, triggers, at, on_change) in table {
+            let next = NextSync::At(now + minute);
+            assert_eq!(wait(triggers, Some(&before), next, now), at, "{name}");
+            let rejected = wait(triggers, Some(&before), NextSync::OnChange, now);
+            assert_eq!(rejected, on_change, "{name}, after a rejection");
         }
         assert_eq!(
-            wait(&before, None, Next::At(now), now),
+            wait(&before, None, NextSync::At(now), now),
             Some(Duration::ZERO)
         );
     }

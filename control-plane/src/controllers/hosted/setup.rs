@@ -10,45 +10,47 @@ use evenkeel_store::Store;
 use prometheus_client::registry::Registry;
 
 use super::{
-    cluster_sync::Joined, controller::Controller, install::Installer, metrics::Metrics,
-    rate_limit::Accounts, state::Standings,
+    cluster_sync::ClusterSync, controller::Controller, install::Installer, metrics::Metrics,
+    rate_limit::AccountLimiter, state::SyncStates,
 };
-use crate::{cache::fleet::Fleet, clock, controllers::registration::FleetView};
+use crate::{cache::fleet::Fleet, clock, controllers::registration::ClusterIndex};
 
 /// The metrics and the state that they report. They are registered once per process and outlive leadership terms.
 #[derive(Clone)]
-pub struct Shown {
+pub struct HostedMetrics {
     metrics: Metrics,
-    standings: Arc<Standings>,
+    states: Arc<SyncStates>,
 }
 
-impl Shown {
+impl HostedMetrics {
     pub fn register(registry: &mut Registry) -> Self {
-        let shown = Self {
+        let hosted_metrics = Self {
             metrics: Metrics::default(),
-            standings: Arc::default(),
+            states: Arc::default(),
         };
-        let standings = Arc::clone(&shown.standings);
-        shown.metrics.register(registry, standings, clock::wall());
-        shown
+        let states = Arc::clone(&hosted_metrics.states);
+        hosted_metrics
+            .metrics
+            .register(registry, states, clock::wall());
+        hosted_metrics
     }
 }
 
 /// The dependencies and settings of the controllers for hosted clusters.
-pub struct Hosting {
+pub struct HostedSetup {
     pub store: Store,
     pub client: Client,
     pub fleet: Arc<Fleet>,
-    pub joining: Arc<FleetView>,
+    pub cluster_index: Arc<ClusterIndex>,
     pub clouds: Arc<dyn Clouds>,
     /// The interval between two refreshes of a cluster from its cloud.
     pub interval: Duration,
     /// The container image of the agents that are installed.
     pub agent_image: String,
-    pub shown: Shown,
+    pub hosted_metrics: HostedMetrics,
 }
 
-impl Hosting {
+impl HostedSetup {
     /// Starts the controllers. The error is the name of the first kind that is not served.
     pub fn start(self, runtime: &Runtime) -> Result<(), &'static str> {
         let table = self.client.server().registry().table();
@@ -56,9 +58,9 @@ impl Hosting {
             table.find_kind(group, kind).cloned().ok_or(kind)
         };
         let kind = find(GROUP, HostedCluster::KIND)?;
-        let Shown { metrics, standings } = self.shown;
-        standings.clear();
-        let joined = Joined {
+        let HostedMetrics { metrics, states } = self.hosted_metrics;
+        states.clear();
+        let cluster_sync = ClusterSync {
             store: self.store.clone(),
             client: self.client.clone(),
             clusters: find("cluster.karmada.io", "Cluster")?,
@@ -69,10 +71,10 @@ impl Hosting {
             store: self.store.clone(),
             client: self.client.clone(),
             hosted: Arc::clone(&kind),
-            clusters: Arc::clone(&joined.clusters),
+            clusters: Arc::clone(&cluster_sync.clusters),
             secrets: find("", "Secret")?,
             config_maps: find("", "ConfigMap")?,
-            joining: self.joining,
+            cluster_index: self.cluster_index,
             image: self.agent_image,
         };
         let controller = Controller {
@@ -86,11 +88,11 @@ impl Hosting {
             clock: clock::wall(),
             interval: self.interval,
             metrics,
-            standings,
-            accounts: Accounts::default(),
+            states,
+            limiter: AccountLimiter::default(),
         };
         runtime.spawn(controller);
-        runtime.spawn(joined);
+        runtime.spawn(cluster_sync);
         Ok(())
     }
 }

@@ -15,7 +15,7 @@ pub struct Slots {
 }
 
 /// Returns two independent hashes of a UID: its sort key and its offset within its slot.
-fn draw(uid: &str) -> (u64, u64) {
+fn hash_uid(uid: &str) -> (u64, u64) {
     let digest = Sha256::digest(uid.as_bytes());
     let number = |range: std::ops::Range<usize>| {
         digest[range]
@@ -28,23 +28,23 @@ fn draw(uid: &str) -> (u64, u64) {
 impl Slots {
     /// Adds a cluster, unless it is already present.
     pub fn put(&mut self, uid: &Arc<str>) {
-        let entry = (draw(uid).0, Arc::clone(uid));
-        if let Err(place) = self.order.binary_search(&entry) {
-            self.order.insert(place, entry);
+        let entry = (hash_uid(uid).0, Arc::clone(uid));
+        if let Err(index) = self.order.binary_search(&entry) {
+            self.order.insert(index, entry);
         }
     }
 
     /// Removes a cluster.
     pub fn remove(&mut self, uid: &Arc<str>) {
-        let entry = (draw(uid).0, Arc::clone(uid));
-        if let Ok(place) = self.order.binary_search(&entry) {
-            self.order.remove(place);
+        let entry = (hash_uid(uid).0, Arc::clone(uid));
+        if let Ok(index) = self.order.binary_search(&entry) {
+            self.order.remove(index);
         }
     }
 
     /// Returns the time of a cluster's refresh, relative to the start of each interval.
     pub fn offset(&self, uid: &Arc<str>, interval: Duration) -> Duration {
-        let (key, jitter) = draw(uid);
+        let (key, jitter) = hash_uid(uid);
         let entry = (key, Arc::clone(uid));
         let (Ok(rank) | Err(rank)) = self.order.binary_search(&entry);
         let part = jitter as f64 / 2_f64.powi(64);
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn no_second_has_more_than_twice_its_share() {
+    fn no_second_has_more_than_twice_the_mean() {
         for count in [300, 2_000, 10_000] {
             let uids = uids(count);
             let mut slots = Slots::default();
@@ -93,13 +93,16 @@ mod tests {
                 let second = slots.offset(uid, INTERVAL).as_secs();
                 *seconds.entry(second).or_default() += 1;
             }
-            let most = *seconds.values().max().unwrap();
-            assert!(most <= 2 * count / 300, "{count}: {most} in one second");
+            let busiest = *seconds.values().max().unwrap();
+            assert!(
+                busiest <= 2 * count / 300,
+                "{count}: {busiest} in one second"
+            );
         }
     }
 
     #[test]
-    fn one_more_moves_every_other_by_less_than_a_part() {
+    fn adding_a_cluster_shifts_others_by_less_than_a_slot() {
         let uids = uids(101);
         let mut slots = Slots::default();
         for uid in &uids[1..] {
@@ -119,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn turns_are_an_interval_apart_wherever_one_looks_from() {
+    fn refreshes_are_one_interval_apart() {
         let uids = uids(40);
         let mut slots = Slots::default();
         for uid in &uids {
@@ -129,8 +132,8 @@ mod tests {
         for uid in &uids {
             let first = begin + slots.until(uid, INTERVAL, begin);
             for wait in [0, 1, 100, 270, 281] {
-                let look = first + Duration::from_secs(wait);
-                let left = slots.until(uid, INTERVAL, look);
+                let from = first + Duration::from_secs(wait);
+                let left = slots.until(uid, INTERVAL, from);
                 let want = Duration::from_secs(300 - wait);
                 let want = if want < INTERVAL / 16 {
                     want + INTERVAL

@@ -13,28 +13,28 @@ use tokio::time::Instant;
 
 use super::{
     credentials::SecretName,
-    schedule::{Facts, Next, Place},
+    schedule::{CloudRef, NextSync, Triggers},
     stagger::Slots,
 };
 
 /// The state of one cluster between reconciles.
 #[derive(Clone, Debug)]
-pub struct Standing {
+pub struct SyncState {
     /// The triggers of the last reconcile, or `None` if there has been none in this leadership term.
-    pub attempted: Option<Facts>,
+    pub attempted: Option<Triggers>,
     /// When the cluster is reconciled next.
-    pub next: Next,
+    pub next: NextSync,
     /// Whether a cloud call timed out in the last reconcile.
     pub slow: bool,
     /// The number of consecutive reconciles in which the cloud rejected the current credential.
-    pub refusals: usize,
+    pub rejections: usize,
 }
 
 #[derive(Debug)]
-struct Known {
+struct ClusterEntry {
     uid: Arc<str>,
-    place: Place,
-    standing: Option<Standing>,
+    cloud_ref: CloudRef,
+    state: Option<SyncState>,
     /// When the cloud was last read, or when the cluster was first seen.
     refreshed: Timestamp,
     conflicts: usize,
@@ -42,7 +42,7 @@ struct Known {
 
 /// The totals for the clusters of one provider.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sum {
+pub struct ProviderTotals {
     pub clusters: usize,
     pub conflicts: usize,
     /// The longest time since any of the clusters was refreshed.
@@ -51,22 +51,22 @@ pub struct Sum {
 
 /// The state of all hosted clusters, by name.
 #[derive(Debug, Default)]
-pub struct Standings(Mutex<Inner>);
+pub struct SyncStates(Mutex<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    known: HashMap<Arc<str>, Known>,
+    entries: HashMap<Arc<str>, ClusterEntry>,
     slots: Slots,
     users: HashMap<SecretName, BTreeSet<Arc<str>>>,
 }
 
 impl Inner {
     fn remove(&mut self, name: &str) {
-        let Some(known) = self.known.remove(name) else {
+        let Some(known) = self.entries.remove(name) else {
             return;
         };
         self.slots.remove(&known.uid);
-        if let Some(secret) = &known.place.secret
+        if let Some(secret) = &known.cloud_ref.secret
             && let Some(users) = self.users.get_mut(secret)
         {
             users.remove(name);
@@ -77,7 +77,7 @@ impl Inner {
     }
 }
 
-impl Standings {
+impl SyncStates {
     /// Drops all state, which is stale if another replica has been the leader in the meantime.
     pub fn clear(&self) {
         *self.0.lock() = Inner::default();
@@ -88,32 +88,32 @@ impl Standings {
         &self,
         name: &Arc<str>,
         uid: &Arc<str>,
-        place: Place,
+        cloud_ref: CloudRef,
         refreshed: Option<Timestamp>,
         conflicts: usize,
         now: Timestamp,
     ) {
         let mut inner = self.0.lock();
-        let before = inner.known.get(name).map(|known| {
+        let before = inner.entries.get(name).map(|known| {
             let same = known.uid == *uid;
-            let standing = known.standing.clone().filter(|_| same);
-            (standing, same.then_some(known.refreshed))
+            let state = known.state.clone().filter(|_| same);
+            (state, same.then_some(known.refreshed))
         });
-        let (standing, seen) = before.unwrap_or_default();
+        let (state, seen) = before.unwrap_or_default();
         inner.remove(name);
         inner.slots.put(uid);
-        if let Some(secret) = &place.secret {
+        if let Some(secret) = &cloud_ref.secret {
             let users = inner.users.entry(secret.clone()).or_default();
             users.insert(Arc::clone(name));
         }
-        let known = Known {
+        let known = ClusterEntry {
             uid: Arc::clone(uid),
-            place,
-            standing,
+            cloud_ref,
+            state,
             refreshed: seen.max(refreshed).unwrap_or(now),
             conflicts,
         };
-        inner.known.insert(Arc::clone(name), known);
+        inner.entries.insert(Arc::clone(name), known);
     }
 
     /// Drops the state of a deleted cluster.
@@ -123,7 +123,7 @@ impl Standings {
 
     /// Returns the names of all clusters.
     pub fn names(&self) -> Vec<Arc<str>> {
-        self.0.lock().known.keys().cloned().collect()
+        self.0.lock().entries.keys().cloned().collect()
     }
 
     /// Returns the clusters whose config names this Secret.
@@ -135,15 +135,19 @@ impl Standings {
 
     /// Returns the state of a cluster. A cluster that is seen for the first time is scheduled for its slot, or for now if it is
     /// `pending`.
-    pub fn standing(
+    pub fn state(
         &self,
         name: &str,
         pending: bool,
         interval: Duration,
         now: Timestamp,
-    ) -> Option<Standing> {
+    ) -> Option<SyncState> {
         let mut inner = self.0.lock();
-        let Inner { known, slots, .. } = &mut *inner;
+        let Inner {
+            entries: known,
+            slots,
+            ..
+        } = &mut *inner;
         let known = known.get_mut(name)?;
         let first = || {
             let wait = if pending {
@@ -151,39 +155,39 @@ impl Standings {
             } else {
                 slots.until(&known.uid, interval, now)
             };
-            Standing {
+            SyncState {
                 attempted: None,
-                next: Next::At(Instant::now() + wait),
+                next: NextSync::At(Instant::now() + wait),
                 slow: false,
-                refusals: 0,
+                rejections: 0,
             }
         };
-        Some(known.standing.get_or_insert_with(first).clone())
+        Some(known.state.get_or_insert_with(first).clone())
     }
 
     /// Stores the state after a reconcile, unless the cluster was deleted. `refreshed` is set if the cloud was read.
-    pub fn keep(&self, name: &str, standing: Standing, refreshed: Option<Timestamp>) {
-        if let Some(known) = self.0.lock().known.get_mut(name) {
-            known.standing = Some(standing);
+    pub fn update(&self, name: &str, state: SyncState, refreshed: Option<Timestamp>) {
+        if let Some(known) = self.0.lock().entries.get_mut(name) {
+            known.state = Some(state);
             known.refreshed = refreshed.unwrap_or(known.refreshed);
         }
     }
 
     /// Returns the time until a cluster's next slot.
-    pub fn until(&self, uid: &Arc<str>, interval: Duration, now: Timestamp) -> Duration {
+    pub fn until_slot(&self, uid: &Arc<str>, interval: Duration, now: Timestamp) -> Duration {
         self.0.lock().slots.until(uid, interval, now)
     }
 
     /// Returns the totals for each provider.
-    pub fn sums(&self, now: Timestamp) -> BTreeMap<Provider, Sum> {
-        let mut sums = BTreeMap::<Provider, Sum>::new();
-        for known in self.0.lock().known.values() {
-            let sum = sums.entry(known.place.provider).or_default();
+    pub fn totals(&self, now: Timestamp) -> BTreeMap<Provider, ProviderTotals> {
+        let mut totals = BTreeMap::<Provider, ProviderTotals>::new();
+        for known in self.0.lock().entries.values() {
+            let sum = totals.entry(known.cloud_ref.provider).or_default();
             sum.clusters += 1;
             sum.conflicts += known.conflicts;
             let age = now.duration_since(known.refreshed);
             sum.oldest = sum.oldest.max(age.try_into().unwrap_or_default());
         }
-        sums
+        totals
     }
 }

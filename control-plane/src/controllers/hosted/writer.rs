@@ -3,33 +3,33 @@
 use std::sync::Arc;
 
 use evenkeel_api::{kind::Kind, loopback::Client};
-use evenkeel_hosted::reconcile::{Ledger, Part, WriteError};
+use evenkeel_hosted::reconcile::{ObjectPart, ObjectWriter, WriteError};
 use futures::{FutureExt, future::BoxFuture};
 use serde_json::Value;
 
 /// Writes through the in-process API client.
-pub struct ApiLedger {
+pub struct ApiWriter {
     pub client: Client,
     pub kind: Arc<Kind>,
     /// The object as last written.
-    pub left: Option<Value>,
+    pub last_written: Option<Value>,
 }
 
-impl Ledger for ApiLedger {
+impl ObjectWriter for ApiWriter {
     fn save<'a>(
         &'a mut self,
         object: &'a Value,
-        part: Part,
+        part: ObjectPart,
     ) -> BoxFuture<'a, Result<Value, WriteError>> {
         async move {
             let object = object.clone();
             let written = match part {
-                Part::Main => self.client.update(&self.kind, None, object).await,
-                Part::Status => self.client.update_status(&self.kind, None, object).await,
+                ObjectPart::Main => self.client.update(&self.kind, None, object).await,
+                ObjectPart::Status => self.client.update_status(&self.kind, None, object).await,
             };
             match written {
                 Ok(stored) => {
-                    self.left = Some(stored.clone());
+                    self.last_written = Some(stored.clone());
                     Ok(stored)
                 }
                 Err(failure) if matches!(failure.code.as_u16(), 404 | 409) => {

@@ -6,7 +6,7 @@ use evenkeel_api::{
     kind::{Kind, Table},
     loopback::{Client, Preconditions},
     object::meta,
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{cluster::Cluster, names::CLUSTER_NAMESPACE};
@@ -15,14 +15,14 @@ use serde_json::Value;
 
 use super::{
     CLUSTER_SET, Inventories,
-    profile::{Step, authorities, profile, step},
+    profile::{ProfileAction, ca_bundle, next_action, profile},
 };
 
 /// The number of ClusterProfiles that are reconciled concurrently.
 const CONCURRENCY: usize = 8;
 
 /// The namespace and name of a ClusterProfile. The name is that of its cluster.
-type Place = (Arc<str>, Arc<str>);
+type ProfileKey = (Arc<str>, Arc<str>);
 
 /// Reconciles ClusterProfiles.
 pub struct Controller {
@@ -33,7 +33,7 @@ pub struct Controller {
     namespaces: Arc<Kind>,
     profiles: Arc<Kind>,
     inventories: Arc<Inventories>,
-    queue: WorkQueue<Place>,
+    queue: WorkQueue<ProfileKey>,
 }
 
 /// Returns whether a namespace is an inventory after this event.
@@ -45,7 +45,7 @@ pub fn is_inventory(event: &Event) -> bool {
 }
 
 impl evenkeel_runtime::Controller for Controller {
-    type Key = Place;
+    type Key = ProfileKey;
     const NAME: &'static str = "inventory";
     const CONCURRENCY: usize = CONCURRENCY;
 
@@ -81,8 +81,8 @@ impl evenkeel_runtime::Controller for Controller {
         self.queue.clone()
     }
 
-    async fn reconcile(&self, (namespace, cluster): Place) -> ReconcileResult {
-        match self.see_to(&namespace, &cluster).await {
+    async fn reconcile(&self, (namespace, cluster): ProfileKey) -> ReconcileResult {
+        match self.reconcile_profile(&namespace, &cluster).await {
             Ok(()) => ReconcileResult::Done,
             // The profile changed in the meantime, and its watch event enqueues it again.
             Err(failure) if matches!(failure.reason, "Conflict" | "NotFound") => {
@@ -122,9 +122,9 @@ impl Controller {
     fn enqueue(&self, namespaces: &[Arc<str>], cluster: &str) {
         if !namespaces.is_empty() {
             let cluster: Arc<str> = cluster.into();
-            let places = namespaces.iter().map(Arc::clone);
+            let keys = namespaces.iter().map(Arc::clone);
             self.queue
-                .add_all(places.map(|namespace| (namespace, Arc::clone(&cluster))));
+                .add_all(keys.map(|namespace| (namespace, Arc::clone(&cluster))));
         }
     }
 
@@ -147,52 +147,55 @@ impl Controller {
     }
 
     /// Returns the cluster's CA certificates, if its Secret has any.
-    fn authorities(&self, cluster: &Cluster) -> Option<String> {
+    fn cluster_ca(&self, cluster: &Cluster) -> Option<String> {
         let secret = cluster.spec.secret_ref.as_ref()?;
-        let place = Some(secret.namespace.as_str());
-        let key = Key::new(self.secrets.resource(), place, &secret.name);
+        let namespace = Some(secret.namespace.as_str());
+        let key = Key::new(self.secrets.resource(), namespace, &secret.name);
         let secret = self.store.get(&key)?;
-        authorities(&serde_json::from_slice(&secret.json).ok()?)
+        ca_bundle(&serde_json::from_slice(&secret.json).ok()?)
     }
 
-    async fn see_to(&self, namespace: &str, name: &str) -> Result<(), Failure> {
+    async fn reconcile_profile(&self, namespace: &str, name: &str) -> Result<(), StatusError> {
         let cluster = Key::new(self.clusters.resource(), None, name);
         let cluster = self
             .store
             .get(&cluster)
             .filter(|_| self.inventories.contains(namespace));
-        let wanted = match cluster {
+        let desired = match cluster {
             Some(cluster) => Some(decode::<Cluster>(&cluster)?),
             None => None,
         };
-        let place = Key::new(self.profiles.resource(), Some(namespace), name);
-        let standing = match self.store.get(&place) {
-            Some(standing) => Some(decode::<Value>(&standing)?),
+        let key = Key::new(self.profiles.resource(), Some(namespace), name);
+        let current = match self.store.get(&key) {
+            Some(current) => Some(decode::<Value>(&current)?),
             None => None,
         };
-        let uid = standing.as_ref().map(|one| meta::uid(one).to_owned());
+        let uid = current.as_ref().map(|one| meta::uid(one).to_owned());
         let (kind, namespace) = (&self.profiles, Some(namespace));
-        let wanted = wanted.map(|cluster| profile(&cluster, self.authorities(&cluster).as_deref()));
-        match step(wanted, standing) {
+        let desired =
+            desired.map(|cluster| profile(&cluster, self.cluster_ca(&cluster).as_deref()));
+        match next_action(desired, current) {
             None => Ok(()),
-            Some(Step::Create(profile)) => {
+            Some(ProfileAction::Create(profile)) => {
                 let created = self.client.create(kind, namespace, profile).await;
                 created.map(drop)
             }
-            Some(Step::Update(profile)) => {
+            Some(ProfileAction::Update(profile)) => {
                 let updated = self.client.update(kind, namespace, profile).await;
                 updated.map(drop)
             }
-            Some(Step::UpdateStatus(profile)) => {
+            Some(ProfileAction::UpdateStatus(profile)) => {
                 let updated = self.client.update_status(kind, namespace, profile).await;
                 updated.map(drop)
             }
-            Some(Step::Delete) => {
-                let same = Preconditions {
+            Some(ProfileAction::Delete) => {
+                let preconditions = Preconditions {
                     uid,
                     ..Preconditions::default()
                 };
-                self.client.delete(kind, namespace, name, &same).await
+                self.client
+                    .delete(kind, namespace, name, &preconditions)
+                    .await
             }
         }
     }
@@ -203,6 +206,6 @@ fn is_terminating(object: &Object) -> bool {
     value.is_ok_and(|value| meta::is_terminating(&value))
 }
 
-fn decode<T: serde::de::DeserializeOwned>(object: &Object) -> Result<T, Failure> {
-    serde_json::from_slice(&object.json).map_err(|error| Failure::internal(error.to_string()))
+fn decode<T: serde::de::DeserializeOwned>(object: &Object) -> Result<T, StatusError> {
+    serde_json::from_slice(&object.json).map_err(|error| StatusError::internal(error.to_string()))
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_api::kind::{Derivation, Surroundings};
+use evenkeel_api::kind::{ChangeTracker, VirtualResource};
 use evenkeel_shared::{binding::ResourceBinding, well_known};
 use evenkeel_store::{Object, Resource};
 use serde_json::{Value, json};
@@ -11,13 +11,13 @@ use sha2::{Digest as _, Sha256};
 use super::{Inventories, MANAGER};
 
 /// The maximum number of clusters in one PlacementDecision. A binding with more is split across several.
-const SLICE: usize = 100;
+const CLUSTERS_PER_DECISION: usize = 100;
 /// The maximum length of a label value.
-const LONGEST_LABEL: usize = 63;
+const MAX_LABEL_LEN: usize = 63;
 
 /// The API in which a PlacementDecision is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub enum DecisionApi {
     /// `multicluster.x-k8s.io`, which lists references to ClusterProfiles.
     ClusterInventory,
     /// `cluster.open-cluster-management.io`, which lists cluster names in the status.
@@ -28,26 +28,26 @@ pub enum Form {
 pub struct Decisions {
     pub bindings: Resource,
     pub inventories: Arc<Inventories>,
-    pub form: Form,
+    pub api: DecisionApi,
 }
 
 /// Converts a name to a label value. A name that is too long is truncated and gets a hash suffix.
-fn label(name: &str) -> String {
-    if name.len() <= LONGEST_LABEL {
+fn label_value(name: &str) -> String {
+    if name.len() <= MAX_LABEL_LEN {
         return name.to_owned();
     }
     let hash = Sha256::digest(name);
     let hash = hash[..5]
         .iter()
         .fold(String::new(), |text, byte| format!("{text}{byte:02x}"));
-    let kept: String = name.chars().take(LONGEST_LABEL - 1 - hash.len()).collect();
-    format!("{kept}-{hash}")
+    let prefix: String = name.chars().take(MAX_LABEL_LEN - 1 - hash.len()).collect();
+    format!("{prefix}-{hash}")
 }
 
 impl Decisions {
     fn slice(&self, binding: &ResourceBinding, index: usize, clusters: &[&str]) -> Value {
         let name = binding.name();
-        let key = label(name);
+        let key = label_value(name);
         let reason = "chosen by placement";
         let owner = json!([{
             "apiVersion": ResourceBinding::API_VERSION, "kind": ResourceBinding::KIND,
@@ -58,17 +58,17 @@ impl Decisions {
             "creationTimestamp": binding.metadata.creation_timestamp,
             "ownerReferences": owner,
         });
-        match self.form {
-            Form::ClusterInventory => {
+        match self.api {
+            DecisionApi::ClusterInventory => {
                 metadata["labels"] = json!({
                     "multicluster.x-k8s.io/decision-key": key,
                     "multicluster.x-k8s.io/decision-index": index.to_string(),
                     "multicluster.x-k8s.io/placement-key": key,
                 });
-                let place = self.inventories.nearest(binding.namespace());
+                let profile_namespace = self.inventories.nearest(binding.namespace());
                 let decision = |cluster: &&str| {
                     let mut profile = json!({"name": cluster});
-                    if let Some(namespace) = &place {
+                    if let Some(namespace) = &profile_namespace {
                         profile["namespace"] = namespace.as_ref().into();
                     }
                     json!({"clusterProfileRef": profile, "reason": reason})
@@ -76,7 +76,7 @@ impl Decisions {
                 let decisions: Vec<Value> = clusters.iter().map(decision).collect();
                 json!({"metadata": metadata, "decisions": decisions, "schedulerName": MANAGER})
             }
-            Form::OpenClusterManagement => {
+            DecisionApi::OpenClusterManagement => {
                 metadata["labels"] = json!({
                     "cluster.open-cluster-management.io/placement": key,
                     "cluster.open-cluster-management.io/decision-group-index": "0",
@@ -90,7 +90,7 @@ impl Decisions {
     }
 }
 
-impl Derivation for Decisions {
+impl VirtualResource for Decisions {
     fn source(&self) -> Resource {
         self.bindings.clone()
     }
@@ -106,13 +106,13 @@ impl Derivation for Decisions {
         };
         // A binding that no policy claims, such as one that exists only for a dependency, has no decision.
         let annotations = binding.metadata.annotations.as_ref();
-        let is_claimed = annotations.is_some_and(|notes| {
+        let is_claimed = annotations.is_some_and(|present| {
             [
                 well_known::POLICY_NAME_ANNOTATION,
                 well_known::CLUSTER_POLICY_NAME_ANNOTATION,
             ]
             .iter()
-            .any(|note| notes.contains_key(*note))
+            .any(|key| present.contains_key(*key))
         });
         if !is_claimed {
             return Vec::new();
@@ -126,15 +126,15 @@ impl Derivation for Decisions {
         if clusters.is_empty() {
             return vec![self.slice(&binding, 0, &[])];
         }
-        let slices = clusters.chunks(SLICE).enumerate();
+        let slices = clusters.chunks(CLUSTERS_PER_DECISION).enumerate();
         slices
             .map(|(index, clusters)| self.slice(&binding, index, clusters))
             .collect()
     }
 
     /// The set of inventory namespaces determines the namespace in each ClusterProfile reference.
-    fn surroundings(&self) -> Option<&Surroundings> {
-        (self.form == Form::ClusterInventory).then_some(&self.inventories.changes)
+    fn surroundings(&self) -> Option<&ChangeTracker> {
+        (self.api == DecisionApi::ClusterInventory).then_some(&self.inventories.changes)
     }
 }
 
@@ -145,7 +145,7 @@ mod tests {
 
     use super::*;
 
-    fn decisions(form: Form, clusters: usize, claimed: bool) -> Vec<Value> {
+    fn decisions(api: DecisionApi, clusters: usize, claimed: bool) -> Vec<Value> {
         let clusters: Vec<Value> = (0..clusters)
             .map(|n| json!({"name": format!("m{n}")}))
             .collect();
@@ -164,22 +164,22 @@ mod tests {
         let object = Object::assemble(key, body, Revision(7), Revision(7));
         let inventories = Arc::new(Inventories::default());
         inventories.set("fleet", true);
-        let made = Decisions {
+        let derivation = Decisions {
             bindings: resource,
             inventories,
-            form,
+            api,
         };
-        let found = made.derive(&object);
+        let found = derivation.derive(&object);
         for decision in &found {
             let name = decision["metadata"]["name"].as_str().unwrap();
-            assert_eq!(made.source_name(name), "web-deployment");
+            assert_eq!(derivation.source_name(name), "web-deployment");
         }
         found
     }
 
     #[test]
-    fn a_placement_is_cut_into_slices_that_name_profiles() {
-        let slices = decisions(Form::ClusterInventory, 250, true);
+    fn large_binding_is_split_into_decisions_that_reference_profiles() {
+        let slices = decisions(DecisionApi::ClusterInventory, 250, true);
         let lengths = slices
             .iter()
             .map(|one| one["decisions"].as_array().unwrap().len());
@@ -195,19 +195,19 @@ mod tests {
     }
 
     #[test]
-    fn nothing_chosen_is_a_decision_and_nothing_claimed_is_none() {
-        let none = decisions(Form::OpenClusterManagement, 0, true);
+    fn unscheduled_binding_has_an_empty_decision_and_unclaimed_has_none() {
+        let none = decisions(DecisionApi::OpenClusterManagement, 0, true);
         assert_eq!(none[0]["status"]["decisions"], json!([]));
-        let one = decisions(Form::OpenClusterManagement, 1, true);
+        let one = decisions(DecisionApi::OpenClusterManagement, 1, true);
         assert_eq!(one[0]["status"]["decisions"][0]["clusterName"], "m0");
-        assert!(decisions(Form::ClusterInventory, 2, false).is_empty());
+        assert!(decisions(DecisionApi::ClusterInventory, 2, false).is_empty());
     }
 
     #[test]
-    fn long_names_are_cut_to_labels_that_differ() {
-        assert_eq!(label("web-deployment"), "web-deployment");
-        let [a, b] = ["a", "b"].map(|end| label(&format!("{}{end}", "x".repeat(80))));
-        assert_eq!((a.len(), b.len()), (LONGEST_LABEL, LONGEST_LABEL));
+    fn long_names_are_truncated_to_distinct_labels() {
+        assert_eq!(label_value("web-deployment"), "web-deployment");
+        let [a, b] = ["a", "b"].map(|end| label_value(&format!("{}{end}", "x".repeat(80))));
+        assert_eq!((a.len(), b.len()), (MAX_LABEL_LEN, MAX_LABEL_LEN));
         assert_ne!(a, b);
     }
 }

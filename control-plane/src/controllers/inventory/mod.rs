@@ -13,7 +13,7 @@ pub mod setup;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use evenkeel_api::kind::Surroundings;
+use evenkeel_api::kind::ChangeTracker;
 use parking_lot::RwLock;
 
 /// The label that makes a namespace a cluster inventory.
@@ -26,7 +26,7 @@ pub const MANAGER: &str = "evenkeel";
 pub struct Inventories {
     all: RwLock<BTreeSet<Arc<str>>>,
     /// Notifies the watchers of PlacementDecisions when a namespace becomes or stops being an inventory.
-    changes: Surroundings,
+    changes: ChangeTracker,
 }
 
 impl Inventories {

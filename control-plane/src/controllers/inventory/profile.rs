@@ -24,7 +24,7 @@ const PLUGIN_CONFIG: &str = "client.authentication.k8s.io/exec";
 
 /// Returns the CA certificates in a cluster's Secret, as PEM. Any other content of `caBundle`, such as a private key, is
 /// dropped.
-pub fn authorities(secret: &Value) -> Option<String> {
+pub fn ca_bundle(secret: &Value) -> Option<String> {
     let bundle = STANDARD.decode(secret["data"]["caBundle"].as_str()?).ok()?;
     let certificates: Vec<pem::Pem> = CertificateDer::pem_slice_iter(&bundle)
         .map_while(Result::ok)
@@ -34,7 +34,7 @@ pub fn authorities(secret: &Value) -> Option<String> {
 }
 
 /// Returns a cluster's ClusterProfile, without a namespace. `ca_bundle` holds its API server's CAs as PEM, if they are known.
-pub fn profile(cluster: &Cluster, authorities: Option<&str>) -> Value {
+pub fn profile(cluster: &Cluster, ca_bundle: Option<&str>) -> Value {
     let mut labels: Map<String, Value> = cluster
         .metadata
         .labels
@@ -49,30 +49,30 @@ pub fn profile(cluster: &Cluster, authorities: Option<&str>) -> Value {
     json!({
         "metadata": {"name": cluster.name(), "labels": labels},
         "spec": {"displayName": cluster.name(), "clusterManager": {"name": MANAGER}},
-        "status": status(cluster, authorities),
+        "status": status(cluster, ca_bundle),
     })
 }
 
 /// Returns `status.accessProviders`: the API server's address and TLS settings, in kubeconfig format.
-fn access(cluster: &Cluster, authorities: Option<&str>) -> Value {
+fn access(cluster: &Cluster, ca_bundle: Option<&str>) -> Value {
     let spec = &cluster.spec;
-    let mut way = json!({
+    let mut kubeconfig = json!({
         "server": spec.api_endpoint,
         "extensions": [{"name": PLUGIN_CONFIG, "extension": {"clusterName": cluster.name()}}],
     });
-    if let Some(authorities) = authorities {
-        way["certificate-authority-data"] = STANDARD.encode(authorities).into();
+    if let Some(ca_bundle) = ca_bundle {
+        kubeconfig["certificate-authority-data"] = STANDARD.encode(ca_bundle).into();
     }
     if spec.insecure_skip_tls_verification {
-        way["insecure-skip-tls-verify"] = true.into();
+        kubeconfig["insecure-skip-tls-verify"] = true.into();
     }
     if !spec.proxy_url.is_empty() {
-        way["proxy-url"] = spec.proxy_url.as_str().into();
+        kubeconfig["proxy-url"] = spec.proxy_url.as_str().into();
     }
-    json!([{"name": PROVIDER, "cluster": way}])
+    json!([{"name": PROVIDER, "cluster": kubeconfig}])
 }
 
-fn status(cluster: &Cluster, authorities: Option<&str>) -> Value {
+fn status(cluster: &Cluster, ca_bundle: Option<&str>) -> Value {
     let spec = &cluster.spec;
     let zones = if spec.zones.is_empty() {
         spec.zone.clone()
@@ -99,7 +99,7 @@ fn status(cluster: &Cluster, authorities: Option<&str>) -> Value {
         "conditions": conditions(cluster),
     });
     if !spec.api_endpoint.is_empty() {
-        status["accessProviders"] = access(cluster, authorities);
+        status["accessProviders"] = access(cluster, ca_bundle);
     }
     status
 }
@@ -121,7 +121,7 @@ fn conditions(cluster: &Cluster) -> Vec<Condition> {
 
 /// The next write for a ClusterProfile.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Step {
+pub enum ProfileAction {
     Create(Value),
     Update(Value),
     UpdateStatus(Value),
@@ -129,30 +129,30 @@ pub enum Step {
 }
 
 /// Returns the next write that moves the current profile towards the desired one. Profiles of other managers are not touched.
-pub fn step(wanted: Option<Value>, standing: Option<Value>) -> Option<Step> {
-    let Some(mut standing) = standing else {
-        return wanted.map(Step::Create);
+pub fn next_action(desired: Option<Value>, current: Option<Value>) -> Option<ProfileAction> {
+    let Some(mut current) = current else {
+        return desired.map(ProfileAction::Create);
     };
-    if standing["spec"]["clusterManager"]["name"] != MANAGER {
+    if current["spec"]["clusterManager"]["name"] != MANAGER {
         return None;
     }
-    let Some(wanted) = wanted else {
-        return (!meta::is_terminating(&standing)).then_some(Step::Delete);
+    let Some(desired) = desired else {
+        return (!meta::is_terminating(&current)).then_some(ProfileAction::Delete);
     };
-    if standing["metadata"]["labels"] != wanted["metadata"]["labels"]
-        || standing["spec"] != wanted["spec"]
+    if current["metadata"]["labels"] != desired["metadata"]["labels"]
+        || current["spec"] != desired["spec"]
     {
         meta::set(
-            &mut standing,
+            &mut current,
             "labels",
-            wanted["metadata"]["labels"].clone(),
+            desired["metadata"]["labels"].clone(),
         );
-        standing["spec"] = wanted["spec"].clone();
-        return Some(Step::Update(standing));
+        current["spec"] = desired["spec"].clone();
+        return Some(ProfileAction::Update(current));
     }
-    if standing.get("status") != wanted.get("status") {
-        standing["status"] = wanted["status"].clone();
-        return Some(Step::UpdateStatus(standing));
+    if current.get("status") != desired.get("status") {
+        current["status"] = desired["status"].clone();
+        return Some(ProfileAction::UpdateStatus(current));
     }
     None
 }
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_profile_says_who_and_where_and_how() {
+    fn a_profile_has_identity_location_and_access() {
         let profile = profile(&cluster(), Some("those"));
         let expected = json!({
             "metadata": {"name": "paris-1", "labels": {
@@ -201,34 +201,40 @@ mod tests {
     }
 
     #[test]
-    fn only_certificates_are_shown_of_a_secret() {
+    fn only_certificates_are_copied_from_the_secret() {
         let block = |label: &str| pem::encode(&pem::Pem::new(label, "something"));
         let secret = |text: String| json!({"data": {"caBundle": STANDARD.encode(text)}});
         let both = secret(block("PRIVATE KEY") + &block("CERTIFICATE"));
-        assert_eq!(authorities(&both), Some(block("CERTIFICATE")));
-        assert_eq!(authorities(&secret(block("PRIVATE KEY"))), None);
-        assert_eq!(authorities(&json!({"data": {"token": "aHVzaA=="}})), None);
+        assert_eq!(ca_bundle(&both), Some(block("CERTIFICATE")));
+        assert_eq!(ca_bundle(&secret(block("PRIVATE KEY"))), None);
+        assert_eq!(ca_bundle(&json!({"data": {"token": "aHVzaA=="}})), None);
     }
 
     #[test]
-    fn a_profile_is_brought_to_what_it_has_to_be() {
-        let wanted = profile(&cluster(), None);
-        let mut standing = wanted.clone();
-        let next = |standing: &Value| step(Some(wanted.clone()), Some(standing.clone()));
-        assert_eq!(next(&standing), None);
-        assert_eq!(step(None, None), None);
+    fn a_profile_converges_to_the_desired_state() {
+        let desired = profile(&cluster(), None);
+        let mut current = desired.clone();
+        let next = |current: &Value| next_action(Some(desired.clone()), Some(current.clone()));
+        assert_eq!(next(&current), None);
+        assert_eq!(next_action(None, None), None);
         assert_eq!(
-            step(Some(wanted.clone()), None),
-            Some(Step::Create(wanted.clone()))
+            next_action(Some(desired.clone()), None),
+            Some(ProfileAction::Create(desired.clone()))
         );
-        assert_eq!(step(None, Some(wanted.clone())), Some(Step::Delete));
-        standing["status"] = Value::Null;
-        assert_eq!(next(&standing), Some(Step::UpdateStatus(wanted.clone())));
-        standing = wanted.clone();
-        standing["metadata"]["labels"]["tier"] = "lead".into();
-        assert_eq!(next(&standing), Some(Step::Update(wanted.clone())));
-        standing["spec"]["clusterManager"]["name"] = "another".into();
-        assert_eq!(next(&standing), None, "another manager");
-        assert_eq!(step(None, Some(standing)), None);
+        assert_eq!(
+            next_action(None, Some(desired.clone())),
+            Some(ProfileAction::Delete)
+        );
+        current["status"] = Value::Null;
+        assert_eq!(
+            next(&current),
+            Some(ProfileAction::UpdateStatus(desired.clone()))
+        );
+        current = desired.clone();
+        current["metadata"]["labels"]["tier"] = "lead".into();
+        assert_eq!(next(&current), Some(ProfileAction::Update(desired.clone())));
+        current["spec"]["clusterManager"]["name"] = "another".into();
+        assert_eq!(next(&current), None, "another manager");
+        assert_eq!(next_action(None, Some(current)), None);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_api::kind::{Derivation, Registry};
+use evenkeel_api::kind::{Registry, VirtualResource};
 use evenkeel_runtime::Runtime;
 use evenkeel_shared::binding::ResourceBinding;
 use evenkeel_store::{Event, Resource};
@@ -10,7 +10,7 @@ use evenkeel_store::{Event, Resource};
 use super::{
     Inventories,
     controller::is_inventory,
-    decision::{Decisions, Form},
+    decision::{DecisionApi, Decisions},
 };
 
 /// Serves PlacementDecisions until the runtime stops. Every replica calls this, not only the leader.
@@ -24,17 +24,17 @@ pub async fn serve(runtime: &Runtime, registry: &Registry) -> Result<(), &'stati
         .find_kind("work.karmada.io", ResourceBinding::KIND)
         .ok_or(ResourceBinding::KIND)?
         .resource();
-    let made = |form| -> Arc<dyn Derivation> {
+    let derivation = |api| -> Arc<dyn VirtualResource> {
         Arc::new(Decisions {
             bindings: bindings.clone(),
             inventories: Arc::clone(&inventories),
-            form,
+            api,
         })
     };
-    let of_inventory = made(Form::ClusterInventory);
+    let of_inventory = derivation(DecisionApi::ClusterInventory);
     registry.register(evenkeel_kinds::decisions(
         &of_inventory,
-        made(Form::OpenClusterManagement),
+        derivation(DecisionApi::OpenClusterManagement),
     ));
     let namespace_changed = move |event: &Event| {
         inventories.set(event.object.key.name(), is_inventory(event));

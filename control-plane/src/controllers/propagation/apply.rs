@@ -2,39 +2,39 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use evenkeel_api::{kind::Kind, loopback::Preconditions, status::Failure};
+use evenkeel_api::{kind::Kind, loopback::Preconditions, status::StatusError};
 use evenkeel_propagation::plan::{Action, Snapshot};
 use evenkeel_shared::{names, work::Work};
 use serde_json::Value;
 
-use super::{Controller, encode, keys::Place};
+use super::{Controller, encode, keys::BindingKeys};
 
 impl Controller {
-    pub(super) async fn act(
+    pub(super) async fn apply_action(
         &self,
         kind: &Arc<Kind>,
-        place: &Place,
+        keys: &BindingKeys,
         snapshot: &Snapshot<'_>,
         action: Action,
-    ) -> Result<(), Failure> {
-        let namespace = place.binding.namespace();
+    ) -> Result<(), StatusError> {
+        let namespace = keys.binding.namespace();
         match action {
             Action::CreateBinding(binding) => {
                 let binding = encode(&binding)?;
-                self.client.add(&place.kind, namespace, binding).await?;
+                self.client.add(&keys.kind, namespace, binding).await?;
                 self.enqueue_namespace(namespace);
                 Ok(())
             }
             Action::UpdateBinding(binding) => {
                 let binding = encode(&binding)?;
-                self.client.replace(&place.kind, namespace, binding).await?;
+                self.client.replace(&keys.kind, namespace, binding).await?;
                 self.enqueue_namespace(namespace);
                 Ok(())
             }
             Action::UpdateBindingStatus(binding) => {
                 let binding = encode(&binding)?;
                 self.client
-                    .replace_status(&place.kind, namespace, binding)
+                    .replace_status(&keys.kind, namespace, binding)
                     .await
             }
             Action::DeleteBinding => {
@@ -46,13 +46,11 @@ impl Controller {
                     uid,
                     ..Preconditions::default()
                 };
-                let name = place.binding.name();
-                self.client
-                    .delete(&place.kind, namespace, name, &same)
-                    .await
+                let name = keys.binding.name();
+                self.client.delete(&keys.kind, namespace, name, &same).await
             }
             Action::CreateWork { .. } | Action::UpdateWork { .. } | Action::DeleteWork { .. } => {
-                self.act_on_work(action, &snapshot.works).await
+                self.apply_work_action(action, &snapshot.works).await
             }
             Action::UpdateTemplateStatus(template) => {
                 self.client.replace_status(kind, namespace, template).await
@@ -65,7 +63,7 @@ impl Controller {
         &self,
         kind: &Arc<Kind>,
         template: &Value,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         let field = |name: &str| template["metadata"][name].as_str();
         let unchanged = Preconditions {
             uid: field("uid").map(str::to_owned),
@@ -78,11 +76,11 @@ impl Controller {
     }
 
     /// Creates, updates or deletes a Work. `current` holds the Works that the planner saw, by cluster.
-    pub(super) async fn act_on_work(
+    pub(super) async fn apply_work_action(
         &self,
         action: Action,
-        standing: &BTreeMap<String, Work>,
-    ) -> Result<(), Failure> {
+        current: &BTreeMap<String, Work>,
+    ) -> Result<(), StatusError> {
         let works = &self.kinds.works;
         match action {
             Action::CreateWork { cluster, work } => {
@@ -97,7 +95,7 @@ impl Controller {
             }
             Action::DeleteWork { cluster } => {
                 let namespace = names::execution_namespace(&cluster);
-                let Some(work) = standing.get(&cluster) else {
+                let Some(work) = current.get(&cluster) else {
                     return Ok(());
                 };
                 let same = Preconditions {

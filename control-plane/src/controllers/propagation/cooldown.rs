@@ -9,37 +9,39 @@ use tokio::time::Instant;
 use super::index::TemplateKey;
 
 /// The cooldown as a multiple of the planning time.
-const SHARE: u32 = 9;
+const COOLDOWN_FACTOR: u32 = 9;
 /// Shorter cooldowns are skipped, so most templates never have one.
-const LEAST: Duration = Duration::from_millis(10);
-const MOST: Duration = Duration::from_millis(500);
+const MIN_COOLDOWN: Duration = Duration::from_millis(10);
+const MAX_COOLDOWN: Duration = Duration::from_millis(500);
 
 /// The end of each template's cooldown.
 #[derive(Default)]
-pub struct Rests(Mutex<HashMap<TemplateKey, Instant>>);
+pub struct Cooldowns(Mutex<HashMap<TemplateKey, Instant>>);
 
-impl Rests {
+impl Cooldowns {
     /// Starts a template's cooldown after planning that took `took`.
-    pub fn note(&self, key: &TemplateKey, took: Duration) {
-        let rest = took.saturating_mul(SHARE).min(MOST);
-        if rest >= LEAST {
+    pub fn start(&self, key: &TemplateKey, took: Duration) {
+        let cooldown = took.saturating_mul(COOLDOWN_FACTOR).min(MAX_COOLDOWN);
+        if cooldown >= MIN_COOLDOWN {
             let now = Instant::now();
-            let mut rests = self.0.lock();
+            let mut cooldowns = self.0.lock();
             // Drop expired entries here, because a deleted template is never looked up again.
-            rests.retain(|_, until| *until > now);
-            rests.insert(key.clone(), now + rest);
+            cooldowns.retain(|_, until| *until > now);
+            cooldowns.insert(key.clone(), now + cooldown);
         }
     }
 
     /// Returns the remaining cooldown of a template.
-    pub fn left(&self, key: &TemplateKey) -> Option<Duration> {
-        let mut rests = self.0.lock();
-        let left = rests.get(key)?.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            rests.remove(key);
+    pub fn remaining(&self, key: &TemplateKey) -> Option<Duration> {
+        let mut cooldowns = self.0.lock();
+        let remaining = cooldowns
+            .get(key)?
+            .saturating_duration_since(Instant::now());
+        if remaining.is_zero() {
+            cooldowns.remove(key);
             return None;
         }
-        Some(left)
+        Some(remaining)
     }
 }
 
@@ -50,21 +52,21 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn who_takes_long_rests_long() {
+    async fn cooldown_grows_with_the_planning_time() {
         let key = Key::new(Resource::new("apps", "deployments"), Some("shop"), "web");
-        let rests = Rests::default();
+        let cooldowns = Cooldowns::default();
         let ms = Duration::from_millis;
-        rests.note(&key, ms(1));
-        assert_eq!(rests.left(&key), None);
-        rests.note(&key, ms(10));
-        assert_eq!(rests.left(&key), Some(ms(90)));
+        cooldowns.start(&key, ms(1));
+        assert_eq!(cooldowns.remaining(&key), None);
+        cooldowns.start(&key, ms(10));
+        assert_eq!(cooldowns.remaining(&key), Some(ms(90)));
         tokio::time::advance(ms(90)).await;
-        assert_eq!(rests.left(&key), None);
-        rests.note(&key, Duration::from_mins(1));
-        assert_eq!(rests.left(&key), Some(MOST));
+        assert_eq!(cooldowns.remaining(&key), None);
+        cooldowns.start(&key, Duration::from_mins(1));
+        assert_eq!(cooldowns.remaining(&key), Some(MAX_COOLDOWN));
         let another = Key::new(Resource::new("apps", "deployments"), Some("shop"), "api");
-        tokio::time::advance(MOST).await;
-        rests.note(&another, ms(10));
-        assert_eq!(rests.0.lock().len(), 1, "the expired entry is dropped");
+        tokio::time::advance(MAX_COOLDOWN).await;
+        cooldowns.start(&another, ms(10));
+        assert_eq!(cooldowns.0.lock().len(), 1, "the expired entry is dropped");
     }
 }

@@ -10,52 +10,52 @@ type Sets = BTreeMap<TemplateKey, BTreeSet<TemplateKey>>;
 
 /// Maps each template to its dependencies, and each dependency to its dependents.
 #[derive(Default)]
-pub struct Needs {
-    known: RwLock<(Sets, Sets)>,
+pub struct DependencyIndex {
+    maps: RwLock<(Sets, Sets)>,
 }
 
-impl Needs {
+impl DependencyIndex {
     /// Replaces the dependencies of a template. Returns those that were added or removed.
     pub fn set(
         &self,
         dependent: &TemplateKey,
-        needs: &BTreeSet<TemplateKey>,
+        dependencies: &BTreeSet<TemplateKey>,
     ) -> BTreeSet<TemplateKey> {
-        let same = |known: &(Sets, Sets)| match known.0.get(dependent) {
-            Some(before) => before == needs,
-            None => needs.is_empty(),
+        let same = |maps: &(Sets, Sets)| match maps.0.get(dependent) {
+            Some(before) => before == dependencies,
+            None => dependencies.is_empty(),
         };
-        if same(&self.known.read()) {
+        if same(&self.maps.read()) {
             return BTreeSet::new();
         }
-        let mut known = self.known.write();
-        let (needed, needing) = &mut *known;
-        let before = if needs.is_empty() {
-            needed.remove(dependent)
+        let mut maps = self.maps.write();
+        let (by_dependent, by_dependency) = &mut *maps;
+        let before = if dependencies.is_empty() {
+            by_dependent.remove(dependent)
         } else {
-            needed.insert(dependent.clone(), needs.clone())
+            by_dependent.insert(dependent.clone(), dependencies.clone())
         };
         let before = before.unwrap_or_default();
-        for gone in before.difference(needs) {
-            if let Some(dependents) = needing.get_mut(gone) {
+        for gone in before.difference(dependencies) {
+            if let Some(dependents) = by_dependency.get_mut(gone) {
                 dependents.remove(dependent);
                 if dependents.is_empty() {
-                    needing.remove(gone);
+                    by_dependency.remove(gone);
                 }
             }
         }
-        for new in needs.difference(&before) {
-            needing
+        for new in dependencies.difference(&before) {
+            by_dependency
                 .entry(new.clone())
                 .or_default()
                 .insert(dependent.clone());
         }
-        before.symmetric_difference(needs).cloned().collect()
+        before.symmetric_difference(dependencies).cloned().collect()
     }
 
     /// Returns the dependencies of a template.
-    pub fn of(&self, dependent: &TemplateKey) -> BTreeSet<TemplateKey> {
-        self.known
+    pub fn dependencies_of(&self, dependent: &TemplateKey) -> BTreeSet<TemplateKey> {
+        self.maps
             .read()
             .0
             .get(dependent)
@@ -64,8 +64,13 @@ impl Needs {
     }
 
     /// Returns the templates that depend on a template.
-    pub fn dependents(&self, needed: &TemplateKey) -> BTreeSet<TemplateKey> {
-        self.known.read().1.get(needed).cloned().unwrap_or_default()
+    pub fn dependents(&self, dependency: &TemplateKey) -> BTreeSet<TemplateKey> {
+        self.maps
+            .read()
+            .1
+            .get(dependency)
+            .cloned()
+            .unwrap_or_default()
     }
 }
 
@@ -76,10 +81,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_are_told_and_both_directions_agree() {
+    fn set_returns_the_changes_and_updates_both_directions() {
         let key = |name: &str| Key::new(Resource::new("", "configmaps"), Some("shop"), name);
         let set = |names: &[&str]| names.iter().map(|name| key(name)).collect::<BTreeSet<_>>();
-        let needs = Needs::default();
+        let needs = DependencyIndex::default();
         assert_eq!(needs.set(&key("web"), &set(&["a", "b"])), set(&["a", "b"]));
         assert_eq!(needs.set(&key("web"), &set(&["a", "b"])), set(&[]));
         assert_eq!(needs.set(&key("job"), &set(&["b"])), set(&["b"]));
@@ -88,6 +93,6 @@ mod tests {
         assert_eq!(needs.dependents(&key("b")), set(&["job"]));
         assert_eq!(needs.set(&key("job"), &set(&[])), set(&["b"]));
         assert_eq!(needs.dependents(&key("b")), set(&[]));
-        assert_eq!(needs.of(&key("web")), set(&["a", "c"]));
+        assert_eq!(needs.dependencies_of(&key("web")), set(&["a", "c"]));
     }
 }

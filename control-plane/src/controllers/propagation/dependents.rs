@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_api::status::Failure;
+use evenkeel_api::status::StatusError;
 use evenkeel_propagation::{
-    binding::{Claim, Inherited, is_made_for},
+    binding::{Claim, InheritedSettings, is_bound_to},
     dependencies::dependencies,
     failover::graceful_eviction,
-    template::{Facts, group_of},
+    template::{TemplateInfo, group_of},
 };
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding, TargetCluster},
@@ -22,7 +22,7 @@ use super::{Controller, decode, index::TemplateKey};
 #[derive(Default)]
 pub(super) struct Dependents {
     pub required_by: Vec<BindingSnapshot>,
-    pub inherited: Inherited,
+    pub inherited: InheritedSettings,
     /// The clusters of dependents that have been deleted.
     pub deleted_in: BTreeSet<String>,
     /// The dependents that need the template only until their rollout ends.
@@ -36,13 +36,13 @@ pub(super) fn crds() -> Resource {
 
 impl Controller {
     /// Returns a template's dependencies if `propagateDeps` is set in its policy or, without a policy, in its binding.
-    pub(super) fn needs_of(
+    pub(super) fn propagated_dependencies(
         &self,
         template: Option<&Value>,
         claim: Option<&Claim>,
-        standing: Option<&ResourceBinding>,
+        current: Option<&ResourceBinding>,
     ) -> BTreeSet<TemplateKey> {
-        let template = template.filter(|_| propagates_dependencies(claim, standing));
+        let template = template.filter(|_| propagates_dependencies(claim, current));
         template
             .map(|object| self.references_of(object))
             .unwrap_or_default()
@@ -67,15 +67,15 @@ impl Controller {
         &self,
         key: &TemplateKey,
         template: Option<&Value>,
-        standing: Option<&ResourceBinding>,
+        current: Option<&ResourceBinding>,
         works: &BTreeMap<String, Work>,
-    ) -> Result<Dependents, Failure> {
+    ) -> Result<Dependents, StatusError> {
         if key.resource == crds() {
             return self.custom_resources(template, works);
         }
         let table = self.registry.table();
-        let listed = standing.map_or(&[][..], |binding| &binding.spec.required_by);
-        let mut candidates = self.needs.dependents(key);
+        let listed = current.map_or(&[][..], |binding| &binding.spec.required_by);
+        let mut candidates = self.dependencies.dependents(key);
         for known in listed {
             let namespace = Some(known.namespace.as_str()).filter(|name| !name.is_empty());
             let resource = match namespace {
@@ -87,24 +87,24 @@ impl Controller {
             }
         }
         let mut found = Dependents::default();
-        let mut living = BTreeSet::new();
+        let mut live = BTreeSet::new();
         for dependent in candidates {
             let object = self.store.get(&dependent);
             let Some((object, kind)) = object.zip(table.find_resource(&dependent.resource)) else {
                 continue;
             };
             let workload = decode::<Value>(&object.json)?;
-            let facts = Facts::of(&workload);
-            let (place, binding) = self.locate(kind, &dependent)?;
+            let info = TemplateInfo::of(&workload);
+            let (keys, binding) = self.locate(kind, &dependent)?;
             let Some(binding) = binding.filter(|binding| {
-                binding.metadata.deletion_timestamp.is_none() && is_made_for(binding, &facts)
+                binding.metadata.deletion_timestamp.is_none() && is_bound_to(binding, &info)
             }) else {
                 continue;
             };
-            living.insert(binding.name().to_owned());
+            live.insert(binding.name().to_owned());
             let claim = self
                 .policies
-                .activated(Some(&workload), &facts, Some(&binding));
+                .activated(Some(&workload), &info, Some(&binding));
             let claim = claim.unwrap_or_default();
             if !propagates_dependencies(claim.policy(), Some(&binding)) {
                 continue;
@@ -112,7 +112,7 @@ impl Controller {
             let clusters = if self.references_of(&workload).contains(key) {
                 clusters_of(&binding)
             } else {
-                let works = self.works(&place)?.own;
+                let works = self.works(&keys)?.own;
                 let before = listed.iter().filter(|known| known.name == binding.name());
                 let mut clusters: Vec<_> =
                     before.flat_map(|known| known.clusters.clone()).collect();
@@ -135,7 +135,7 @@ impl Controller {
                 });
             }
         }
-        let deleted = listed.iter().filter(|known| !living.contains(&known.name));
+        let deleted = listed.iter().filter(|known| !live.contains(&known.name));
         let clusters = deleted.flat_map(|known| &known.clusters);
         found.deleted_in = clusters.map(|target| target.name.clone()).collect();
         found
@@ -157,7 +157,7 @@ impl Controller {
         &self,
         crd: Option<&Value>,
         works: &BTreeMap<String, Work>,
-    ) -> Result<Dependents, Failure> {
+    ) -> Result<Dependents, StatusError> {
         let mut found = Dependents::default();
         let text = |pointer: &str| crd?.pointer(pointer)?.as_str();
         let table = self.registry.table();
@@ -176,10 +176,10 @@ impl Controller {
             }
         }
         for (template, clusters) in by_template {
-            let (place, _) = self.locate(kind, &template)?;
+            let (keys, _) = self.locate(kind, &template)?;
             found.required_by.push(BindingSnapshot {
                 namespace: template.namespace().unwrap_or_default().to_owned(),
-                name: place.binding.name().to_owned(),
+                name: keys.binding.name().to_owned(),
                 clusters,
             });
         }
@@ -187,9 +187,9 @@ impl Controller {
     }
 }
 
-fn propagates_dependencies(claim: Option<&Claim>, standing: Option<&ResourceBinding>) -> bool {
-    let said = standing.is_some_and(|binding| binding.spec.propagate_deps);
-    claim.map_or(said, |claim| claim.spec.propagate_deps)
+fn propagates_dependencies(claim: Option<&Claim>, current: Option<&ResourceBinding>) -> bool {
+    let from_binding = current.is_some_and(|binding| binding.spec.propagate_deps);
+    claim.map_or(from_binding, |claim| claim.spec.propagate_deps)
 }
 
 fn target(cluster: &str) -> TargetCluster {
@@ -205,7 +205,7 @@ fn clusters_of(binding: &ResourceBinding) -> Vec<TargetCluster> {
         .status
         .iter()
         .flat_map(|status| &status.aggregated_status);
-    let leaving = graceful_eviction::keeping(&binding.spec)
+    let leaving = graceful_eviction::clusters_keeping_work(&binding.spec)
         .chain(reports.map(|item| item.cluster_name.as_str()));
     let chosen = binding.spec.clusters.iter();
     let mut clusters: BTreeMap<&str, _> =

@@ -4,28 +4,29 @@
 use std::sync::Arc;
 
 use evenkeel_propagation::{
-    events::News, failover::eviction::Move, namespaces::Misfit, template::Facts,
+    events::SchedulingEvent, failover::eviction::EvictionEvent, namespaces::OverrideFailure,
+    template::TemplateInfo,
 };
 use evenkeel_shared::binding::ResourceBinding;
 use evenkeel_store::Key;
 use serde_json::Value;
 
-use super::{Controller, decode, eviction_gate::About, index::TemplateKey};
-use crate::{clock, controllers::event::Note};
+use super::{Controller, decode, eviction_gate::InvolvedObject, index::TemplateKey};
+use crate::{clock, controllers::event::EventRecord};
 
 impl Controller {
-    pub(super) async fn tell(
+    pub(super) async fn record_events(
         &self,
         key: &TemplateKey,
         binding: &ResourceBinding,
         template: Option<&Value>,
-        moves: &[Move],
-        news: Option<&News>,
+        evictions: &[EvictionEvent],
+        scheduling_event: Option<&SchedulingEvent>,
     ) {
-        if moves.is_empty() && news.is_none() {
+        if evictions.is_empty() && scheduling_event.is_none() {
             return;
         }
-        let of_binding = About {
+        let of_binding = InvolvedObject {
             api_version: "work.karmada.io/v1alpha2",
             kind: if key.namespace().is_some() {
                 self.kinds.bindings.kind
@@ -36,32 +37,38 @@ impl Controller {
             name: binding.name(),
             uid: binding.metadata.uid.as_deref().unwrap_or_default(),
         };
-        let facts = template.map(Facts::of);
-        let of_template = facts.as_ref().map(|facts| About {
-            api_version: &facts.api_version,
-            kind: &facts.kind,
+        let info = template.map(TemplateInfo::of);
+        let of_template = info.as_ref().map(|info| InvolvedObject {
+            api_version: &info.api_version,
+            kind: &info.kind,
             namespace: key.namespace(),
-            name: &facts.name,
-            uid: &facts.uid,
+            name: &info.name,
+            uid: &info.uid,
         });
         let about: Vec<_> = [of_binding].into_iter().chain(of_template).collect();
-        self.guard
-            .tell(&self.client, &self.events, moves, &about)
+        self.eviction_gate
+            .record_events(&self.client, &self.events, evictions, &about)
             .await;
-        let Some(news) = news else { return };
+        let Some(scheduling_event) = scheduling_event else {
+            return;
+        };
         // Success is recorded on the binding only. A failure is recorded on the template too.
-        let about = if news.scheduled { &about[..1] } else { &about };
+        let about = if scheduling_event.scheduled {
+            &about[..1]
+        } else {
+            &about
+        };
         for about in about {
-            let note = Note {
+            let note = EventRecord {
                 api_version: about.api_version,
                 kind: about.kind,
                 name: about.name,
                 uid: about.uid,
                 component: "placement",
-                reason: news.reason(),
-                message: &news.message,
-                warning: !news.scheduled,
-                key: news.reason(),
+                reason: scheduling_event.reason(),
+                message: &scheduling_event.message,
+                warning: !scheduling_event.scheduled,
+                key: scheduling_event.reason(),
             };
             let written = note.write_in(&self.client, &self.events, about.namespace, clock::now());
             if let Err(failure) = written.await {
@@ -72,10 +79,14 @@ impl Controller {
 
     /// Records an Event on each ClusterOverridePolicy that fails on a Namespace, but only once until the policy changes. A policy
     /// without selectors may fail on every Namespace in every cluster.
-    pub(super) async fn tell_misfits(&self, namespace: &str, misfits: &[Misfit]) {
-        for misfit in misfits {
-            let name = misfit.error.policy.as_str();
-            if !self.is_untold(name) {
+    pub(super) async fn record_override_failures(
+        &self,
+        namespace: &str,
+        failures: &[OverrideFailure],
+    ) {
+        for override_failure in failures {
+            let name = override_failure.error.policy.as_str();
+            if !self.mark_reported(name) {
                 continue;
             }
             let table = self.registry.table();
@@ -85,17 +96,17 @@ impl Controller {
             let Some(policy) = policy.and_then(|policy| decode::<Value>(&policy.json).ok()) else {
                 continue;
             };
-            let so = if misfit.left_out {
+            let consequence = if override_failure.skipped_policy {
                 "is delivered without this policy"
             } else {
                 "is not created or updated there"
             };
-            let Misfit { cluster, error, .. } = misfit;
-            let why = &error.fault;
+            let OverrideFailure { cluster, error, .. } = override_failure;
+            let why = &error.cause;
             let message = format!(
-                "Failed to override Namespace {namespace} for {cluster}, so it {so}: {why}"
+                "Failed to override Namespace {namespace} for {cluster}, so it {consequence}: {why}"
             );
-            let note = Note {
+            let note = EventRecord {
                 api_version: &kind.api_version(),
                 kind: kind.kind,
                 name,
@@ -114,15 +125,15 @@ impl Controller {
     }
 
     /// Marks the current version of a ClusterOverridePolicy as reported. Returns whether it was not marked before.
-    fn is_untold(&self, name: &str) -> bool {
+    fn mark_reported(&self, name: &str) -> bool {
         let policies = self.overrides.in_namespace("");
         let Some(policy) = policies.iter().find(|policy| policy.name == name) else {
             return false;
         };
         let policy = Arc::downgrade(policy);
-        let mut told = self.misfits.lock();
-        told.retain(|_, policy| policy.strong_count() > 0);
-        let before = told.insert(name.to_owned(), policy.clone());
+        let mut reported = self.reported_override_failures.lock();
+        reported.retain(|_, policy| policy.strong_count() > 0);
+        let before = reported.insert(name.to_owned(), policy.clone());
         before.is_none_or(|before| !before.ptr_eq(&policy))
     }
 }

@@ -4,21 +4,21 @@ use std::{sync::Arc, time::Duration};
 
 use evenkeel_api::{kind::Kind, loopback::Client};
 use evenkeel_propagation::failover::{
-    Gate, Knobs, Situation,
-    eviction::{Move, Stage, What},
-    limiter::{Limiter, brakes},
-    observed::Returned,
+    FailoverConfig, FailoverState, GateState,
+    eviction::{EvictionEvent, RebalanceStage, Transition},
+    limiter::{EvictionLimiter, is_fleet_unhealthy},
+    observed::RecentlyReady,
 };
 use evenkeel_store::Key;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::eviction_metrics::Metrics;
-use crate::{cache::fleet::Fleet, clock, clock::Stopwatch, controllers::event::Note};
+use crate::{cache::fleet::Fleet, clock, clock::Stopwatch, controllers::event::EventRecord};
 
 /// The object that an Event is recorded on.
 #[derive(Clone, Copy, Debug)]
-pub struct About<'a> {
+pub struct InvolvedObject<'a> {
     pub api_version: &'a str,
     pub kind: &'a str,
     pub namespace: Option<&'a str>,
@@ -27,71 +27,76 @@ pub struct About<'a> {
 }
 
 /// Decides when evictions may start.
-pub struct Guard {
-    knobs: Knobs,
+pub struct EvictionGate {
+    config: FailoverConfig,
     fleet: Arc<Fleet>,
-    limiter: Mutex<Limiter<Key>>,
+    limiter: Mutex<EvictionLimiter<Key>>,
     /// The time since the controllers started.
     stopwatch: Stopwatch,
     metrics: Metrics,
 }
 
-impl Guard {
-    pub fn new(knobs: Knobs, fleet: Arc<Fleet>, metrics: Metrics) -> Self {
-        metrics.enabled.set(i64::from(knobs.rules.enabled));
+impl EvictionGate {
+    pub fn new(config: FailoverConfig, fleet: Arc<Fleet>, metrics: Metrics) -> Self {
+        metrics.enabled.set(i64::from(config.rules.enabled));
         Self {
-            knobs,
+            config,
             fleet,
-            limiter: Mutex::new(Limiter::new(knobs.spacing)),
+            limiter: Mutex::new(EvictionLimiter::new(config.interval)),
             stopwatch: Stopwatch::start(),
             metrics,
         }
     }
 
     /// Returns the failover rules and the gate's state, and the remaining warm-up time if there is any.
-    pub fn situation(&self) -> (Situation, Option<Duration>) {
-        let rules = self.knobs.rules;
-        let mut gate = Gate::Open;
-        let mut again = None;
+    pub fn state(&self) -> (FailoverState, Option<Duration>) {
+        let rules = self.config.rules;
+        let mut gate = GateState::Open;
+        let mut retry_after = None;
         if rules.enabled || rules.rebalance.is_some() {
-            let (ready, all) = self.fleet.census();
-            let braked = brakes(ready, all);
-            self.metrics.braked.set(i64::from(braked));
+            let (ready, all) = self.fleet.ready_counts();
+            let is_unhealthy = is_fleet_unhealthy(ready, all);
+            self.metrics.fleet_unhealthy.set(i64::from(is_unhealthy));
             let age = self.stopwatch.read();
-            if age < self.knobs.settling {
-                gate = Gate::Settling;
-                again = Some(self.knobs.settling.saturating_sub(age));
-            } else if braked {
-                gate = Gate::Braked;
+            if age < self.config.warm_up {
+                gate = GateState::WarmingUp;
+                retry_after = Some(self.config.warm_up.saturating_sub(age));
+            } else if is_unhealthy {
+                gate = GateState::FleetUnhealthy;
             }
         }
-        (Situation { rules, gate }, again)
+        (FailoverState { rules, gate }, retry_after)
     }
 
     /// Returns those of the clusters whose health reports do not count yet.
-    pub fn returned<'a>(&self, clusters: impl Iterator<Item = &'a String>) -> Returned {
-        let left = |passed: Duration| {
-            let left = self.knobs.settling.saturating_sub(passed);
-            (!left.is_zero()).then(|| i64::try_from(left.as_secs()).unwrap_or(i64::MAX).max(1))
+    pub fn recently_ready<'a>(&self, clusters: impl Iterator<Item = &'a String>) -> RecentlyReady {
+        let remaining = |elapsed: Duration| {
+            let remaining = self.config.warm_up.saturating_sub(elapsed);
+            (!remaining.is_zero()).then(|| {
+                i64::try_from(remaining.as_secs())
+                    .unwrap_or(i64::MAX)
+                    .max(1)
+            })
         };
         let now = Instant::now();
         let clusters = clusters.filter_map(|name| {
-            let left = left(now.saturating_duration_since(self.fleet.turned(name)?))?;
-            Some((name.clone(), left))
+            let remaining =
+                remaining(now.saturating_duration_since(self.fleet.ready_since(name)?))?;
+            Some((name.clone(), remaining))
         });
-        Returned {
-            all: left(self.stopwatch.read()),
+        RecentlyReady {
+            all: remaining(self.stopwatch.read()),
             clusters: clusters.collect(),
         }
     }
 
     /// Admits a template's eviction, or returns how long to wait before the next try.
-    pub fn ask(&self, template: &Key) -> Result<(), Duration> {
+    pub fn try_acquire(&self, template: &Key) -> Result<(), Duration> {
         let mut limiter = self.limiter.lock();
-        let answer = limiter.ask(template, self.stopwatch.read());
+        let result = limiter.try_acquire(template, self.stopwatch.read());
         let waiting = i64::try_from(limiter.waiting()).unwrap_or(i64::MAX);
         self.metrics.waiting.set(waiting);
-        answer
+        result
     }
 
     /// Removes a template that has nothing to evict from the rate limiter's queue.
@@ -105,35 +110,41 @@ impl Guard {
     }
 
     /// Counts and logs each eviction event, and records it on the given objects.
-    pub async fn tell(
+    pub async fn record_events(
         &self,
         client: &Client,
         events: &Arc<Kind>,
-        moves: &[Move],
-        about: &[About<'_>],
+        evictions: &[EvictionEvent],
+        about: &[InvolvedObject<'_>],
     ) {
-        for moved in moves {
-            self.metrics.moved(moved);
-            let message = said(moved);
+        for eviction in evictions {
+            self.metrics.record(eviction);
+            let message = event_message(eviction);
             tracing::info!(
-                cluster = moved.cluster,
-                reason = moved.reason,
+                cluster = eviction.cluster,
+                reason = eviction.reason,
                 about = about.first().map_or("", |about| about.name),
                 "{message}"
             );
-            let key = format!("{}/{}", moved.what.word(), moved.cluster);
+            let key = format!(
+                "{}/{}",
+                eviction.transition.event_reason(),
+                eviction.cluster
+            );
             for about in about {
-                let note = Note {
+                let note = EventRecord {
                     api_version: about.api_version,
                     kind: about.kind,
                     name: about.name,
                     uid: about.uid,
                     component: "failover",
-                    reason: moved.what.word(),
+                    reason: eviction.transition.event_reason(),
                     message: &message,
                     warning: matches!(
-                        moved.what,
-                        What::Begun | What::Held | What::Rebalance(Stage::Held)
+                        eviction.transition,
+                        Transition::Started
+                            | Transition::Held
+                            | Transition::Rebalance(RebalanceStage::Held)
                     ),
                     key: &key,
                 };
@@ -146,33 +157,33 @@ impl Guard {
     }
 }
 
-fn said(moved: &Move) -> String {
-    let Move {
+fn event_message(eviction: &EvictionEvent) -> String {
+    let EvictionEvent {
         cluster, message, ..
-    } = moved;
-    let what = match moved.what {
-        What::Begun => "Evicting from cluster",
-        What::Ended(evenkeel_propagation::failover::graceful_eviction::End::Replaced) => {
-            "All replacements are healthy; evicted from cluster"
-        }
-        What::Ended(evenkeel_propagation::failover::graceful_eviction::End::TimedOut) => {
-            "Grace period expired; evicted from cluster"
-        }
-        What::Ended(evenkeel_propagation::failover::graceful_eviction::End::Purged) => {
+    } = eviction;
+    let prefix = match eviction.transition {
+        Transition::Started => "Evicting from cluster",
+        Transition::Ended(
+            evenkeel_propagation::failover::graceful_eviction::EndReason::Replaced,
+        ) => "All replacements are healthy; evicted from cluster",
+        Transition::Ended(
+            evenkeel_propagation::failover::graceful_eviction::EndReason::TimedOut,
+        ) => "Grace period expired; evicted from cluster",
+        Transition::Ended(evenkeel_propagation::failover::graceful_eviction::EndReason::Purged) => {
             "Evicted with purgeMode Directly from cluster"
         }
-        What::Ended(evenkeel_propagation::failover::graceful_eviction::End::Released) => {
-            "suppressDeletion is false; evicted from cluster"
-        }
-        What::Ended(evenkeel_propagation::failover::graceful_eviction::End::ClusterGone) => {
-            "Eviction ended with the deletion of cluster"
-        }
-        What::CalledOff => "Cancelled the eviction from cluster",
-        What::Held => "Eviction is due from cluster",
-        What::Rebalance(Stage::Begun) => "Rebalancing replicas away from",
-        What::Rebalance(Stage::Done) => "Rebalanced replicas away from",
-        What::Rebalance(Stage::CalledOff) => "Cancelled rebalancing away from",
-        What::Rebalance(Stage::Held) => "Cannot rebalance replicas across",
+        Transition::Ended(
+            evenkeel_propagation::failover::graceful_eviction::EndReason::Released,
+        ) => "suppressDeletion is false; evicted from cluster",
+        Transition::Ended(
+            evenkeel_propagation::failover::graceful_eviction::EndReason::ClusterGone,
+        ) => "Eviction ended with the deletion of cluster",
+        Transition::Cancelled => "Cancelled the eviction from cluster",
+        Transition::Held => "Eviction is due from cluster",
+        Transition::Rebalance(RebalanceStage::Started) => "Rebalancing replicas away from",
+        Transition::Rebalance(RebalanceStage::Done) => "Rebalanced replicas away from",
+        Transition::Rebalance(RebalanceStage::Cancelled) => "Cancelled rebalancing away from",
+        Transition::Rebalance(RebalanceStage::Held) => "Cannot rebalance replicas across",
     };
-    format!("{what} {cluster}: {message}")
+    format!("{prefix} {cluster}: {message}")
 }

@@ -1,7 +1,7 @@
 //! Prometheus metrics of failover and rebalancing.
 
 use evenkeel_propagation::failover::{
-    APPLICATION_REASON, PLACEMENT_REASON, SPREAD_REASON, TAINT_REASON, eviction::Move,
+    APPLICATION_REASON, PLACEMENT_REASON, SPREAD_REASON, TAINT_REASON, eviction::EvictionEvent,
 };
 use prometheus_client::{
     encoding::EncodeLabelSet,
@@ -20,7 +20,7 @@ struct ByReason {
 pub struct Metrics {
     moves: Family<ByReason, Counter>,
     pub(crate) enabled: Gauge,
-    pub(crate) braked: Gauge,
+    pub(crate) fleet_unhealthy: Gauge,
     pub(crate) waiting: Gauge,
 }
 
@@ -39,7 +39,7 @@ impl Metrics {
         registry.register(
             "evenkeel_failover_braked",
             "1 while evictions from clusters that are not Ready are paused because too many are not Ready, otherwise 0",
-            self.braked.clone(),
+            self.fleet_unhealthy.clone(),
         );
         registry.register(
             "evenkeel_failover_waiting",
@@ -48,7 +48,7 @@ impl Metrics {
         );
     }
 
-    pub(crate) fn moved(&self, moved: &Move) {
+    pub(crate) fn record(&self, eviction: &EvictionEvent) {
         // Users can write eviction tasks with any reason, so unknown reasons share one label value.
         let known = [
             TAINT_REASON,
@@ -56,10 +56,10 @@ impl Metrics {
             PLACEMENT_REASON,
             SPREAD_REASON,
         ];
-        let reason = known.into_iter().find(|known| *known == moved.reason);
+        let reason = known.into_iter().find(|known| *known == eviction.reason);
         let label = ByReason {
             reason: reason.unwrap_or("Other"),
-            outcome: moved.what.word(),
+            outcome: eviction.transition.event_reason(),
         };
         self.moves.get_or_create(&label).inc();
     }

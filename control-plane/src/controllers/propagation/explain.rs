@@ -3,14 +3,14 @@
 use std::sync::{Arc, Weak};
 
 use evenkeel_api::{
-    kind::{Derivation, Kind, Surroundings},
-    status::Failure,
+    kind::{ChangeTracker, Kind, VirtualResource},
+    status::StatusError,
 };
 use evenkeel_propagation::{
     binding, explain,
-    plan::{Snapshot, explained},
+    plan::{Snapshot, dry_run},
     status::{Delivery, Problems},
-    template::Facts,
+    template::TemplateInfo,
 };
 use evenkeel_shared::{
     binding::ResourceBinding,
@@ -29,56 +29,59 @@ impl Controller {
             Arc::new(Explanations {
                 controller: Arc::downgrade(self),
                 bindings: bindings.resource(),
-                surroundings: Arc::clone(&self.explained),
+                surroundings: Arc::clone(&self.explanation_changes),
             })
         };
         evenkeel_kinds::explanations(of(&self.kinds.bindings), of(&self.kinds.cluster_bindings))
     }
 
     /// Notifies the watchers of explanations that a template's explanation may have changed.
-    pub(super) fn explained_anew(&self, key: &TemplateKey) {
-        if self.explained.is_watched()
+    pub(super) fn invalidate_explanation(&self, key: &TemplateKey) {
+        if self.explanation_changes.is_watched()
             && let Some(kind) = self.registry.table().find_resource(&key.resource)
-            && let Ok((place, _)) = self.locate(kind, key)
+            && let Ok((keys, _)) = self.locate(kind, key)
         {
-            self.explained.changed(place.binding);
+            self.explanation_changes.changed(keys.binding);
         }
     }
 
-    fn explain(&self, object: &Object) -> Result<Option<Value>, Failure> {
-        let standing: ResourceBinding = decode(&object.json)?;
+    fn explain(&self, object: &Object) -> Result<Option<Value>, StatusError> {
+        let current: ResourceBinding = decode(&object.json)?;
         let table = self.registry.table();
-        let nothing = |message: &str| ExplanationStatus {
+        let unscheduled = |message: &str| ExplanationStatus {
             scheduled: Some(false),
             summary: message.to_owned(),
             ..ExplanationStatus::default()
         };
         let Some(key) = self.index.template_of(object, &table) else {
-            return Ok(Some(shown(&standing, &nothing("unknown template kind"))));
+            return Ok(Some(explanation_object(
+                &current,
+                &unscheduled("unknown template kind"),
+            )));
         };
         let Some(kind) = table.find_resource(&key.resource) else {
             return Ok(None);
         };
-        let found = self.find(kind, &key)?;
-        let mut snapshot: Snapshot<'_> = found.rest;
-        snapshot.template = found.template.as_ref();
-        snapshot.fleet = &found.fleet;
-        snapshot.failover = self.guard.situation().0;
-        snapshot.accounted = true;
+        let inputs = self.read_inputs(kind, &key)?;
+        let mut snapshot: Snapshot<'_> = inputs.rest;
+        snapshot.template = inputs.template.as_ref();
+        snapshot.fleet = &inputs.fleet;
+        snapshot.failover = self.eviction_gate.state().0;
+        snapshot.explain = true;
         let groups = snapshot.claim.as_ref().and_then(|claim| {
-            let facts = Facts::of(snapshot.template?);
-            binding::groups(&facts, &claim.spec.placement)
+            let info = TemplateInfo::of(snapshot.template?);
+            binding::groups(&info, &claim.spec.placement)
         });
         let namespace = key.namespace().unwrap_or_default();
         snapshot.others = self
-            .occupancy
+            .reservations
             .lock()
             .others_of(&key, namespace, groups.as_ref());
-        let status = match explained(&snapshot, clock::now()) {
-            Some((wanted, decision)) => {
-                let mut status = explain::status(&standing, &wanted, &decision, found.fleet.len());
+        let status = match dry_run(&snapshot, clock::now()) {
+            Some((desired, decision)) => {
+                let mut status = explain::status(&current, &desired, &decision, inputs.fleet.len());
                 let cluster = |name: &str| {
-                    found
+                    inputs
                         .fleet
                         .iter()
                         .find(|one| one.name == name)
@@ -88,13 +91,13 @@ impl Controller {
                 explain::add_problems(&mut status, &problems);
                 status
             }
-            None => nothing("no policy claims the template, and no workload depends on it"),
+            None => unscheduled("no policy claims the template, and no workload depends on it"),
         };
-        Ok(Some(shown(&standing, &status)))
+        Ok(Some(explanation_object(&current, &status)))
     }
 }
 
-fn shown(binding: &ResourceBinding, status: &ExplanationStatus) -> Value {
+fn explanation_object(binding: &ResourceBinding, status: &ExplanationStatus) -> Value {
     let spec: ExplanationSpec = explain::spec(binding);
     json!({
         "metadata": {
@@ -110,10 +113,10 @@ fn shown(binding: &ResourceBinding, status: &ExplanationStatus) -> Value {
 struct Explanations {
     controller: Weak<Controller>,
     bindings: Resource,
-    surroundings: Arc<Surroundings>,
+    surroundings: Arc<ChangeTracker>,
 }
 
-impl Derivation for Explanations {
+impl VirtualResource for Explanations {
     fn source(&self) -> Resource {
         self.bindings.clone()
     }
@@ -134,7 +137,7 @@ impl Derivation for Explanations {
     }
 
     /// An explanation also changes with the template, its policies, its Works and the fleet.
-    fn surroundings(&self) -> Option<&Surroundings> {
+    fn surroundings(&self) -> Option<&ChangeTracker> {
         Some(&self.surroundings)
     }
 }

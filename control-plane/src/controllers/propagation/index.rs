@@ -110,14 +110,14 @@ impl Index {
     }
 
     /// Returns whether a cluster has a Work of this name.
-    pub fn has(&self, work: &str, cluster: &str) -> bool {
+    pub fn has_work(&self, work: &str, cluster: &str) -> bool {
         let inner = self.inner.read();
         let known = inner.works.get(work);
         known.is_some_and(|clusters| clusters.contains_key(cluster))
     }
 
     /// Returns the templates that have a Work in a cluster.
-    pub fn held_by(&self, cluster: &str) -> Vec<TemplateKey> {
+    pub fn templates_in_cluster(&self, cluster: &str) -> Vec<TemplateKey> {
         let inner = self.inner.read();
         let works = inner.works.values();
         works

@@ -8,25 +8,25 @@ use std::{
     sync::Arc,
 };
 
-use evenkeel_api::{kind::Kind, status::Failure};
-use evenkeel_propagation::{binding::references, template::group_of};
+use evenkeel_api::{kind::Kind, status::StatusError};
+use evenkeel_propagation::{binding::binding_annotations, template::group_of};
 use evenkeel_shared::{binding::ResourceBinding, names, work::Work};
 use evenkeel_store::Key;
 
 use super::{Controller, decode, index::TemplateKey};
 
 /// The kind and key of a template's binding, and the possible names of its Works.
-pub(super) struct Place {
+pub(super) struct BindingKeys {
     pub kind: Arc<Kind>,
     pub binding: Key,
     /// The name that Karmada would give to the Works.
-    usual_work: String,
+    karmada_work_name: String,
     unique: String,
 }
 
 /// The Works of a template.
 #[derive(Default)]
-pub(super) struct FoundWorks {
+pub(super) struct TemplateWorks {
     pub own: BTreeMap<String, Work>,
     /// The clusters in which another template's Work has Karmada's name.
     pub name_taken: BTreeSet<String>,
@@ -38,7 +38,7 @@ impl Controller {
         &self,
         template: &Kind,
         key: &TemplateKey,
-    ) -> Result<(Place, Option<ResourceBinding>), Failure> {
+    ) -> Result<(BindingKeys, Option<ResourceBinding>), StatusError> {
         let (namespace, name) = (key.namespace().unwrap_or_default(), key.name());
         let kind = match key.namespace() {
             Some(_) => &self.kinds.bindings,
@@ -53,48 +53,49 @@ impl Controller {
                 &*resource.name,
             ) == (template.group, template.kind, name)
         };
-        let usual = names::binding_name(template.kind, name);
+        let karmada_name = names::binding_name(template.kind, name);
         let unique = names::unique_name(template.group, template.kind, namespace, name);
         let (chosen, binding) = match self.binding(&key_of(&unique))?.filter(is_own) {
             Some(binding) => (&unique, Some(binding)),
-            None => match self.binding(&key_of(&usual))? {
-                Some(binding) if is_own(&binding) => (&usual, Some(binding)),
-                None if names::is_valid(&usual) => (&usual, None),
+            None => match self.binding(&key_of(&karmada_name))? {
+                Some(binding) if is_own(&binding) => (&karmada_name, Some(binding)),
+                None if names::is_valid(&karmada_name) => (&karmada_name, None),
                 _ => (&unique, None),
             },
         };
-        let place = Place {
+        let keys = BindingKeys {
             kind: Arc::clone(kind),
             binding: key_of(chosen),
-            usual_work: names::work_name(template.kind, name, namespace),
+            karmada_work_name: names::work_name(template.kind, name, namespace),
             unique,
         };
-        Ok((place, binding))
+        Ok((keys, binding))
     }
 
-    pub(super) fn binding(&self, key: &Key) -> Result<Option<ResourceBinding>, Failure> {
+    pub(super) fn binding(&self, key: &Key) -> Result<Option<ResourceBinding>, StatusError> {
         let object = self.store.get(key);
         object.map(|object| decode(&object.json)).transpose()
     }
 
     /// Returns the Works of a binding.
-    pub(super) fn works(&self, place: &Place) -> Result<FoundWorks, Failure> {
-        let namespace = place.binding.namespace().unwrap_or_default();
-        let owners = [place.binding.name(), &place.unique].map(|name| references(namespace, name));
-        let mut found = FoundWorks::default();
-        for name in [&place.usual_work, &place.unique] {
+    pub(super) fn works(&self, keys: &BindingKeys) -> Result<TemplateWorks, StatusError> {
+        let namespace = keys.binding.namespace().unwrap_or_default();
+        let owners =
+            [keys.binding.name(), &keys.unique].map(|name| binding_annotations(namespace, name));
+        let mut found = TemplateWorks::default();
+        for name in [&keys.karmada_work_name, &keys.unique] {
             for cluster in self.index.clusters(name) {
                 let Some(object) = self.store.get(&self.work_key(&cluster, name)) else {
                     continue;
                 };
                 let work: Work = decode(&object.json)?;
                 let annotation = |key: &String| work.metadata.annotations.as_ref()?.get(key);
-                let names_it = |owner: &BTreeMap<String, String>| {
+                let refers_to = |owner: &BTreeMap<String, String>| {
                     owner
                         .iter()
                         .all(|(key, value)| annotation(key) == Some(value))
                 };
-                if owners.iter().any(names_it) {
+                if owners.iter().any(refers_to) {
                     found.own.insert(cluster.to_string(), work);
                 } else {
                     found.name_taken.insert(cluster.to_string());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use evenkeel_placement::{selector::Requirements, topology_spread::Labels};
-use evenkeel_propagation::{binding::Claim, overrides, template::Facts};
+use evenkeel_propagation::{binding::Claim, overrides, template::TemplateInfo};
 use evenkeel_store::{ListQuery, Scope};
 use serde::Deserialize;
 
@@ -23,36 +23,39 @@ struct ServiceSpec {
 
 impl Controller {
     /// Returns the policy's `dependentOverrides` that do not exist. They are looked up in the policy's own scope.
-    pub(super) fn awaited(&self, claim: &Claim) -> Vec<String> {
-        let wanted = &claim.spec.dependent_overrides;
-        if wanted.is_empty() {
+    pub(super) fn missing_overrides(&self, claim: &Claim) -> Vec<String> {
+        let required = &claim.spec.dependent_overrides;
+        if required.is_empty() {
             return Vec::new();
         }
-        let there = self.overrides.in_namespace(&claim.namespace);
-        let is_there = |name: &&String| {
-            let mut own = there.iter().filter(|one| one.namespace == claim.namespace);
+        let existing = self.overrides.in_namespace(&claim.namespace);
+        let exists = |name: &&String| {
+            let mut own = existing
+                .iter()
+                .filter(|one| one.namespace == claim.namespace);
             own.any(|one| one.name == **name)
         };
-        wanted
+        required
             .iter()
-            .filter(|name| !is_there(name))
+            .filter(|name| !exists(name))
             .cloned()
             .collect()
     }
 
     /// Returns the override policies that select a template, in the order in which they apply.
-    pub(super) fn overriding(&self, facts: &Facts) -> Vec<Arc<overrides::Policy>> {
-        let policies = self.overrides.in_namespace(&facts.namespace);
-        overrides::in_order(policies, facts.selectable())
+    pub(super) fn matching_overrides(&self, info: &TemplateInfo) -> Vec<Arc<overrides::Policy>> {
+        let policies = self.overrides.in_namespace(&info.namespace);
+        overrides::in_order(policies, info.selectable())
     }
 
     /// Returns whether a Service selects the template's pods. It is checked only if default spread constraints depend on it.
-    pub(super) fn is_served(&self, facts: &Facts, claim: &Claim) -> bool {
+    pub(super) fn is_selected_by_service(&self, info: &TemplateInfo, claim: &Claim) -> bool {
         let placement = &claim.spec.placement;
-        let asks = placement.inherit_topology_spread_constraints
+        let uses_defaults = placement.inherit_topology_spread_constraints
             && placement.topology_spread_constraints.is_empty();
-        let pod = facts.pod.as_ref();
-        let Some(pod) = pod.filter(|pod| asks && !pod.selected && pod.constraints.is_empty())
+        let pod = info.pod.as_ref();
+        let Some(pod) =
+            pod.filter(|pod| uses_defaults && !pod.selected && pod.constraints.is_empty())
         else {
             return false;
         };
@@ -67,7 +70,7 @@ impl Controller {
                 !selector.is_empty() && Requirements::of_pairs(&selector).matches(&pod.labels)
             })
         };
-        let scope = Scope::namespace(services.resource(), &facts.namespace);
+        let scope = Scope::namespace(services.resource(), &info.namespace);
         let found = self.store.list(&scope, &ListQuery::default(), &selects);
         found.is_ok_and(|found| !found.objects.is_empty())
     }

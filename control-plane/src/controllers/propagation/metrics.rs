@@ -39,12 +39,12 @@ struct ByAction {
 /// The `evenkeel_propagation_*` and `evenkeel_placement_*` metrics.
 #[derive(Clone, Debug)]
 pub struct Metrics {
-    pub(super) turns: Counter,
+    pub(super) reconciles: Counter,
     seconds: Family<ByStage, Histogram>,
     decisions: Family<ByOutcome, Counter>,
     writes: Family<ByAction, Counter>,
     /// The depth of the work queue.
-    pub(super) due: Gauge,
+    pub(super) queue_depth: Gauge,
     /// The templates that wait for capacity, or for an object that their policy names.
     pub(super) waiting: Gauge,
 }
@@ -53,11 +53,11 @@ impl Default for Metrics {
     fn default() -> Self {
         const BOUNDS: [f64; 7] = [0.000_1, 0.000_5, 0.002, 0.01, 0.05, 0.25, 1.0];
         Self {
-            turns: Counter::default(),
+            reconciles: Counter::default(),
             seconds: Family::new_with_constructor(|| Histogram::new(BOUNDS)),
             decisions: Family::default(),
             writes: Family::default(),
-            due: Gauge::default(),
+            queue_depth: Gauge::default(),
             waiting: Gauge::default(),
         }
     }
@@ -68,7 +68,7 @@ impl Metrics {
         registry.register(
             "evenkeel_propagation_turns",
             "Reconciles of resource templates and namespaces by the propagation controller",
-            self.turns.clone(),
+            self.reconciles.clone(),
         );
         registry.register_with_unit(
             "evenkeel_placement_stage",
@@ -89,7 +89,7 @@ impl Metrics {
         registry.register(
             "evenkeel_placement_due",
             "Resource templates in the propagation controller's work queue",
-            self.due.clone(),
+            self.queue_depth.clone(),
         );
         registry.register(
             "evenkeel_placement_waiting",
@@ -98,12 +98,12 @@ impl Metrics {
         );
     }
 
-    pub(super) fn took(&self, stage: Stage, time: Duration) {
+    pub(super) fn observe_stage(&self, stage: Stage, time: Duration) {
         let seconds = self.seconds.get_or_create(&ByStage { stage });
         seconds.observe(time.as_secs_f64());
     }
 
-    pub(super) fn decided(&self, outcome: &'static str) {
+    pub(super) fn record_decision(&self, outcome: &'static str) {
         self.decisions.get_or_create(&ByOutcome { outcome }).inc();
     }
 

@@ -32,17 +32,17 @@ use std::{
 };
 
 use evenkeel_api::{
-    kind::{Kind, Registry, Surroundings},
+    kind::{ChangeTracker, Kind, Registry},
     loopback::Client,
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_placement::{
-    decision::reason, reservations::Occupancy, topology_spread::defaults::Defaults,
+    decision::reason, reservations::ReservationTracker, topology_spread::defaults::Defaults,
 };
 use evenkeel_propagation::{
-    failover::Gate,
+    failover::GateState,
     overrides,
-    plan::{Action, Plan, Snapshot, Step, scheduler},
+    plan::{Action, Plan, PlannedAction, Snapshot, scheduler},
     policies::Policy,
     skipped::SkippedNamespaces,
 };
@@ -55,15 +55,15 @@ use serde_json::Value;
 use tokio::{sync::Notify, time::Instant};
 
 use self::{
-    cooldown::Rests,
-    dependency_index::Needs,
-    eviction_gate::Guard,
+    cooldown::Cooldowns,
+    dependency_index::DependencyIndex,
+    eviction_gate::EvictionGate,
     index::{Index, TemplateKey},
     metrics::{Metrics, Stage},
     notices::LeftBehind,
-    policy_cache::Follower,
-    snapshot::Found,
-    unschedulable::Waiting,
+    policy_cache::PolicyCache,
+    snapshot::ReconcileInputs,
+    unschedulable::WaitList,
 };
 use super::cluster::controller::Kinds;
 use crate::{cache::fleet::Fleet, clock, clock::Stopwatch};
@@ -71,9 +71,9 @@ use crate::{cache::fleet::Fleet, clock, clock::Stopwatch};
 /// The number of templates that are reconciled concurrently.
 const CONCURRENCY: usize = 32;
 /// The number of concurrent writes for one template. They share the store's group commits.
-const WRITES: usize = 64;
+const MAX_CONCURRENT_WRITES: usize = 64;
 /// The delay before a template is reconciled again after a write conflict.
-const OVERTAKEN: Duration = Duration::from_millis(50);
+const CONFLICT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Propagates resource templates to member clusters.
 pub struct Controller {
@@ -83,16 +83,16 @@ pub struct Controller {
     fleet: Arc<Fleet>,
     kinds: Kinds,
     events: Arc<Kind>,
-    guard: Guard,
+    eviction_gate: EvictionGate,
     defaults: Arc<Defaults>,
     metrics: Metrics,
-    rests: Rests,
-    policies: Follower<Policy>,
-    overrides: Follower<overrides::Policy>,
+    cooldowns: Cooldowns,
+    policies: PolicyCache<Policy>,
+    overrides: PolicyCache<overrides::Policy>,
     index: Index,
-    needs: Needs,
+    dependencies: DependencyIndex,
     /// For each former dependency, the workloads whose rollout it waits for.
-    rollouts: Needs,
+    rollouts: DependencyIndex,
     skipped: SkippedNamespaces,
     /// Why the last writes for a template were rejected: by cluster, and under the empty name for its binding and status.
     rejected: Mutex<HashMap<TemplateKey, BTreeMap<String, String>>>,
@@ -100,22 +100,22 @@ pub struct Controller {
     left_behind: Mutex<HashMap<TemplateKey, Vec<LeftBehind>>>,
     queue: WorkQueue<TemplateKey>,
     /// The capacity that bindings have reserved and that the clusters' reports do not show yet.
-    occupancy: Mutex<Occupancy<TemplateKey>>,
+    reservations: Mutex<ReservationTracker<TemplateKey>>,
     stopwatch: Stopwatch,
     /// The templates that wait for capacity, for override policies or for a PriorityClass.
-    waiting: Mutex<Waiting<TemplateKey>>,
+    waiting: Mutex<WaitList<TemplateKey>>,
     /// Notified when a template yields capacity to one of higher priority.
-    gave_way: Notify,
+    yielded: Notify,
     /// Whether a decision saw reserved capacity. Reservations can expire without a change of the fleet.
     reserved: AtomicBool,
     /// The watched template kinds, as they were last served. A kind that was removed is still needed to clean up its bindings.
     templates: RwLock<HashMap<Resource, Arc<Kind>>>,
     /// The ClusterOverridePolicies whose failure on a Namespace was reported, by name, in the version that was reported.
-    misfits: Mutex<HashMap<String, Weak<overrides::Policy>>>,
+    reported_override_failures: Mutex<HashMap<String, Weak<overrides::Policy>>>,
     /// Whether the informers have delivered the objects that existed at the start.
     synced: AtomicBool,
     /// Notifies the watchers of explanations when an input of the scheduler changes.
-    explained: Arc<Surroundings>,
+    explanation_changes: Arc<ChangeTracker>,
 }
 
 impl evenkeel_runtime::Controller for Controller {
@@ -128,14 +128,14 @@ impl evenkeel_runtime::Controller for Controller {
     }
 
     fn priority(&self, key: &TemplateKey) -> i32 {
-        self.rank(key)
+        self.queue_priority(key)
     }
 
     async fn reconcile(&self, key: TemplateKey) -> ReconcileResult {
-        if let Some(left) = self.rests.left(&key) {
-            return ReconcileResult::RequeueAfter(left);
+        if let Some(remaining) = self.cooldowns.remaining(&key) {
+            return ReconcileResult::RequeueAfter(remaining);
         }
-        self.metrics.turns.inc();
+        self.metrics.reconciles.inc();
         self.report_left_behind(&key).await;
         let served = self.registry.table().find_resource(&key.resource).cloned();
         let Some(kind) = served.or_else(|| self.templates.read().get(&key.resource).cloned())
@@ -144,20 +144,20 @@ impl evenkeel_runtime::Controller for Controller {
             return ReconcileResult::Done;
         };
         let outcome = if key.resource == self.kinds.namespaces.resource() {
-            let begun = Instant::now();
-            let seen = self.see_to_namespace(key.name()).await;
-            self.rests.note(&key, begun.elapsed());
-            seen.map(|()| None)
+            let started_at = Instant::now();
+            let result = self.reconcile_namespace(key.name()).await;
+            self.cooldowns.start(&key, started_at.elapsed());
+            result.map(|()| None)
         } else {
-            self.see_to(&kind, &key).await
+            self.reconcile_template(&kind, &key).await
         };
-        self.explained_anew(&key);
+        self.invalidate_explanation(&key);
         match outcome {
             Ok(None) => ReconcileResult::Done,
             Ok(Some(after)) => ReconcileResult::RequeueAfter(after),
             Err(failure) if failure.reason == "Conflict" => {
                 tracing::debug!(template = ?key, error = %failure.message, "write conflict, requeueing");
-                ReconcileResult::RequeueAfter(OVERTAKEN)
+                ReconcileResult::RequeueAfter(CONFLICT_RETRY_DELAY)
             }
             Err(failure) => {
                 tracing::warn!(template = ?key, error = %failure.message, "failed to propagate a template");
@@ -182,7 +182,7 @@ impl evenkeel_runtime::Controller for Standby {
     async fn reconcile(&self, key: TemplateKey) -> ReconcileResult {
         // The leader records the events.
         self.0.left_behind.lock().remove(&key);
-        self.0.explained_anew(&key);
+        self.0.invalidate_explanation(&key);
         ReconcileResult::Done
     }
 }
@@ -195,7 +195,7 @@ impl Controller {
         fleet: Arc<Fleet>,
         kinds: Kinds,
         events: Arc<Kind>,
-        guard: Guard,
+        eviction_gate: EvictionGate,
     ) -> Self {
         Self {
             store,
@@ -204,28 +204,28 @@ impl Controller {
             fleet,
             kinds,
             events,
-            guard,
+            eviction_gate,
             defaults: Arc::default(),
             metrics: Metrics::default(),
-            rests: Rests::default(),
-            policies: Follower::default(),
-            overrides: Follower::default(),
+            cooldowns: Cooldowns::default(),
+            policies: PolicyCache::default(),
+            overrides: PolicyCache::default(),
             index: Index::default(),
-            needs: Needs::default(),
-            rollouts: Needs::default(),
+            dependencies: DependencyIndex::default(),
+            rollouts: DependencyIndex::default(),
             skipped: SkippedNamespaces::default(),
             rejected: Mutex::default(),
             left_behind: Mutex::default(),
             queue: WorkQueue::default(),
-            occupancy: Mutex::default(),
+            reservations: Mutex::default(),
             stopwatch: Stopwatch::start(),
             waiting: Mutex::default(),
-            gave_way: Notify::new(),
+            yielded: Notify::new(),
             reserved: AtomicBool::default(),
             templates: RwLock::default(),
-            misfits: Mutex::default(),
+            reported_override_failures: Mutex::default(),
             synced: AtomicBool::default(),
-            explained: Arc::default(),
+            explanation_changes: Arc::default(),
         }
     }
 
@@ -256,7 +256,7 @@ impl Controller {
     }
 
     /// Records whether a template waits for capacity or for an object that its policy names, and updates the gauges.
-    fn note_waiting(&self, key: &TemplateKey, priority: i32, binding: Option<&ResourceBinding>) {
+    fn update_waiting(&self, key: &TemplateKey, priority: i32, binding: Option<&ResourceBinding>) {
         let conditions = binding
             .and_then(|binding| binding.status.as_ref())
             .map(|status| status.conditions.as_slice())
@@ -271,36 +271,36 @@ impl Controller {
         });
         let number = {
             let mut waiting = self.waiting.lock();
-            waiting.note(key, priority, waits);
+            waiting.set_waiting(key, priority, waits);
             waiting.len()
         };
         let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
         self.metrics.waiting.set(count(number));
-        self.metrics.due.set(count(self.queue.len()));
+        self.metrics.queue_depth.set(count(self.queue.len()));
     }
 
     /// Plans one template and applies the plan. Returns the time after which to reconcile it again.
-    async fn see_to(
+    async fn reconcile_template(
         &self,
         kind: &Arc<Kind>,
         key: &TemplateKey,
-    ) -> Result<Option<Duration>, Failure> {
-        let begun = Instant::now();
+    ) -> Result<Option<Duration>, StatusError> {
+        let started_at = Instant::now();
         let namespace = key.namespace().unwrap_or_default();
         let mut watch = Stopwatch::start();
         let mut took = |stage| {
-            self.metrics.took(stage, watch.read());
+            self.metrics.observe_stage(stage, watch.read());
             watch = Stopwatch::start();
         };
-        let Found {
+        let ReconcileInputs {
             template,
-            place,
+            keys: place,
             deferred,
             rollouts,
             fleet,
             changes,
             rest,
-        } = self.find(kind, key)?;
+        } = self.read_inputs(kind, key)?;
         if self
             .rollouts
             .set(key, &rollouts)
@@ -311,54 +311,55 @@ impl Controller {
             self.queue.add(key.clone());
         }
         let mut snapshot: Snapshot<'_> = rest;
-        self.note_waiting(key, snapshot.priority.value(), snapshot.binding.as_ref());
+        self.update_waiting(key, snapshot.priority.value(), snapshot.binding.as_ref());
         let (claim, binding) = (snapshot.claim.as_ref(), snapshot.binding.as_ref());
-        let needs = self.needs_of(template.as_ref(), claim, binding);
-        self.queue.add_all(self.needs.set(key, &needs));
-        let (failover, open) = self.guard.situation();
+        let dependencies = self.propagated_dependencies(template.as_ref(), claim, binding);
+        self.queue
+            .add_all(self.dependencies.set(key, &dependencies));
+        let (failover, warm_up_left) = self.eviction_gate.state();
         let now = clock::now();
         snapshot.template = template.as_ref();
         snapshot.fleet = &fleet;
         snapshot.failover = failover;
         took(Stage::Read);
-        let Some(mut plan) = self.decide(key, &mut snapshot, changes, now) else {
+        let Some(mut plan) = self.plan_and_reserve(key, &mut snapshot, changes, now) else {
             return Ok(None);
         };
-        let mut again = open.filter(|_| plan.gated);
-        if plan.begun == 0 {
-            self.guard.withdraw(key);
-        } else if let Err(wait) = self.guard.ask(key) {
-            snapshot.failover.gate = Gate::Slow;
-            again = Some(wait);
-            match self.decide(key, &mut snapshot, changes, now) {
+        let mut requeue_delay = warm_up_left.filter(|_| plan.gated);
+        if plan.started == 0 {
+            self.eviction_gate.withdraw(key);
+        } else if let Err(wait) = self.eviction_gate.try_acquire(key) {
+            snapshot.failover.gate = GateState::RateLimited;
+            requeue_delay = Some(wait);
+            match self.plan_and_reserve(key, &mut snapshot, changes, now) {
                 Some(gated) => plan = gated,
-                None => return Ok(again),
+                None => return Ok(requeue_delay),
             }
         }
-        self.rests.note(key, begun.elapsed());
+        self.cooldowns.start(key, started_at.elapsed());
         let Plan {
             steps,
-            moves,
-            news,
-            notices,
+            evictions: moves,
+            scheduling_event: news,
+            problem_events: notices,
             expired,
-            next,
+            requeue_after: next,
             outcome,
             ..
         } = plan;
         took(Stage::Decide);
         if let Some(outcome) = outcome {
-            self.metrics.decided(outcome);
+            self.metrics.record_decision(outcome);
         }
         let next = next.map(|seconds| Duration::from_secs(seconds.max(1).unsigned_abs()));
-        again = again.into_iter().chain(next).min();
+        requeue_delay = requeue_delay.into_iter().chain(next).min();
         if let Some(template) = snapshot.template.filter(|_| expired) {
             self.delete_template(kind, template).await?;
         }
         // Deliver the Namespace first, so that no agent has to wait for it.
-        self.bring_namespace(namespace, &steps).await?;
+        self.ensure_namespace(namespace, &steps).await?;
         let rejected = Mutex::new(BTreeMap::new());
-        let written = all_of(steps, |step| {
+        let written = apply_all(steps, |step| {
             let action = step.action.name();
             tracing::debug!(template = ?key, action, reason = step.reason, "applying action");
             self.metrics.writes(action);
@@ -368,10 +369,13 @@ impl Controller {
                 }
                 _ => String::new(),
             };
-            let (written, rejected) = (self.act(kind, &place, &snapshot, step.action), &rejected);
+            let (written, rejected) = (
+                self.apply_action(kind, &place, &snapshot, step.action),
+                &rejected,
+            );
             async move {
                 written.await.inspect_err(|failure| {
-                    if notices::is_lasting(failure) {
+                    if notices::is_permanent(failure) {
                         rejected
                             .lock()
                             .insert(cluster, format!("failed to {action}: {}", failure.message));
@@ -385,21 +389,21 @@ impl Controller {
             .await;
         if written.is_err() {
             // Release the capacity that was reserved for a binding that may not have been written.
-            self.note_binding(key, self.locate(kind, key)?.1.as_ref());
+            self.update_reservation(key, self.locate(kind, key)?.1.as_ref());
         }
         // A problem is new only once, so its Event must not be lost when the status is written and another write fails.
         for notice in &notices {
-            self.notify(&snapshot, notice).await;
+            self.record_template_event(&snapshot, notice).await;
         }
         written?;
         if let Some(binding) = &snapshot.binding {
-            self.tell(key, binding, template.as_ref(), &moves, news.as_ref())
+            self.record_events(key, binding, template.as_ref(), &moves, news.as_ref())
                 .await;
         }
         let unpropagated = self
             .report_unpropagated(&snapshot, deferred.as_deref(), now)
             .await;
-        Ok(again.into_iter().chain(unpropagated).min())
+        Ok(requeue_delay.into_iter().chain(unpropagated).min())
     }
 
     fn work_key(&self, cluster: &str, name: &str) -> Key {
@@ -409,9 +413,12 @@ impl Controller {
 }
 
 /// Applies all actions of a plan concurrently. They concern different objects, so a failure does not stop the others.
-async fn all_of<F>(steps: Vec<Step>, take: impl FnMut(Step) -> F) -> Result<(), Failure>
+async fn apply_all<F>(
+    steps: Vec<PlannedAction>,
+    apply_one: impl FnMut(PlannedAction) -> F,
+) -> Result<(), StatusError>
 where
-    F: Future<Output = Result<(), Failure>>,
+    F: Future<Output = Result<(), StatusError>>,
 {
     // Yield between actions. Otherwise hundreds of Works for each of many templates would delay API requests by a second.
     let steps =
@@ -422,18 +429,18 @@ where
             step
         });
     let outcomes = steps
-        .map(take)
-        .buffer_unordered(WRITES)
+        .map(apply_one)
+        .buffer_unordered(MAX_CONCURRENT_WRITES)
         .collect::<Vec<_>>()
         .await;
     outcomes.into_iter().collect()
 }
 
-fn decode<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<T, Failure> {
-    serde_json::from_slice(json).map_err(|error| Failure::internal(error.to_string()))
+fn decode<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<T, StatusError> {
+    serde_json::from_slice(json).map_err(|error| StatusError::internal(error.to_string()))
 }
 
 /// Encodes an object. The client replaces its `apiVersion` and `kind` with those of the kind that it writes.
-fn encode<T: serde::Serialize>(object: &T) -> Result<Value, Failure> {
-    serde_json::to_value(object).map_err(|error| Failure::internal(error.to_string()))
+fn encode<T: serde::Serialize>(object: &T) -> Result<Value, StatusError> {
+    serde_json::to_value(object).map_err(|error| StatusError::internal(error.to_string()))
 }

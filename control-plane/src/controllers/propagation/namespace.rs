@@ -5,12 +5,12 @@ use std::{
     sync::Arc,
 };
 
-use evenkeel_api::status::Failure;
+use evenkeel_api::status::StatusError;
 use evenkeel_propagation::{
     namespaces,
-    namespaces::Wanted,
-    plan::{Action, Step},
-    template::Facts,
+    namespaces::NamespacePlan,
+    plan::{Action, PlannedAction},
+    template::TemplateInfo,
     work::targets,
 };
 use evenkeel_shared::{binding::ResourceBindingSpec, names, work::Work};
@@ -19,25 +19,29 @@ use futures::FutureExt as _;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
 
-use super::{Controller, all_of, decode};
+use super::{Controller, apply_all, decode};
 
 /// The parts of a binding that name its clusters. A namespace may have thousands of bindings, each with a long status.
 #[derive(Deserialize)]
-struct Destination {
-    metadata: Going,
+struct BindingTargets {
+    metadata: DeletionMetadata,
     spec: ResourceBindingSpec,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Going {
+struct DeletionMetadata {
     deletion_timestamp: Option<IgnoredAny>,
 }
 
 impl Controller {
     /// Creates the Namespace's Work in clusters that are about to get their first object in it. Updates and deletions are left
     /// to the Namespace's own reconcile, which reads all of its bindings.
-    pub(super) async fn bring_namespace(&self, name: &str, steps: &[Step]) -> Result<(), Failure> {
+    pub(super) async fn ensure_namespace(
+        &self,
+        name: &str,
+        steps: &[PlannedAction],
+    ) -> Result<(), StatusError> {
         if !namespaces::is_propagated(name, &self.skipped) {
             return Ok(());
         }
@@ -49,16 +53,16 @@ impl Controller {
             })
             .collect();
         let work_name = names::work_name("Namespace", name, "");
-        missing.retain(|cluster| !self.index.has(&work_name, cluster));
+        missing.retain(|cluster| !self.index.has_work(&work_name, cluster));
         if missing.is_empty() {
             return Ok(());
         }
-        let wanted = self.decide_namespace(name, missing, &BTreeMap::new())?;
-        self.write_namespace(name, wanted, &BTreeMap::new()).await
+        let desired = self.plan_namespace(name, missing, &BTreeMap::new())?;
+        self.write_namespace(name, desired, &BTreeMap::new()).await
     }
 
     /// Delivers a Namespace to the clusters that need it, and deletes its Works in all others.
-    pub(super) async fn see_to_namespace(&self, name: &str) -> Result<(), Failure> {
+    pub(super) async fn reconcile_namespace(&self, name: &str) -> Result<(), StatusError> {
         if !namespaces::is_propagated(name, &self.skipped) {
             return Ok(());
         }
@@ -69,26 +73,26 @@ impl Controller {
                 continue;
             };
             let work: Work = decode(&object.json)?;
-            if namespaces::carries(&work, name) {
+            if namespaces::delivers(&work, name) {
                 works.insert(cluster.to_string(), work);
             }
         }
-        let wanted = self.clusters_of_namespace(name)?;
-        let wanted = self.decide_namespace(name, wanted, &works)?;
-        self.write_namespace(name, wanted, &works).await
+        let desired = self.clusters_of_namespace(name)?;
+        let desired = self.plan_namespace(name, desired, &works)?;
+        self.write_namespace(name, desired, &works).await
     }
 
     /// Plans the Works of a Namespace for these clusters. Terminating clusters are left out.
-    fn decide_namespace(
+    fn plan_namespace(
         &self,
         name: &str,
-        wanted: BTreeSet<String>,
+        desired: BTreeSet<String>,
         works: &BTreeMap<String, Work>,
-    ) -> Result<Wanted, Failure> {
+    ) -> Result<NamespacePlan, StatusError> {
         let namespace = self.namespace(name)?;
-        let overrides = namespace.as_ref().map(Facts::of);
-        let overrides = overrides.map(|facts| self.overriding(&facts));
-        let wanted = wanted
+        let overrides = namespace.as_ref().map(TemplateInfo::of);
+        let overrides = overrides.map(|info| self.matching_overrides(&info));
+        let desired = desired
             .into_iter()
             .filter_map(|name| {
                 let cluster = self.fleet.get(&name)?;
@@ -96,9 +100,9 @@ impl Controller {
             })
             .collect();
         let overrides = overrides.unwrap_or_default();
-        Ok(namespaces::decide(
+        Ok(namespaces::plan_namespace(
             namespace.as_ref(),
-            &wanted,
+            &desired,
             works,
             &overrides,
         ))
@@ -107,18 +111,21 @@ impl Controller {
     async fn write_namespace(
         &self,
         name: &str,
-        Wanted { steps, misfits }: Wanted,
+        NamespacePlan {
+            steps,
+            failures: misfits,
+        }: NamespacePlan,
         works: &BTreeMap<String, Work>,
-    ) -> Result<(), Failure> {
-        self.tell_misfits(name, &misfits).await;
-        all_of(steps, |step| {
+    ) -> Result<(), StatusError> {
+        self.record_override_failures(name, &misfits).await;
+        apply_all(steps, |step| {
             tracing::debug!(
                 namespace = name,
                 action = step.action.name(),
                 reason = step.reason,
                 "applying action"
             );
-            let written = self.act_on_work(step.action, works);
+            let written = self.apply_work_action(step.action, works);
             written.map(|outcome| match outcome {
                 // The reconcile of another template in this namespace created the Work first.
                 Err(failure) if failure.reason == "AlreadyExists" => Ok(()),
@@ -128,28 +135,28 @@ impl Controller {
         .await
     }
 
-    fn namespace(&self, name: &str) -> Result<Option<Value>, Failure> {
+    fn namespace(&self, name: &str) -> Result<Option<Value>, StatusError> {
         let key = Key::new(self.kinds.namespaces.resource(), None, name);
         let object = self.store.get(&key);
         object.map(|object| decode(&object.json)).transpose()
     }
 
     /// Returns the clusters that get an object in a namespace, or that the Namespace's own policy selects.
-    fn clusters_of_namespace(&self, name: &str) -> Result<BTreeSet<String>, Failure> {
+    fn clusters_of_namespace(&self, name: &str) -> Result<BTreeSet<String>, StatusError> {
         let scope = Scope::namespace(self.kinds.bindings.resource(), name);
         let listing = self
             .store
             .list(&scope, &ListQuery::default(), &|_| true)
-            .map_err(|error| Failure::internal(error.to_string()))?;
+            .map_err(|error| StatusError::internal(error.to_string()))?;
         let mut clusters = BTreeSet::new();
         for object in &listing.objects {
-            let binding: Destination = decode(&object.json)?;
+            let binding: BindingTargets = decode(&object.json)?;
             if binding.metadata.deletion_timestamp.is_none() {
                 clusters.extend(targets(&binding.spec).into_iter().map(str::to_owned));
             }
         }
-        let facts = self.namespace(name)?.as_ref().map(Facts::of);
-        if let Some(claim) = facts.and_then(|facts| self.policies.best_match(&facts)) {
+        let info = self.namespace(name)?.as_ref().map(TemplateInfo::of);
+        if let Some(claim) = info.and_then(|info| self.policies.best_match(&info)) {
             let (fleet, _) = self.fleet.views();
             let named = fleet
                 .iter()

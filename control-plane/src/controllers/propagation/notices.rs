@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use evenkeel_api::status::Failure;
+use evenkeel_api::status::StatusError;
 use evenkeel_propagation::{
-    events::Notice, plan::Snapshot, replicas::replicas, skipped, template::is_volume,
+    events::TemplateEvent, plan::Snapshot, replicas::replicas, skipped, template::is_volume,
 };
 use evenkeel_shared::{condition, names, well_known, work::Work};
 use evenkeel_store::{Key, Object};
@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::{Controller, decode, dependents::crds, index::TemplateKey};
 use crate::{
     clock,
-    controllers::{event, event::Note},
+    controllers::{event, event::EventRecord},
 };
 
 /// The ages in seconds between which a workload without a policy gets an event. A chart creates its policy a moment later, and
@@ -30,13 +30,13 @@ pub(super) struct LeftBehind {
 }
 
 /// Returns whether a retry of a rejected write is unlikely to help.
-pub(super) fn is_lasting(failure: &Failure) -> bool {
+pub(super) fn is_permanent(failure: &StatusError) -> bool {
     ![404, 409, 429, 503, 504].contains(&failure.code.as_u16())
 }
 
-fn note<'a>(object: &'a Value, notice: &'a Notice, key: &'a str) -> Note<'a> {
+fn note<'a>(object: &'a Value, notice: &'a TemplateEvent, key: &'a str) -> EventRecord<'a> {
     let text = |value: &'a Value| value.as_str().unwrap_or_default();
-    Note {
+    EventRecord {
         api_version: text(&object["apiVersion"]),
         kind: text(&object["kind"]),
         name: text(&object["metadata"]["name"]),
@@ -51,7 +51,7 @@ fn note<'a>(object: &'a Value, notice: &'a Notice, key: &'a str) -> Note<'a> {
 
 impl Controller {
     /// Records an event on an object. Events with the same `key` are counted as one.
-    async fn record(&self, object: &Value, notice: &Notice, key: &str) {
+    async fn record(&self, object: &Value, notice: &TemplateEvent, key: &str) {
         let (note, namespace) = (
             note(object, notice, key),
             object["metadata"]["namespace"].as_str(),
@@ -63,7 +63,11 @@ impl Controller {
     }
 
     /// Records an event on a template and its binding.
-    pub(super) async fn notify(&self, snapshot: &Snapshot<'_>, notice: &Notice) {
+    pub(super) async fn record_template_event(
+        &self,
+        snapshot: &Snapshot<'_>,
+        notice: &TemplateEvent,
+    ) {
         let binding = snapshot.binding.as_ref().map(|binding| {
             let kind = match binding.namespace() {
                 "" => &self.kinds.cluster_bindings,
@@ -91,8 +95,11 @@ impl Controller {
             self.queue.add(key.clone());
             return;
         };
-        self.notify(snapshot, &Notice::warning("PropagationFailed", message))
-            .await;
+        self.record_template_event(
+            snapshot,
+            &TemplateEvent::warning("PropagationFailed", message),
+        )
+        .await;
         self.rejected.lock().insert(key.clone(), rejected);
     }
 
@@ -113,7 +120,7 @@ impl Controller {
             (Some(namespace), Some(claim), _)
                 if !claim.namespace.is_empty() || !names::is_reserved_namespace(namespace) =>
             {
-                Notice::warning(
+                TemplateEvent::warning(
                     "NamespaceSkipped",
                     &format!(
                         "A policy selects this object, but {}.",
@@ -121,7 +128,7 @@ impl Controller {
                     ),
                 )
             }
-            (None, None, Some(policy)) => Notice::normal(
+            (None, None, Some(policy)) => TemplateEvent::normal(
                 "AwaitingActivation",
                 &format!(
                     "The policy {policy} is Lazy, and propagates this object when the object is next edited."
@@ -134,7 +141,7 @@ impl Controller {
                     let left = u64::try_from(UNSELECTED_AGE.start - age).ok();
                     return left.map(Duration::from_secs);
                 }
-                Notice::normal(
+                TemplateEvent::normal(
                     "NoPolicy",
                     "No PropagationPolicy or ClusterPropagationPolicy selects this workload, so it runs in no cluster.",
                 )
@@ -154,7 +161,7 @@ impl Controller {
     }
 
     /// Remembers a deleted Work if its volume or CRD stays in the member.
-    pub(super) fn note_left_behind(&self, template: &TemplateKey, work: &Object) {
+    pub(super) fn track_left_behind(&self, template: &TemplateKey, work: &Object) {
         let plural = template.resource.plural();
         if template.resource != crds() && !plural.starts_with("persistentvolume") {
             return;
@@ -183,7 +190,7 @@ impl Controller {
                  cluster when its data is not needed.",
                 key.path
             );
-            let notice = Notice::warning("LeftBehind", &message);
+            let notice = TemplateEvent::warning("LeftBehind", &message);
             self.record(&template, &notice, &format!("LeftBehind/{cluster}"))
                 .await;
         }

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use evenkeel_propagation::{
     binding::Claim,
     overrides,
-    policies::{self, Claimed},
-    template::Facts,
+    policies::{self, ClaimState},
+    template::TemplateInfo,
 };
 use evenkeel_shared::binding::ResourceBinding;
 use evenkeel_store::{Event, EventKind, Object, Resource};
@@ -14,21 +14,21 @@ use parking_lot::RwLock;
 use serde_json::Value;
 
 /// A decoded policy that the cache can hold.
-pub trait Known: Sized + PartialEq {
+pub trait CachedPolicy: Sized + PartialEq {
     /// Returns the store's resources for the namespaced kind and the cluster-wide kind.
     fn resources() -> [Resource; 2];
 
     /// Decodes a policy. One that cannot be decoded is cached as such, so that it does not count as deleted.
-    fn of(object: &Object) -> Self;
+    fn from_object(object: &Object) -> Self;
 }
 
-impl Known for policies::Policy {
+impl CachedPolicy for policies::Policy {
     fn resources() -> [Resource; 2] {
         ["propagationpolicies", "clusterpropagationpolicies"]
             .map(|plural| Resource::new("policy.karmada.io", plural))
     }
 
-    fn of(object: &Object) -> Self {
+    fn from_object(object: &Object) -> Self {
         let key = &object.key;
         Self::decode(&object.json, object.revision.0).unwrap_or_else(|error| {
             tracing::error!(policy = ?key, %error, "failed to decode a propagation policy; its templates keep their placement");
@@ -37,29 +37,29 @@ impl Known for policies::Policy {
     }
 }
 
-impl Known for overrides::Policy {
+impl CachedPolicy for overrides::Policy {
     fn resources() -> [Resource; 2] {
         ["overridepolicies", "clusteroverridepolicies"]
             .map(|plural| Resource::new("policy.karmada.io", plural))
     }
 
-    fn of(object: &Object) -> Self {
+    fn from_object(object: &Object) -> Self {
         let key = &object.key;
         let policy = Self::decode(
             key.namespace().unwrap_or_default(),
             key.name(),
             &object.json,
         );
-        if let Some(error) = &policy.unread {
+        if let Some(error) = &policy.decode_error {
             tracing::error!(policy = ?key, %error, "failed to decode an override policy; the Works that it may select are not updated");
         }
         policy
     }
 }
 
-impl Follower<policies::Policy> {
+impl PolicyCache<policies::Policy> {
     /// Calls [`policies::best_match`] with the policies of the template's namespace.
-    pub fn best_match(&self, template: &Facts) -> Option<Claim> {
+    pub fn best_match(&self, template: &TemplateInfo) -> Option<Claim> {
         policies::best_match(&self.in_namespace(&template.namespace), template)
     }
 
@@ -67,9 +67,9 @@ impl Follower<policies::Policy> {
     pub fn activated(
         &self,
         object: Option<&Value>,
-        template: &Facts,
+        template: &TemplateInfo,
         binding: Option<&ResourceBinding>,
-    ) -> Result<Claimed, String> {
+    ) -> Result<ClaimState, String> {
         let policies = self.in_namespace(&template.namespace);
         policies::activated(&policies, object, template, binding)
     }
@@ -79,35 +79,37 @@ impl Follower<policies::Policy> {
 type ByNamespace<T> = BTreeMap<String, BTreeMap<String, Arc<T>>>;
 
 /// All policies of one type.
-pub struct Follower<T> {
-    known: RwLock<ByNamespace<T>>,
+pub struct PolicyCache<T> {
+    by_namespace: RwLock<ByNamespace<T>>,
 }
 
-impl<T> Default for Follower<T> {
+impl<T> Default for PolicyCache<T> {
     fn default() -> Self {
         Self {
-            known: RwLock::default(),
+            by_namespace: RwLock::default(),
         }
     }
 }
 
-impl<T: Known> Follower<T> {
+impl<T: CachedPolicy> PolicyCache<T> {
     /// Returns the policies of a namespace and the cluster-wide policies. The empty namespace yields only the latter.
     pub fn in_namespace(&self, namespace: &str) -> Vec<Arc<T>> {
-        let known = self.known.read();
-        let own = known.get(namespace).filter(|_| !namespace.is_empty());
+        let by_namespace = self.by_namespace.read();
+        let own = by_namespace
+            .get(namespace)
+            .filter(|_| !namespace.is_empty());
         own.into_iter()
-            .chain(known.get(""))
+            .chain(by_namespace.get(""))
             .flat_map(BTreeMap::values)
             .cloned()
             .collect()
     }
 
     /// Returns whether any policy satisfies the predicate.
-    pub fn any(&self, is_so: impl Fn(&T) -> bool) -> bool {
-        let known = self.known.read();
-        let mut all = known.values().flat_map(BTreeMap::values);
-        all.any(|policy| is_so(policy))
+    pub fn any(&self, predicate: impl Fn(&T) -> bool) -> bool {
+        let by_namespace = self.by_namespace.read();
+        let mut all = by_namespace.values().flat_map(BTreeMap::values);
+        all.any(|policy| predicate(policy))
     }
 
     /// Applies an event. If the policy differs, calls `changed` with its namespace (empty if it is cluster-wide) and with its
@@ -129,9 +131,9 @@ impl<T: Known> Follower<T> {
     fn put(&self, object: &Object, changed: &impl Fn(&str, Option<&T>, Option<&T>)) {
         let key = &object.key;
         let namespace = key.namespace().unwrap_or_default();
-        let policy = Arc::new(T::of(object));
+        let policy = Arc::new(T::from_object(object));
         let before = self
-            .known
+            .by_namespace
             .write()
             .entry(namespace.to_owned())
             .or_default()
@@ -142,7 +144,7 @@ impl<T: Known> Follower<T> {
     }
 
     fn remove(&self, namespace: &str, name: &str) -> Option<Arc<T>> {
-        let mut policies = self.known.write();
+        let mut policies = self.by_namespace.write();
         let of_namespace = policies.get_mut(namespace)?;
         let policy = of_namespace.remove(name);
         if of_namespace.is_empty() {

@@ -5,28 +5,29 @@ use std::{collections::HashMap, sync::atomic::Ordering, time::Duration};
 
 use evenkeel_placement::{
     fleet,
-    reservations::{Copy, Holding, Others, REPORTED},
+    reservations::{ClusterReplicas, OtherWorkloads, REPORT_DELAY_SECONDS, WorkloadPlacement},
 };
 use evenkeel_propagation::{
     binding,
     plan::{self, Plan, Snapshot},
     status,
-    template::Facts,
+    template::TemplateInfo,
 };
 use evenkeel_shared::binding::ResourceBinding;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::{Controller, decode, index::TemplateKey, unschedulable::Room};
+use super::{Controller, decode, index::TemplateKey, unschedulable::CapacityEpoch};
 
 /// The time after which the clusters' reports are assumed to include reserved capacity.
-pub(super) const RELEASED: Duration = Duration::from_secs(REPORTED.unsigned_abs());
+pub(super) const RESERVATION_TIMEOUT: Duration =
+    Duration::from_secs(REPORT_DELAY_SECONDS.unsigned_abs());
 
 impl Controller {
     /// Plans a template and reserves its capacity atomically. Only scheduling holds the lock; interpreting and rendering do not.
     /// `changes` is the fleet's change counter in the snapshot. Returns `None` if the template has to yield, because a
     /// template of higher priority has not seen the free capacity yet.
-    pub(super) fn decide(
+    pub(super) fn plan_and_reserve(
         &self,
         key: &TemplateKey,
         snapshot: &mut Snapshot<'_>,
@@ -36,79 +37,83 @@ impl Controller {
         let template = plan::interpret(snapshot, now);
         let claim = snapshot.claim.as_ref();
         let groups = template
-            .facts()
+            .info()
             .zip(claim)
-            .and_then(|(facts, claim)| binding::groups(facts, &claim.spec.placement));
+            .and_then(|(info, claim)| binding::groups(info, &claim.spec.placement));
         let namespace = key.namespace().unwrap_or_default();
         if claim.is_some() && snapshot.binding.is_none() {
             fleet::prefetch(snapshot.fleet);
         }
-        let mut occupancy = self.occupancy.lock();
-        let moment = self.moment();
-        if occupancy.settle(moment, |cluster| self.reported(cluster)) {
+        let mut tracker = self.reservations.lock();
+        let moment = self.monotonic_seconds();
+        if tracker.settle(moment, |cluster| self.reported(cluster)) {
             self.reserved.store(true, Ordering::Release);
         }
-        let room = Room {
+        let epoch = CapacityEpoch {
             changes,
-            freed: occupancy.freed(),
+            freed: tracker.freed(),
         };
-        let held = occupancy.withdraw(key);
-        snapshot.others = occupancy.others(&held, namespace, groups.as_ref());
+        let held = tracker.withdraw(key);
+        snapshot.others = tracker.others(&held, namespace, groups.as_ref());
         let scheduled = plan::schedule(snapshot, &template);
         let placed = scheduled.map(|scheduled| plan::adjust_for_evictions(snapshot, scheduled));
         // The snapshot shares the reservations. Drop that reference before they are modified.
-        snapshot.others = Others::default();
+        snapshot.others = OtherWorkloads::default();
         let next = placed.as_ref().map(|placed| &placed.binding);
-        let standing = snapshot.binding.as_ref();
+        let current = snapshot.binding.as_ref();
         let mut waiting = self.waiting.lock();
-        waiting.look(key, room);
-        if !next.is_some_and(|next| takes_room(standing, next)) {
-            waiting.stay(key);
-        } else if !waiting.may_take(key, snapshot.priority.value(), room, self.stopwatch.read()) {
+        waiting.observe(key, epoch);
+        if !next.is_some_and(|next| needs_capacity(current, next)) {
+            waiting.clear_yield(key);
+        } else if !waiting.may_take(key, snapshot.priority.value(), epoch, self.stopwatch.read()) {
             drop(waiting);
-            if let Some(standing) = standing {
-                held_by(standing, |holding| {
-                    occupancy.put(key, held, holding, moment)
+            if let Some(current) = current {
+                with_placement(current, |placement| {
+                    tracker.put(key, held, placement, moment)
                 });
             }
-            self.gave_way.notify_one();
+            self.yielded.notify_one();
             return None;
         }
         drop(waiting);
-        let concerned = match next.or(standing) {
+        let affected = match next.or(current) {
             None => Vec::new(),
-            Some(binding) => held_by(binding, |holding| occupancy.put(key, held, holding, moment)),
+            Some(binding) => with_placement(binding, |placement| {
+                tracker.put(key, held, placement, moment)
+            }),
         };
-        drop(occupancy);
-        self.queue.add_all(concerned);
+        drop(tracker);
+        self.queue.add_all(affected);
         Some(plan::render_and_aggregate(snapshot, template, placed))
     }
 
     /// Sets a template's reservation to that of its stored binding, or removes it if `binding` is `None`.
-    pub(super) fn note_binding(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
-        let mut occupancy = self.occupancy.lock();
+    pub(super) fn update_reservation(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
+        let mut tracker = self.reservations.lock();
         let Some(binding) = binding else {
-            self.queue.add_all(occupancy.remove(key));
+            self.queue.add_all(tracker.remove(key));
             return;
         };
-        let held = occupancy.withdraw(key);
-        let moment = self.moment();
-        held_by(binding, |holding| occupancy.put(key, held, holding, moment));
+        let held = tracker.withdraw(key);
+        let moment = self.monotonic_seconds();
+        with_placement(binding, |placement| {
+            tracker.put(key, held, placement, moment)
+        });
     }
 
     /// Returns the seconds of a monotonic clock.
-    fn moment(&self) -> i64 {
+    fn monotonic_seconds(&self) -> i64 {
         seconds(self.stopwatch.read())
     }
 
     /// Returns when a cluster's reported capacity last changed, on the same clock.
     fn reported(&self, cluster: &str) -> Option<i64> {
-        let age = self.fleet.reported(cluster)?;
+        let age = self.fleet.capacity_reported(cluster)?;
         Some(seconds(self.stopwatch.read().saturating_sub(age)))
     }
 
     /// Returns a template's priority in the work queue. Higher priorities are reconciled first.
-    pub(super) fn rank(&self, key: &TemplateKey) -> i32 {
+    pub(super) fn queue_priority(&self, key: &TemplateKey) -> i32 {
         if !self
             .policies
             .any(|policy| policy.spec.schedule_priority.is_some())
@@ -117,7 +122,8 @@ impl Controller {
         }
         let template = self.store.get(key);
         let template = template.and_then(|object| decode::<Value>(&object.json).ok());
-        let claim = template.and_then(|template| self.policies.best_match(&Facts::of(&template)));
+        let claim =
+            template.and_then(|template| self.policies.best_match(&TemplateInfo::of(&template)));
         claim.map_or(0, |claim| self.priority(&claim).value())
     }
 }
@@ -127,8 +133,8 @@ fn seconds(time: Duration) -> i64 {
 }
 
 /// Returns whether any cluster gets more replicas than it has in the current binding.
-fn takes_room(standing: Option<&ResourceBinding>, next: &ResourceBinding) -> bool {
-    let before: HashMap<&str, i32> = standing
+fn needs_capacity(current: Option<&ResourceBinding>, next: &ResourceBinding) -> bool {
+    let before: HashMap<&str, i32> = current
         .into_iter()
         .flat_map(|binding| &binding.spec.clusters)
         .map(|target| (target.name.as_str(), target.replicas))
@@ -140,18 +146,21 @@ fn takes_room(standing: Option<&ResourceBinding>, next: &ResourceBinding) -> boo
 }
 
 /// Calls `record` with the replicas and requirements for which a binding reserves capacity.
-fn held_by<T>(binding: &ResourceBinding, note: impl FnOnce(&Holding<'_>) -> T) -> T {
+fn with_placement<T>(
+    binding: &ResourceBinding,
+    record: impl FnOnce(&WorkloadPlacement<'_>) -> T,
+) -> T {
     let spec = &binding.spec;
-    let made = binding.status.as_ref();
-    let made = made.map(|status| status::made(&spec.resource.kind, status));
-    let made = made.unwrap_or_default();
-    let copies: Vec<Copy<'_>> = spec
+    let created = binding.status.as_ref();
+    let created = created.map(|status| status::created_replicas(&spec.resource.kind, status));
+    let created = created.unwrap_or_default();
+    let copies: Vec<ClusterReplicas<'_>> = spec
         .clusters
         .iter()
         .map(|target| {
             let replicas = i64::from(target.replicas);
-            let seen = made.get(target.name.as_str());
-            Copy {
+            let seen = created.get(target.name.as_str());
+            ClusterReplicas {
                 cluster: &target.name,
                 replicas,
                 // An object that reports no replica count is assumed to have all of its replicas.
@@ -159,7 +168,7 @@ fn held_by<T>(binding: &ResourceBinding, note: impl FnOnce(&Holding<'_>) -> T) -
             }
         })
         .collect();
-    note(&Holding {
+    record(&WorkloadPlacement {
         namespace: binding.namespace(),
         groups: spec.workload_affinity_groups.as_ref(),
         requirements: spec.replica_requirements.as_ref(),

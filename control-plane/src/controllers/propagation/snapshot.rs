@@ -2,24 +2,24 @@
 
 use std::sync::Arc;
 
-use evenkeel_api::{kind::Kind, status::Failure};
+use evenkeel_api::{kind::Kind, status::StatusError};
 use evenkeel_propagation::{
     binding::Claim,
     plan::{Priority, Snapshot},
-    policies::Claimed,
-    template::Facts,
+    policies::ClaimState,
+    template::TemplateInfo,
 };
 use evenkeel_store::{Key, Resource};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Controller, decode, index::TemplateKey, keys::Place};
+use super::{Controller, decode, index::TemplateKey, keys::BindingKeys};
 use crate::cache::fleet::Views;
 
 /// The inputs of one reconcile. It owns the data that the [`Snapshot`] borrows.
-pub(super) struct Found {
+pub(super) struct ReconcileInputs {
     pub template: Option<Value>,
-    pub place: Place,
+    pub keys: BindingKeys,
     /// The `Lazy` policy that waits for an edit of the template.
     pub deferred: Option<String>,
     /// The workloads whose old pods still need the template.
@@ -33,48 +33,52 @@ pub(super) struct Found {
 
 impl Controller {
     /// Reads the current inputs for a template, without side effects.
-    pub(super) fn find(&self, kind: &Arc<Kind>, key: &TemplateKey) -> Result<Found, Failure> {
+    pub(super) fn read_inputs(
+        &self,
+        kind: &Arc<Kind>,
+        key: &TemplateKey,
+    ) -> Result<ReconcileInputs, StatusError> {
         let template = match self.store.get(key) {
             Some(object) => Some(decode::<Value>(&object.json)?),
             None => None,
         };
-        let facts = template.as_ref().map(Facts::of);
-        let overrides = facts.as_ref().map(|facts| self.overriding(facts));
-        let (place, binding) = self.locate(kind, key)?;
-        let both = template.as_ref().zip(facts.as_ref());
-        let claimed = both.map(|(object, facts)| {
+        let info = template.as_ref().map(TemplateInfo::of);
+        let overrides = info.as_ref().map(|info| self.matching_overrides(info));
+        let (keys, binding) = self.locate(kind, key)?;
+        let both = template.as_ref().zip(info.as_ref());
+        let claimed = both.map(|(object, info)| {
             self.policies
-                .activated(Some(object), facts, binding.as_ref())
+                .activated(Some(object), info, binding.as_ref())
         });
         let (claim, unread, deferred) = match claimed {
-            Some(Ok(Claimed::By(claim))) => (Some(*claim), None, None),
-            Some(Ok(Claimed::Unread(policy))) => (None, Some(policy), None),
+            Some(Ok(ClaimState::By(claim))) => (Some(*claim), None, None),
+            Some(Ok(ClaimState::Undecodable(policy))) => (None, Some(policy), None),
             Some(Err(policy)) => (None, None, Some(policy)),
-            Some(Ok(Claimed::Free)) | None => (None, None, None),
+            Some(Ok(ClaimState::Unclaimed)) | None => (None, None, None),
         };
-        let awaited = claim.as_ref().map(|claim| self.awaited(claim));
-        let served = facts
+        let awaited = claim.as_ref().map(|claim| self.missing_overrides(claim));
+        let served = info
             .as_ref()
             .zip(claim.as_ref())
-            .is_some_and(|(facts, claim)| self.is_served(facts, claim));
+            .is_some_and(|(info, claim)| self.is_selected_by_service(info, claim));
         let priority = claim.as_ref().map(|claim| self.priority(claim));
-        let works = self.works(&place)?;
+        let works = self.works(&keys)?;
         let dependents = self.dependents(key, template.as_ref(), binding.as_ref(), &works.own)?;
         // Only the clusters with a Work have health reports for this template.
-        let returned = self.guard.returned(works.own.keys());
-        let binding_name = Some(place.binding.name().to_owned());
+        let returned = self.eviction_gate.recently_ready(works.own.keys());
+        let binding_name = Some(keys.binding.name().to_owned());
         let (fleet, changes) = self.fleet.views();
-        Ok(Found {
+        Ok(ReconcileInputs {
             template,
-            place,
+            keys,
             deferred,
             rollouts: dependents.rollouts,
             fleet,
             changes,
             rest: Snapshot {
                 claim,
-                unread,
-                awaited: awaited.unwrap_or_default(),
+                undecodable_policy: unread,
+                missing_overrides: awaited.unwrap_or_default(),
                 priority: priority.unwrap_or_default(),
                 overrides: overrides.unwrap_or_default(),
                 required_by: dependents.required_by,
@@ -86,9 +90,9 @@ impl Controller {
                 work_name_taken: works.name_taken,
                 rejected: self.rejected.lock().get(key).cloned().unwrap_or_default(),
                 binding,
-                returned,
+                recently_ready: returned,
                 defaults: Arc::clone(&self.defaults),
-                served,
+                selected_by_service: served,
                 ..Snapshot::default()
             },
         })
@@ -101,16 +105,16 @@ impl Controller {
         struct Class {
             value: i32,
         }
-        let Some(wanted) = &claim.spec.schedule_priority else {
+        let Some(schedule_priority) = &claim.spec.schedule_priority else {
             return Priority::Unset;
         };
-        let name = wanted.priority_class_name.as_str();
+        let name = schedule_priority.priority_class_name.as_str();
         let class = self.store.get(&Key::new(priority_classes(), None, name));
         class
             .and_then(|class| serde_json::from_slice::<Class>(&class.json).ok())
             .map_or_else(
-                || Priority::NoClass(name.to_owned()),
-                |class| Priority::Of(class.value),
+                || Priority::MissingClass(name.to_owned()),
+                |class| Priority::Value(class.value),
             )
     }
 }

@@ -10,54 +10,57 @@ use std::{
 };
 
 /// The longest time for which a template yields, in case the one of higher priority is never reconciled.
-const PATIENCE: Duration = Duration::from_secs(5);
+const MAX_YIELD: Duration = Duration::from_secs(5);
 
 /// The version of the fleet's capacity that a reconcile saw. Both counters only increase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Room {
+pub(super) struct CapacityEpoch {
     /// The number of changes of the clusters.
     pub changes: u64,
     /// The number of times that other workloads released capacity.
     pub freed: u64,
 }
 
-impl Room {
+impl CapacityEpoch {
     /// Returns whether this epoch includes `other`. Reconciles overlap, so a later one may have an older view of the clusters.
-    fn holds(self, other: Self) -> bool {
+    fn includes(self, other: Self) -> bool {
         self.changes >= other.changes && self.freed >= other.freed
     }
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Wait {
+struct Waiter {
     priority: i32,
     /// The epoch of the template's last reconcile.
-    saw: Room,
+    seen_epoch: CapacityEpoch,
 }
 
 /// The templates that wait, by key.
 #[derive(Debug)]
-pub(super) struct Waiting<K> {
-    waits: BTreeMap<K, Wait>,
+pub(super) struct WaitList<K> {
+    waits: BTreeMap<K, Waiter>,
     /// The templates that yielded, with the epoch and the time at which they first did.
-    gave_way: HashMap<K, (Room, Duration)>,
+    yielded: HashMap<K, (CapacityEpoch, Duration)>,
 }
 
-impl<K> Default for Waiting<K> {
+impl<K> Default for WaitList<K> {
     fn default() -> Self {
         Self {
             waits: BTreeMap::new(),
-            gave_way: HashMap::new(),
+            yielded: HashMap::new(),
         }
     }
 }
 
-impl<K: Clone + Eq + Hash + Ord> Waiting<K> {
+impl<K: Clone + Eq + Hash + Ord> WaitList<K> {
     /// Records whether a template waits, and its priority.
-    pub fn note(&mut self, key: &K, priority: i32, waits: bool) {
+    pub fn set_waiting(&mut self, key: &K, priority: i32, waits: bool) {
         if waits {
-            let saw = Room::default();
-            let wait = Wait { priority, saw };
+            let seen_epoch = CapacityEpoch::default();
+            let wait = Waiter {
+                priority,
+                seen_epoch,
+            };
             self.waits.entry(key.clone()).or_insert(wait).priority = priority;
         } else {
             self.waits.remove(key);
@@ -66,35 +69,41 @@ impl<K: Clone + Eq + Hash + Ord> Waiting<K> {
 
     /// Returns whether a template may take capacity of this epoch. If not, it is requeued together with all waiting templates.
     /// `now` comes from a monotonic clock.
-    pub fn may_take(&mut self, key: &K, priority: i32, room: Room, now: Duration) -> bool {
-        let (needed, since) = self.gave_way.get(key).copied().unwrap_or((room, now));
+    pub fn may_take(
+        &mut self,
+        key: &K,
+        priority: i32,
+        epoch: CapacityEpoch,
+        now: Duration,
+    ) -> bool {
+        let (needed, since) = self.yielded.get(key).copied().unwrap_or((epoch, now));
         let is_behind = self.waits.iter().any(|(other, wait)| {
-            wait.priority > priority && !wait.saw.holds(needed) && other != key
+            wait.priority > priority && !wait.seen_epoch.includes(needed) && other != key
         });
-        if is_behind && now.saturating_sub(since) < PATIENCE {
-            self.gave_way.insert(key.clone(), (needed, since));
+        if is_behind && now.saturating_sub(since) < MAX_YIELD {
+            self.yielded.insert(key.clone(), (needed, since));
             return false;
         }
-        self.gave_way.remove(key);
+        self.yielded.remove(key);
         true
     }
 
     /// Records the epoch that a template's reconcile sees.
-    pub fn look(&mut self, key: &K, room: Room) {
+    pub fn observe(&mut self, key: &K, epoch: CapacityEpoch) {
         if let Some(wait) = self.waits.get_mut(key) {
-            wait.saw = room;
+            wait.seen_epoch = epoch;
         }
     }
 
     /// Records that a template needs no more capacity, and so does not yield.
-    pub fn stay(&mut self, key: &K) {
-        self.gave_way.remove(key);
+    pub fn clear_yield(&mut self, key: &K) {
+        self.yielded.remove(key);
     }
 
     /// Removes a template that is not reconciled any more.
     pub fn forget(&mut self, key: &K) {
         self.waits.remove(key);
-        self.gave_way.remove(key);
+        self.yielded.remove(key);
     }
 
     pub fn len(&self) -> usize {
@@ -104,7 +113,7 @@ impl<K: Clone + Eq + Hash + Ord> Waiting<K> {
     /// Returns the templates to requeue when capacity is freed: those that wait and those that yielded.
     pub fn all(&self) -> Vec<K> {
         let waits = self.waits.keys();
-        waits.chain(self.gave_way.keys()).cloned().collect()
+        waits.chain(self.yielded.keys()).cloned().collect()
     }
 }
 
@@ -114,63 +123,63 @@ mod tests {
 
     const NOW: Duration = Duration::from_secs(100);
 
-    fn room(changes: u64) -> Room {
-        Room { changes, freed: 0 }
+    fn epoch(changes: u64) -> CapacityEpoch {
+        CapacityEpoch { changes, freed: 0 }
     }
 
-    fn waiting() -> Waiting<&'static str> {
-        let mut waiting = Waiting::default();
-        waiting.note(&"golden", 1000, true);
-        waiting.note(&"plain", 0, true);
-        waiting.look(&"golden", room(7));
+    fn waiting() -> WaitList<&'static str> {
+        let mut waiting = WaitList::default();
+        waiting.set_waiting(&"golden", 1000, true);
+        waiting.set_waiting(&"plain", 0, true);
+        waiting.observe(&"golden", epoch(7));
         waiting
     }
 
     #[test]
-    fn what_the_higher_left_is_for_the_others() {
+    fn capacity_seen_by_higher_priorities_is_available() {
         let mut waiting = waiting();
-        assert!(waiting.may_take(&"plain", 0, room(7), NOW));
-        assert!(waiting.may_take(&"golden", 1000, room(8), NOW));
-        assert!(waiting.may_take(&"new", 1000, room(8), NOW), "equal");
+        assert!(waiting.may_take(&"plain", 0, epoch(7), NOW));
+        assert!(waiting.may_take(&"golden", 1000, epoch(8), NOW));
+        assert!(waiting.may_take(&"new", 1000, epoch(8), NOW), "equal");
     }
 
     #[test]
-    fn freed_room_is_seen_by_the_higher_first() {
+    fn freed_capacity_is_offered_to_higher_priorities_first() {
         let mut waiting = waiting();
-        assert!(!waiting.may_take(&"plain", 0, room(8), NOW));
-        assert!(!waiting.may_take(&"new", 5, room(8), NOW));
+        assert!(!waiting.may_take(&"plain", 0, epoch(8), NOW));
+        assert!(!waiting.may_take(&"new", 5, epoch(8), NOW));
         assert_eq!(waiting.all().len(), 4);
         // Capacity that is freed later does not make it yield again.
-        waiting.look(&"golden", room(8));
-        assert!(waiting.may_take(&"plain", 0, room(9), NOW));
-        waiting.note(&"golden", 1000, false);
-        assert!(waiting.may_take(&"new", 5, room(9), NOW));
+        waiting.observe(&"golden", epoch(8));
+        assert!(waiting.may_take(&"plain", 0, epoch(9), NOW));
+        waiting.set_waiting(&"golden", 1000, false);
+        assert!(waiting.may_take(&"new", 5, epoch(9), NOW));
         assert_eq!(waiting.all(), ["plain"]);
     }
 
     #[test]
-    fn nobody_gives_way_for_ever() {
+    fn yielding_times_out() {
         let mut waiting = waiting();
-        assert!(!waiting.may_take(&"plain", 0, room(8), NOW));
-        let almost = NOW + PATIENCE.mul_f64(0.99);
-        assert!(!waiting.may_take(&"plain", 0, room(9), almost));
-        assert!(waiting.may_take(&"plain", 0, room(9), NOW + PATIENCE));
+        assert!(!waiting.may_take(&"plain", 0, epoch(8), NOW));
+        let almost = NOW + MAX_YIELD.mul_f64(0.99);
+        assert!(!waiting.may_take(&"plain", 0, epoch(9), almost));
+        assert!(waiting.may_take(&"plain", 0, epoch(9), NOW + MAX_YIELD));
         assert!(
-            !waiting.may_take(&"plain", 0, room(10), NOW + PATIENCE),
+            !waiting.may_take(&"plain", 0, epoch(10), NOW + MAX_YIELD),
             "a new epoch starts a new timeout"
         );
     }
 
     /// The counters must be compared separately. With concurrent reconciles, their sum would let one stand in for the other.
     #[test]
-    fn room_that_clusters_have_is_not_room_that_others_left() {
+    fn epoch_counters_are_compared_separately() {
         let mut waiting = waiting();
-        let left = Room {
+        let left = CapacityEpoch {
             changes: 6,
             freed: 1,
         };
         assert!(!waiting.may_take(&"plain", 0, left, NOW));
-        waiting.look(&"golden", left);
+        waiting.observe(&"golden", left);
         assert!(waiting.may_take(&"plain", 0, left, NOW));
     }
 }

@@ -9,8 +9,8 @@ use std::{
 use evenkeel_api::kind::{KindScope, Storage, Table};
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_propagation::{
-    affected::{Reach, reach},
-    failover::Gate,
+    affected::{AffectedTemplates, affected_templates},
+    failover::GateState,
     namespaces, overrides,
     template::is_template_kind,
 };
@@ -20,14 +20,14 @@ use evenkeel_store::{Event, EventKind, Key, ListQuery, Resource, Scope};
 use futures::future::join_all;
 
 use super::{
-    Controller, decode, dependents::crds, index::TemplateKey, policy_cache::Known,
-    reservations::RELEASED, snapshot::priority_classes,
+    Controller, decode, dependents::crds, index::TemplateKey, policy_cache::CachedPolicy,
+    reservations::RESERVATION_TIMEOUT, snapshot::priority_classes,
 };
 
 /// Changes of the fleet within this time are handled as one batch.
-const FLEET_QUIET: Duration = Duration::from_millis(200);
+const FLEET_DEBOUNCE: Duration = Duration::from_millis(200);
 /// The minimum time between two requeues of the templates that wait for capacity.
-const ROOM_QUIET: Duration = Duration::from_secs(1);
+const CAPACITY_DEBOUNCE: Duration = Duration::from_secs(1);
 
 type Handler = fn(&Controller, &Event);
 
@@ -66,13 +66,13 @@ impl Controller {
                 }
             }
         });
-        runtime.spawn_task(Arc::clone(self).follow_fleet());
-        runtime.spawn_task(Arc::clone(self).follow_room());
+        runtime.spawn_task(Arc::clone(self).watch_fleet());
+        runtime.spawn_task(Arc::clone(self).watch_capacity());
         let informers = handlers.into_iter();
         join_all(informers.map(|(resource, handler)| self.watch(runtime, resource, handler))).await;
         self.synced
             .store(!runtime.stop.is_cancelled(), Ordering::Release);
-        self.explained.all_changed();
+        self.explanation_changes.all_changed();
         // The objects that existed at the start wait behind those that change from now on.
         self.queue.add_background(self.queue.take());
         self.queue.clone()
@@ -114,7 +114,7 @@ impl Controller {
     fn policy_changed(&self, event: &Event) {
         self.policies.apply(event, |namespace, before, after| {
             for policy in before.into_iter().chain(after) {
-                if policy.unread {
+                if policy.undecodable {
                     // The selectors of an unreadable policy are unknown, so it may hold any template.
                     self.enqueue_bound(namespace);
                 }
@@ -150,17 +150,18 @@ impl Controller {
         if let Some(template) = template {
             // Bindings that this controller creates or updates got their reservation during planning.
             match change {
-                EventKind::Deleted => self.note_binding(&template, None),
+                EventKind::Deleted => self.update_reservation(&template, None),
                 EventKind::Added => {
-                    let is_noted = self.occupancy.lock().remembers(&template);
-                    if !is_noted {
-                        self.note_binding(&template, decode(&object.json).ok().as_ref());
+                    let is_tracked = self.reservations.lock().remembers(&template);
+                    if !is_tracked {
+                        self.update_reservation(&template, decode(&object.json).ok().as_ref());
                     }
                 }
                 EventKind::Modified => {}
             }
             // The dependencies have to follow the binding's clusters.
-            self.queue.add_all(self.needs.of(&template));
+            self.queue
+                .add_all(self.dependencies.dependencies_of(&template));
             self.queue.add_all(self.rollouts.dependents(&template));
             self.queue.add(template);
         }
@@ -198,7 +199,7 @@ impl Controller {
         };
         let Some(template) = template else { return };
         if change == EventKind::Deleted {
-            self.note_left_behind(&template, object);
+            self.track_left_behind(&template, object);
         }
         if change != EventKind::Modified {
             // A CRD stays in the clusters that have custom resources of its kind.
@@ -259,22 +260,22 @@ impl Controller {
 
     /// Watches the fleet. A change enqueues either all bound templates or only those in the changed cluster. A burst of changes
     /// is handled as one batch.
-    async fn follow_fleet(self: Arc<Self>) {
+    async fn watch_fleet(self: Arc<Self>) {
         let changed = self.fleet.subscribe();
         let mut known = HashMap::<Arc<str>, Arc<ClusterView>>::new();
-        let mut braked = self.is_braked();
+        let mut fleet_unhealthy = self.is_fleet_unhealthy();
         loop {
             changed.wait().await;
-            tokio::time::sleep(FLEET_QUIET).await;
+            tokio::time::sleep(FLEET_DEBOUNCE).await;
             let names = changed.take();
             if names.is_empty() {
                 continue;
             }
-            self.explained.all_changed();
+            self.explanation_changes.all_changed();
             // Templates held by the unhealthy-fleet threshold have to be enqueued when it clears. Those held by the warm-up or
             // the rate limit requeue themselves.
-            let before = std::mem::replace(&mut braked, self.is_braked());
-            let mut everybody = before != braked;
+            let before = std::mem::replace(&mut fleet_unhealthy, self.is_fleet_unhealthy());
+            let mut affects_all = before != fleet_unhealthy;
             for name in names {
                 let view = self
                     .fleet
@@ -284,12 +285,14 @@ impl Controller {
                     Some(view) => known.insert(Arc::clone(&name), Arc::clone(view)),
                     None => known.remove(&name),
                 };
-                match reach(before.as_deref(), view.as_deref()) {
-                    Reach::Everybody => everybody = true,
-                    Reach::Holders => self.queue.add_all(self.index.held_by(&name)),
+                match affected_templates(before.as_deref(), view.as_deref()) {
+                    AffectedTemplates::All => affects_all = true,
+                    AffectedTemplates::PlacedInCluster => {
+                        self.queue.add_all(self.index.templates_in_cluster(&name));
+                    }
                 }
             }
-            if everybody {
+            if affects_all {
                 self.queue.add_background(self.index.bound());
                 if self.overrides.any(overrides::Policy::is_for_namespaces)
                     || self.policies.any(super::Policy::is_for_namespaces)
@@ -303,23 +306,23 @@ impl Controller {
         }
     }
 
-    fn is_braked(&self) -> bool {
-        self.guard.situation().0.gate == Gate::Braked
+    fn is_fleet_unhealthy(&self) -> bool {
+        self.eviction_gate.state().0.gate == GateState::FleetUnhealthy
     }
 
     /// Enqueues the waiting templates when capacity is freed or first reported. They are enqueued together, so that the highest
     /// priority is reconciled first.
-    async fn follow_room(self: Arc<Self>) {
-        let mut changed = self.fleet.room();
+    async fn watch_capacity(self: Arc<Self>) {
+        let mut changed = self.fleet.capacity_changes();
         loop {
             tokio::select! {
                 change = changed.changed() => if change.is_err() { return },
-                () = self.gave_way.notified() => {}
-                () = tokio::time::sleep(RELEASED) => if !self.reserved.load(Ordering::Acquire) { continue },
+                () = self.yielded.notified() => {}
+                () = tokio::time::sleep(RESERVATION_TIMEOUT) => if !self.reserved.load(Ordering::Acquire) { continue },
             }
             self.reserved.store(false, Ordering::Release);
             self.enqueue_waiting();
-            tokio::time::sleep(ROOM_QUIET).await;
+            tokio::time::sleep(CAPACITY_DEBOUNCE).await;
         }
     }
 }

@@ -10,11 +10,11 @@ use rustls::pki_types::{CertificateDer, pem::PemObject};
 use serde_json::Value;
 
 /// The read timeout. A watch receives a bookmark every minute, so a connection that is idle for this long is dead.
-const SILENCE: Duration = Duration::from_secs(150);
+const READ_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// The reason why no client can be built for a cluster. It never includes a Secret's content.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ReachError {
+pub enum ConnectionError {
     #[error("spec.{0} is empty")]
     Empty(&'static str),
     #[error("spec.{field}: {why}")]
@@ -37,7 +37,7 @@ pub enum ReachError {
 
 /// The connection settings in a Cluster's spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reach {
+pub struct ConnectionConfig {
     endpoint: http::Uri,
     proxy: Option<http::Uri>,
     insecure: bool,
@@ -50,7 +50,7 @@ pub struct Reach {
 pub struct Credentials {
     token: String,
     /// The CA certificates in DER. If there are none, the system's CAs are trusted.
-    authorities: Vec<Vec<u8>>,
+    ca_certs: Vec<Vec<u8>>,
 }
 
 /// Returns whether a cluster is in push mode.
@@ -58,20 +58,20 @@ pub fn is_push(spec: &ClusterSpec) -> bool {
     spec.sync_mode == Some(SyncMode::Push)
 }
 
-impl Reach {
+impl ConnectionConfig {
     /// Reads the connection settings from a Cluster's spec.
     ///
     /// # Errors
     /// Names the field that is missing or invalid.
-    pub fn of(spec: &ClusterSpec) -> Result<Self, ReachError> {
+    pub fn of(spec: &ClusterSpec) -> Result<Self, ConnectionError> {
         if spec.api_endpoint.is_empty() {
-            return Err(ReachError::Empty("apiEndpoint"));
+            return Err(ConnectionError::Empty("apiEndpoint"));
         }
         let Some(secret) = &spec.secret_ref else {
-            return Err(ReachError::Empty("secretRef"));
+            return Err(ConnectionError::Empty("secretRef"));
         };
         if !spec.proxy_header.is_empty() {
-            return Err(ReachError::ProxyHeader);
+            return Err(ConnectionError::ProxyHeader);
         }
         let proxy = match spec.proxy_url.as_str() {
             "" => None,
@@ -103,16 +103,16 @@ impl Reach {
     ///
     /// # Errors
     /// Names the Secret or key that is missing or invalid.
-    pub fn credentials(&self, secret: Option<&Value>) -> Result<Credentials, ReachError> {
+    pub fn credentials(&self, secret: Option<&Value>) -> Result<Credentials, ConnectionError> {
         let Some(secret) = secret else {
-            return Err(ReachError::NoSecret(self.secret_name()));
+            return Err(ConnectionError::NoSecret(self.secret_name()));
         };
-        let bad = |key, why| ReachError::BadKey {
+        let bad = |key, why| ConnectionError::BadKey {
             secret: self.secret_name(),
             key,
             why,
         };
-        let read = |key: &'static str| -> Result<Vec<u8>, ReachError> {
+        let read = |key: &'static str| -> Result<Vec<u8>, ConnectionError> {
             let text = secret["data"][key].as_str().unwrap_or_default();
             STANDARD
                 .decode(text)
@@ -123,20 +123,20 @@ impl Reach {
             .trim()
             .to_owned();
         if token.is_empty() {
-            return Err(ReachError::NoKey {
+            return Err(ConnectionError::NoKey {
                 secret: self.secret_name(),
                 key: "token",
             });
         }
         let bundle = read("caBundle")?;
-        let authorities = CertificateDer::pem_slice_iter(&bundle)
+        let ca_certs = CertificateDer::pem_slice_iter(&bundle)
             .map(|certificate| certificate.map(|certificate| certificate.to_vec()))
             .collect::<Result<Vec<_>, _>>()
             .map_err(|_| bad("caBundle", "not valid PEM"))?;
-        if authorities.is_empty() && !bundle.is_empty() {
+        if ca_certs.is_empty() && !bundle.is_empty() {
             return Err(bad("caBundle", "missing a certificate"));
         }
-        Ok(Credentials { token, authorities })
+        Ok(Credentials { token, ca_certs })
     }
 
     /// Builds a client with these credentials. `deadline` is its connect and write timeout.
@@ -147,32 +147,32 @@ impl Reach {
         &self,
         credentials: &Credentials,
         deadline: Duration,
-    ) -> Result<kube::Client, ReachError> {
+    ) -> Result<kube::Client, ConnectionError> {
         let mut config = Config::new(self.endpoint.clone());
         config.proxy_url.clone_from(&self.proxy);
         config.accept_invalid_certs = self.insecure;
-        if !credentials.authorities.is_empty() {
-            config.root_cert = Some(credentials.authorities.clone());
+        if !credentials.ca_certs.is_empty() {
+            config.root_cert = Some(credentials.ca_certs.clone());
         }
         config.connect_timeout = Some(deadline);
-        config.read_timeout = Some(SILENCE);
+        config.read_timeout = Some(READ_TIMEOUT);
         config.write_timeout = Some(deadline);
         config.default_retry = false;
         config.auth_info = AuthInfo {
             token: Some(credentials.token.clone().into()),
             ..AuthInfo::default()
         };
-        kube::Client::try_from(config).map_err(|error| ReachError::Client(error.to_string()))
+        kube::Client::try_from(config).map_err(|error| ConnectionError::Client(error.to_string()))
     }
 }
 
-fn uri(field: &'static str, text: &str) -> Result<http::Uri, ReachError> {
-    let wrong = |why: String| ReachError::Url { field, why };
+fn uri(field: &'static str, text: &str) -> Result<http::Uri, ConnectionError> {
+    let invalid = |why: String| ConnectionError::Url { field, why };
     let uri = text
         .parse::<http::Uri>()
-        .map_err(|error| wrong(error.to_string()))?;
+        .map_err(|error| invalid(error.to_string()))?;
     if uri.scheme().is_none() || uri.host().is_none() {
-        return Err(wrong("must have a scheme and a host".into()));
+        return Err(invalid("must have a scheme and a host".into()));
     }
     Ok(uri)
 }

@@ -5,10 +5,10 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use evenkeel_api::{Server, auth::UserInfo};
 use evenkeel_member::{
-    client::Caller,
-    member::{Findings, Site},
+    client::ApiClient,
+    member::{MemberRuntime, StatusSource},
     metrics::Metrics,
-    status::watchers::{Standing, newer},
+    status::watchers::{ClusterState, update_if_newer},
 };
 use evenkeel_shared::{cluster::Cluster, identity};
 use http::Request;
@@ -19,20 +19,20 @@ use tokio::{sync::watch, task::JoinSet, time::Instant};
 const CONTROL_DEADLINE: Duration = Duration::from_secs(15);
 const MEMBER_DEADLINE: Duration = Duration::from_secs(30);
 /// How long the caches of a newly connected member are expected to take to fill.
-const SETTLES: Duration = Duration::from_secs(30);
+const WARM_UP: Duration = Duration::from_secs(30);
 
 /// An in-process agent for one cluster. It runs until it is dropped.
-pub struct Resident {
-    pub findings: Findings,
-    standing: watch::Sender<Standing>,
+pub struct EmbeddedAgent {
+    pub findings: StatusSource,
+    cluster_state: watch::Sender<ClusterState>,
     ready: watch::Sender<bool>,
     since: Instant,
     _tasks: JoinSet<()>,
 }
 
-impl Resident {
+impl EmbeddedAgent {
     /// Starts the agent's tasks. `member` is a client of the cluster's API server.
-    pub fn begin(
+    pub fn start(
         server: &Arc<Server>,
         cluster: &Cluster,
         member: kube::Client,
@@ -40,14 +40,14 @@ impl Resident {
         metrics: Metrics,
     ) -> Self {
         let name = cluster.name().to_owned();
-        let (standing, known) = watch::channel(Standing {
+        let (cluster_state, known) = watch::channel(ClusterState {
             cluster: Arc::new(cluster.clone()),
             removed: false,
         });
         let (ready, is_ready) = watch::channel(false);
-        let site = Site {
-            control: Caller::new(control(server, &name), CONTROL_DEADLINE),
-            member: Caller::new(member, MEMBER_DEADLINE),
+        let site = MemberRuntime {
+            control: ApiClient::new(control(server, &name), CONTROL_DEADLINE),
+            member: ApiClient::new(member, MEMBER_DEADLINE),
             cluster: name,
             standing: known,
             ready: is_ready,
@@ -58,7 +58,7 @@ impl Resident {
         let mut tasks = JoinSet::new();
         Self {
             findings: site.open(&mut tasks),
-            standing,
+            cluster_state,
             ready,
             since: Instant::now(),
             _tasks: tasks,
@@ -66,15 +66,15 @@ impl Resident {
     }
 
     /// Returns whether the agent started recently and has not yet collected the member's full status.
-    pub fn settles(&self) -> bool {
-        !self.findings.is_complete() && self.since.elapsed() < SETTLES
+    pub fn is_warming_up(&self) -> bool {
+        !self.findings.is_complete() && self.since.elapsed() < WARM_UP
     }
 
     /// Passes the latest Cluster object to the agent's tasks.
-    pub fn tell(&self, cluster: Cluster) {
+    pub fn set_cluster(&self, cluster: Cluster) {
         let is_ready = cluster.is_ready();
-        self.standing
-            .send_if_modified(|standing| newer(standing, cluster));
+        self.cluster_state
+            .send_if_modified(|cluster_state| update_if_newer(cluster_state, cluster));
         self.ready
             .send_if_modified(|known| std::mem::replace(known, is_ready) != is_ready);
     }

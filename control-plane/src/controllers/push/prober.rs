@@ -8,13 +8,13 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_api::{Server, kind::Kind, loopback::Client, patch::merge, status::Failure};
-use evenkeel_member::status::{probe::probe, report::Report};
+use evenkeel_api::{Server, kind::Kind, loopback::Client, patch::merge, status::StatusError};
+use evenkeel_member::status::{probe::probe, report::StatusReport};
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
     cluster::Cluster,
     health,
-    health::{Debounce, Observation, Published, Thresholds, debounce::standing_for},
+    health::{Debounce, Observation, Published, Thresholds, debounce::time_since_transition},
     well_known::READY,
 };
 use evenkeel_store::{Key, Object, Store};
@@ -28,8 +28,8 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{
-    connection::{Credentials, Reach, ReachError, is_push},
-    member::Resident,
+    connection::{ConnectionConfig, ConnectionError, Credentials, is_push},
+    member::EmbeddedAgent,
 };
 use crate::{
     cache::{fleet, fleet::Fleet},
@@ -39,18 +39,18 @@ use crate::{
 /// The maximum number of concurrent probes. It is high, so that a thousand clusters that time out delay no others.
 const CONCURRENCY: usize = 2_000;
 /// The probe period while a newly connected cluster's status is still being collected.
-const SOON: Duration = Duration::from_secs(1);
+const WARM_UP_PERIOD: Duration = Duration::from_secs(1);
 
 /// The probe settings. The defaults are the same as the agent's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Knobs {
+pub struct ProbeConfig {
     pub period: Duration,
     pub timeout: Duration,
     pub success_threshold: Duration,
     pub failure_threshold: Duration,
 }
 
-impl Default for Knobs {
+impl Default for ProbeConfig {
     fn default() -> Self {
         Self {
             period: Duration::from_secs(10),
@@ -92,14 +92,14 @@ pub struct Prober {
     pub client: Client,
     pub clusters: Arc<Kind>,
     pub fleet: Arc<Fleet>,
-    pub knobs: Knobs,
+    pub config: ProbeConfig,
     pub metrics: Metrics,
     began: Instant,
-    watched: Mutex<HashMap<Arc<str>, Watched>>,
+    states: Mutex<HashMap<Arc<str>, ProbeState>>,
 }
 
 /// The state of a cluster between probes.
-struct Watched {
+struct ProbeState {
     uid: String,
     debounce: Debounce,
     /// When the prober first saw the cluster. `before` is the age of its Ready condition at that time. The debouncer's clock
@@ -107,36 +107,36 @@ struct Watched {
     since: Instant,
     before: Duration,
     /// The time of the last probe and the connection settings that it used.
-    probed: Option<(Instant, Result<Reach, ReachError>)>,
+    probed: Option<(Instant, Result<ConnectionConfig, ConnectionError>)>,
     connection: Option<Connection>,
 }
 
 /// A client and the settings from which it was built.
 struct Connection {
-    reach: Reach,
+    settings: ConnectionConfig,
     credentials: Credentials,
     client: kube::Client,
     /// The in-process agent, which starts after the first successful probe.
-    resident: Option<Resident>,
+    agent: Option<EmbeddedAgent>,
 }
 
-impl Watched {
-    fn resident(&self) -> Option<&Resident> {
-        self.connection.as_ref()?.resident.as_ref()
+impl ProbeState {
+    fn agent(&self) -> Option<&EmbeddedAgent> {
+        self.connection.as_ref()?.agent.as_ref()
     }
 
     /// Returns the current probe period of this cluster.
-    fn pace(&self, period: Duration) -> Duration {
-        match self.resident() {
-            Some(resident) if resident.settles() => period.min(SOON),
+    fn probe_period(&self, period: Duration) -> Duration {
+        match self.agent() {
+            Some(agent) if agent.is_warming_up() => period.min(WARM_UP_PERIOD),
             _ => period,
         }
     }
 
-    fn begin(cluster: &Cluster, uid: String) -> Self {
+    fn new(cluster: &Cluster, uid: String) -> Self {
         let condition = cluster.condition(READY);
         let now = clock::now();
-        let before = condition.map_or(Duration::ZERO, |ready| standing_for(ready, now));
+        let before = condition.map_or(Duration::ZERO, |ready| time_since_transition(ready, now));
         Self {
             uid,
             debounce: Debounce::resume(condition.map(Published::of), before, before),
@@ -161,31 +161,31 @@ impl evenkeel_runtime::Controller for Prober {
         let found = self.store.get(&Key::new(fleet::resource(), None, &name));
         let cluster = found.as_ref().and_then(|object| read(object));
         let (Some(object), Some(cluster)) = (found, cluster) else {
-            self.watched.lock().remove(&name);
+            self.states.lock().remove(&name);
             return ReconcileResult::Done;
         };
         // A terminating cluster is still served until it is gone, because its member objects must be deleted first.
         if !is_push(&cluster.spec) {
-            self.watched.lock().remove(&name);
+            self.states.lock().remove(&name);
             return ReconcileResult::Done;
         }
-        let known = self.watched.lock().remove(&name);
+        let known = self.states.lock().remove(&name);
         let uid = cluster.metadata.uid.clone().unwrap_or_default();
-        let mut watched = match known.filter(|watched| watched.uid == uid) {
-            Some(watched) => watched,
-            None => Watched::begin(&cluster, uid),
+        let mut state = match known.filter(|state| state.uid == uid) {
+            Some(state) => state,
+            None => ProbeState::new(&cluster, uid),
         };
-        let reach = Reach::of(&cluster.spec);
-        let wait = self.wait(&name, &reach, &watched);
+        let settings = ConnectionConfig::of(&cluster.spec);
+        let wait = self.wait(&name, &settings, &state);
         let next = if wait.is_zero() {
-            watched.probed = Some((Instant::now(), reach.clone()));
-            self.look(&name, &cluster, &object, reach, &mut watched)
+            state.probed = Some((Instant::now(), settings.clone()));
+            self.probe_cluster(&name, &cluster, &object, settings, &mut state)
                 .await;
-            watched.pace(self.knobs.period)
+            state.probe_period(self.config.period)
         } else {
             wait
         };
-        self.watched.lock().insert(name, watched);
+        self.states.lock().insert(name, state);
         ReconcileResult::RequeueAfter(next)
     }
 }
@@ -197,7 +197,7 @@ impl Prober {
         client: Client,
         clusters: Arc<Kind>,
         fleet: Arc<Fleet>,
-        knobs: Knobs,
+        config: ProbeConfig,
         metrics: Metrics,
     ) -> Self {
         Self {
@@ -206,40 +206,47 @@ impl Prober {
             client,
             clusters,
             fleet,
-            knobs,
+            config,
             metrics,
             began: Instant::now(),
-            watched: Mutex::default(),
+            states: Mutex::default(),
         }
     }
 
     /// Returns the delay until a cluster's next probe. The clusters that exist at startup are spread over the first period. A
     /// cluster whose connection settings have changed is probed at once.
-    fn wait(&self, name: &str, reach: &Result<Reach, ReachError>, watched: &Watched) -> Duration {
-        let period = watched.pace(self.knobs.period);
-        match &watched.probed {
-            Some((at, before)) if before == reach => period.saturating_sub(at.elapsed()),
-            None if watched.since.duration_since(self.began) < period => {
+    fn wait(
+        &self,
+        name: &str,
+        settings: &Result<ConnectionConfig, ConnectionError>,
+        state: &ProbeState,
+    ) -> Duration {
+        let period = state.probe_period(self.config.period);
+        match &state.probed {
+            Some((at, before)) if before == settings => period.saturating_sub(at.elapsed()),
+            None if state.since.duration_since(self.began) < period => {
                 let mut hasher = DefaultHasher::new();
                 name.hash(&mut hasher);
-                let share = (hasher.finish() % 1_000) as f64 / 1_000.0;
-                period.mul_f64(share).saturating_sub(self.began.elapsed())
+                let fraction = (hasher.finish() % 1_000) as f64 / 1_000.0;
+                period
+                    .mul_f64(fraction)
+                    .saturating_sub(self.began.elapsed())
             }
             _ => Duration::ZERO,
         }
     }
 
-    async fn look(
+    async fn probe_cluster(
         &self,
         name: &str,
         cluster: &Cluster,
         object: &Object,
-        reach: Result<Reach, ReachError>,
-        watched: &mut Watched,
+        settings: Result<ConnectionConfig, ConnectionError>,
+        state: &mut ProbeState,
     ) {
-        let client = reach.and_then(|reach| self.connect(reach, watched));
+        let client = settings.and_then(|settings| self.connect(settings, state));
         let observation = match client {
-            Ok(client) => probe(&client, self.knobs.timeout).await,
+            Ok(client) => probe(&client, self.config.timeout).await,
             Err(error) => Observation::Unreachable(error.to_string()),
         };
         let outcome = if observation.is_healthy() {
@@ -252,41 +259,45 @@ impl Prober {
             .get_or_create(&Outcome { outcome })
             .inc();
         if observation.is_healthy()
-            && let Some(connection) = &mut watched.connection
-            && connection.resident.is_none()
+            && let Some(connection) = &mut state.connection
+            && connection.agent.is_none()
         {
-            connection.resident = Some(Resident::begin(
+            connection.agent = Some(EmbeddedAgent::start(
                 &self.server,
                 cluster,
                 connection.client.clone(),
-                self.knobs.period,
+                self.config.period,
                 self.metrics.members.clone(),
             ));
         }
-        if let Err(failure) = self.publish(cluster, object, &observation, watched).await {
+        if let Err(failure) = self.publish(cluster, object, &observation, state).await {
             tracing::warn!(cluster = name, error = %failure.message, "failed to update cluster status");
         }
     }
 
     /// Returns the cached client, or a new one if the spec or the Secret has changed.
-    fn connect(&self, reach: Reach, watched: &mut Watched) -> Result<kube::Client, ReachError> {
+    fn connect(
+        &self,
+        settings: ConnectionConfig,
+        state: &mut ProbeState,
+    ) -> Result<kube::Client, ConnectionError> {
         let secret = self
             .store
-            .get(&reach.secret())
+            .get(&settings.secret())
             .and_then(|object| serde_json::from_slice::<Value>(&object.json).ok());
-        let credentials = reach.credentials(secret.as_ref())?;
-        if let Some(known) = &watched.connection
-            && known.reach == reach
+        let credentials = settings.credentials(secret.as_ref())?;
+        if let Some(known) = &state.connection
+            && known.settings == settings
             && known.credentials == credentials
         {
             return Ok(known.client.clone());
         }
-        let client = reach.client(&credentials, self.knobs.timeout)?;
-        watched.connection = Some(Connection {
-            reach,
+        let client = settings.client(&credentials, self.config.timeout)?;
+        state.connection = Some(Connection {
+            settings,
             credentials,
             client: client.clone(),
-            resident: None,
+            agent: None,
         });
         Ok(client)
     }
@@ -297,43 +308,44 @@ impl Prober {
         cluster: &Cluster,
         object: &Object,
         observation: &Observation,
-        watched: &mut Watched,
-    ) -> Result<(), Failure> {
-        let standing = cluster.condition(READY);
-        let decision = watched.debounce.observe(
+        state: &mut ProbeState,
+    ) -> Result<(), StatusError> {
+        let current = cluster.condition(READY);
+        let decision = state.debounce.observe(
             observation,
-            standing.map(Published::of),
+            current.map(Published::of),
             Thresholds {
-                success: self.knobs.success_threshold,
-                failure: self.knobs.failure_threshold,
+                success: self.config.success_threshold,
+                failure: self.config.failure_threshold,
             },
-            watched.before + watched.since.elapsed(),
+            state.before + state.since.elapsed(),
         );
         let now = clock::now();
-        let ready = health::ready(observation, decision, standing, now);
-        let known = watched.resident();
-        let report =
-            known.map_or_else(Report::default, |known| known.findings.report(cluster, now));
-        let report = Report {
+        let ready = health::ready_condition(observation, decision, current, now);
+        let known = state.agent();
+        let report = known.map_or_else(StatusReport::default, |known| {
+            known.findings.report(cluster, now)
+        });
+        let report = StatusReport {
             ready: Some(ready),
             ..report
         };
         let Some(change) = report.patch(cluster, false) else {
-            if let Some(resident) = known {
-                resident.tell(cluster.clone());
+            if let Some(agent) = known {
+                agent.set_cluster(cluster.clone());
             }
             return Ok(());
         };
-        let internal = |error: serde_json::Error| Failure::internal(error.to_string());
+        let internal = |error: serde_json::Error| StatusError::internal(error.to_string());
         let value: Value = serde_json::from_slice(&object.json).map_err(internal)?;
         let value = merge::apply(&value, change);
         // The update is conditional on the revision that was read. After a conflict, the next probe writes again.
         match self.client.update_status(&self.clusters, None, value).await {
             Ok(written) => {
-                if let Some(resident) = known
+                if let Some(agent) = known
                     && let Ok(cluster) = serde_json::from_value(written)
                 {
-                    resident.tell(cluster);
+                    agent.set_cluster(cluster);
                 }
                 Ok(())
             }

@@ -1,7 +1,7 @@
 use evenkeel_shared::cluster::{ClusterSpec, LocalSecretReference, SyncMode};
 use serde_json::{Value, json};
 
-use super::connection::Reach;
+use super::connection::ConnectionConfig;
 
 const PEM: &str = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
 
@@ -25,7 +25,7 @@ fn spec(change: impl FnOnce(&mut ClusterSpec)) -> ClusterSpec {
 }
 
 #[test]
-fn what_a_spec_lacks_is_named_by_its_field() {
+fn spec_errors_name_the_field() {
     type Change = fn(&mut ClusterSpec);
     let table: [(&str, Change, &str); 6] = [
         ("valid", |_| {}, ""),
@@ -58,15 +58,15 @@ fn what_a_spec_lacks_is_named_by_its_field() {
         ),
     ];
     for (name, change, expected) in table {
-        let found =
-            Reach::of(&spec(change)).map_or_else(|error| error.to_string(), |_| String::new());
+        let found = ConnectionConfig::of(&spec(change))
+            .map_or_else(|error| error.to_string(), |_| String::new());
         assert_eq!(found, expected, "{name}");
     }
 }
 
 #[test]
-fn what_a_secret_lacks_is_named_by_its_key_and_never_shown() {
-    let reach = Reach::of(&spec(|_| {})).unwrap();
+fn secret_errors_name_the_key_and_hide_the_value() {
+    let config = ConnectionConfig::of(&spec(|_| {})).unwrap();
     let data = |token: Value, bundle: Value| json!({"data": {"token": token, "caBundle": bundle}});
     let table = [
         (
@@ -101,7 +101,7 @@ fn what_a_secret_lacks_is_named_by_its_key_and_never_shown() {
         ),
     ];
     for (name, secret, expected) in table {
-        let found = reach
+        let found = config
             .credentials(secret.as_ref())
             .map_or_else(|error| error.to_string(), |_| String::new());
         assert_eq!(found, expected, "{name}");

@@ -16,19 +16,19 @@ pub const BOUND_CLUSTER: &str = "bootstrap.evenkeel.io/cluster-name";
 
 /// The result of reviewing a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Approval {
     /// The request is for this cluster's agent, and the requester is entitled to that identity.
     Approve { cluster: String, why: String },
     /// An administrator must approve or deny the request.
-    Ask,
+    Manual,
     /// The request is malformed or the requester is not entitled to it, so it is never approved automatically.
-    Refuse(String),
+    Reject(String),
     /// No user may make this request.
     Forbid(String),
 }
 
 /// The lookups of clusters and name claims that approval and admission need.
-pub trait Fleet {
+pub trait ClusterLookup {
     fn has_cluster(&self, name: &str) -> bool;
     /// Returns the name of the Cluster with this `spec.id`.
     fn cluster_with_id(&self, id: &str) -> Option<String>;
@@ -39,45 +39,45 @@ pub trait Fleet {
 }
 
 /// Reviews a request's requester and content.
-pub fn judge(request: &CertificateRequest, fleet: &dyn Fleet) -> Verdict {
+pub fn review_request(request: &CertificateRequest, fleet: &dyn ClusterLookup) -> Approval {
     let spec = &request.spec;
     let is_in = |group: &str| spec.groups.iter().any(|member| member == group);
-    let newcomer = is_in(BOOTSTRAP_GROUP);
+    let is_bootstrap_user = is_in(BOOTSTRAP_GROUP);
     let agent = is_in(AGENTS_GROUP);
     let subject = match request.subject() {
         Ok(subject) => subject,
-        Err(why) => return Verdict::Refuse(why),
+        Err(why) => return Approval::Reject(why),
     };
     if spec.signer_name == AGENT_SIGNER && subject.organizations.iter().any(|o| o == MASTERS) {
-        return Verdict::Forbid(format!(
+        return Approval::Forbid(format!(
             "use of {AGENT_SIGNER} signer with {MASTERS} group is not allowed"
         ));
     }
-    if !newcomer && !agent {
-        return Verdict::Ask;
+    if !is_bootstrap_user && !agent {
+        return Approval::Manual;
     }
-    let cluster = match wanted_cluster(request, &subject) {
+    let cluster = match requested_cluster(request, &subject) {
         Ok(cluster) => cluster,
-        Err(why) => return Verdict::Refuse(why),
+        Err(why) => return Approval::Reject(why),
     };
     let outcome = if agent {
-        renewal(request, &cluster, fleet)
+        review_renewal(request, &cluster, fleet)
     } else {
-        enrolment(request, &subject, &cluster, fleet)
+        review_registration(request, &subject, &cluster, fleet)
     };
     match outcome {
-        Ok(why) => Verdict::Approve { cluster, why },
-        Err(why) => Verdict::Refuse(why),
+        Ok(why) => Approval::Approve { cluster, why },
+        Err(why) => Approval::Reject(why),
     }
 }
 
 /// Returns the cluster that a request is for, if it asks for an agent's certificate and nothing more.
-fn wanted_cluster(request: &CertificateRequest, subject: &Subject) -> Result<String, String> {
+fn requested_cluster(request: &CertificateRequest, subject: &Subject) -> Result<String, String> {
     let spec = &request.spec;
     if spec.signer_name != AGENT_SIGNER {
         return Err(format!("an agent's signerName must be {AGENT_SIGNER}"));
     }
-    if subject.organizations != [AGENTS_GROUP] || subject.has_more {
+    if subject.organizations != [AGENTS_GROUP] || subject.has_other_attributes {
         return Err(format!(
             "an agent's subject must have the organization {AGENTS_GROUP}, a common name, and nothing else"
         ));
@@ -89,7 +89,7 @@ fn wanted_cluster(request: &CertificateRequest, subject: &Subject) -> Result<Str
             "\"{cluster}\" is not a valid cluster name: {reason}"
         ));
     }
-    if let Some(extension) = subject.foreign_extension {
+    if let Some(extension) = subject.forbidden_extension {
         return Err(format!("an agent's request must not contain {extension}"));
     }
     let mut usages: Vec<_> = spec.usages.iter().map(String::as_str).collect();
@@ -115,10 +115,10 @@ pub fn bad_cluster_name(name: &str) -> Option<String> {
     names::dns_label(name).into_iter().next()
 }
 
-fn renewal(
+fn review_renewal(
     request: &CertificateRequest,
     cluster: &str,
-    fleet: &dyn Fleet,
+    fleet: &dyn ClusterLookup,
 ) -> Result<String, String> {
     let spec = &request.spec;
     if agent_cluster(&spec.username, &spec.groups) != Some(cluster) {
@@ -132,11 +132,11 @@ fn renewal(
     Ok("renewal by the agent itself".into())
 }
 
-fn enrolment(
+fn review_registration(
     request: &CertificateRequest,
     subject: &Subject,
     cluster: &str,
-    fleet: &dyn Fleet,
+    fleet: &dyn ClusterLookup,
 ) -> Result<String, String> {
     let spec = &request.spec;
     let is_in = |group: &str| spec.groups.iter().any(|member| member == group);
@@ -175,25 +175,27 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::controllers::registration::fixture::{OneCluster, agent_request, by, request};
+    use crate::controllers::registration::fixture::{
+        OneCluster, agent_request, request, with_requester,
+    };
 
     const TOKEN: &str = "system:bootstrap:abcdef";
     const TOKEN_GROUPS: &[&str] = &[BOOTSTRAP_GROUP, BOOTSTRAP_AGENTS_GROUP];
 
-    fn verdict(request: &Value) -> Verdict {
-        judge(&CertificateRequest::read(request).unwrap(), &OneCluster)
+    fn review(request: &Value) -> Approval {
+        review_request(&CertificateRequest::read(request).unwrap(), &OneCluster)
     }
 
     fn newcomer(request: Value, bound: Option<&str>) -> Value {
-        by(request, TOKEN, TOKEN_GROUPS, bound)
+        with_requester(request, TOKEN, TOKEN_GROUPS, bound)
     }
 
     #[test]
-    fn who_may_be_the_agent_of_which_cluster() {
-        let agent = |asker: &str, cluster: &str| {
-            by(
+    fn approval_depends_on_requester_and_cluster() {
+        let agent = |requester: &str, cluster: &str| {
+            with_requester(
                 agent_request(cluster),
-                &format!("system:karmada:agent:{asker}"),
+                &format!("system:karmada:agent:{requester}"),
                 &[AGENTS_GROUP],
                 None,
             )
@@ -236,7 +238,7 @@ mod tests {
             ),
             (
                 "a token for something else",
-                by(agent_request("south"), TOKEN, &[BOOTSTRAP_GROUP], None),
+                with_requester(agent_request("south"), TOKEN, &[BOOTSTRAP_GROUP], None),
                 Err("not allowed to register"),
             ),
             ("an agent for itself", agent("north", "north"), Ok("north")),
@@ -266,25 +268,27 @@ mod tests {
                 Err("other than \"rbac-generator\""),
             ),
         ] {
-            match (verdict(&request), expected) {
-                (Verdict::Approve { cluster, .. }, Ok(name)) => assert_eq!(cluster, name, "{what}"),
-                (Verdict::Refuse(why), Err(part)) => assert!(why.contains(part), "{what}: {why}"),
-                (verdict, _) => panic!("{what}: {verdict:?}"),
+            match (review(&request), expected) {
+                (Approval::Approve { cluster, .. }, Ok(name)) => {
+                    assert_eq!(cluster, name, "{what}");
+                }
+                (Approval::Reject(why), Err(part)) => assert!(why.contains(part), "{what}: {why}"),
+                (result, _) => panic!("{what}: {result:?}"),
             }
         }
-        let other = by(agent_request("south"), "alice", &["devs"], None);
-        assert_eq!(verdict(&other), Verdict::Ask);
-        let king = by(
+        let other = with_requester(agent_request("south"), "alice", &["devs"], None);
+        assert_eq!(review(&other), Approval::Manual);
+        let superuser = with_requester(
             request("alice", &[MASTERS], |_| {}),
             "alice",
             &["devs"],
             None,
         );
-        assert!(matches!(verdict(&king), Verdict::Forbid(_)));
+        assert!(matches!(review(&superuser), Approval::Forbid(_)));
     }
 
     #[test]
-    fn an_agents_request_is_exactly_that() {
+    fn malformed_agent_requests_are_rejected() {
         let good = || agent_request("south");
         let subject = |change: fn(&mut CertificateParams)| {
             request("system:karmada:agent:south", &[AGENTS_GROUP], change)
@@ -369,9 +373,9 @@ mod tests {
             ("noise", spec("request", "%%%".into()), "not base64"),
             ("no PEM", spec("request", "AAAA".into()), "no PEM block"),
         ] {
-            match verdict(&newcomer(request, Some("south"))) {
-                Verdict::Refuse(why) => assert!(why.contains(expected), "{what}: {why}"),
-                verdict => panic!("{what}: {verdict:?}"),
+            match review(&newcomer(request, Some("south"))) {
+                Approval::Reject(why) => assert!(why.contains(expected), "{what}: {why}"),
+                result => panic!("{what}: {result:?}"),
             }
         }
         let encipherment = spec(
@@ -379,13 +383,13 @@ mod tests {
             ["key encipherment", "client auth", "digital signature"][..].into(),
         );
         assert!(matches!(
-            verdict(&newcomer(encipherment, Some("south"))),
-            Verdict::Approve { .. }
+            review(&newcomer(encipherment, Some("south"))),
+            Approval::Approve { .. }
         ));
     }
 
     #[test]
-    fn a_request_that_another_key_signed_is_refused() {
+    fn a_request_with_a_bad_signature_is_rejected() {
         use base64::{Engine as _, prelude::BASE64_STANDARD};
         let mut request = newcomer(agent_request("south"), None);
         let pem = BASE64_STANDARD
@@ -397,8 +401,8 @@ mod tests {
         let pem = pem::encode(&pem::Pem::new("CERTIFICATE REQUEST", der));
         request["spec"]["request"] = BASE64_STANDARD.encode(pem).into();
         assert_eq!(
-            verdict(&request),
-            Verdict::Refuse("the request's signature does not match its public key".into())
+            review(&request),
+            Approval::Reject("the request's signature does not match its public key".into())
         );
     }
 }

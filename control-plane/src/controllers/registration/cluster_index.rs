@@ -10,14 +10,14 @@ use parking_lot::RwLock;
 use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
-use super::{Fleet, csr::Subject, removals::Removals};
+use super::{ClusterLookup, csr::Subject, removals::Removals};
 
 fn clusters() -> Resource {
     Resource::new("cluster.karmada.io", "clusters")
 }
 
 /// An index of Clusters, name claims and removals, backed by the store.
-pub struct FleetView {
+pub struct ClusterIndex {
     store: Store,
     removals: Removals,
     state: RwLock<State>,
@@ -36,7 +36,7 @@ struct State {
 struct Claim {
     request: String,
     public_key: Vec<u8>,
-    made: Timestamp,
+    created: Timestamp,
 }
 
 #[derive(Deserialize)]
@@ -52,13 +52,13 @@ struct Id {
 }
 
 #[derive(Deserialize)]
-struct Made {
-    metadata: MadeMetadata,
+struct PartialSecret {
+    metadata: PartialMetadata,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct MadeMetadata {
+struct PartialMetadata {
     creation_timestamp: Timestamp,
 }
 
@@ -96,7 +96,7 @@ fn id_of(cluster: &Object) -> Option<Box<str>> {
     Some(read.spec.id)
 }
 
-impl FleetView {
+impl ClusterIndex {
     /// Loads the index from the store. The caller must spawn the returned future, which keeps it in sync until `stop`.
     pub fn of_store(
         store: &Store,
@@ -117,10 +117,10 @@ impl FleetView {
             EventKind::Deleted => index.state.write().remove(event.object.key.name()),
             _ => index.state.write().put(&event.object),
         });
-        let follow = async move {
+        let sync_task = async move {
             stop.run_until_cancelled(sync).await;
         };
-        (view, follow)
+        (view, sync_task)
     }
 
     /// Returns the record of removed clusters.
@@ -129,14 +129,14 @@ impl FleetView {
     }
 
     /// Records an approved request. Its key owns the cluster's name until the request is deleted or the cluster is removed.
-    pub fn claim(&self, cluster: &str, request: &str, subject: &Subject, made: Timestamp) {
+    pub fn claim(&self, cluster: &str, request: &str, subject: &Subject, created: Timestamp) {
         let mut state = self.state.write();
         let claims = state.claims.entry(cluster.to_owned()).or_default();
         if claims.iter().all(|claim| claim.request != request) {
             claims.push(Claim {
                 request: request.to_owned(),
                 public_key: subject.public_key.clone(),
-                made,
+                created,
             });
         }
     }
@@ -162,7 +162,7 @@ impl FleetView {
     }
 }
 
-impl Fleet for FleetView {
+impl ClusterLookup for ClusterIndex {
     fn has_cluster(&self, name: &str) -> bool {
         self.store.get(&Key::new(clusters(), None, name)).is_some()
     }
@@ -181,7 +181,7 @@ impl Fleet for FleetView {
             .claims
             .get(cluster)?
             .iter()
-            .filter(|claim| removal.is_none_or(|removal| claim.made >= removal.done))
+            .filter(|claim| removal.is_none_or(|removal| claim.created >= removal.done))
             .find(|claim| claim.public_key != subject.public_key)
             .map(|claim| claim.request.clone())
     }
@@ -199,7 +199,7 @@ impl Fleet for FleetView {
         let secret = self.store.get(&key);
         // A token whose Secret was just deleted has an unknown age, so it is treated as older than the removal.
         secret
-            .and_then(|secret| serde_json::from_slice::<Made>(&secret.json).ok())
+            .and_then(|secret| serde_json::from_slice::<PartialSecret>(&secret.json).ok())
             .is_none_or(|secret| secret.metadata.creation_timestamp <= removal.asked)
     }
 }
@@ -214,7 +214,7 @@ mod tests {
     use super::*;
     use crate::controllers::registration::{
         CertificateRequest,
-        fixture::{agent_request, by},
+        fixture::{agent_request, with_requester},
     };
 
     fn cluster(name: &str, id: &str) -> Write {
@@ -237,31 +237,36 @@ mod tests {
 
     /// A token that is created while its cluster is terminating must be able to register that cluster again.
     #[tokio::test]
-    async fn a_token_brings_back_what_was_being_removed_when_it_was_made() {
+    async fn a_token_created_during_termination_is_valid() {
         let store = Store::in_memory(StoreOptions::without_attributes());
-        let (view, _) = FleetView::of_store(&store, CancellationToken::new());
+        let (view, _) = ClusterIndex::of_store(&store, CancellationToken::new());
         let at = |second| Timestamp::from_second(second).unwrap();
-        let removed = view.removals().remember(None, "north", at(100), at(110));
+        let removed = view.removals().record(None, "north", at(100), at(110));
         removed.await.unwrap();
-        for (token, made, is_late) in [("a", 100, true), ("b", 105, false), ("c", 120, false)] {
+        for (token, created, is_revoked) in [("a", 100, true), ("b", 105, false), ("c", 120, false)]
+        {
             let name = format!("{}{token}", bootstrap::SECRET_PREFIX);
             let secrets = Resource::new("", "secrets");
             let key = Key::new(secrets, Some(bootstrap::NAMESPACE), &name);
-            let secret = json!({"metadata": {"creationTimestamp": at(made).to_string()}});
+            let secret = json!({"metadata": {"creationTimestamp": at(created).to_string()}});
             store.commit(vec![creation(key, &secret)]).await.unwrap();
-            assert_eq!(view.was_removed_since("north", token), is_late, "{token}");
+            assert_eq!(
+                view.was_removed_since("north", token),
+                is_revoked,
+                "{token}"
+            );
             assert!(!view.was_removed_since("south", token), "{token}");
         }
         assert!(view.was_removed_since("north", "gone"));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_view_follows_the_clusters_and_the_claims() {
+    async fn the_index_tracks_clusters_and_claims() {
         let store = Store::in_memory(StoreOptions::without_attributes());
         store.commit(vec![cluster("north", "id-n")]).await.unwrap();
         let stop = CancellationToken::new();
-        let (view, follow) = FleetView::of_store(&store, stop.clone());
-        let task = tokio::spawn(follow);
+        let (view, sync_task) = ClusterIndex::of_store(&store, stop.clone());
+        let task = tokio::spawn(sync_task);
         assert!(view.has_cluster("north") && !view.has_cluster("south"));
         assert_eq!(view.cluster_with_id("id-n").as_deref(), Some("north"));
         let becomes = async |id: &str, expected: Option<&str>| {
@@ -286,7 +291,7 @@ mod tests {
         becomes("id-s", None).await;
 
         let subject = |request| {
-            CertificateRequest::read(&by(request, "u", &[], None))
+            CertificateRequest::read(&with_requester(request, "u", &[], None))
                 .unwrap()
                 .subject()
                 .unwrap()
@@ -304,7 +309,7 @@ mod tests {
 
         // The name of a removed cluster is unclaimed until an agent joins under it again.
         view.claim("west", "west-2", &mine, at(100));
-        let removed = view.removals().remember(None, "west", at(109), at(110));
+        let removed = view.removals().record(None, "west", at(109), at(110));
         removed.await.unwrap();
         assert_eq!(view.other_claim("west", &theirs), None);
         view.claim("west", "west-3", &mine, at(120));

@@ -7,7 +7,7 @@ use evenkeel_api::{
     auth::{Clock, bootstrap},
     kind::Kind,
     loopback::{Client, Preconditions},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{identity::cluster_of_user, well_known::CONTROL_PLANE_MANAGER};
@@ -18,29 +18,29 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     CertificateRequest,
-    cluster_index::FleetView,
-    plan::{Action, decide},
+    cluster_index::ClusterIndex,
+    plan::{Action, next_action},
     signer::{Lifetimes, sign},
 };
-use crate::pki::Authority;
+use crate::pki::CertificateAuthority;
 
 /// The resync period, at which failed steps are retried and expired objects are deleted.
-const SWEEP: Duration = Duration::from_mins(1);
+const RESYNC_PERIOD: Duration = Duration::from_mins(1);
 /// The maximum number of steps in one reconcile. A new request needs two: approval and signing.
-const STEPS: usize = 3;
+const MAX_STEPS: usize = 3;
 
 /// The dependencies of the registration controller.
-pub struct Enrolment {
+pub struct Registration {
     pub client: Client,
-    pub authority: Arc<Authority>,
-    pub fleet: Arc<FleetView>,
+    pub ca: Arc<CertificateAuthority>,
+    pub fleet: Arc<ClusterIndex>,
     pub lifetimes: Lifetimes,
     pub clock: Clock,
 }
 
 /// Runs the registration controller until `stop` is cancelled.
-pub async fn run(enrolment: Enrolment, stop: CancellationToken) {
-    let registry = enrolment.client.server().registry().table();
+pub async fn run(registration: Registration, stop: CancellationToken) {
+    let registry = registration.client.server().registry().table();
     let (Some(requests), Some(secrets)) = (
         registry.find_kind("certificates.k8s.io", "CertificateSigningRequest"),
         registry.find_kind("", "Secret"),
@@ -51,12 +51,12 @@ pub async fn run(enrolment: Enrolment, stop: CancellationToken) {
         return;
     };
     let controller = Controller {
-        enrolment,
+        registration,
         requests: Arc::clone(requests),
         secrets: Arc::clone(secrets),
     };
     let runtime = controller
-        .enrolment
+        .registration
         .client
         .server()
         .runtime(TaskTracker::new(), stop.child_token());
@@ -65,7 +65,7 @@ pub async fn run(enrolment: Enrolment, stop: CancellationToken) {
 }
 
 struct Controller {
-    enrolment: Enrolment,
+    registration: Registration,
     requests: Arc<Kind>,
     secrets: Arc<Kind>,
 }
@@ -93,9 +93,9 @@ impl evenkeel_runtime::Controller for Controller {
         let request_changed = move |event: &Event| {
             let name = event.object.key.name();
             if event.kind == EventKind::Deleted {
-                this.enrolment.fleet.release(name);
+                this.registration.fleet.release(name);
             } else if let Ok(request) = serde_json::from_slice(&event.object.json) {
-                this.remember(&request);
+                this.record_claim(&request);
             }
             changes.add(Item::Request(name.to_owned()));
         };
@@ -109,10 +109,15 @@ impl evenkeel_runtime::Controller for Controller {
         match item {
             Item::Tokens => self.remove_expired_tokens().await,
             Item::Request(name) => {
-                match self.enrolment.client.get(&self.requests, None, &name).await {
+                match self
+                    .registration
+                    .client
+                    .get(&self.requests, None, &name)
+                    .await
+                {
                     Ok(request) => self.advance(request).await,
                     Err(error) if error.code.as_u16() == 404 => {
-                        self.enrolment.fleet.release(&name);
+                        self.registration.fleet.release(&name);
                         return ReconcileResult::Done;
                     }
                     Err(error) => {
@@ -121,20 +126,24 @@ impl evenkeel_runtime::Controller for Controller {
                 }
             }
         }
-        ReconcileResult::RequeueAfter(SWEEP)
+        ReconcileResult::RequeueAfter(RESYNC_PERIOD)
     }
 }
 
 impl Controller {
     /// Takes every step that a request allows now.
     async fn advance(&self, mut object: Value) {
-        for _ in 0..STEPS {
+        for _ in 0..MAX_STEPS {
             let Ok(request) = CertificateRequest::read(&object) else {
                 return;
             };
-            self.remember(&request);
-            let action = decide(&request, &*self.enrolment.fleet, (self.enrolment.clock)());
-            match self.act(&request, &object, action).await {
+            self.record_claim(&request);
+            let action = next_action(
+                &request,
+                &*self.registration.fleet,
+                (self.registration.clock)(),
+            );
+            match self.apply_action(&request, &object, action).await {
                 Ok(Some(next)) => object = next,
                 Ok(None) => return,
                 // The request was changed or deleted concurrently. Its watch event or the next resync reconciles it again.
@@ -148,7 +157,7 @@ impl Controller {
     }
 
     /// Records the claim that an approved agent request has on its cluster's name.
-    fn remember(&self, request: &CertificateRequest) {
+    fn record_claim(&self, request: &CertificateRequest) {
         let alive = request.condition("Approved").is_some()
             && request.condition("Denied").is_none()
             && request.condition("Failed").is_none();
@@ -156,79 +165,89 @@ impl Controller {
             && let Ok(subject) = request.subject()
             && let Some(cluster) = cluster_of_user(&subject.common_name)
         {
-            let made = request.metadata.creation_timestamp;
-            let made = made.unwrap_or_else(|| (self.enrolment.clock)());
-            self.enrolment
+            let created = request.metadata.creation_timestamp;
+            let created = created.unwrap_or_else(|| (self.registration.clock)());
+            self.registration
                 .fleet
-                .claim(cluster, &request.metadata.name, &subject, made);
+                .claim(cluster, &request.metadata.name, &subject, created);
         }
     }
 
     /// Returns the issue time for a certificate: now, but not before its cluster's last removal. Another replica, whose clock
     /// may be ahead, may have recorded that removal.
-    fn issued(&self, request: &CertificateRequest) -> Timestamp {
-        let now = (self.enrolment.clock)();
+    fn issue_time(&self, request: &CertificateRequest) -> Timestamp {
+        let now = (self.registration.clock)();
         let subject = request.subject().ok();
         let cluster = subject
             .as_ref()
             .and_then(|subject| cluster_of_user(&subject.common_name));
-        let removal = cluster.and_then(|cluster| self.enrolment.fleet.removals().of(cluster));
+        let removal = cluster.and_then(|cluster| self.registration.fleet.removals().of(cluster));
         removal.map_or(now, |removal| now.max(removal.done))
     }
 
     /// Applies one action. Returns the updated object if another action may follow.
-    async fn act(
+    async fn apply_action(
         &self,
         request: &CertificateRequest,
         object: &Value,
         action: Action,
-    ) -> Result<Option<Value>, Failure> {
+    ) -> Result<Option<Value>, StatusError> {
         let name = &request.metadata.name;
-        let maker = &request.spec.username;
+        let requester = &request.spec.username;
         match action {
             Action::Leave => Ok(None),
             Action::Approve { cluster, why } => {
                 let next = self
-                    .condition(object, "approval", "Approved", "AutoApproved", &why)
+                    .add_condition(object, "approval", "Approved", "AutoApproved", &why)
                     .await?;
                 tracing::info!(
                     request = name,
                     cluster,
-                    maker,
+                    maker = requester,
                     why,
                     "certificate request approved"
                 );
                 Ok(Some(next))
             }
             Action::Deny(why) => {
-                self.condition(object, "approval", "Denied", "Refused", &why)
+                self.add_condition(object, "approval", "Denied", "Refused", &why)
                     .await?;
-                tracing::warn!(request = name, maker, why, "certificate request denied");
+                tracing::warn!(
+                    request = name,
+                    maker = requester,
+                    why,
+                    "certificate request denied"
+                );
                 Ok(None)
             }
             Action::Sign => {
                 let signed = sign(
-                    &self.enrolment.authority,
+                    &self.registration.ca,
                     request,
-                    self.enrolment.lifetimes,
-                    self.issued(request),
+                    self.registration.lifetimes,
+                    self.issue_time(request),
                 );
                 match signed {
                     Ok(pem) => {
                         let status = json!({"certificate": BASE64_STANDARD.encode(pem)});
                         self.patch(object, "status", status).await?;
-                        tracing::info!(request = name, maker, "certificate issued");
+                        tracing::info!(request = name, maker = requester, "certificate issued");
                     }
                     Err(why) => {
-                        self.condition(object, "status", "Failed", "SigningFailed", &why)
+                        self.add_condition(object, "status", "Failed", "SigningFailed", &why)
                             .await?;
-                        tracing::warn!(request = name, maker, why, "failed to sign certificate");
+                        tracing::warn!(
+                            request = name,
+                            maker = requester,
+                            why,
+                            "failed to sign certificate"
+                        );
                     }
                 }
                 Ok(None)
             }
             Action::Remove(why) => {
-                self.enrolment
+                self.registration
                     .client
                     .delete(
                         &self.requests,
@@ -246,15 +265,15 @@ impl Controller {
         }
     }
 
-    async fn condition(
+    async fn add_condition(
         &self,
         object: &Value,
         subresource: &str,
         type_: &str,
         reason: &str,
         message: &str,
-    ) -> Result<Value, Failure> {
-        let now = evenkeel_api::clock::seconds((self.enrolment.clock)());
+    ) -> Result<Value, StatusError> {
+        let now = evenkeel_api::clock::format_rfc3339((self.registration.clock)());
         let mut conditions = object
             .pointer("/status/conditions")
             .and_then(Value::as_array)
@@ -274,14 +293,14 @@ impl Controller {
         object: &Value,
         subresource: &str,
         status: Value,
-    ) -> Result<Value, Failure> {
+    ) -> Result<Value, StatusError> {
         let metadata = &object["metadata"];
         let name = metadata["name"].as_str().unwrap_or_default();
         let patch = json!({
             "metadata": {"resourceVersion": metadata["resourceVersion"]},
             "status": status,
         });
-        self.enrolment
+        self.registration
             .client
             .patch_merge(
                 &self.requests,
@@ -295,7 +314,7 @@ impl Controller {
     }
 
     async fn remove_expired_tokens(&self) {
-        let client = &self.enrolment.client;
+        let client = &self.registration.client;
         let secrets = match client
             .list(&self.secrets, Some(bootstrap::NAMESPACE), "")
             .await
@@ -306,7 +325,7 @@ impl Controller {
                 return;
             }
         };
-        let now = (self.enrolment.clock)();
+        let now = (self.registration.clock)();
         for secret in secrets {
             if secret["type"] != bootstrap::SECRET_TYPE {
                 continue;

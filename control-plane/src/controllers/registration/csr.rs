@@ -63,9 +63,9 @@ pub struct Subject {
     pub common_name: String,
     pub organizations: Vec<String>,
     /// Whether the subject has attributes other than the common name and organizations.
-    pub has_more: bool,
+    pub has_other_attributes: bool,
     /// A description of the first requested extension that a client certificate must not have.
-    pub foreign_extension: Option<&'static str>,
+    pub forbidden_extension: Option<&'static str>,
     /// The DER-encoded SubjectPublicKeyInfo.
     pub public_key: Vec<u8>,
     pub der: Vec<u8>,
@@ -128,7 +128,7 @@ impl CertificateRequest {
         if names.len() != 1 {
             return Err("the subject must have exactly one common name".into());
         }
-        let foreign_extension = request
+        let forbidden_extension = request
             .requested_extensions()
             .into_iter()
             .flatten()
@@ -141,9 +141,9 @@ impl CertificateRequest {
             });
         Ok(Subject {
             common_name: names.remove(0),
-            has_more: parts != 1 + organizations.len(),
+            has_other_attributes: parts != 1 + organizations.len(),
             organizations,
-            foreign_extension,
+            forbidden_extension,
             public_key: info.subject_pki.raw.to_vec(),
             der: block.into_contents(),
         })

@@ -5,12 +5,12 @@ use evenkeel_shared::identity::AGENTS_GROUP;
 use rcgen::{CertificateParams, DnType, KeyPair};
 use serde_json::{Value, json};
 
-use super::{Fleet, csr::Subject};
+use super::{ClusterLookup, csr::Subject};
 
 /// A fleet with one cluster (`north`, ID `id-north`), one claimed name (`claimed`) and one removed cluster (`removed`).
 pub struct OneCluster;
 
-impl Fleet for OneCluster {
+impl ClusterLookup for OneCluster {
     fn has_cluster(&self, name: &str) -> bool {
         name == "north"
     }
@@ -74,7 +74,12 @@ pub fn agent_request(cluster: &str) -> Value {
 }
 
 /// Sets the requester of a request, as the API server does.
-pub fn by(mut request: Value, user: &str, groups: &[&str], bound: Option<&str>) -> Value {
+pub fn with_requester(
+    mut request: Value,
+    user: &str,
+    groups: &[&str],
+    bound: Option<&str>,
+) -> Value {
     request["spec"]["username"] = user.into();
     request["spec"]["groups"] = groups.into();
     if let Some(bound) = bound {

@@ -22,7 +22,7 @@ pub mod removals;
 pub mod signer;
 pub mod token;
 
-pub use approver::{Fleet, Verdict, judge};
-pub use cluster_index::FleetView;
-pub use controller::{Enrolment, run};
+pub use approver::{Approval, ClusterLookup, review_request};
+pub use cluster_index::ClusterIndex;
+pub use controller::{Registration, run};
 pub use csr::CertificateRequest;

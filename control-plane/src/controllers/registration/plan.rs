@@ -5,11 +5,11 @@ use std::time::Duration;
 use evenkeel_shared::identity::AGENT_SIGNER;
 use jiff::Timestamp;
 
-use super::{CertificateRequest, Fleet, Verdict, judge};
+use super::{Approval, CertificateRequest, ClusterLookup, review_request};
 
 /// How long requests are retained, so that the requester can read the result. The times match Kubernetes' CSR cleaner.
 const KEEP_ISSUED: Duration = Duration::from_hours(1);
-const KEEP_REFUSED: Duration = Duration::from_hours(1);
+const KEEP_DENIED: Duration = Duration::from_hours(1);
 const KEEP_PENDING: Duration = Duration::from_hours(24);
 
 /// The next action for a request.
@@ -23,7 +23,11 @@ pub enum Action {
 }
 
 /// Returns the next action for a request. It is level-triggered: the result is the same until the inputs change or time passes.
-pub fn decide(request: &CertificateRequest, fleet: &dyn Fleet, now: Timestamp) -> Action {
+pub fn next_action(
+    request: &CertificateRequest,
+    fleet: &dyn ClusterLookup,
+    now: Timestamp,
+) -> Action {
     let created = request.metadata.creation_timestamp.unwrap_or(now);
     let since = |type_: &str| {
         request
@@ -33,8 +37,8 @@ pub fn decide(request: &CertificateRequest, fleet: &dyn Fleet, now: Timestamp) -
     let older = |than: Timestamp, keep: Duration| {
         now.duration_since(than) > jiff::SignedDuration::try_from(keep).unwrap_or_default()
     };
-    if let Some(refused) = since("Denied").or(since("Failed")) {
-        return if older(refused, KEEP_REFUSED) {
+    if let Some(denied) = since("Denied").or(since("Failed")) {
+        return if older(denied, KEEP_DENIED) {
             Action::Remove("denied or failed over an hour ago")
         } else {
             Action::Leave
@@ -58,17 +62,17 @@ pub fn decide(request: &CertificateRequest, fleet: &dyn Fleet, now: Timestamp) -
     if older(created, KEEP_PENDING) {
         return Action::Remove("not approved in time");
     }
-    match judge(request, fleet) {
-        Verdict::Approve { cluster, why } => Action::Approve { cluster, why },
-        Verdict::Forbid(why) => Action::Deny(why),
+    match review_request(request, fleet) {
+        Approval::Approve { cluster, why } => Action::Approve { cluster, why },
+        Approval::Forbid(why) => Action::Deny(why),
         // Another user's request may be meant for a different signer, so it is left to an administrator.
-        Verdict::Refuse(why) if is_fixed(request) => Action::Deny(why),
-        Verdict::Refuse(_) | Verdict::Ask => Action::Leave,
+        Approval::Reject(why) if is_from_agent_or_token(request) => Action::Deny(why),
+        Approval::Reject(_) | Approval::Manual => Action::Leave,
     }
 }
 
 /// Returns whether the requester is an agent or a bootstrap token user, who may request only an agent's certificate.
-fn is_fixed(request: &CertificateRequest) -> bool {
+fn is_from_agent_or_token(request: &CertificateRequest) -> bool {
     use evenkeel_shared::identity::{AGENTS_GROUP, BOOTSTRAP_GROUP};
     request
         .spec
@@ -83,19 +87,21 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::controllers::registration::fixture::{OneCluster, agent_request, by, request};
+    use crate::controllers::registration::fixture::{
+        OneCluster, agent_request, request, with_requester,
+    };
 
     #[test]
     fn each_state_has_one_next_step() {
-        let newcomer = |name: &str| {
-            by(
+        let bootstrap_request = |name: &str| {
+            with_requester(
                 agent_request(name),
                 "system:bootstrap:abcdef",
                 &[BOOTSTRAP_GROUP, BOOTSTRAP_AGENTS_GROUP],
                 None,
             )
         };
-        let other = || by(request("bob", &["devs"], |_| {}), "alice", &["devs"], None);
+        let other = || with_requester(request("bob", &["devs"], |_| {}), "alice", &["devs"], None);
         let with = |mut request: Value, types: &[&str], certificate: &str| {
             let conditions: Vec<_> = types
                 .iter()
@@ -115,10 +121,10 @@ mod tests {
         );
         let next_day = "2030-01-02T00:00:01Z";
         for (what, request, now, expected) in [
-            ("a new agent's", newcomer("south"), noon, "Approve"),
+            ("a new agent's", bootstrap_request("south"), noon, "Approve"),
             (
                 "one for a name that is taken",
-                newcomer("north"),
+                bootstrap_request("north"),
                 noon,
                 "Deny",
             ),
@@ -133,25 +139,25 @@ mod tests {
             ),
             (
                 "issued",
-                with(newcomer("south"), &["Approved"], "eA=="),
+                with(bootstrap_request("south"), &["Approved"], "eA=="),
                 one,
                 "Leave",
             ),
             (
                 "issued long ago",
-                with(newcomer("south"), &["Approved"], "eA=="),
+                with(bootstrap_request("south"), &["Approved"], "eA=="),
                 later,
                 "Remove",
             ),
             (
                 "denied",
-                with(newcomer("south"), &["Denied"], ""),
+                with(bootstrap_request("south"), &["Denied"], ""),
                 one,
                 "Leave",
             ),
             (
                 "denied long ago",
-                with(newcomer("south"), &["Denied"], ""),
+                with(bootstrap_request("south"), &["Denied"], ""),
                 later,
                 "Remove",
             ),
@@ -169,7 +175,7 @@ mod tests {
             ),
         ] {
             let request = CertificateRequest::read(&request).unwrap();
-            let action = decide(&request, &OneCluster, now.parse().unwrap());
+            let action = next_action(&request, &OneCluster, now.parse().unwrap());
             assert!(
                 format!("{action:?}").starts_with(expected),
                 "{what}: {action:?}"

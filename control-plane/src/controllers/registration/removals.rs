@@ -16,7 +16,7 @@ use super::signer::Lifetimes;
 /// The key of the record in the store's state.
 const NAME: &str = "enrol/removed-clusters";
 /// The maximum number of removals on record, so that they fit into one etcd request. The oldest is dropped first.
-const MOST: usize = 10_000;
+const MAX_REMOVALS: usize = 10_000;
 
 /// When a cluster was removed, in whole seconds like the times in certificates and objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,18 +33,18 @@ pub struct Removal {
 /// The record of removed clusters.
 pub struct Removals {
     store: Store,
-    read: Mutex<Read>,
+    read: Mutex<CachedRemovals>,
     /// Serializes updates, because each one reads and rewrites the whole record.
-    adding: tokio::sync::Mutex<()>,
+    update_lock: tokio::sync::Mutex<()>,
 }
 
 /// The decoded record as it was last read from the store.
 #[derive(Clone, Default)]
-struct Read {
+struct CachedRemovals {
     text: Bytes,
     removals: Arc<BTreeMap<String, Removal>>,
     /// Increases whenever the stored text changes.
-    edition: u64,
+    generation: u64,
 }
 
 impl Removals {
@@ -52,11 +52,11 @@ impl Removals {
         Self {
             store,
             read: Mutex::default(),
-            adding: tokio::sync::Mutex::default(),
+            update_lock: tokio::sync::Mutex::default(),
         }
     }
 
-    fn read(&self) -> Read {
+    fn read(&self) -> CachedRemovals {
         let mut read = self.read.lock();
         let text = self.store.state(NAME).unwrap_or_default();
         // The store replaces the text as a whole and this cache keeps the old buffer alive, so an equal pointer means equal text.
@@ -68,10 +68,10 @@ impl Removals {
                 }
                 removals => removals.unwrap_or_default(),
             };
-            *read = Read {
+            *read = CachedRemovals {
                 text,
                 removals: Arc::new(removals),
-                edition: read.edition + 1,
+                generation: read.generation + 1,
             };
         }
         read.clone()
@@ -83,28 +83,28 @@ impl Removals {
     }
 
     /// Returns a number that changes with every removal.
-    pub fn edition(&self) -> u64 {
-        self.read().edition
+    pub fn generation(&self) -> u64 {
+        self.read().generation
     }
 
     /// Records that a cluster is removed. The entry is kept for the maximum certificate lifetime. Only the leader may call this.
-    pub async fn remember(
+    pub async fn record(
         &self,
         leader: Option<&Fence>,
         cluster: &str,
-        asked: Timestamp,
+        requested_at: Timestamp,
         now: Timestamp,
     ) -> Result<(), CommitError> {
-        let _alone = self.adding.lock().await;
+        let _alone = self.update_lock.lock().await;
         let mut removals = BTreeMap::clone(&self.read().removals);
         removals
             .retain(|_, removal| now.duration_since(removal.done).unsigned_abs() <= Lifetimes::MAX);
         let removal = Removal {
-            asked: asked.min(now),
+            asked: requested_at.min(now),
             done: now,
         };
         removals.insert(cluster.to_owned(), removal);
-        if removals.len() > MOST {
+        if removals.len() > MAX_REMOVALS {
             let first = removals.iter().min_by_key(|(_, removal)| removal.done);
             if let Some(first) = first.map(|(cluster, _)| cluster.clone()) {
                 removals.remove(&first);
@@ -131,36 +131,36 @@ mod tests {
         let at = |seconds: u64| {
             Timestamp::from_second(1_800_000_000).unwrap() + Duration::from_secs(seconds)
         };
-        let removal = |asked, done| {
+        let removal = |requested, done| {
             Some(Removal {
-                asked: at(asked),
+                asked: at(requested),
                 done: at(done),
             })
         };
         assert_eq!(removals.of("a"), None);
-        let edition = removals.edition();
+        let generation = removals.generation();
         let now = at(5) + Duration::from_millis(900);
-        removals.remember(None, "a", at(2), now).await.unwrap();
-        assert_ne!(removals.edition(), edition);
-        removals.remember(None, "b", at(6), at(6)).await.unwrap();
+        removals.record(None, "a", at(2), now).await.unwrap();
+        assert_ne!(removals.generation(), generation);
+        removals.record(None, "b", at(6), at(6)).await.unwrap();
         for view in [&removals, &Removals::new(store)] {
             let found = (view.of("a"), view.of("b"));
             assert_eq!(found, (removal(2, 5), removal(6, 6)));
         }
-        let (asked, done) = (at(90), at(100));
-        removals.remember(None, "a", asked, done).await.unwrap();
+        let (requested, done) = (at(90), at(100));
+        removals.record(None, "a", requested, done).await.unwrap();
         assert_eq!(removals.of("a"), removal(90, 100));
         let last = at(6 + Lifetimes::MAX.as_secs());
-        removals.remember(None, "c", last, last).await.unwrap();
+        removals.record(None, "c", last, last).await.unwrap();
         assert_eq!(removals.of("b"), removal(6, 6));
         let later = last + Duration::from_secs(1);
-        removals.remember(None, "c", later, later).await.unwrap();
+        removals.record(None, "c", later, later).await.unwrap();
         assert_eq!(removals.of("b"), None);
         assert_eq!(removals.of("c").unwrap().done, later);
 
         let many = (0..20).map(async |n: u32| {
             let name = format!("m{n}");
-            removals.remember(None, &name, later, later).await.unwrap();
+            removals.record(None, &name, later, later).await.unwrap();
         });
         futures::future::join_all(many).await;
         assert!((0..20).all(|n| removals.of(&format!("m{n}")).is_some()));

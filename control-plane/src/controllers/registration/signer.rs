@@ -9,7 +9,7 @@ use rcgen::{
 };
 
 use super::csr::{CertificateRequest, Subject};
-use crate::pki::{Authority, subject};
+use crate::pki::{CertificateAuthority, subject};
 
 /// The lifetimes of client certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub struct Lifetimes {
 }
 
 /// The minimum lifetime, which is the same as in Kubernetes.
-const MIN: Duration = Duration::from_mins(10);
+const MIN_LIFETIME: Duration = Duration::from_mins(10);
 
 impl Lifetimes {
     /// The upper limit of any lifetime: 30 days.
@@ -40,30 +40,30 @@ impl Default for Lifetimes {
 
 impl Lifetimes {
     fn of(self, request: &CertificateRequest) -> Duration {
-        let asked = request
+        let requested_lifetime = request
             .spec
             .expiration_seconds
             .and_then(|seconds| u64::try_from(seconds).ok())
             .map_or(self.default, Duration::from_secs);
-        asked.max(MIN).min(self.max)
+        requested_lifetime.max(MIN_LIFETIME).min(self.max)
     }
 }
 
 /// Signs an approved request. An error becomes the message of its `Failed` condition.
 pub fn sign(
-    authority: &Authority,
+    ca: &CertificateAuthority,
     request: &CertificateRequest,
     lifetimes: Lifetimes,
     now: Timestamp,
 ) -> Result<String, String> {
-    let wanted = request.subject()?;
-    check(request, &wanted)?;
-    let parsed = CertificateSigningRequestParams::from_der(&wanted.der.clone().into())
+    let requested = request.subject()?;
+    check(request, &requested)?;
+    let parsed = CertificateSigningRequestParams::from_der(&requested.der.clone().into())
         .map_err(|error| error.to_string())?;
     let mut params = CertificateParams::default();
     params.distinguished_name = subject(
-        &wanted.common_name,
-        wanted.organizations.first().map(String::as_str),
+        &requested.common_name,
+        requested.organizations.first().map(String::as_str),
     );
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     params.key_usages = request
@@ -76,14 +76,14 @@ pub fn sign(
             _ => None,
         })
         .collect();
-    let certificate = authority
+    let certificate = ca
         .issue(params, &parsed.public_key, lifetimes.of(request), now)
         .map_err(|error| error.to_string())?;
     Ok(crate::pki::certificate_pem(certificate.der()))
 }
 
 /// Checks that a request asks for a client identity and nothing more.
-fn check(request: &CertificateRequest, wanted: &Subject) -> Result<(), String> {
+fn check(request: &CertificateRequest, requested: &Subject) -> Result<(), String> {
     if request.spec.signer_name != AGENT_SIGNER {
         return Err(format!("signerName must be {AGENT_SIGNER}"));
     }
@@ -103,10 +103,10 @@ fn check(request: &CertificateRequest, wanted: &Subject) -> Result<(), String> {
     {
         return Err("the usage \"client auth\" is missing".into());
     }
-    if let Some(extension) = wanted.foreign_extension {
+    if let Some(extension) = requested.forbidden_extension {
         return Err(format!("a client certificate must not contain {extension}"));
     }
-    if wanted.organizations.len() > 1 || wanted.has_more {
+    if requested.organizations.len() > 1 || requested.has_other_attributes {
         return Err(
             "the subject may hold a common name and one organization, and nothing else".into(),
         );
@@ -128,9 +128,9 @@ mod tests {
 
     fn signed(request: &Value) -> Result<(String, Duration), String> {
         let directory = tempfile::tempdir().unwrap();
-        let authority = Authority::open_or_create(directory.path(), now()).unwrap();
+        let ca = CertificateAuthority::open_or_create(directory.path(), now()).unwrap();
         let request = CertificateRequest::read(request).unwrap();
-        let pem = sign(&authority, &request, Lifetimes::default(), now())?;
+        let pem = sign(&ca, &request, Lifetimes::default(), now())?;
         let identity =
             CertificateAuthenticator::identity(pem::parse(pem).unwrap().contents()).unwrap();
         let lifetime = identity.not_after.duration_since(now()).unsigned_abs();
@@ -139,25 +139,29 @@ mod tests {
 
     #[test]
     fn lifetimes_are_honoured_within_bounds() {
-        for (asked, hours) in [
+        for (requested_lifetime, hours) in [
             (Value::Null, 7 * 24),
             (json!(3600), 1),
             (json!(31_536_000), 30 * 24),
             (json!(-1), 7 * 24),
         ] {
             let mut request = agent_request("south");
-            request["spec"]["expirationSeconds"] = asked.clone();
+            request["spec"]["expirationSeconds"] = requested_lifetime.clone();
             let (name, lifetime) = signed(&request).unwrap();
             assert_eq!(name, "system:karmada:agent:south");
-            assert_eq!(lifetime, Duration::from_hours(hours), "{asked}");
+            assert_eq!(
+                lifetime,
+                Duration::from_hours(hours),
+                "{requested_lifetime}"
+            );
         }
         let mut request = agent_request("south");
         request["spec"]["expirationSeconds"] = json!(1);
-        assert_eq!(signed(&request).unwrap().1, MIN);
+        assert_eq!(signed(&request).unwrap().1, MIN_LIFETIME);
     }
 
     #[test]
-    fn what_is_no_clients_identity_is_not_signed() {
+    fn only_client_identities_are_signed() {
         let spec = |field: &str, value: Value| {
             let mut request = agent_request("south");
             request["spec"][field] = value;

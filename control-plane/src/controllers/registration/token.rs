@@ -66,8 +66,8 @@ impl NewToken {
             Some(ttl) => Some(now.checked_add(ttl).map_err(|_| TokenError::Ttl)?),
         };
         let token = BootstrapToken {
-            id: draw(6)?,
-            secret: SecretText::new(draw(16)?),
+            id: random_string(6)?,
+            secret: SecretText::new(random_string(16)?),
         };
         let encode = |text: &str| Value::from(BASE64_STANDARD.encode(text));
         let mut data = json!({
@@ -119,7 +119,7 @@ fn rfc3339(time: Timestamp) -> String {
 }
 
 /// Returns a random string of lower-case letters and digits.
-fn draw(length: usize) -> Result<String, TokenError> {
+fn random_string(length: usize) -> Result<String, TokenError> {
     const ALPHABET: &[u8; 36] = b"abcdefghijklmnopqrstuvwxyz0123456789";
     let mut text = String::with_capacity(length);
     while text.len() < length {
@@ -141,7 +141,7 @@ pub fn secret_path(id: &str) -> String {
 }
 
 /// Returns the bootstrap tokens in a list of Secrets. Secrets of other types are skipped.
-pub fn listed(list: &Value) -> Vec<TokenRecord> {
+pub fn tokens_in_list(list: &Value) -> Vec<TokenRecord> {
     list["items"]
         .as_array()
         .into_iter()
@@ -163,7 +163,7 @@ pub fn bound_cluster(record: &TokenRecord) -> Option<&str> {
 
 /// The settings that an agent needs to join.
 #[derive(Clone, Debug)]
-pub struct Joining<'a> {
+pub struct JoinConfig<'a> {
     /// The control plane's URL as the member reaches it, in the form `https://host:port`.
     pub server: &'a str,
     pub token: &'a IssuedToken,
@@ -175,7 +175,7 @@ pub struct Joining<'a> {
     pub image: &'a str,
 }
 
-impl Joining<'_> {
+impl JoinConfig<'_> {
     fn cluster(&self) -> &str {
         self.cluster.unwrap_or("CLUSTER-NAME")
     }
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn an_issued_token_authenticates_as_a_newcomer_bound_to_its_cluster() {
+    fn an_issued_token_authenticates_as_a_user_bound_to_its_cluster() {
         let issued = new(Some("north")).issue(now()).unwrap();
         let secret = bytes::Bytes::copy_from_slice(issued.secret().as_bytes());
         let user = BootstrapTokenAuthenticator::new(
@@ -265,7 +265,7 @@ mod tests {
         let issued = new(Some("north")).issue(now()).unwrap();
         let secret: Value = serde_json::from_str(issued.secret()).unwrap();
         let list = json!({"items": [secret, {"type": "Opaque"}]});
-        let records = listed(&list);
+        let records = tokens_in_list(&list);
         assert_eq!(records.len(), 1);
         assert_eq!(records[0].description, "for tests");
         assert_eq!(bound_cluster(&records[0]), Some("north"));
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_differ_and_bad_wishes_are_refused() {
+    fn tokens_differ_and_invalid_parameters_are_rejected() {
         let token = || new(None).issue(now()).unwrap().text();
         let (a, b) = (token(), token());
         assert_ne!(a, b);
@@ -299,9 +299,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_printed_joins() {
+    fn the_command_and_manifest_contain_the_join_settings() {
         let issued = new(None).issue(now()).unwrap();
-        let joining = Joining {
+        let config = JoinConfig {
             server: "https://fleet.example.com:6443",
             token: &issued,
             ca_pin: "sha256:ab",
@@ -309,18 +309,18 @@ mod tests {
             image: "registry.example.com/agent:1",
         };
         assert_eq!(
-            joining.command(),
+            config.command(),
             format!(
                 "evenkeel-agent --server https://fleet.example.com:6443 --token {} --ca-pin sha256:ab --cluster-name north",
                 issued.text()
             )
         );
         assert_eq!(
-            joining.manifest(
+            config.manifest(
                 "a: {{server}}\nb: {{cluster_name}} {{ca_pin}} {{image}} {{other}} {{unclosed"
             ),
             "a: https://fleet.example.com:6443\nb: north sha256:ab registry.example.com/agent:1 {{other}} {{unclosed"
         );
-        assert!(joining.manifest("{{token}}").contains(&issued.text()));
+        assert!(config.manifest("{{token}}").contains(&issued.text()));
     }
 }

@@ -28,7 +28,7 @@ use parking_lot::{Mutex, RwLock};
 
 use self::{
     queue::Queue,
-    ring::{Deletions, Ring},
+    ring::{Deletions, EventRing},
     subscribers::Subscribers,
 };
 use crate::{
@@ -38,7 +38,7 @@ use crate::{
 };
 
 /// The minimum number of objects that a paginated list reads per lock acquisition.
-const PIECE: usize = 256;
+const MIN_CHUNK_SIZE: usize = 256;
 
 type Objects = BTreeMap<Arc<str>, Arc<Object>>;
 
@@ -57,7 +57,7 @@ pub(crate) struct Cache {
 }
 
 /// One unfiltered chunk of a list.
-struct Piece {
+struct ListChunk {
     objects: Vec<Arc<Object>>,
     /// The revision of the snapshot.
     revision: Revision,
@@ -68,7 +68,7 @@ struct Piece {
 struct Contents {
     objects: HashMap<Resource, Objects>,
     revision: Revision,
-    ring: Ring,
+    ring: EventRing,
     deletions: Deletions,
     /// Objects that were renewed since the last checkpoint.
     renewed: HashSet<Key>,
@@ -79,7 +79,7 @@ struct Contents {
 
 /// The sizes and counters of the cache.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Sizes {
+pub(crate) struct CacheStats {
     pub objects: usize,
     pub bytes: usize,
     pub ring_events: usize,
@@ -95,7 +95,7 @@ impl Cache {
             contents: RwLock::new(Contents {
                 objects: HashMap::new(),
                 revision: Revision::default(),
-                ring: Ring::new(options.ring_events, options.ring_bytes),
+                ring: EventRing::new(options.ring_events, options.ring_bytes),
                 deletions: Deletions::new(options.deletions, options.deletion_bytes),
                 renewed: HashSet::new(),
                 count: 0,
@@ -121,7 +121,7 @@ impl Cache {
     }
 
     /// Completes the initial load by setting the revision, the retained deletions and the blobs.
-    pub fn loaded(&self, revision: Revision, history: History) {
+    pub fn finish_load(&self, revision: Revision, history: History) {
         *self.blobs.write() = history.blobs.into_iter().collect();
         let mut contents = self.contents.write();
         contents.revision = revision;
@@ -158,11 +158,11 @@ impl Cache {
     ) -> Result<Listing, Expired> {
         // The filter runs outside the lock, so that a list does not block writes.
         let Some(limit) = query.limit else {
-            let piece =
+            let chunk =
                 self.contents
                     .read()
-                    .piece(scope, query.after.as_deref(), query.at, None)?;
-            return Ok(Listing::all(piece.objects, piece.revision, filter));
+                    .chunk(scope, query.after.as_deref(), query.at, None)?;
+            return Ok(Listing::all(chunk.objects, chunk.revision, filter));
         };
         self.page(scope, query, limit, filter)
     }
@@ -179,33 +179,33 @@ impl Cache {
         let mut at = query.at;
         let mut after: Option<Arc<str>> = query.after.as_deref().map(Into::into);
         loop {
-            let size = PIECE.max(limit.saturating_sub(objects.len()).saturating_add(1));
-            let piece = self
+            let size = MIN_CHUNK_SIZE.max(limit.saturating_sub(objects.len()).saturating_add(1));
+            let chunk = self
                 .contents
                 .read()
-                .piece(scope, after.as_deref(), at, Some(size))?;
-            at = Some(piece.revision);
-            for object in piece.objects {
+                .chunk(scope, after.as_deref(), at, Some(size))?;
+            at = Some(chunk.revision);
+            for object in chunk.objects {
                 if !filter(&object) {
                     continue;
                 }
                 if objects.len() == limit {
                     let last = objects.last().map(|last: &Arc<Object>| &*last.key.path);
                     let after = last.or(query.after.as_deref());
-                    let remaining = self.contents.read().count(scope, after, piece.revision)?;
+                    let remaining = self.contents.read().count(scope, after, chunk.revision)?;
                     return Ok(Listing {
                         objects,
-                        revision: piece.revision,
+                        revision: chunk.revision,
                         more: true,
                         remaining: Some(remaining),
                     });
                 }
                 objects.push(object);
             }
-            if piece.end.is_none() {
-                return Ok(Listing::all(objects, piece.revision, &|_| true));
+            if chunk.end.is_none() {
+                return Ok(Listing::all(objects, chunk.revision, &|_| true));
             }
-            after = piece.end;
+            after = chunk.end;
         }
     }
 
@@ -269,7 +269,7 @@ impl Cache {
     }
 
     /// Marks objects as renewed again after a failed checkpoint.
-    pub fn give_back_renewed(&self, keys: Vec<Key>) {
+    pub fn requeue_renewed(&self, keys: Vec<Key>) {
         self.contents.write().renewed.extend(keys);
     }
 
@@ -285,22 +285,25 @@ impl Cache {
         after: Revision,
     ) -> Result<(Arc<Queue>, Vec<Arc<Event>>), Expired> {
         let contents = self.contents.read();
-        let past = contents.changes(scope, after)?;
-        Ok((self.enter(&contents, scope, after), past))
+        let backlog = contents.events_after(scope, after)?;
+        Ok((self.register_queue(&contents, scope, after), backlog))
     }
 
     /// Lists a scope and registers a watcher at the same revision.
     pub fn list_and_subscribe(&self, scope: &Scope) -> (Listing, Arc<Queue>) {
         let contents = self.contents.read();
-        let objects = contents.present(scope, None).map(Arc::clone).collect();
+        let objects = contents
+            .current_objects(scope, None)
+            .map(Arc::clone)
+            .collect();
         let revision = contents.revision;
-        let queue = self.enter(&contents, scope, revision);
+        let queue = self.register_queue(&contents, scope, revision);
         drop(contents);
         (Listing::all(objects, revision, &|_| true), queue)
     }
 
     /// Creates and registers a watcher's queue. The caller's lock on `contents` ensures that no event is missed meanwhile.
-    fn enter(&self, contents: &Contents, scope: &Scope, after: Revision) -> Arc<Queue> {
+    fn register_queue(&self, contents: &Contents, scope: &Scope, after: Revision) -> Arc<Queue> {
         let queue = Arc::new(Queue::new(after, self.watcher_events));
         if contents.closed {
             queue.close();
@@ -323,9 +326,9 @@ impl Cache {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    pub fn sizes(&self) -> Sizes {
+    pub fn stats(&self) -> CacheStats {
         let contents = self.contents.read();
-        Sizes {
+        CacheStats {
             objects: contents.count,
             bytes: contents.bytes,
             ring_events: contents.ring.len(),
@@ -344,11 +347,11 @@ impl Contents {
 
     fn put(&mut self, object: Arc<Object>) -> Option<Arc<Object>> {
         self.bytes += object.json.len();
-        let of_resource = match self.objects.get_mut(&object.key.resource) {
+        let resource_objects = match self.objects.get_mut(&object.key.resource) {
             Some(objects) => objects,
             None => self.objects.entry(object.key.resource.clone()).or_default(),
         };
-        let previous = of_resource.insert(Arc::clone(&object.key.path), object);
+        let previous = resource_objects.insert(Arc::clone(&object.key.path), object);
         match &previous {
             Some(previous) => self.bytes -= previous.json.len(),
             None => self.count += 1,
@@ -364,34 +367,34 @@ impl Contents {
     }
 
     /// Returns about `size` unfiltered objects of `scope` that sort after `after`, as they were at revision `at`.
-    fn piece(
+    fn chunk(
         &self,
         scope: &Scope,
         after: Option<&str>,
         at: Option<Revision>,
         size: Option<usize>,
-    ) -> Result<Piece, Expired> {
-        let mut present = self.present(scope, after).map(Arc::clone);
+    ) -> Result<ListChunk, Expired> {
+        let mut current_objects = self.current_objects(scope, after).map(Arc::clone);
         let objects: Vec<_> = match size {
-            None => present.collect(),
-            Some(size) => present.by_ref().take(size).collect(),
+            None => current_objects.collect(),
+            Some(size) => current_objects.by_ref().take(size).collect(),
         };
-        let is_whole = size.is_none_or(|size| objects.len() < size);
-        let end = objects.last().filter(|_| !is_whole);
+        let is_last = size.is_none_or(|size| objects.len() < size);
+        let end = objects.last().filter(|_| !is_last);
         let end = end.map(|last| Arc::clone(&last.key.path));
         let Some(at) = at.filter(|at| *at < self.revision) else {
-            return Ok(Piece {
+            return Ok(ListChunk {
                 objects,
                 revision: self.revision,
                 end,
             });
         };
-        let mut undone = self.ring.undo(scope, after, at)?;
+        let mut older_states = self.ring.states_at(scope, after, at)?;
         if let Some(end) = &end {
-            undone.retain(|path, _| path <= end);
+            older_states.retain(|path, _| path <= end);
         }
-        Ok(Piece {
-            objects: ring::overlay(objects, undone),
+        Ok(ListChunk {
+            objects: ring::overlay(objects, older_states),
             revision: at,
             end,
         })
@@ -399,19 +402,19 @@ impl Contents {
 
     /// Counts the objects of `scope` that sort after `after` at revision `at`.
     fn count(&self, scope: &Scope, after: Option<&str>, at: Revision) -> Result<usize, Expired> {
-        let mut count = self.present(scope, after).count();
+        let mut count = self.current_objects(scope, after).count();
         if at < self.revision {
-            let present = self.objects.get(&scope.resource);
-            for (path, state) in self.ring.undo(scope, after, at)? {
-                let is_there = present.is_some_and(|objects| objects.contains_key(&path));
-                count = count + usize::from(state.is_some()) - usize::from(is_there);
+            let current_objects = self.objects.get(&scope.resource);
+            for (path, state) in self.ring.states_at(scope, after, at)? {
+                let exists_now = current_objects.is_some_and(|objects| objects.contains_key(&path));
+                count = count + usize::from(state.is_some()) - usize::from(exists_now);
             }
         }
         Ok(count)
     }
 
     /// Iterates over the current objects of `scope` in path order, starting after `after`.
-    fn present<'a>(
+    fn current_objects<'a>(
         &'a self,
         scope: &'a Scope,
         after: Option<&str>,
@@ -425,10 +428,10 @@ impl Contents {
         });
         let range = match path {
             Some(path) => {
-                let behind = after.is_none_or(|after| path.as_str() > after);
-                behind.then(|| (Bound::Included(path.clone()), Bound::Included(path)))
+                let is_after = after.is_none_or(|after| path.as_str() > after);
+                is_after.then(|| (Bound::Included(path.clone()), Bound::Included(path)))
             }
-            None => range_of(scope.namespace.as_deref(), after),
+            None => path_range(scope.namespace.as_deref(), after),
         };
         objects
             .zip(range)
@@ -451,13 +454,13 @@ impl Contents {
 
     /// Returns the events in `scope` after a revision. If the ring buffer does not reach back that far, they are collapsed to
     /// the last change of each object.
-    fn changes(&self, scope: &Scope, after: Revision) -> Result<Vec<Arc<Event>>, Expired> {
+    fn events_after(&self, scope: &Scope, after: Revision) -> Result<Vec<Arc<Event>>, Expired> {
         if after >= self.ring.floor() {
             return Ok(self.ring.after(scope, after));
         }
         let deleted = self.deletions.after(scope, after)?;
         let mut events: Vec<_> = self
-            .present(scope, None)
+            .current_objects(scope, None)
             .filter(|object| object.revision > after)
             .map(Arc::clone)
             .map(|object| {
@@ -485,7 +488,7 @@ impl Contents {
 
 /// Returns the bounds of the paths after `after`, within `namespace` if given, or `None` if the range is empty. The paths of a
 /// namespace lie in `[namespace/, namespace0)`, because `0` follows `/` in ASCII.
-fn range_of(
+fn path_range(
     namespace: Option<&str>,
     after: Option<&str>,
 ) -> Option<(Bound<String>, Bound<String>)> {

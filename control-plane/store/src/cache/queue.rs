@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use crate::{Event, Lagged, Revision};
 
 /// The largest capacity, in events, that a drained queue keeps. A larger buffer is freed.
-const KEPT_CAPACITY: usize = 8;
+const MAX_IDLE_CAPACITY: usize = 8;
 
 /// A bounded queue of the events that one watcher has not received yet.
 pub(crate) struct Queue {
@@ -59,21 +59,21 @@ impl Queue {
         if state.phase != Phase::Open {
             return false;
         }
-        let room = state.events.len() < self.capacity;
-        if room {
+        let has_capacity = state.events.len() < self.capacity;
+        if has_capacity {
             state.events.push_back(Arc::clone(event));
         } else {
             state.phase = Phase::Lagged;
             state.events = VecDeque::new();
         }
         wakers.extend(state.waker.take());
-        room
+        has_capacity
     }
 
     pub fn poll(&self, cx: &Context<'_>) -> Poll<Option<Result<Arc<Event>, Lagged>>> {
         let mut state = self.state.lock();
         if let Some(event) = state.events.pop_front() {
-            if state.events.is_empty() && state.events.capacity() > KEPT_CAPACITY {
+            if state.events.is_empty() && state.events.capacity() > MAX_IDLE_CAPACITY {
                 state.events = VecDeque::new();
             }
             return Poll::Ready(Some(Ok(event)));

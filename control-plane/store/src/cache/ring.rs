@@ -11,7 +11,7 @@ use crate::{Event, Expired, Object, Revision, Scope};
 const EVENT_OVERHEAD: usize = 96;
 
 /// A gapless ring buffer of the latest events, bounded by count and bytes.
-pub(crate) struct Ring {
+pub(crate) struct EventRing {
     events: VecDeque<Arc<Event>>,
     /// Every change after this revision is in `events`.
     floor: Revision,
@@ -20,7 +20,7 @@ pub(crate) struct Ring {
     max_bytes: usize,
 }
 
-impl Ring {
+impl EventRing {
     pub fn new(max_events: usize, max_bytes: usize) -> Self {
         Self {
             events: VecDeque::new(),
@@ -55,13 +55,13 @@ impl Ring {
     }
 
     pub fn push(&mut self, event: Arc<Event>) {
-        self.bytes += cost(&event);
+        self.bytes += event_size(&event);
         self.events.push_back(event);
         while self.events.len() > self.max_events || self.bytes > self.max_bytes {
             let Some(oldest) = self.events.pop_front() else {
                 break;
             };
-            self.bytes -= cost(&oldest);
+            self.bytes -= event_size(&oldest);
             self.floor = oldest.revision;
         }
     }
@@ -78,7 +78,7 @@ impl Ring {
 
     /// Returns, by path, the state at revision `at` of each object in `scope` that changed since. `None` means that the object
     /// did not exist then.
-    pub fn undo(
+    pub fn states_at(
         &self,
         scope: &Scope,
         after: Option<&str>,
@@ -106,18 +106,18 @@ impl Ring {
 }
 
 /// Returns the size of an event. It excludes `previous`, so that each version of an object is counted once.
-fn cost(event: &Event) -> usize {
+fn event_size(event: &Event) -> usize {
     event.object.json.len() + EVENT_OVERHEAD
 }
 
 /// Replaces current objects with their older states. Both inputs and the result are in path order.
 pub(crate) fn overlay(
-    present: Vec<Arc<Object>>,
+    current: Vec<Arc<Object>>,
     older: BTreeMap<Arc<str>, Option<Arc<Object>>>,
 ) -> Vec<Arc<Object>> {
-    let mut result = Vec::with_capacity(present.len());
+    let mut result = Vec::with_capacity(current.len());
     let mut older = older.into_iter().peekable();
-    for object in present {
+    for object in current {
         while let Some((_, state)) = older.next_if(|(path, _)| *path < object.key.path) {
             result.extend(state);
         }

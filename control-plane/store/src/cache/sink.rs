@@ -60,11 +60,11 @@ impl Sink for Cache {
 
     fn replace(&self, objects: Vec<Arc<Object>>, blobs: Vec<(Blob, Bytes)>, revision: Revision) {
         *self.blobs.write() = blobs.into_iter().collect();
-        let changes = self.contents.read().differences(objects, revision);
+        let changes = self.contents.read().diff(objects, revision);
         // Only the engine applies durable changes, and its calls are sequential, so the diff is still valid.
         self.apply(changes);
         self.progress(revision);
-        self.contents.write().forget(revision);
+        self.contents.write().discard_history(revision);
     }
 }
 
@@ -105,8 +105,8 @@ impl Contents {
 
     /// Computes the changes that turn the cache into `objects`: the last change of each object in revision order, then the
     /// deletions. The real revisions of the deletions are unknown, so they get `revision`.
-    fn differences(&self, objects: Vec<Arc<Object>>, revision: Revision) -> Vec<Applied> {
-        let mut gone: HashSet<&Key> = self
+    fn diff(&self, objects: Vec<Arc<Object>>, revision: Revision) -> Vec<Applied> {
+        let mut deleted: HashSet<&Key> = self
             .objects
             .values()
             .flat_map(BTreeMap::values)
@@ -114,14 +114,14 @@ impl Contents {
             .collect();
         let mut puts = Vec::new();
         for object in objects {
-            gone.remove(&object.key);
-            let known = self.find(&object.key);
-            if known.is_none_or(|known| known.revision < object.revision) {
+            deleted.remove(&object.key);
+            let cached = self.find(&object.key);
+            if cached.is_none_or(|cached| cached.revision < object.revision) {
                 puts.push(object);
             }
         }
         puts.sort_by_key(|object| object.revision);
-        let deletions = gone.into_iter().map(|key| Applied::Delete {
+        let deletions = deleted.into_iter().map(|key| Applied::Delete {
             key: key.clone(),
             revision,
         });
@@ -132,7 +132,7 @@ impl Contents {
     }
 
     /// Discards the history before `revision`. Lists and watches from older revisions then fail with Expired.
-    fn forget(&mut self, revision: Revision) {
+    fn discard_history(&mut self, revision: Revision) {
         self.ring.clear(revision);
         self.deletions.clear(revision);
     }

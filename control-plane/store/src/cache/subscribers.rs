@@ -11,12 +11,12 @@ type Buckets = HashMap<Box<str>, Bucket>;
 /// The queues of all watchers, indexed by resource and scope.
 #[derive(Default)]
 pub(crate) struct Subscribers {
-    resources: HashMap<Resource, OfResource>,
+    resources: HashMap<Resource, ResourceSubscribers>,
     count: usize,
 }
 
 #[derive(Default)]
-struct OfResource {
+struct ResourceSubscribers {
     all: Bucket,
     namespaces: Buckets,
     /// The watchers of scopes with a namespace and a name, keyed by path.
@@ -25,7 +25,7 @@ struct OfResource {
     names: Buckets,
 }
 
-impl OfResource {
+impl ResourceSubscribers {
     fn is_empty(&self) -> bool {
         self.all.is_empty()
             && self.namespaces.is_empty()
@@ -34,7 +34,7 @@ impl OfResource {
     }
 
     /// Returns the map and key of the bucket for `scope`, or `None` if the scope is the whole resource.
-    fn place(&mut self, scope: &Scope) -> Option<(&mut Buckets, Box<str>)> {
+    fn index_entry(&mut self, scope: &Scope) -> Option<(&mut Buckets, Box<str>)> {
         match (scope.namespace.as_deref(), scope.name.as_deref()) {
             (None, None) => None,
             (Some(namespace), None) => Some((&mut self.namespaces, namespace.into())),
@@ -52,9 +52,9 @@ impl Subscribers {
     }
 
     pub fn insert(&mut self, scope: &Scope, queue: Arc<Queue>) {
-        let of_resource = self.resources.entry(scope.resource.clone()).or_default();
-        match of_resource.place(scope) {
-            None => of_resource.all.push(queue),
+        let subscribers = self.resources.entry(scope.resource.clone()).or_default();
+        match subscribers.index_entry(scope) {
+            None => subscribers.all.push(queue),
             // Most narrow scopes only ever have one watcher.
             Some((map, name)) => {
                 let bucket = map.entry(name).or_insert_with(|| Vec::with_capacity(1));
@@ -66,20 +66,22 @@ impl Subscribers {
 
     /// Unregisters a queue. Does nothing if the queue was already removed because it overflowed.
     pub fn remove(&mut self, scope: &Scope, queue: &Arc<Queue>) {
-        let Some(of_resource) = self.resources.get_mut(&scope.resource) else {
+        let Some(subscribers) = self.resources.get_mut(&scope.resource) else {
             return;
         };
-        let removed = match of_resource.place(scope) {
-            None => take(&mut of_resource.all, queue),
+        let removed = match subscribers.index_entry(scope) {
+            None => remove_queue(&mut subscribers.all, queue),
             Some((map, name)) => {
-                let removed = map.get_mut(&name).is_some_and(|bucket| take(bucket, queue));
+                let removed = map
+                    .get_mut(&name)
+                    .is_some_and(|bucket| remove_queue(bucket, queue));
                 if map.get(&name).is_some_and(Vec::is_empty) {
                     map.remove(&name);
                 }
                 removed
             }
         };
-        if of_resource.is_empty() {
+        if subscribers.is_empty() {
             self.resources.remove(&scope.resource);
         }
         self.count -= usize::from(removed);
@@ -88,7 +90,7 @@ impl Subscribers {
     /// Pushes an event to all matching queues. Each queue compares `revision` with its start revision.
     pub fn publish(&mut self, event: &Arc<Event>, revision: Revision, wakers: &mut Vec<Waker>) {
         let key = &event.object.key;
-        let Some(of_resource) = self.resources.get_mut(&key.resource) else {
+        let Some(subscribers) = self.resources.get_mut(&key.resource) else {
             return;
         };
         let mut push = |bucket: &mut Bucket| {
@@ -96,12 +98,12 @@ impl Subscribers {
             bucket.retain(|queue| queue.push(event, revision, wakers));
             self.count -= before - bucket.len();
         };
-        push(&mut of_resource.all);
+        push(&mut subscribers.all);
         let narrower = [
             key.namespace()
-                .map(|namespace| (&mut of_resource.namespaces, namespace)),
-            Some((&mut of_resource.objects, &*key.path)),
-            Some((&mut of_resource.names, key.name())),
+                .map(|namespace| (&mut subscribers.namespaces, namespace)),
+            Some((&mut subscribers.objects, &*key.path)),
+            Some((&mut subscribers.names, key.name())),
         ];
         for (map, name) in narrower.into_iter().flatten() {
             if let Some(bucket) = map.get_mut(name) {
@@ -118,9 +120,13 @@ impl Subscribers {
         let resources = std::mem::take(&mut self.resources);
         resources
             .into_values()
-            .flat_map(|of| {
-                let narrower = [of.namespaces, of.objects, of.names];
-                of.all.into_iter().chain(
+            .flat_map(|subscribers| {
+                let narrower = [
+                    subscribers.namespaces,
+                    subscribers.objects,
+                    subscribers.names,
+                ];
+                subscribers.all.into_iter().chain(
                     narrower
                         .into_iter()
                         .flat_map(HashMap::into_values)
@@ -132,7 +138,7 @@ impl Subscribers {
     }
 }
 
-fn take(bucket: &mut Bucket, queue: &Arc<Queue>) -> bool {
+fn remove_queue(bucket: &mut Bucket, queue: &Arc<Queue>) -> bool {
     let Some(index) = bucket.iter().position(|other| Arc::ptr_eq(other, queue)) else {
         return false;
     };

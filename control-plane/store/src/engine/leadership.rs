@@ -28,15 +28,15 @@ pub struct Fence {
 /// The leadership among the replicas that share a store. One process holds it at a time.
 pub struct Leadership {
     fence: Option<Fence>,
-    resignation: Option<Resignation>,
+    resignation: Option<ResignFn>,
 }
 
 /// A callback that releases the leadership.
-pub(crate) type Resignation = Box<dyn FnOnce() -> BoxFuture<'static, ()> + Send + Sync>;
+pub(crate) type ResignFn = Box<dyn FnOnce() -> BoxFuture<'static, ()> + Send + Sync>;
 
 impl Leadership {
     /// Returns the leadership of an unshared store, which needs no election or fence.
-    pub(crate) fn undisputed() -> Self {
+    pub(crate) fn uncontested() -> Self {
         Self {
             fence: None,
             resignation: None,
@@ -44,7 +44,7 @@ impl Leadership {
     }
 
     #[cfg(feature = "etcd")]
-    pub(crate) fn won(fence: Fence, resignation: Resignation) -> Self {
+    pub(crate) fn elected(fence: Fence, resignation: ResignFn) -> Self {
         Self {
             fence: Some(fence),
             resignation: Some(resignation),

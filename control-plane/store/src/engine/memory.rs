@@ -60,8 +60,8 @@ impl Inner {
             return Err(EngineError::Closed.into());
         }
         for write in &writes {
-            let head = self.objects.get(&write.key).map(|object| object.revision);
-            if !write.may_follow(head) {
+            let current = self.objects.get(&write.key).map(|object| object.revision);
+            if !write.precondition_holds(current) {
                 return Err(TransactError::Conflict(write.key.clone()));
             }
         }

@@ -190,7 +190,7 @@ pub trait Engine: Send + Sync + 'static {
 
     /// Runs leader election and waits until this process wins. `name` is the identity that other replicas see.
     fn campaign<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, Leadership> {
-        Box::pin(std::future::ready(Leadership::undisputed()))
+        Box::pin(std::future::ready(Leadership::uncontested()))
     }
 
     /// Writes a consistent snapshot to a new file and returns its revision.

@@ -55,7 +55,7 @@ impl Etcd {
             tempfile::tempdir()
         };
         let dir = dir.expect("a directory").keep();
-        let (address, peer) = (free(), free());
+        let (address, peer) = (free_address(), free_address());
         let client = format!("{scheme}://{address}");
         let peer = format!("http://{peer}");
         // The shell kills etcd and removes its data when stdin closes, which happens on drop or when this process exits. The
@@ -115,7 +115,7 @@ impl Drop for Etcd {
 
 /// Returns an unused local address. Its port is below the ephemeral range, so the kernel cannot give it to another test's socket
 /// in the meantime.
-pub fn free() -> SocketAddr {
+pub fn free_address() -> SocketAddr {
     (0..100)
         .map(|_| SocketAddr::from((Ipv4Addr::LOCALHOST, rand::random_range(20_000..30_000))))
         .find(|address| TcpListener::bind(address).is_ok())
@@ -147,7 +147,7 @@ pub async fn open(etcd: &EtcdOptions, options: &StoreOptions) -> Store {
 }
 
 /// Waits until the store accepts writes again.
-pub async fn recovered(store: &Store) {
+pub async fn wait_until_writable(store: &Store) {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
     loop {
         let probe = store.set_state("probe", bytes::Bytes::new()).await;
@@ -172,17 +172,17 @@ struct State {
     down: AtomicBool,
     ended: AtomicBool,
     /// Whether forwarding is paused while connections stay open.
-    silent: Mutex<bool>,
-    speaks: Condvar,
+    paused: Mutex<bool>,
+    resumed: Condvar,
 }
 
 impl State {
-    fn pass(&self, mut from: TcpStream, mut to: TcpStream) {
+    fn forward(&self, mut from: TcpStream, mut to: TcpStream) {
         let mut buffer = [0; 16 << 10];
         while let Ok(length @ 1..) = from.read(&mut buffer) {
-            let mut silent = self.silent.lock();
-            self.speaks.wait_while(&mut silent, |silent| *silent);
-            drop(silent);
+            let mut paused = self.paused.lock();
+            self.resumed.wait_while(&mut paused, |paused| *paused);
+            drop(paused);
             if to.write_all(&buffer[..length]).is_err() {
                 break;
             }
@@ -192,19 +192,19 @@ impl State {
 }
 
 impl Proxy {
-    pub fn before(target: SocketAddr) -> Self {
+    pub fn start(target: SocketAddr) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let address = listener.local_addr().expect("an address");
         let state = Arc::new(State::default());
-        let of_thread = Arc::clone(&state);
+        let thread_state = Arc::clone(&state);
         thread::spawn(move || {
             for client in listener.incoming() {
-                if of_thread.ended.load(Ordering::Acquire) {
+                if thread_state.ended.load(Ordering::Acquire) {
                     return;
                 }
                 let Ok(client) = client else { continue };
-                let mut connections = of_thread.connections.lock();
-                if of_thread.down.load(Ordering::Acquire) {
+                let mut connections = thread_state.connections.lock();
+                if thread_state.down.load(Ordering::Acquire) {
                     continue;
                 }
                 // etcd may be starting.
@@ -214,8 +214,8 @@ impl Proxy {
                 for (from, to) in [(&client, &server), (&server, &client)] {
                     let from = from.try_clone().expect("a handle");
                     let to = to.try_clone().expect("a handle");
-                    let state = Arc::clone(&of_thread);
-                    thread::spawn(move || state.pass(from, to));
+                    let state = Arc::clone(&thread_state);
+                    thread::spawn(move || state.forward(from, to));
                 }
                 connections.extend([client, server]);
             }
@@ -224,30 +224,30 @@ impl Proxy {
     }
 
     /// Closes all current connections. New connections are still accepted.
-    pub fn cut(&self) {
+    pub fn drop_connections(&self) {
         for connection in self.state.connections.lock().drain(..) {
             let _ = connection.shutdown(Shutdown::Both);
         }
     }
 
     /// Pauses or resumes forwarding without closing connections, like a network partition.
-    pub fn set_silent(&self, silent: bool) {
-        *self.state.silent.lock() = silent;
-        self.state.speaks.notify_all();
+    pub fn set_paused(&self, paused: bool) {
+        *self.state.paused.lock() = paused;
+        self.state.resumed.notify_all();
     }
 
     /// Closes all current connections, and starts or stops rejecting new ones.
     pub fn set_down(&self, down: bool) {
         self.state.down.store(down, Ordering::Release);
-        self.cut();
+        self.drop_connections();
     }
 }
 
 impl Drop for Proxy {
     fn drop(&mut self) {
         self.state.ended.store(true, Ordering::Release);
-        self.set_silent(false);
-        self.cut();
+        self.set_paused(false);
+        self.drop_connections();
         let _ = TcpStream::connect(self.address);
     }
 }

@@ -3,7 +3,7 @@
 use evenkeel_store::{Store, StoreOptions};
 
 /// A storage engine, with the location where its data persists when the store is reopened.
-pub enum Home {
+pub enum Backend {
     /// The in-memory engine, which persists nothing.
     Memory,
     Embedded(tempfile::TempDir),
@@ -15,7 +15,7 @@ pub enum Home {
     },
 }
 
-impl Home {
+impl Backend {
     pub fn embedded() -> Self {
         Self::Embedded(tempfile::tempdir().expect("a directory"))
     }
@@ -27,7 +27,7 @@ impl Home {
         reason = "a build without the etcd feature returns `None`"
     )]
     pub fn etcd() -> Option<Self> {
-        let proxy = super::etcd::Proxy::before(super::etcd::shared());
+        let proxy = super::etcd::Proxy::start(super::etcd::shared());
         Some(Self::Etcd {
             options: Box::new(super::etcd::options_for(proxy.address)),
             proxy,
@@ -41,8 +41,8 @@ impl Home {
 
     /// Returns one empty backend per engine.
     pub fn all() -> Vec<Self> {
-        let kept = [Self::Memory, Self::embedded()].into_iter();
-        kept.chain(Self::etcd()).collect()
+        let local = [Self::Memory, Self::embedded()].into_iter();
+        local.chain(Self::etcd()).collect()
     }
 
     pub fn name(&self) -> &'static str {
@@ -55,12 +55,12 @@ impl Home {
     }
 
     /// Returns whether durable writes survive reopening the store.
-    pub fn keeps(&self) -> bool {
+    pub fn is_persistent(&self) -> bool {
         !matches!(self, Self::Memory)
     }
 
     /// Returns whether volatile writes survive reopening the store.
-    pub fn keeps_renewals(&self) -> bool {
+    pub fn persists_renewals(&self) -> bool {
         matches!(self, Self::Embedded(_))
     }
 
@@ -78,11 +78,11 @@ impl Home {
         not(feature = "etcd"),
         expect(clippy::unused_async, reason = "the other engines wait for nothing")
     )]
-    pub async fn cut(&self, store: &Store) {
+    pub async fn drop_connections(&self, store: &Store) {
         #[cfg(feature = "etcd")]
         if let Self::Etcd { proxy, .. } = self {
-            proxy.cut();
-            super::etcd::recovered(store).await;
+            proxy.drop_connections();
+            super::etcd::wait_until_writable(store).await;
         }
         #[cfg(not(feature = "etcd"))]
         let _ = store;
@@ -90,17 +90,17 @@ impl Home {
 }
 
 /// An open store and its backend.
-pub struct Opened {
+pub struct TestStore {
     pub store: Store,
-    pub home: Home,
+    pub backend: Backend,
 }
 
 /// Opens an empty store on each engine, and returns it with the engine's name.
-pub async fn engines(options: StoreOptions) -> Vec<(&'static str, Opened)> {
+pub async fn engines(options: StoreOptions) -> Vec<(&'static str, TestStore)> {
     let mut opened = Vec::new();
-    for home in Home::all() {
-        let store = home.open(options.clone()).await;
-        opened.push((home.name(), Opened { store, home }));
+    for backend in Backend::all() {
+        let store = backend.open(options.clone()).await;
+        opened.push((backend.name(), TestStore { store, backend }));
     }
     opened
 }

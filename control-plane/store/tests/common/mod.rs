@@ -78,7 +78,7 @@ pub fn all() -> Scope {
 }
 
 /// Creates an object and returns its revision.
-pub async fn created(store: &Store, key: &Key, value: &str) -> Revision {
+pub async fn commit_create(store: &Store, key: &Key, value: &str) -> Revision {
     commit_one(store, create(key, value)).await
 }
 
@@ -96,7 +96,7 @@ pub async fn next(watch: &mut Watch) -> Event {
 }
 
 /// Formats the kind, path and value of an event for comparison.
-pub fn told(event: &Event) -> String {
+pub fn describe_event(event: &Event) -> String {
     format!(
         "{:?} {} {}",
         event.kind,

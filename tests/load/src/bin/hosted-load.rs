@@ -11,7 +11,7 @@ use clap::Parser;
 use evenkeel_shared::hosted::Provider;
 use evenkeel_tests::{
     clock::now,
-    cloud::{Cloud, Fault, Kind, Logged, Settings, variables},
+    cloud::{Cloud, Fault, Kind, LoggedRequest, Settings, variables},
     fleet::gauge::Gauge,
     harness::{ControlPlane, Timings},
 };
@@ -60,7 +60,7 @@ fn config(provider: Provider, name: &str, region: &str) -> Value {
 }
 
 /// Builds the spec of an imported cluster: the fields of `config` that identify it, and one managed field.
-fn imported(provider: Provider, mut config: Value) -> Value {
+fn imported_spec(provider: Provider, mut config: Value) -> Value {
     let kept = [
         "clusterName",
         "displayName",
@@ -79,16 +79,16 @@ fn imported(provider: Provider, mut config: Value) -> Value {
 }
 
 /// Returns the provider and cluster name if `request` is the GET that starts a refresh.
-fn read(request: &Logged) -> Option<(Provider, &str)> {
+fn refreshed_cluster(request: &LoggedRequest) -> Option<(Provider, &str)> {
     if request.method != "GET" {
         return None;
     }
     let path = request.path.split('?').next()?;
-    let (above, name) = path.rsplit_once('/')?;
-    let provider = match above {
+    let (parent, name) = path.rsplit_once('/')?;
+    let provider = match parent {
         "/clusters" => Provider::Eks,
-        above if above.ends_with("/managedClusters") => Provider::Aks,
-        above if above.ends_with("/clusters") => Provider::Gke,
+        parent if parent.ends_with("/managedClusters") => Provider::Aks,
+        parent if parent.ends_with("/clusters") => Provider::Gke,
         _ => return None,
     };
     Some((provider, name))
@@ -96,7 +96,7 @@ fn read(request: &Logged) -> Option<(Provider, &str)> {
 
 /// The cloud requests of one observation period.
 #[derive(Default)]
-struct Watch {
+struct RefreshStats {
     requests: usize,
     seconds: BTreeMap<i64, usize>,
     last: HashMap<(Provider, String), Timestamp>,
@@ -104,7 +104,7 @@ struct Watch {
     gaps: BTreeMap<Provider, Duration>,
 }
 
-impl Watch {
+impl RefreshStats {
     /// Starts a new period that continues from the last refresh times of `before`.
     fn after(before: &Self) -> Self {
         Self {
@@ -113,13 +113,13 @@ impl Watch {
         }
     }
 
-    async fn watch(&mut self, cloud: &Cloud, lasts: Duration) {
-        let end = Instant::now() + lasts;
+    async fn observe(&mut self, cloud: &Cloud, duration: Duration) {
+        let end = Instant::now() + duration;
         while Instant::now() < end {
             tokio::time::sleep(Duration::from_secs(1)).await;
             for request in cloud.take_log() {
                 self.requests += 1;
-                let Some((provider, name)) = read(&request) else {
+                let Some((provider, name)) = refreshed_cluster(&request) else {
                     continue;
                 };
                 *self.seconds.entry(request.at.as_second()).or_default() += 1;
@@ -141,7 +141,7 @@ impl Watch {
     }
 }
 
-async fn fill(
+async fn import_clusters(
     cloud: &Cloud,
     control_plane: &ControlPlane,
     count: usize,
@@ -151,14 +151,14 @@ async fn fill(
         let provider = Provider::ALL[i % 3];
         let name = format!("{}-{i}", provider.name().to_lowercase());
         let config = config(provider, &name, REGIONS[i / 3 % 3]);
-        cloud.found(provider, &config)?;
+        cloud.seed_cluster(provider, &config)?;
         let object = json!({
             "apiVersion": "hosted.evenkeel.io/v1alpha1", "kind": "HostedCluster", "metadata": {"name": name},
-            "spec": imported(provider, config),
+            "spec": imported_spec(provider, config),
         });
-        let answer = connection.post(HOSTED, &object).await?;
-        if !answer.code.is_success() {
-            return Err(answer.text().into());
+        let response = connection.post(HOSTED, &object).await?;
+        if !response.code.is_success() {
+            return Err(response.text().into());
         }
     }
     Ok(())
@@ -200,24 +200,25 @@ async fn run(flags: Flags) -> Result<bool, Box<dyn std::error::Error>> {
     let served = tokio::spawn(cloud.clone().serve(listener, stop.clone()));
     let interval = humantime::format_duration(flags.interval);
     let flag = format!("--hosted-refresh-interval={interval}");
-    let mut control_plane = ControlPlane::start_in(variables, Timings::DEFAULT, &[&flag]).await;
-    fill(&cloud, &control_plane, flags.clusters).await?;
-    let mut settled = Watch::default();
-    settled.watch(&cloud, 2 * flags.interval).await;
+    let mut control_plane =
+        ControlPlane::start_with_env(variables, Timings::DEFAULT, &[&flag]).await;
+    import_clusters(&cloud, &control_plane, flags.clusters).await?;
+    let mut settled = RefreshStats::default();
+    settled.observe(&cloud, 2 * flags.interval).await;
     println!(
         "{} clusters refreshed every {interval}, after two intervals:",
         flags.clusters
     );
 
     let gauge = Gauge::start(control_plane.process().pid());
-    let mut quiet = Watch::after(&settled);
-    quiet.watch(&cloud, flags.interval).await;
+    let mut quiet = RefreshStats::after(&settled);
+    quiet.observe(&cloud, flags.interval).await;
     let cost = gauge.read();
-    let readings = quiet.seconds.values().sum::<usize>();
-    let mean = readings as f64 / flags.interval.as_secs_f64();
-    let most = quiet.seconds.values().max().copied().unwrap_or_default();
+    let refreshes = quiet.seconds.values().sum::<usize>();
+    let mean = refreshes as f64 / flags.interval.as_secs_f64();
+    let peak = quiet.seconds.values().max().copied().unwrap_or_default();
     println!(
-        "  {readings} refreshes with {} requests, {mean:.1} per second, at most {most}",
+        "  {refreshes} refreshes with {} requests, {mean:.1} per second, at most {peak}",
         quiet.requests
     );
     println!(
@@ -230,7 +231,7 @@ async fn run(flags: Flags) -> Result<bool, Box<dyn std::error::Error>> {
     );
 
     let others = [Provider::Aks, Provider::Gke];
-    let longest = |watch: &Watch| {
+    let longest = |watch: &RefreshStats| {
         others
             .iter()
             .filter_map(|provider| watch.gaps.get(provider))
@@ -238,7 +239,7 @@ async fn run(flags: Flags) -> Result<bool, Box<dyn std::error::Error>> {
             .copied()
     };
     let mut good =
-        most as f64 <= 2.0 * mean && readings.abs_diff(flags.clusters) * 50 <= flags.clusters;
+        peak as f64 <= 2.0 * mean && refreshes.abs_diff(flags.clusters) * 50 <= flags.clusters;
     let mut before = quiet;
     for (name, kind) in [("hangs", Kind::Late), ("throttles", Kind::Refused)] {
         cloud.fault(Fault {
@@ -251,19 +252,20 @@ async fn run(flags: Flags) -> Result<bool, Box<dyn std::error::Error>> {
             message: "Rate exceeded".into(),
             seconds: (kind == Kind::Late).then_some(3_600),
         });
-        let mut ill = Watch::after(&before);
-        ill.watch(&cloud, flags.trouble).await;
-        cloud.forgive();
+        let mut degraded = RefreshStats::after(&before);
+        degraded.observe(&cloud, flags.trouble).await;
+        cloud.clear_faults();
         println!(
             "EKS {name} for {}:",
             humantime::format_duration(flags.trouble)
         );
         println!(
             "  longest time between two refreshes of a cluster: {}",
-            ill.gaps()
+            degraded.gaps()
         );
-        good &= longest(&ill).is_some_and(|gap| gap <= flags.interval + Duration::from_secs(2));
-        before = ill;
+        good &=
+            longest(&degraded).is_some_and(|gap| gap <= flags.interval + Duration::from_secs(2));
+        before = degraded;
     }
     stop.cancel();
     served.await?;

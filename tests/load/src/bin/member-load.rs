@@ -8,7 +8,7 @@ use evenkeel_tests::{
     fleet::{gauge::Gauge, objects},
     harness::{Agent, ControlPlane, Target, Timings, eventually, process::peak_resident},
     member::population::Population,
-    targets::{Failed, Missed, conclude},
+    targets::{LoadError, MissedTargets, report_outcome},
 };
 use serde_json::Value;
 
@@ -41,14 +41,14 @@ struct Flags {
 }
 
 /// Timeout for an agent to report correct summaries of its member.
-const PATIENCE: Duration = Duration::from_mins(5);
+const SUMMARY_TIMEOUT: Duration = Duration::from_mins(5);
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    conclude("member-load", run(&Flags::parse()).await)
+    report_outcome("member-load", run(&Flags::parse()).await)
 }
 
-async fn run(flags: &Flags) -> Result<Missed, Failed> {
+async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
     let mut control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
     let mut members = Vec::new();
     for number in 0..flags.members {
@@ -60,25 +60,25 @@ async fn run(flags: &Flags) -> Result<Missed, Failed> {
     let own = control_plane.process().pid();
     let programs = agents.chain([("control plane", own, flags.control_plane_resident)]);
     let gauged: Vec<_> = programs
-        .map(|(what, pid, bar)| (what, pid, bar, Gauge::start(pid)))
+        .map(|(what, pid, limit)| (what, pid, limit, Gauge::start(pid)))
         .collect();
     tokio::time::sleep(flags.duration).await;
-    let mut missed = Missed::new();
-    for (what, pid, bar, gauge) in gauged {
+    let mut missed = MissedTargets::new();
+    for (what, pid, limit, gauge) in gauged {
         let cost = gauge.read();
         let peak = peak_resident(pid).unwrap_or(0) as f64 / 1e6;
         println!(
             "{what}: {:.1} MB resident ({peak:.1} MB peak), {:.3} cores",
             cost.resident_megabytes, cost.cores
         );
-        if cost.resident_megabytes > bar {
+        if cost.resident_megabytes > limit {
             missed.push(format!(
-                "{what}: resident memory exceeds the target of {bar} MB"
+                "{what}: resident memory exceeds the target of {limit} MB"
             ));
         }
     }
     for member in &members {
-        member.is_counted(&control_plane).await?;
+        member.check_summaries(&control_plane).await?;
     }
     Ok(missed)
 }
@@ -92,7 +92,11 @@ struct Member {
 }
 
 impl Member {
-    async fn join(control_plane: &ControlPlane, name: &str, flags: &Flags) -> Result<Self, Failed> {
+    async fn join(
+        control_plane: &ControlPlane,
+        name: &str,
+        flags: &Flags,
+    ) -> Result<Self, LoadError> {
         let population = Population {
             nodes: flags.nodes,
             regions: vec!["eu-west-1".into(), "eu-north-1".into()],
@@ -107,9 +111,11 @@ impl Member {
             _target: target,
         };
         let started = tokio::time::Instant::now();
-        eventually("the summaries match the member", PATIENCE, async || {
-            member.is_counted(control_plane).await
-        })
+        eventually(
+            "the summaries match the member",
+            SUMMARY_TIMEOUT,
+            async || member.check_summaries(control_plane).await,
+        )
         .await;
         println!(
             "{} nodes and {} pods reported correctly {:.1} s after the agent's start",
@@ -120,7 +126,7 @@ impl Member {
         Ok(member)
     }
 
-    async fn is_counted(&self, control_plane: &ControlPlane) -> Result<(), String> {
+    async fn check_summaries(&self, control_plane: &ControlPlane) -> Result<(), String> {
         let cluster = control_plane.object(&self.path).await?;
         compare(&cluster["status"], &self.expected)
     }
@@ -130,23 +136,23 @@ impl Member {
 type Sums = BTreeMap<&'static str, i128>;
 
 /// Computes the expected summaries from paginated lists of the member's nodes and pods.
-async fn expected(target: &Target) -> Result<Sums, Failed> {
+async fn expected(target: &Target) -> Result<Sums, LoadError> {
     let mut sums = Sums::new();
-    let mut add = |place, value: i128| *sums.entry(place).or_default() += value;
-    pages(target, "/api/v1/nodes", |node| {
+    let mut add = |pointer, value: i128| *sums.entry(pointer).or_default() += value;
+    for_each_item(target, "/api/v1/nodes", |node| {
         add("/nodeSummary/totalNum", 1000);
         let allocatable = &node["status"]["allocatable"];
-        for (place, resource) in [
+        for (pointer, resource) in [
             ("/resourceSummary/allocatable/cpu", "cpu"),
             ("/resourceSummary/allocatable/memory", "memory"),
             ("/resourceSummary/allocatable/pods", "pods"),
         ] {
-            add(place, milli(&allocatable[resource])?);
+            add(pointer, milli(&allocatable[resource])?);
         }
         Ok(())
     })
     .await?;
-    pages(target, "/api/v1/pods", |pod| {
+    for_each_item(target, "/api/v1/pods", |pod| {
         add("/resourceSummary/allocated/pods", 1000);
         for container in pod["spec"]["containers"].as_array().into_iter().flatten() {
             let requests = &container["resources"]["requests"];
@@ -162,11 +168,11 @@ async fn expected(target: &Target) -> Result<Sums, Failed> {
     Ok(sums)
 }
 
-async fn pages(
+async fn for_each_item(
     target: &Target,
     path: &str,
     mut each: impl FnMut(&Value) -> Result<(), String>,
-) -> Result<(), Failed> {
+) -> Result<(), LoadError> {
     let mut token = String::new();
     loop {
         let request =
@@ -194,14 +200,14 @@ fn milli(quantity: &Value) -> Result<i128, String> {
 }
 
 fn compare(status: &Value, expected: &Sums) -> Result<(), String> {
-    for (place, expected) in expected {
+    for (pointer, expected) in expected {
         let found = status
-            .pointer(place)
+            .pointer(pointer)
             .map_or_else(|| Err("not reported yet".to_owned()), milli)
-            .map_err(|error| format!("{place}: {error}"))?;
+            .map_err(|error| format!("{pointer}: {error}"))?;
         if found != *expected {
             return Err(format!(
-                "{place} is {found}, expected {expected} (in milli-units)"
+                "{pointer} is {found}, expected {expected} (in milli-units)"
             ));
         }
     }

@@ -54,7 +54,7 @@ async fn run(flags: &Flags) -> Result<ExitCode, Box<dyn std::error::Error>> {
             for index in (writer..clusters).step_by(WRITERS) {
                 let name = format!("restart-{index:05}");
                 let status = format!("{}/{name}/status", objects::CLUSTERS);
-                for answer in [
+                for response in [
                     connection
                         .post(objects::CLUSTERS, &objects::cluster(&name, index))
                         .await,
@@ -65,9 +65,9 @@ async fn run(flags: &Flags) -> Result<ExitCode, Box<dyn std::error::Error>> {
                         .patch(&status, &objects::status(clock::now(), 1))
                         .await,
                 ] {
-                    let answer = answer.map_err(|error| error.to_string())?;
-                    if !answer.code.is_success() {
-                        return Err(format!("{name}: {}", answer.text()));
+                    let response = response.map_err(|error| error.to_string())?;
+                    if !response.code.is_success() {
+                        return Err(format!("{name}: {}", response.text()));
                     }
                 }
             }
@@ -84,7 +84,7 @@ async fn run(flags: &Flags) -> Result<ExitCode, Box<dyn std::error::Error>> {
     );
     control_plane.kill();
     let start = Instant::now();
-    control_plane.start_again().await;
+    control_plane.restart().await;
     let ready = start.elapsed();
     let list = control_plane
         .admin_endpoint()

@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, io::Write as _, net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
 use clap::{Args, Subcommand};
-use evenkeel_cloud::transport::{Failure, Http, Limits, Trust, TrustError};
+use evenkeel_cloud::transport::{HttpClient, Limits, TransportError, TrustError, TrustStore};
 use evenkeel_tests::{
     clock::now,
     cloud::{Cloud, Edit, Settings, variables},
@@ -32,11 +32,11 @@ pub struct Flags {
     #[arg(long, global = true, default_value = "http://127.0.0.1:8970")]
     console: String,
     #[command(subcommand)]
-    what: What,
+    what: CloudCommand,
 }
 
 #[derive(Subcommand)]
-enum What {
+enum CloudCommand {
     /// Serve the cloud APIs until interrupted.
     Serve {
         /// Address to listen on.
@@ -52,10 +52,10 @@ enum What {
         #[arg(long, default_value_t = 100)]
         page: usize,
         /// An AWS access key that signatures are verified against, as ID:SECRET. May be repeated.
-        #[arg(long = "key", value_parser = pair, default_value = "AKIATESTCLOUD:test-cloud-secret")]
+        #[arg(long = "key", value_parser = parse_credentials, default_value = "AKIATESTCLOUD:test-cloud-secret")]
         keys: Vec<(String, String)>,
         /// An Azure application's credentials, as ID:SECRET. May be repeated.
-        #[arg(long = "application", value_parser = pair, default_value = "test-cloud:test-cloud-secret")]
+        #[arg(long = "application", value_parser = parse_credentials, default_value = "test-cloud:test-cloud-secret")]
         applications: Vec<(String, String)>,
     },
     /// Print the environment variables that point a control plane at this cloud.
@@ -89,7 +89,7 @@ enum What {
     Log,
 }
 
-fn pair(text: &str) -> Result<(String, String), &'static str> {
+fn parse_credentials(text: &str) -> Result<(String, String), &'static str> {
     let (id, secret) = text.split_once(':').ok_or("expected ID:SECRET")?;
     Ok((id.to_owned(), secret.to_owned()))
 }
@@ -99,25 +99,26 @@ fn document(text: &str) -> Result<Value, serde_json::Error> {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum Problem {
+pub enum CloudCommandError {
     #[error("failed to listen: {0}")]
     Listen(#[from] std::io::Error),
     #[error(transparent)]
     Trust(#[from] TrustError),
     #[error("failed to reach the console: {0}")]
-    Console(#[from] Failure),
+    Console(#[from] TransportError),
     #[error("invalid --console address: {0}")]
     Url(#[from] http::Error),
     #[error("invalid --console address: {0}")]
     Address(#[from] std::net::AddrParseError),
     #[error("the console returned {0}: {1}")]
-    Refused(u16, String),
+    Rejected(u16, String),
 }
 
-pub async fn run(args: Flags) -> Result<(), Problem> {
-    let ask = |method, path: String, body: Value| ask(args.console.clone(), method, path, body);
+pub async fn run(args: Flags) -> Result<(), CloudCommandError> {
+    let ask =
+        |method, path: String, body: Value| call_console(args.console.clone(), method, path, body);
     match args.what {
-        What::Serve {
+        CloudCommand::Serve {
             listen,
             cluster_takes,
             pool_takes,
@@ -143,14 +144,14 @@ pub async fn run(args: Flags) -> Result<(), Problem> {
             let _ = served.await;
             Ok(())
         }
-        What::Variables => {
+        CloudCommand::Variables => {
             let address = args.console.rsplit('/').next().unwrap_or_default();
             for (name, value) in variables(address.parse()?) {
                 println!("{name}={value}");
             }
             Ok(())
         }
-        What::Edit {
+        CloudCommand::Edit {
             cluster,
             pointer,
             value,
@@ -165,35 +166,43 @@ pub async fn run(args: Flags) -> Result<(), Problem> {
             let path = format!("/console/clusters/{cluster}");
             ask(Method::POST, path, json!(edit)).await
         }
-        What::Finish { cluster } => {
+        CloudCommand::Finish { cluster } => {
             let path = format!("/console/clusters/{cluster}/finish");
             ask(Method::POST, path, Value::Null).await
         }
-        What::Fault { fault } => ask(Method::POST, "/console/faults".into(), fault).await,
-        What::GoogleKey { email } => {
+        CloudCommand::Fault { fault } => ask(Method::POST, "/console/faults".into(), fault).await,
+        CloudCommand::GoogleKey { email } => {
             let path = format!("/console/google-keys/{email}");
             ask(Method::POST, path, Value::Null).await
         }
-        What::Show { cluster } => {
+        CloudCommand::Show { cluster } => {
             let path = format!("/console/clusters/{cluster}");
             ask(Method::GET, path, Value::Null).await
         }
-        What::Log => ask(Method::GET, "/console/log".into(), Value::Null).await,
+        CloudCommand::Log => ask(Method::GET, "/console/log".into(), Value::Null).await,
     }
 }
 
 /// Sends a request to the console, and prints the response unless it is empty.
-async fn ask(console: String, method: Method, path: String, body: Value) -> Result<(), Problem> {
-    let http = Http::new(&Trust::new(None)?, None, Limits::default());
+async fn call_console(
+    console: String,
+    method: Method,
+    path: String,
+    body: Value,
+) -> Result<(), CloudCommandError> {
+    let http = HttpClient::new(&TrustStore::new(None)?, None, Limits::default());
     let request = Request::builder()
         .method(method)
         .uri(format!("{}{path}", console.trim_end_matches('/')))
         .body(Bytes::from(body.to_string()))?;
-    let answer = http.send(request).await?;
-    let document = serde_json::from_slice::<Value>(&answer.body).unwrap_or_default();
-    if !answer.status.is_success() {
-        let words = document["message"].as_str().unwrap_or_default().to_owned();
-        return Err(Problem::Refused(answer.status.as_u16(), words));
+    let response = http.send(request).await?;
+    let document = serde_json::from_slice::<Value>(&response.body).unwrap_or_default();
+    if !response.status.is_success() {
+        let message = document["message"].as_str().unwrap_or_default().to_owned();
+        return Err(CloudCommandError::Rejected(
+            response.status.as_u16(),
+            message,
+        ));
     }
     if !document.is_null() && document != json!({}) {
         // The reader may have closed the pipe.

@@ -76,7 +76,7 @@ async fn serve(flags: &Flags) -> Result<(), Error> {
     };
     if flags.real {
         let cluster = Kubernetes::start(&flags.name, &population).await;
-        publish(flags, &std::fs::read_to_string(&cluster.kubeconfig)?).await?;
+        write_kubeconfigs(flags, &std::fs::read_to_string(&cluster.kubeconfig)?).await?;
         println!("{} serves as a real Kubernetes control plane", flags.name);
         return std::future::pending().await;
     }
@@ -87,7 +87,7 @@ async fn serve(flags: &Flags) -> Result<(), Error> {
         population,
     })
     .await?;
-    publish(flags, &member.kubeconfig()).await?;
+    write_kubeconfigs(flags, &member.kubeconfig()).await?;
     println!("{} serves https://{}", member.name, member.address);
     if let Some(control) = member.control {
         println!("{}'s switches are at http://{control}/", member.name);
@@ -96,7 +96,7 @@ async fn serve(flags: &Flags) -> Result<(), Error> {
 }
 
 /// Writes the kubeconfigs.
-async fn publish(flags: &Flags, admin: &str) -> Result<(), Error> {
+async fn write_kubeconfigs(flags: &Flags, admin: &str) -> Result<(), Error> {
     let write = |path: &PathBuf, text: &str| {
         std::fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
     };

@@ -3,15 +3,15 @@
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
 
-use super::{Answer, Begun, Running, pool, refused, unfit};
+use super::{CloudResponse, NewOperation, RunningOperation, aks_error, arm_error, pool};
 use crate::cloud::{
-    Asked, Edit,
+    Edit, RequestContext,
     document::{items, named_mut, or, set},
-    version::{DEFAULT, is_known, minor, patched},
+    version::{DEFAULT, is_known, minor, with_patch_version},
 };
 
 /// The cluster properties that are immutable after creation.
-const FIXED: [&str; 9] = [
+const IMMUTABLE: [&str; 9] = [
     "/dnsPrefix",
     "/nodeResourceGroup",
     "/networkProfile/networkPlugin",
@@ -23,7 +23,7 @@ const FIXED: [&str; 9] = [
     "/linuxProfile/adminUsername",
 ];
 /// The cluster properties that are not copied from a request, because AKS sets them itself.
-const TOLD: [&str; 6] = [
+const SERVER_SET: [&str; 6] = [
     "eTag",
     "provisioningState",
     "powerState",
@@ -37,14 +37,14 @@ const TOLD: [&str; 6] = [
 pub(super) struct Cluster {
     /// The cluster as a GET returns it.
     pub document: Value,
-    pub running: Option<Running>,
+    pub running: Option<RunningOperation>,
 }
 
-pub(super) fn missing([_, group, name]: [&str; 3]) -> Answer {
+pub(super) fn missing([_, group, name]: [&str; 3]) -> CloudResponse {
     let why = format!(
         "The Resource 'Microsoft.ContainerService/managedClusters/{name}' under resource group '{group}' was not found."
     );
-    refused(404, "ResourceNotFound", &why)
+    arm_error(404, "ResourceNotFound", &why)
 }
 
 /// Compares two values. Like Azure, it ignores the case of strings.
@@ -56,59 +56,62 @@ pub(super) fn same(a: &Value, b: &Value) -> bool {
 }
 
 /// Checks `If-Match` and `If-None-Match` against the resource's etag, which is `None` if the resource does not exist.
-pub(super) fn conditions(asked: Asked<'_>, etag: Option<&Value>) -> Result<(), Answer> {
-    let (wanted, none) = (
-        asked.call.header("if-match"),
-        asked.call.header("if-none-match"),
+pub(super) fn check_preconditions(
+    request: RequestContext<'_>,
+    etag: Option<&Value>,
+) -> Result<(), CloudResponse> {
+    let (desired, none) = (
+        request.call.header("if-match"),
+        request.call.header("if-none-match"),
     );
     let holds = match etag {
-        None => wanted.is_empty(),
-        Some(etag) => none != "*" && (wanted.is_empty() || wanted == "*" || *etag == wanted),
+        None => desired.is_empty(),
+        Some(etag) => none != "*" && (desired.is_empty() || desired == "*" || *etag == desired),
     };
     if holds {
         return Ok(());
     }
     let details = json!([{"code": "Unspecified", "message": "rpc error: code = FailedPrecondition desc = Etag mismatched"}]);
-    Err(Answer::of(
+    Err(CloudResponse::of(
         412,
         &json!({"code": "EtagMismatch", "details": details}),
     ))
 }
 
-pub(super) fn create(asked: Asked<'_>, id: [&str; 3]) -> Result<Cluster, Answer> {
-    conditions(asked, None)?;
+pub(super) fn create(request: RequestContext<'_>, id: [&str; 3]) -> Result<Cluster, CloudResponse> {
+    check_preconditions(request, None)?;
     let [subscription, group, name] = id;
-    let body = asked.call.json();
-    let wanted = &body["properties"];
-    let place = body["location"].as_str().unwrap_or_default();
-    if place.is_empty() {
+    let body = request.call.json();
+    let desired = &body["properties"];
+    let location = body["location"].as_str().unwrap_or_default();
+    if location.is_empty() {
         let why = "The 'location' property is required for this resource.";
-        return Err(refused(400, "LocationRequired", why));
+        return Err(arm_error(400, "LocationRequired", why));
     }
-    let version = or(&wanted["kubernetesVersion"], DEFAULT);
-    known(&version, place)?;
-    let pools = items(&wanted["agentPoolProfiles"]).iter().map(|wanted| {
+    let version = or(&desired["kubernetesVersion"], DEFAULT);
+    check_version(&version, location)?;
+    let pools = items(&desired["agentPoolProfiles"]).iter().map(|desired| {
         pool::create(
-            wanted["name"].as_str().unwrap_or_default(),
-            wanted,
+            desired["name"].as_str().unwrap_or_default(),
+            desired,
             &version,
         )
     });
     let pools = pools.collect::<Result<Vec<_>, _>>()?;
     if !pools.iter().any(|pool| pool["mode"] == "System") {
         let why = "Must define at least one system pool.";
-        return Err(unfit(400, "InvalidParameter", why));
+        return Err(aks_error(400, "InvalidParameter", why));
     }
-    let prefix = or(&wanted["dnsPrefix"], name);
+    let prefix = or(&desired["dnsPrefix"], name);
     let prefix = prefix.as_str().unwrap_or_default();
     let mut properties = json!({
         "powerState": {"code": "Running"},
         "kubernetesVersion": version,
-        "currentKubernetesVersion": patched(version.as_str().unwrap_or_default()),
+        "currentKubernetesVersion": with_patch_version(version.as_str().unwrap_or_default()),
         "dnsPrefix": prefix,
-        "fqdn": format!("{prefix}-umbsky3e.hcp.{place}.azmk8s.io"),
+        "fqdn": format!("{prefix}-umbsky3e.hcp.{location}.azmk8s.io"),
         "servicePrincipalProfile": {"clientId": "msi"},
-        "nodeResourceGroup": format!("MC_{group}_{name}_{place}"),
+        "nodeResourceGroup": format!("MC_{group}_{name}_{location}"),
         "enableRBAC": true,
         "supportPlan": "KubernetesOfficial",
         "networkProfile": {
@@ -125,7 +128,7 @@ pub(super) fn create(asked: Asked<'_>, id: [&str; 3]) -> Result<Cluster, Answer>
         "maxAgentPools": 100,
         "autoUpgradeProfile": {"nodeOSUpgradeChannel": "NodeImage"},
     });
-    lay(&mut properties, &as_kept(wanted));
+    merge(&mut properties, &normalize(desired));
     if let Some(principal) = properties["servicePrincipalProfile"].as_object_mut() {
         // AKS never returns the secret.
         principal.remove("secret");
@@ -133,7 +136,7 @@ pub(super) fn create(asked: Asked<'_>, id: [&str; 3]) -> Result<Cluster, Answer>
     properties["agentPoolProfiles"] = pools.into();
     let mut document = json!({
         "id": format!("/subscriptions/{subscription}/resourcegroups/{group}/providers/Microsoft.ContainerService/managedClusters/{name}"),
-        "location": place,
+        "location": location,
         "name": name,
         "type": "Microsoft.ContainerService/ManagedClusters",
         "tags": or(&body["tags"], json!({})),
@@ -150,45 +153,45 @@ pub(super) fn create(asked: Asked<'_>, id: [&str; 3]) -> Result<Cluster, Answer>
 }
 
 /// Normalizes requested properties as AKS does: lowercases the `omsAgent` add-on's name, and drops server-set properties.
-fn as_kept(wanted: &Value) -> Value {
-    let mut wanted = wanted.clone();
-    if let Some(addons) = wanted["addonProfiles"].as_object_mut()
+fn normalize(desired: &Value) -> Value {
+    let mut desired = desired.clone();
+    if let Some(addons) = desired["addonProfiles"].as_object_mut()
         && let Some(agent) = addons.remove("omsAgent")
     {
         addons.insert("omsagent".into(), agent);
     }
-    if let Some(members) = wanted.as_object_mut() {
-        members.retain(|name, _| !TOLD.contains(&name.as_str()));
+    if let Some(fields) = desired.as_object_mut() {
+        fields.retain(|name, _| !SERVER_SET.contains(&name.as_str()));
     }
-    wanted
+    desired
 }
 
 /// Merges `desired` into `current` recursively. A null leaves the field unchanged.
-fn lay(standing: &mut Value, wanted: &Value) {
-    match (standing.as_object_mut(), wanted) {
-        (Some(members), Value::Object(wanted)) => {
-            for (name, value) in wanted.iter().filter(|(_, value)| !value.is_null()) {
-                lay(members.entry(name.clone()).or_insert(Value::Null), value);
+fn merge(current: &mut Value, desired: &Value) {
+    match (current.as_object_mut(), desired) {
+        (Some(fields), Value::Object(desired)) => {
+            for (name, value) in desired.iter().filter(|(_, value)| !value.is_null()) {
+                merge(fields.entry(name.clone()).or_insert(Value::Null), value);
             }
         }
-        _ => *standing = wanted.clone(),
+        _ => *current = desired.clone(),
     }
 }
 
-fn known(version: &Value, place: &str) -> Result<(), Answer> {
+fn check_version(version: &Value, location: &str) -> Result<(), CloudResponse> {
     let version = version.as_str().unwrap_or_default();
     if is_known(version) {
         return Ok(());
     }
     let why = format!(
-        "Version {version} is not supported in this region ({place}). Please use [az aks get-versions] command to get the supported version list in this region."
+        "Version {version} is not supported in this region ({location}). Please use [az aks get-versions] command to get the supported version list in this region."
     );
-    Err(unfit(400, "K8sVersionNotSupported", &why))
+    Err(aks_error(400, "K8sVersionNotSupported", &why))
 }
 
 impl Cluster {
     /// Rejects the request if another operation is running.
-    pub fn free(&self) -> Result<(), Answer> {
+    pub fn check_idle(&self) -> Result<(), CloudResponse> {
         let Some(running) = &self.running else {
             return Ok(());
         };
@@ -198,7 +201,7 @@ impl Cluster {
             name.unwrap_or_default(),
             running.state
         );
-        Err(unfit(409, "OperationNotAllowed", &why))
+        Err(aks_error(409, "OperationNotAllowed", &why))
     }
 
     fn etag(&self) -> Value {
@@ -206,64 +209,64 @@ impl Cluster {
     }
 
     /// Handles a PUT. Omitted fields keep their values. Pools can be updated, but not created or deleted.
-    pub fn change(&mut self, asked: Asked<'_>) -> Result<Begun, Answer> {
-        self.free()?;
-        conditions(asked, Some(&self.etag()))?;
-        let body = asked.call.json();
-        let wanted = &body["properties"];
+    pub fn change(&mut self, request: RequestContext<'_>) -> Result<NewOperation, CloudResponse> {
+        self.check_idle()?;
+        check_preconditions(request, Some(&self.etag()))?;
+        let body = request.call.json();
+        let desired = &body["properties"];
         let mut next = self.document.clone();
         let properties = &mut next["properties"];
-        for at in FIXED {
-            let value = wanted.pointer(at).filter(|value| !value.is_null());
-            let standing = properties.pointer(at).unwrap_or(&Value::Null);
-            if value.is_some_and(|value| !same(value, standing)) {
+        for at in IMMUTABLE {
+            let value = desired.pointer(at).filter(|value| !value.is_null());
+            let current = properties.pointer(at).unwrap_or(&Value::Null);
+            if value.is_some_and(|value| !same(value, current)) {
                 let name = at[1..].replace('/', ".");
                 let why = format!("Changing property '{name}' is not allowed.");
-                return Err(unfit(400, "PropertyChangeNotAllowed", &why));
+                return Err(aks_error(400, "PropertyChangeNotAllowed", &why));
             }
         }
         let version = or(
-            &wanted["kubernetesVersion"],
+            &desired["kubernetesVersion"],
             properties["kubernetesVersion"].clone(),
         );
-        known(&version, body["location"].as_str().unwrap_or_default())?;
+        check_version(&version, body["location"].as_str().unwrap_or_default())?;
         let state = upgrade(&properties["kubernetesVersion"], &version)?;
-        for wanted in items(&wanted["agentPoolProfiles"]) {
+        for desired in items(&desired["agentPoolProfiles"]) {
             let pools = &mut properties["agentPoolProfiles"];
-            let name = wanted["name"].as_str().unwrap_or_default();
+            let name = desired["name"].as_str().unwrap_or_default();
             let pool = named_mut(pools, name).ok_or_else(|| {
                 let why = "A new agent pool was introduced. Adding agent pools to an existing cluster is not allowed through managed cluster operations. For agent pool specific change, please use per agent pool operations: https://aka.ms/agent-pool-rest-api";
-                unfit(400, "BadRequest", why)
+                aks_error(400, "BadRequest", why)
             })?;
-            *pool = pool::changed(pool, wanted, &version, false)?;
+            *pool = pool::changed(pool, desired, &version, false)?;
         }
-        lay(properties, &as_kept(wanted));
+        merge(properties, &normalize(desired));
         for member in ["tags", "sku"] {
             next[member] = or(&body[member], next[member].clone());
         }
         self.document = next;
-        Ok(Begun {
+        Ok(NewOperation {
             status: 200,
             pool: None,
             state,
         })
     }
 
-    pub fn tag(&mut self, asked: Asked<'_>) -> Result<Begun, Answer> {
-        self.free()?;
-        conditions(asked, Some(&self.etag()))?;
-        self.document["tags"] = asked.call.json()["tags"].clone();
-        Ok(Begun {
+    pub fn tag(&mut self, request: RequestContext<'_>) -> Result<NewOperation, CloudResponse> {
+        self.check_idle()?;
+        check_preconditions(request, Some(&self.etag()))?;
+        self.document["tags"] = request.call.json()["tags"].clone();
+        Ok(NewOperation {
             status: 200,
             pool: None,
             state: "Updating",
         })
     }
 
-    pub fn delete(&mut self, asked: Asked<'_>) -> Result<Begun, Answer> {
-        self.free()?;
-        conditions(asked, Some(&self.etag()))?;
-        Ok(Begun {
+    pub fn delete(&mut self, request: RequestContext<'_>) -> Result<NewOperation, CloudResponse> {
+        self.check_idle()?;
+        check_preconditions(request, Some(&self.etag()))?;
+        Ok(NewOperation {
             status: 202,
             pool: None,
             state: "Deleting",
@@ -271,10 +274,10 @@ impl Cluster {
     }
 
     /// Starts an operation. A cluster operation also sets the provisioning state and a new etag on every pool.
-    pub fn begin(&mut self, running: Running) {
+    pub fn begin(&mut self, running: RunningOperation) {
         self.mark(running.pool.as_deref(), running.state);
         if running.pool.is_none() {
-            pool::stamp(&mut self.document["properties"]);
+            pool::renew_etag(&mut self.document["properties"]);
         }
         for pool in self.pools_mut().as_array_mut().into_iter().flatten() {
             if running
@@ -282,7 +285,7 @@ impl Cluster {
                 .as_deref()
                 .is_none_or(|name| pool["name"] == name)
             {
-                pool::stamp(pool);
+                pool::renew_etag(pool);
             }
         }
         self.running = Some(running);
@@ -300,18 +303,19 @@ impl Cluster {
     }
 
     /// Completes an operation. Returns `false` if it deleted the cluster.
-    pub fn end(&mut self, running: &Running) -> bool {
+    pub fn end(&mut self, running: &RunningOperation) -> bool {
         let pool = running.pool.as_deref();
         if let Some((code, message)) = &running.failure {
             // A failed cluster operation does not mark the pools as failed.
             self.mark(None, "Succeeded");
-            let thing = match pool {
+            let resource = match pool {
                 None => Some(&mut self.document["properties"]),
                 Some(name) => named_mut(self.pools_mut(), name),
             };
-            if let Some(thing) = thing {
-                thing["provisioningState"] = "Failed".into();
-                thing["status"] = json!({"provisioningError": {"code": code, "message": message}});
+            if let Some(resource) = resource {
+                resource["provisioningState"] = "Failed".into();
+                resource["status"] =
+                    json!({"provisioningError": {"code": code, "message": message}});
             }
             return true;
         }
@@ -325,16 +329,18 @@ impl Cluster {
             _ => self.mark(pool, "Succeeded"),
         }
         let properties = &mut self.document["properties"];
-        let version = properties["kubernetesVersion"].as_str().map(patched);
+        let version = properties["kubernetesVersion"]
+            .as_str()
+            .map(with_patch_version);
         properties["currentKubernetesVersion"] = version.into();
         if pool.is_none() {
-            well(properties);
+            clear_error(properties);
         }
         for one in self.pools_mut().as_array_mut().into_iter().flatten() {
-            let version = one["orchestratorVersion"].as_str().map(patched);
+            let version = one["orchestratorVersion"].as_str().map(with_patch_version);
             one["currentOrchestratorVersion"] = version.into();
             if pool.is_some_and(|name| one["name"] == name) {
-                well(one);
+                clear_error(one);
             }
         }
         true
@@ -346,22 +352,22 @@ impl Cluster {
             None => &mut self.document,
             Some(name) => named_mut(self.pools_mut(), name).ok_or("no such pool")?,
         };
-        for (place, value) in &edit.set {
-            set(document, place, value);
+        for (pointer, value) in &edit.set {
+            set(document, pointer, value);
         }
         match &edit.pool {
-            None => pool::stamp(&mut self.document["properties"]),
+            None => pool::renew_etag(&mut self.document["properties"]),
             Some(name) => {
                 if let Some(pool) = named_mut(self.pools_mut(), name) {
-                    pool::stamp(pool);
+                    pool::renew_etag(pool);
                 }
             }
         }
-        Ok(!edit.lasts().is_zero())
+        Ok(!edit.duration().is_zero())
     }
 
     /// Returns the cluster's kubeconfig. The administrator's kubeconfig contains a token.
-    pub fn way_in(&self, is_admin: bool) -> Answer {
+    pub fn credentials(&self, is_admin: bool) -> CloudResponse {
         let host = self.document["properties"]["fqdn"].as_str();
         let user = if is_admin {
             json!({"token": "the-token-of-an-administrator"})
@@ -378,28 +384,28 @@ impl Cluster {
             "users": [{"name": "u", "user": user}],
         });
         let value = BASE64_STANDARD.encode(kubeconfig.to_string());
-        Answer::json(&json!({"kubeconfigs": [{"name": "u", "value": value}]}))
+        CloudResponse::json(&json!({"kubeconfigs": [{"name": "u", "value": value}]}))
     }
 }
 
 /// Clears the provisioning error of a cluster or pool.
-fn well(thing: &mut Value) {
-    if let Some(members) = thing.as_object_mut() {
-        members.remove("status");
+fn clear_error(resource: &mut Value) {
+    if let Some(fields) = resource.as_object_mut() {
+        fields.remove("status");
     }
 }
 
 /// Validates a version change, and returns its provisioning state. Downgrades and skipped minor versions are rejected.
-fn upgrade(standing: &Value, wanted: &Value) -> Result<&'static str, Answer> {
-    if standing == wanted {
+fn upgrade(current: &Value, desired: &Value) -> Result<&'static str, CloudResponse> {
+    if current == desired {
         return Ok("Updating");
     }
     let of = |version: &Value| version.as_str().and_then(minor).unwrap_or_default();
-    let (from, to) = (of(standing), of(wanted));
+    let (from, to) = (of(current), of(desired));
     if to == from || to == from + 1 {
         return Ok("Upgrading");
     }
-    let (standing, wanted) = (standing.as_str(), wanted.as_str());
+    let (current, desired) = (current.as_str(), desired.as_str());
     let why = format!(
         "{} Kubernetes version {} to {} is not allowed. Available upgrades: [1.{}]. Please see https://aka.ms/aks-supported-k8s-ver for version details.",
         if to < from {
@@ -407,10 +413,10 @@ fn upgrade(standing: &Value, wanted: &Value) -> Result<&'static str, Answer> {
         } else {
             "Upgrading"
         },
-        standing.unwrap_or_default(),
-        wanted.unwrap_or_default(),
+        current.unwrap_or_default(),
+        desired.unwrap_or_default(),
         from + 1
     );
     // AKS uses the same error code for a busy cluster. Only the HTTP status differs.
-    Err(unfit(400, "OperationNotAllowed", &why))
+    Err(aks_error(400, "OperationNotAllowed", &why))
 }

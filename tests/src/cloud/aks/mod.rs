@@ -16,16 +16,16 @@ use uuid::Uuid;
 
 use self::cluster::Cluster;
 use super::{
-    Asked, Edit,
-    call::{Answer, Outcome},
-    token::{Fault, Tokens},
+    Edit, RequestContext,
+    call::{CloudResponse, HandlerResult},
+    token::{TokenError, Tokens},
 };
 
 /// The audience of Resource Manager tokens, regardless of the endpoint's address.
 const AUDIENCE: &str = "https://management.azure.com";
 
 /// The number of operations at which the completed ones are discarded.
-const KEPT: usize = 1_000;
+const MAX_OPERATIONS: usize = 1_000;
 
 /// Subscription, resource group and name, in lower case because Azure ignores case.
 type Id = [String; 3];
@@ -35,7 +35,7 @@ type Id = [String; 3];
 pub(super) struct Aks {
     tokens: Tokens,
     /// Resource groups, by subscription and name.
-    homes: BTreeSet<[String; 2]>,
+    resource_groups: BTreeSet<[String; 2]>,
     clusters: BTreeMap<Id, Cluster>,
     /// Running and completed operations, by ID.
     operations: BTreeMap<String, Operation>,
@@ -50,7 +50,7 @@ struct Operation {
 
 /// The running operation of a cluster. There is at most one.
 #[derive(Clone)]
-struct Running {
+struct RunningOperation {
     /// The operation's ID.
     id: String,
     /// The pool that the operation applies to, or `None` for the cluster.
@@ -62,53 +62,53 @@ struct Running {
 
 /// An operation that a request starts.
 #[derive(Clone)]
-struct Begun {
+struct NewOperation {
     status: u16,
     pool: Option<String>,
     state: &'static str,
 }
 
 /// Builds an error in Resource Manager's format.
-fn refused(status: u16, code: &str, message: &str) -> Answer {
-    Answer::of(
+fn arm_error(status: u16, code: &str, message: &str) -> CloudResponse {
+    CloudResponse::of(
         status,
         &json!({"error": {"code": code, "message": message}}),
     )
 }
 
 /// Builds an error in the format of the AKS resource provider, which has no `error` wrapper.
-fn unfit(status: u16, code: &str, message: &str) -> Answer {
-    Answer::of(status, &json!({"code": code, "message": message}))
+fn aks_error(status: u16, code: &str, message: &str) -> CloudResponse {
+    CloudResponse::of(status, &json!({"code": code, "message": message}))
 }
 
 impl Aks {
     /// Issues a Resource Manager token.
     pub fn token(&mut self, now: Timestamp) -> String {
-        self.tokens.give("eyJ0eXAiOiJKV1Qi", AUDIENCE, now).0
+        self.tokens.issue("eyJ0eXAiOiJKV1Qi", AUDIENCE, now).0
     }
 
-    pub fn answer(&mut self, asked: Asked<'_>) -> Outcome {
-        self.settle(asked.now);
-        let parts = asked.call.parts.iter().map(String::as_str);
+    pub fn handle(&mut self, request: RequestContext<'_>) -> HandlerResult {
+        self.complete_due_operations(request.now);
+        let parts = request.call.parts.iter().map(String::as_str);
         let parts = parts.collect::<Vec<_>>();
-        if let Some(answer) = login::answer(&mut self.tokens, asked, &parts) {
-            return answer;
+        if let Some(response) = login::handle(&mut self.tokens, request, &parts) {
+            return response;
         }
-        self.authorize(asked)?;
-        if asked.call.asked("api-version").is_none() {
+        self.authorize(request)?;
+        if request.call.query_param("api-version").is_none() {
             let why =
                 "The api-version query parameter (?api-version=) is required for all requests.";
-            return Err(refused(400, "MissingApiVersionParameter", why));
+            return Err(arm_error(400, "MissingApiVersionParameter", why));
         }
         match &parts[..] {
             ["subscriptions", subscription, groups, group]
                 if groups.eq_ignore_ascii_case("resourceGroups") =>
             {
-                let home = [subscription, group].map(|part| part.to_lowercase());
-                self.homes.insert(home);
-                let body = asked.call.json();
-                let home = json!({"name": group, "location": body["location"], "properties": {"provisioningState": "Succeeded"}});
-                Ok(Answer::of(201, &home))
+                let resource_group = [subscription, group].map(|part| part.to_lowercase());
+                self.resource_groups.insert(resource_group);
+                let body = request.call.json();
+                let resource_group = json!({"name": group, "location": body["location"], "properties": {"provisioningState": "Succeeded"}});
+                Ok(CloudResponse::of(201, &resource_group))
             }
             [
                 "subscriptions",
@@ -120,16 +120,16 @@ impl Aks {
                 "managedClusters",
                 name,
                 rest @ ..,
-            ] => self.cluster(asked, [subscription, group, name], rest),
+            ] => self.cluster(request, [subscription, group, name], rest),
             ["subscriptions", .., "operations", id] => {
                 let known = self.operations.get(*id);
-                let known = known.filter(|known| known.target == asked.call.target);
-                let none = || refused(404, "OperationNotFound", "there is no such operation");
+                let known = known.filter(|known| known.target == request.call.target);
+                let none = || arm_error(404, "OperationNotFound", "there is no such operation");
                 known
-                    .map(|known| Answer::json(&known.document))
+                    .map(|known| CloudResponse::json(&known.document))
                     .ok_or_else(none)
             }
-            _ => Err(refused(
+            _ => Err(arm_error(
                 404,
                 "InvalidResourceType",
                 "there is no such type of resource here",
@@ -137,17 +137,17 @@ impl Aks {
         }
     }
 
-    fn authorize(&self, asked: Asked<'_>) -> Result<(), Answer> {
+    fn authorize(&self, request: RequestContext<'_>) -> Result<(), CloudResponse> {
         self.tokens
-            .check(asked.call, AUDIENCE, asked.now)
+            .check(request.call, AUDIENCE, request.now)
             .map_err(|fault| match fault {
-                Fault::Missing => login::challenge(),
-                Fault::Unknown => refused(
+                TokenError::Missing => login::challenge(),
+                TokenError::Unknown => arm_error(
                     401,
                     "InvalidAuthenticationToken",
                     "The access token is invalid.",
                 ),
-                Fault::Ended => refused(
+                TokenError::Expired => arm_error(
                     401,
                     "ExpiredAuthenticationToken",
                     "The access token expiry UTC time is earlier than current UTC time.",
@@ -155,99 +155,118 @@ impl Aks {
             })
     }
 
-    fn cluster(&mut self, asked: Asked<'_>, id: [&str; 3], rest: &[&str]) -> Outcome {
+    fn cluster(
+        &mut self,
+        request: RequestContext<'_>,
+        id: [&str; 3],
+        rest: &[&str],
+    ) -> HandlerResult {
         let key = id.map(str::to_lowercase);
-        let method = &asked.call.method;
+        let method = &request.call.method;
         let Some(cluster) = self.clusters.get_mut(&key) else {
             return match (method, rest) {
-                (&Method::PUT, []) => self.create(asked, id, &key),
-                (&Method::DELETE, []) => Ok(Answer::of(204, &Value::Null)),
+                (&Method::PUT, []) => self.create(request, id, &key),
+                (&Method::DELETE, []) => Ok(CloudResponse::of(204, &Value::Null)),
                 _ => Err(cluster::missing(id)),
             };
         };
-        let begun = match (method, rest) {
-            (&Method::GET, []) => return Ok(Answer::json(&cluster.document)),
+        let operation = match (method, rest) {
+            (&Method::GET, []) => return Ok(CloudResponse::json(&cluster.document)),
             (&Method::POST, ["listClusterAdminCredential" | "listClusterUserCredential"]) => {
-                return Ok(cluster.way_in(rest[0] == "listClusterAdminCredential"));
+                return Ok(cluster.credentials(rest[0] == "listClusterAdminCredential"));
             }
-            (&Method::PUT, []) => cluster.change(asked)?,
-            (&Method::PATCH, []) => cluster.tag(asked)?,
-            (&Method::DELETE, []) => cluster.delete(asked)?,
+            (&Method::PUT, []) => cluster.change(request)?,
+            (&Method::PATCH, []) => cluster.tag(request)?,
+            (&Method::DELETE, []) => cluster.delete(request)?,
             (&Method::GET, ["agentPools", pool]) => return cluster.show_pool(pool),
-            (&Method::PUT, ["agentPools", pool]) => cluster.put_pool(asked, pool)?,
-            (&Method::DELETE, ["agentPools", pool]) => match cluster.delete_pool(asked, pool)? {
-                Some(begun) => begun,
-                None => return Ok(Answer::of(204, &Value::Null)),
+            (&Method::PUT, ["agentPools", pool]) => cluster.put_pool(request, pool)?,
+            (&Method::DELETE, ["agentPools", pool]) => match cluster.delete_pool(request, pool)? {
+                Some(operation) => operation,
+                None => return Ok(CloudResponse::of(204, &Value::Null)),
             },
-            _ => return Err(refused(404, "NotFound", "there is no such operation here")),
+            _ => {
+                return Err(arm_error(
+                    404,
+                    "NotFound",
+                    "there is no such operation here",
+                ));
+            }
         };
-        self.begin(asked, &key, &begun)
+        self.begin(request, &key, &operation)
     }
 
-    fn create(&mut self, asked: Asked<'_>, id: [&str; 3], key: &Id) -> Outcome {
+    fn create(&mut self, request: RequestContext<'_>, id: [&str; 3], key: &Id) -> HandlerResult {
         let [subscription, group, _] = key;
-        if !self.homes.contains(&[subscription.clone(), group.clone()]) {
+        if !self
+            .resource_groups
+            .contains(&[subscription.clone(), group.clone()])
+        {
             let why = format!("Resource group '{}' could not be found.", id[1]);
-            return Err(refused(404, "ResourceGroupNotFound", &why));
+            return Err(arm_error(404, "ResourceGroupNotFound", &why));
         }
-        let cluster = cluster::create(asked, id)?;
+        let cluster = cluster::create(request, id)?;
         self.clusters.insert(key.clone(), cluster);
-        let begun = Begun {
+        let operation = NewOperation {
             status: 201,
             pool: None,
             state: "Creating",
         };
-        self.begin(asked, key, &begun)
+        self.begin(request, key, &operation)
     }
 
     /// Starts an operation, and returns the response with its polling URL.
-    fn begin(&mut self, asked: Asked<'_>, key: &Id, begun: &Begun) -> Outcome {
+    fn begin(
+        &mut self,
+        request: RequestContext<'_>,
+        key: &Id,
+        operation: &NewOperation,
+    ) -> HandlerResult {
         let Some(cluster) = self.clusters.get_mut(key) else {
-            return Err(refused(500, "InternalServerError", "the cluster is gone"));
+            return Err(arm_error(500, "InternalServerError", "the cluster is gone"));
         };
         let id = Uuid::new_v4().to_string();
         let opaque = || Uuid::new_v4().simple().to_string();
-        let place = cluster.document["location"].as_str().unwrap_or_default();
+        let location = cluster.document["location"].as_str().unwrap_or_default();
         let target = format!(
-            "/subscriptions/{}/providers/Microsoft.ContainerService/locations/{place}/operations/{id}?api-version=2025-03-01&t={}&c={}&s={}&h={}",
+            "/subscriptions/{}/providers/Microsoft.ContainerService/locations/{location}/operations/{id}?api-version=2025-03-01&t={}&c={}&s={}&h={}",
             key[0],
-            asked.now.as_millisecond(),
+            request.now.as_millisecond(),
             opaque(),
             opaque(),
             opaque()
         );
-        let lasts = match begun.pool {
-            Some(_) => asked.settings.group,
-            None => asked.settings.cluster,
+        let duration = match operation.pool {
+            Some(_) => request.settings.group,
+            None => request.settings.cluster,
         };
-        cluster.begin(Running {
+        cluster.begin(RunningOperation {
             id: id.clone(),
-            pool: begun.pool.clone(),
-            state: begun.state,
-            ends: asked.now + lasts,
-            failure: asked.failure(),
+            pool: operation.pool.clone(),
+            state: operation.state,
+            ends: request.now + duration,
+            failure: request.failure(),
         });
-        let mut answer = match (&begun.pool, begun.state) {
-            (_, "Deleting") => Answer::of(202, &Value::Null),
-            (None, _) => Answer::of(begun.status, &cluster.document),
-            (Some(pool), _) => Answer {
-                status: begun.status,
+        let mut response = match (&operation.pool, operation.state) {
+            (_, "Deleting") => CloudResponse::of(202, &Value::Null),
+            (None, _) => CloudResponse::of(operation.status, &cluster.document),
+            (Some(pool), _) => CloudResponse {
+                status: operation.status,
                 ..cluster.show_pool(pool)?
             },
         };
-        let url = format!("http://{}{target}", asked.call.header("host"));
-        answer.headers.push(("azure-asyncoperation", url));
+        let url = format!("http://{}{target}", request.call.header("host"));
+        response.headers.push(("azure-asyncoperation", url));
         let document =
-            json!({"name": id, "status": "InProgress", "startTime": asked.now.to_string()});
-        if self.operations.len() == KEPT {
+            json!({"name": id, "status": "InProgress", "startTime": request.now.to_string()});
+        if self.operations.len() == MAX_OPERATIONS {
             let runs = |one: &Operation| one.document["status"] == "InProgress";
             self.operations.retain(|_, one| runs(one));
         }
         self.operations.insert(id, Operation { document, target });
-        Ok(answer)
+        Ok(response)
     }
 
-    fn settle(&mut self, now: Timestamp) {
+    fn complete_due_operations(&mut self, now: Timestamp) {
         let operations = &mut self.operations;
         self.clusters.retain(|_, cluster| {
             let Some(running) = cluster.running.take_if(|running| running.ends <= now) else {
@@ -270,25 +289,25 @@ impl Aks {
 
     /// Returns the cluster `name` in any resource group, for the console.
     pub fn state(&mut self, name: &str, now: Timestamp) -> Option<Value> {
-        self.settle(now);
+        self.complete_due_operations(now);
         Some(self.find(name)?.document.clone())
     }
 
     /// Applies a console edit.
     pub fn edit(&mut self, name: &str, edit: &Edit, now: Timestamp) -> Result<(), &'static str> {
-        self.settle(now);
+        self.complete_due_operations(now);
         let cluster = self.find(name).ok_or("no such cluster")?;
-        let lasts = cluster.edit(edit)?;
-        let Some(key) = self.key(name).filter(|_| lasts) else {
+        let has_duration = cluster.edit(edit)?;
+        let Some(key) = self.key(name).filter(|_| has_duration) else {
             return Ok(());
         };
         let id = Uuid::new_v4().to_string();
         if let Some(cluster) = self.clusters.get_mut(&key) {
-            cluster.begin(Running {
+            cluster.begin(RunningOperation {
                 id,
                 pool: edit.pool.clone(),
                 state: "Updating",
-                ends: now + edit.lasts(),
+                ends: now + edit.duration(),
                 failure: None,
             });
         }
@@ -301,7 +320,7 @@ impl Aks {
         if let Some(running) = &mut cluster.running {
             running.ends = now;
         }
-        self.settle(now);
+        self.complete_due_operations(now);
         Ok(())
     }
 

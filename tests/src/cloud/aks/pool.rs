@@ -3,15 +3,15 @@
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{Answer, Begun, Cluster, Outcome, cluster, refused, unfit};
+use super::{CloudResponse, Cluster, HandlerResult, NewOperation, aks_error, arm_error, cluster};
 use crate::cloud::{
-    Asked,
+    RequestContext,
     document::{items, named, named_mut, or},
-    version::{is_ahead, patched},
+    version::{is_ahead, with_patch_version},
 };
 
 /// The pool properties that are not copied from a request, because AKS sets them itself.
-const TOLD: [&str; 6] = [
+const SERVER_SET: [&str; 6] = [
     "name",
     "eTag",
     "provisioningState",
@@ -20,7 +20,7 @@ const TOLD: [&str; 6] = [
     "nodeImageVersion",
 ];
 /// The pool properties that are immutable after creation.
-const FIXED: [&str; 9] = [
+const IMMUTABLE: [&str; 9] = [
     "type",
     "vmSize",
     "osDiskSizeGB",
@@ -33,7 +33,7 @@ const FIXED: [&str; 9] = [
 ];
 
 /// Builds a new pool from the requested properties and the defaults.
-pub(super) fn create(name: &str, wanted: &Value, version: &Value) -> Result<Value, Answer> {
+pub(super) fn create(name: &str, desired: &Value, version: &Value) -> Result<Value, CloudResponse> {
     let mut pool = json!({
         "name": name,
         "count": 3,
@@ -55,67 +55,67 @@ pub(super) fn create(name: &str, wanted: &Value, version: &Value) -> Result<Valu
         "upgradeSettings": {"maxSurge": "10%"},
         "enableFIPS": false,
     });
-    lay(&mut pool, wanted);
+    merge(&mut pool, desired);
     if pool["orchestratorVersion"] == "" {
         pool["orchestratorVersion"] = version.clone();
     }
     check(&pool, version)?;
-    let patched = patched(pool["orchestratorVersion"].as_str().unwrap_or_default());
+    let patched = with_patch_version(pool["orchestratorVersion"].as_str().unwrap_or_default());
     pool["currentOrchestratorVersion"] = patched.into();
     Ok(pool)
 }
 
 /// Returns the updated pool. With `replace`, omitted mutable properties are reset to their defaults.
 pub(super) fn changed(
-    standing: &Value,
-    wanted: &Value,
+    current: &Value,
+    desired: &Value,
     version: &Value,
-    whole: bool,
-) -> Result<Value, Answer> {
-    let name = standing["name"].as_str().unwrap_or_default();
-    for member in FIXED {
-        if !wanted[member].is_null() && !cluster::same(&wanted[member], &standing[member]) {
-            let why = format!("Changing property 'properties.{member}' is not allowed.");
-            return Err(unfit(400, "PropertyChangeNotAllowed", &why));
+    replace: bool,
+) -> Result<Value, CloudResponse> {
+    let name = current["name"].as_str().unwrap_or_default();
+    for field in IMMUTABLE {
+        if !desired[field].is_null() && !cluster::same(&desired[field], &current[field]) {
+            let why = format!("Changing property 'properties.{field}' is not allowed.");
+            return Err(aks_error(400, "PropertyChangeNotAllowed", &why));
         }
     }
-    let mut pool = if whole {
+    let mut pool = if replace {
         let defaults = create(name, &json!({}), version)?;
         let mut pool = defaults.clone();
-        for member in TOLD.iter().chain(&FIXED) {
-            pool[*member] = standing[*member].clone();
+        for field in SERVER_SET.iter().chain(&IMMUTABLE) {
+            pool[*field] = current[*field].clone();
         }
-        if wanted["enableAutoScaling"] == true {
-            pool["count"] = standing["count"].clone();
+        if desired["enableAutoScaling"] == true {
+            pool["count"] = current["count"].clone();
         }
         pool
     } else {
-        standing.clone()
+        current.clone()
     };
-    lay(&mut pool, wanted);
-    if let Some(members) = pool.as_object_mut() {
-        members.retain(|_, member| !member.is_null());
+    merge(&mut pool, desired);
+    if let Some(fields) = pool.as_object_mut() {
+        fields.retain(|_, field| !field.is_null());
     }
     check(&pool, version)?;
     Ok(pool)
 }
 
 /// Copies the requested properties into a pool. A null leaves the property unchanged.
-fn lay(pool: &mut Value, wanted: &Value) {
-    let members = wanted.as_object().into_iter().flatten();
+fn merge(pool: &mut Value, desired: &Value) {
+    let fields = desired.as_object().into_iter().flatten();
     for (name, value) in
-        members.filter(|(name, value)| !value.is_null() && !TOLD.contains(&name.as_str()))
+        fields.filter(|(name, value)| !value.is_null() && !SERVER_SET.contains(&name.as_str()))
     {
         pool[name] = value.clone();
     }
 }
 
-fn check(pool: &Value, version: &Value) -> Result<(), Answer> {
+fn check(pool: &Value, version: &Value) -> Result<(), CloudResponse> {
     let name = &pool["name"];
-    let wrong = |why: String| Err(unfit(400, "InvalidParameter", &why));
+    let wrong = |why: String| Err(aks_error(400, "InvalidParameter", &why));
     let bounds = [&pool["minCount"], &pool["maxCount"]].map(Value::as_i64);
     match (pool["enableAutoScaling"] == true, bounds) {
-        (true, [Some(least), Some(most)]) if least <= most => {}
+        (true, [Some(min), Some(max)]) if min <= max => {}
         (true, _) => {
             return wrong(format!(
                 "agentPoolProfile.minCount and maxCount of {name} are required and must be in order when autoscaling is enabled."
@@ -133,7 +133,7 @@ fn check(pool: &Value, version: &Value) -> Result<(), Answer> {
             "Node pool version {} and control plane version {version} are incompatible. Minor version of node pool version is bigger than control plane version.",
             pool["orchestratorVersion"]
         );
-        return Err(unfit(400, "NodePoolMcVersionIncompatible", &why));
+        return Err(aks_error(400, "NodePoolMcVersionIncompatible", &why));
     }
     Ok(())
 }
@@ -144,17 +144,17 @@ impl Cluster {
     }
 
     /// Returns a pool as its own resource, whose properties are the pool's profile.
-    pub(super) fn show_pool(&self, name: &str) -> Outcome {
+    pub(super) fn show_pool(&self, name: &str) -> HandlerResult {
         let missing = || {
             let why = format!("Could not find the agent pool {name}.");
-            refused(404, "NotFound", &why)
+            arm_error(404, "NotFound", &why)
         };
         let mut properties = named(self.pools(), name).ok_or_else(missing)?.clone();
-        if let Some(members) = properties.as_object_mut() {
-            members.remove("name");
+        if let Some(fields) = properties.as_object_mut() {
+            fields.remove("name");
         }
         let id = self.document["id"].as_str().unwrap_or_default();
-        Ok(Answer::json(&json!({
+        Ok(CloudResponse::json(&json!({
             "id": format!("{id}/agentPools/{name}"),
             "name": name,
             "type": "Microsoft.ContainerService/managedClusters/agentPools",
@@ -162,58 +162,60 @@ impl Cluster {
         })))
     }
 
-    pub(super) fn put_pool(&mut self, asked: Asked<'_>, name: &str) -> Result<Begun, Answer> {
-        self.free()?;
-        let standing = named(self.pools(), name).cloned();
-        let etag = standing.as_ref().map(|pool| or(&pool["eTag"], ""));
-        cluster::conditions(asked, etag.as_ref())?;
-        let wanted = &asked.call.json()["properties"];
+    pub(super) fn put_pool(
+        &mut self,
+        request: RequestContext<'_>,
+        name: &str,
+    ) -> Result<NewOperation, CloudResponse> {
+        self.check_idle()?;
+        let current = named(self.pools(), name).cloned();
+        let etag = current.as_ref().map(|pool| or(&pool["eTag"], ""));
+        cluster::check_preconditions(request, etag.as_ref())?;
+        let desired = &request.call.json()["properties"];
         let version = self.document["properties"]["kubernetesVersion"].clone();
-        let begun = |status, state| Begun {
+        let operation = |status, state| NewOperation {
             status,
             pool: Some(name.to_owned()),
             state,
         };
-        let Some(standing) = standing else {
-            let pool = create(name, wanted, &version)?;
+        let Some(current) = current else {
+            let pool = create(name, desired, &version)?;
             if let Some(pools) = self.pools_mut().as_array_mut() {
                 pools.push(pool);
             }
-            return Ok(begun(201, "Creating"));
+            return Ok(operation(201, "Creating"));
         };
-        let pool = changed(&standing, wanted, &version, true)?;
-        let differs = |member: &str| pool[member] != standing[member];
+        let pool = changed(&current, desired, &version, true)?;
+        let differs = |field: &str| pool[field] != current[field];
         let state = match () {
             () if differs("orchestratorVersion") => "Upgrading",
             () if differs("count") => "Scaling",
             () => "Updating",
         };
-        if standing["mode"] == "System"
-            && pool["mode"] != "System"
-            && !self.has_another_system(name)
+        if current["mode"] == "System" && pool["mode"] != "System" && !self.has_another_system(name)
         {
-            return Err(last_one());
+            return Err(system_pool_required());
         }
-        if let Some(place) = named_mut(self.pools_mut(), name) {
-            *place = pool;
+        if let Some(entry) = named_mut(self.pools_mut(), name) {
+            *entry = pool;
         }
-        Ok(begun(200, state))
+        Ok(operation(200, state))
     }
 
     pub(super) fn delete_pool(
         &mut self,
-        asked: Asked<'_>,
+        request: RequestContext<'_>,
         name: &str,
-    ) -> Result<Option<Begun>, Answer> {
+    ) -> Result<Option<NewOperation>, CloudResponse> {
         let Some(pool) = named(self.pools(), name).cloned() else {
             return Ok(None);
         };
-        self.free()?;
-        cluster::conditions(asked, Some(&or(&pool["eTag"], "")))?;
+        self.check_idle()?;
+        cluster::check_preconditions(request, Some(&or(&pool["eTag"], "")))?;
         if pool["mode"] == "System" && !self.has_another_system(name) {
-            return Err(last_one());
+            return Err(system_pool_required());
         }
-        Ok(Some(Begun {
+        Ok(Some(NewOperation {
             status: 202,
             pool: Some(name.to_owned()),
             state: "Deleting",
@@ -232,12 +234,12 @@ impl Cluster {
     }
 }
 
-fn last_one() -> Answer {
+fn system_pool_required() -> CloudResponse {
     let why = "There has to be at least one system node pool in an AKS cluster.";
-    unfit(400, "SystemPoolRequired", why)
+    aks_error(400, "SystemPoolRequired", why)
 }
 
 /// Sets a new etag on a pool or on a cluster's properties.
-pub(super) fn stamp(document: &mut Value) {
+pub(super) fn renew_etag(document: &mut Value) {
     document["eTag"] = Uuid::new_v4().to_string().into();
 }

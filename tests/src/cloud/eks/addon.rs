@@ -3,10 +3,12 @@
 use http::Method;
 use serde_json::json;
 
-use super::{Answer, Cluster, Context, Outcome, Thing, in_use, invalid, missing};
+use super::{
+    CloudResponse, Cluster, Context, EksResource, HandlerResult, in_use, invalid, missing,
+};
 
 impl Cluster {
-    pub(super) fn addons(&mut self, context: Context<'_>, rest: &[&str]) -> Outcome {
+    pub(super) fn addons(&mut self, context: Context<'_>, rest: &[&str]) -> HandlerResult {
         match (&context.call.method, rest) {
             (&Method::POST, []) => {
                 let body = context.call.json();
@@ -15,25 +17,25 @@ impl Cluster {
                     return Err(invalid("addonName is required"));
                 }
                 let token = context.token();
-                if let Some(there) = self.addons.get(name) {
-                    if !token.is_empty() && there.token == token {
-                        return Ok(Answer::json(&json!({"addon": there.document})));
+                if let Some(existing) = self.addons.get(name) {
+                    if !token.is_empty() && existing.token == token {
+                        return Ok(CloudResponse::json(&json!({"addon": existing.document})));
                     }
                     return Err(in_use("Addon already exists."));
                 }
-                self.ready()?;
+                self.check_active()?;
                 let document = json!({
                     "addonName": name, "clusterName": self.name(), "status": "CREATING", "addonVersion": "v1.0.0-eksbuild.1",
                     "health": {"issues": []}, "createdAt": context.time(), "modifiedAt": context.time(), "tags": {},
                 });
-                let thing = Thing {
+                let resource = EksResource {
                     document: document.clone(),
-                    turns: Some(context.now + context.settings.group),
+                    completes_at: Some(context.now + context.settings.group),
                     token,
                     failure: context.failure(),
                 };
-                self.addons.insert(name.to_owned(), thing);
-                Ok(Answer::json(&json!({"addon": document})))
+                self.addons.insert(name.to_owned(), resource);
+                Ok(CloudResponse::json(&json!({"addon": document})))
             }
             (method, [name]) => {
                 let cluster = self.name().to_owned();
@@ -42,9 +44,9 @@ impl Cluster {
                 if *method == Method::DELETE {
                     addon.delete(context.settings.group, context);
                 }
-                Ok(Answer::json(&json!({"addon": addon.document})))
+                Ok(CloudResponse::json(&json!({"addon": addon.document})))
             }
-            _ => Err(Answer::error(
+            _ => Err(CloudResponse::error(
                 404,
                 "UnknownOperationException",
                 "no such operation here",

@@ -3,21 +3,21 @@
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{Answer, Cluster, Context, Outcome, Update, in_use, invalid};
+use super::{CloudResponse, Cluster, Context, HandlerResult, Update, in_use, invalid};
 use crate::cloud::version::{is_known, minor};
 
 impl Cluster {
-    pub(super) fn update_config(&mut self, context: Context<'_>) -> Outcome {
+    pub(super) fn update_config(&mut self, context: Context<'_>) -> HandlerResult {
         let body = context.call.json();
-        if let Some(again) = self.again(None, &context.token()) {
-            return Ok(again);
+        if let Some(replayed_response) = self.replayed_response(None, &context.token()) {
+            return Ok(replayed_response);
         }
         let kinds = ["resourcesVpcConfig", "logging", "upgradePolicy"];
-        let asked = kinds
+        let requested = kinds
             .iter()
             .filter(|kind| !body[**kind].is_null())
             .collect::<Vec<_>>();
-        let [kind] = asked[..] else {
+        let [kind] = requested[..] else {
             return Err(invalid("Only one type of update can be allowed."));
         };
         let (name, set, params) = match *kind {
@@ -25,20 +25,20 @@ impl Cluster {
                 let vpc = &body["resourcesVpcConfig"];
                 let mut set = Vec::new();
                 let mut params = Vec::new();
-                for (member, param) in [
+                for (field, param) in [
                     ("endpointPublicAccess", "EndpointPublicAccess"),
                     ("endpointPrivateAccess", "EndpointPrivateAccess"),
                     ("publicAccessCidrs", "PublicAccessCidrs"),
                 ] {
-                    if !vpc[member].is_null() {
-                        set.push((format!("/resourcesVpcConfig/{member}"), vpc[member].clone()));
-                        params.push(json!({"type": param, "value": vpc[member].to_string()}));
+                    if !vpc[field].is_null() {
+                        set.push((format!("/resourcesVpcConfig/{field}"), vpc[field].clone()));
+                        params.push(json!({"type": param, "value": vpc[field].to_string()}));
                     }
                 }
-                let after = |member: &str| {
-                    let asked = &vpc[member];
-                    let now = &self.thing.document["resourcesVpcConfig"][member];
-                    if asked.is_null() { now } else { asked }
+                let after = |field: &str| {
+                    let requested = &vpc[field];
+                    let now = &self.resource.document["resourcesVpcConfig"][field];
+                    if requested.is_null() { now } else { requested }
                 };
                 if after("endpointPublicAccess") == false && after("endpointPrivateAccess") == false
                 {
@@ -61,46 +61,53 @@ impl Cluster {
                 ("UpgradePolicyUpdate", set, params)
             }
         };
-        let is_so =
-            |(place, value): &(String, Value)| self.thing.document.pointer(place) == Some(value);
-        if set.iter().all(is_so) {
+        let is_unchanged = |(pointer, value): &(String, Value)| {
+            self.resource.document.pointer(pointer) == Some(value)
+        };
+        if set.iter().all(is_unchanged) {
             return Err(invalid("No changes needed for the configuration provided"));
         }
-        self.free(name)?;
+        self.check_idle(name)?;
         Ok(self.begin(context, None, name, set, &params))
     }
 
-    pub(super) fn update_version(&mut self, context: Context<'_>) -> Outcome {
-        if let Some(again) = self.again(None, &context.token()) {
-            return Ok(again);
+    pub(super) fn update_version(&mut self, context: Context<'_>) -> HandlerResult {
+        if let Some(replayed_response) = self.replayed_response(None, &context.token()) {
+            return Ok(replayed_response);
         }
         let body = context.call.json();
         let version = body["version"].as_str().unwrap_or_default();
-        let standing = self.thing.document["version"].as_str().unwrap_or_default();
+        let current = self.resource.document["version"]
+            .as_str()
+            .unwrap_or_default();
         if !is_known(version) {
             return Err(invalid(&format!(
                 "unsupported Kubernetes version {version}"
             )));
         }
-        if minor(version) != minor(standing).map(|minor| minor + 1) {
+        if minor(version) != minor(current).map(|minor| minor + 1) {
             return Err(invalid(&format!(
-                "Unsupported Kubernetes minor version update from {standing} to {version}"
+                "Unsupported Kubernetes minor version update from {current} to {version}"
             )));
         }
-        self.free("VersionUpdate")?;
+        self.check_idle("VersionUpdate")?;
         let set = vec![("/version".to_owned(), Value::from(version))];
         let params = vec![json!({"type": "Version", "value": version})];
         Ok(self.begin(context, None, "VersionUpdate", set, &params))
     }
 
     /// Returns the original response if `token` is the idempotency token of an earlier update.
-    pub(super) fn again(&self, group: Option<&str>, token: &str) -> Option<Answer> {
+    pub(super) fn replayed_response(
+        &self,
+        group: Option<&str>,
+        token: &str,
+    ) -> Option<CloudResponse> {
         let mut of = self
             .updates
             .iter()
             .filter(|update| update.group.as_deref() == group);
         let found = of.find(|update| !token.is_empty() && update.token == token)?;
-        Some(Answer::json(&json!({"update": found.document})))
+        Some(CloudResponse::json(&json!({"update": found.document})))
     }
 
     pub(super) fn begin(
@@ -110,12 +117,12 @@ impl Cluster {
         kind: &str,
         set: Vec<(String, Value)>,
         params: &[Value],
-    ) -> Answer {
+    ) -> CloudResponse {
         let document = json!({
             "id": Uuid::new_v4().to_string(), "status": "InProgress", "type": kind, "params": params,
             "createdAt": context.time(), "errors": [],
         });
-        let lasts = match group {
+        let duration = match group {
             Some(_) => context.settings.group,
             None => context.settings.cluster,
         };
@@ -123,25 +130,25 @@ impl Cluster {
             document: document.clone(),
             group: group.map(str::to_owned),
             token: context.token(),
-            ends: context.now + lasts,
+            ends: context.now + duration,
             set,
             failure: context.failure(),
         });
-        Answer::json(&json!({"update": document}))
+        CloudResponse::json(&json!({"update": document}))
     }
 
     /// Rejects the request unless the cluster is ACTIVE or UPDATING.
-    pub(super) fn ready(&self) -> Result<(), Answer> {
-        if matches!(self.thing.status(), "ACTIVE" | "UPDATING") {
+    pub(super) fn check_active(&self) -> Result<(), CloudResponse> {
+        if matches!(self.resource.status(), "ACTIVE" | "UPDATING") {
             return Ok(());
         }
-        let (name, status) = (self.name(), self.thing.status());
+        let (name, status) = (self.name(), self.resource.status());
         Err(in_use(&format!(
             "Cluster {name} is not ACTIVE: it is {status}"
         )))
     }
 
-    fn logging_after(&self, asked: &Value) -> Value {
+    fn logging_after(&self, requested: &Value) -> Value {
         let types = |logging: &Value, enabled: bool| {
             let entries = logging["clusterLogging"].as_array().into_iter().flatten();
             let entries = entries.filter(|entry| entry["enabled"] == enabled);
@@ -150,20 +157,20 @@ impl Cluster {
                 .flatten();
             types.cloned().collect::<Vec<_>>()
         };
-        let (switch_on, switch_off) = (types(asked, true), types(asked, false));
-        let standing = &self.thing.document["logging"];
-        let (mut on, mut off) = (types(standing, true), types(standing, false));
+        let (switch_on, switch_off) = (types(requested, true), types(requested, false));
+        let current = &self.resource.document["logging"];
+        let (mut on, mut off) = (types(current, true), types(current, false));
         on.retain(|kind| !switch_off.contains(kind));
         off.retain(|kind| !switch_on.contains(kind));
         on.extend(
             switch_on
                 .into_iter()
-                .filter(|kind| !types(standing, true).contains(kind)),
+                .filter(|kind| !types(current, true).contains(kind)),
         );
         off.extend(
             switch_off
                 .into_iter()
-                .filter(|kind| !types(standing, false).contains(kind)),
+                .filter(|kind| !types(current, false).contains(kind)),
         );
         let mut entries = Vec::new();
         for (types, enabled) in [(on, true), (off, false)] {

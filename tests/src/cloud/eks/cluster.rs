@@ -4,11 +4,14 @@ use http::Method;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{ACCOUNT, Answer, Cluster, Context, Eks, Outcome, Thing, in_use, invalid, missing};
+use super::{
+    ACCOUNT, CloudResponse, Cluster, Context, Eks, EksResource, HandlerResult, in_use, invalid,
+    missing,
+};
 use crate::cloud::version::{DEFAULT, is_known};
 
 impl Eks {
-    pub(super) fn create(&mut self, context: Context<'_>) -> Outcome {
+    pub(super) fn create(&mut self, context: Context<'_>) -> HandlerResult {
         let body = context.call.json();
         let name = body["name"].as_str().unwrap_or_default();
         if name.is_empty() {
@@ -16,9 +19,11 @@ impl Eks {
         }
         let key = (context.region.to_owned(), name.to_owned());
         let token = context.token();
-        if let Some(there) = self.clusters.get(&key) {
-            if !token.is_empty() && there.thing.token == token {
-                return Ok(Answer::json(&json!({"cluster": there.thing.document})));
+        if let Some(existing) = self.clusters.get(&key) {
+            if !token.is_empty() && existing.resource.token == token {
+                return Ok(CloudResponse::json(
+                    &json!({"cluster": existing.resource.document}),
+                ));
             }
             return Err(in_use(&format!("Cluster already exists with name: {name}")));
         }
@@ -79,26 +84,26 @@ impl Eks {
             "upgradePolicy": given(&body["upgradePolicy"], json!({"supportType": "EXTENDED"})),
             "health": {"issues": []},
         });
-        let thing = Thing {
+        let resource = EksResource {
             document: document.clone(),
-            turns: Some(context.now + context.settings.cluster),
+            completes_at: Some(context.now + context.settings.cluster),
             token,
             failure: context.failure(),
         };
         let cluster = Cluster {
-            thing,
+            resource,
             groups: std::collections::BTreeMap::new(),
             addons: std::collections::BTreeMap::new(),
             updates: Vec::new(),
         };
         self.clusters.insert(key, cluster);
-        Ok(Answer::json(&json!({"cluster": document})))
+        Ok(CloudResponse::json(&json!({"cluster": document})))
     }
 }
 
 /// Builds the logging configuration, which lists every log type as either enabled or disabled.
-fn logging(asked: &Value) -> Value {
-    let entries = asked["clusterLogging"].as_array().into_iter().flatten();
+fn logging(requested: &Value) -> Value {
+    let entries = requested["clusterLogging"].as_array().into_iter().flatten();
     let on = entries.filter(|entry| entry["enabled"] == true);
     let on = on.filter_map(|entry| entry["types"].as_array()).flatten();
     let on = on.filter_map(Value::as_str).collect::<Vec<_>>();
@@ -122,9 +127,11 @@ fn logging(asked: &Value) -> Value {
 }
 
 impl Cluster {
-    pub(super) fn answer(&mut self, context: Context<'_>, rest: &[&str]) -> Outcome {
+    pub(super) fn handle(&mut self, context: Context<'_>, rest: &[&str]) -> HandlerResult {
         match (&context.call.method, rest) {
-            (&Method::GET, []) => Ok(Answer::json(&json!({"cluster": self.thing.document}))),
+            (&Method::GET, []) => Ok(CloudResponse::json(
+                &json!({"cluster": self.resource.document}),
+            )),
             (&Method::DELETE, []) => self.delete(context),
             (&Method::POST, ["update-config"]) => self.update_config(context),
             (&Method::POST, ["updates"]) => self.update_version(context),
@@ -132,7 +139,7 @@ impl Cluster {
             (&Method::GET, ["updates", id]) => self.update(context, id),
             (_, ["node-groups", rest @ ..]) => self.groups(context, rest),
             (_, ["addons", rest @ ..]) => self.addons(context, rest),
-            _ => Err(Answer::error(
+            _ => Err(CloudResponse::error(
                 404,
                 "UnknownOperationException",
                 "no such operation here",
@@ -141,20 +148,22 @@ impl Cluster {
     }
 
     pub(super) fn name(&self) -> &str {
-        self.thing.document["name"].as_str().unwrap_or_default()
+        self.resource.document["name"].as_str().unwrap_or_default()
     }
 
-    fn delete(&mut self, context: Context<'_>) -> Outcome {
+    fn delete(&mut self, context: Context<'_>) -> HandlerResult {
         if !self.groups.is_empty() {
             return Err(in_use("Cluster has nodegroups attached"));
         }
-        self.free("delete")?;
-        self.thing.delete(context.settings.cluster, context);
-        Ok(Answer::json(&json!({"cluster": self.thing.document})))
+        self.check_idle("delete")?;
+        self.resource.delete(context.settings.cluster, context);
+        Ok(CloudResponse::json(
+            &json!({"cluster": self.resource.document}),
+        ))
     }
 
     /// Rejects the request while the cluster is being created, updated or deleted.
-    pub(super) fn free(&self, what: &str) -> Result<(), Answer> {
+    pub(super) fn check_idle(&self, what: &str) -> Result<(), CloudResponse> {
         let name = self.name();
         let mut running = self.updates.iter().filter(|update| update.group.is_none());
         if let Some(update) = running.find(|update| update.document["status"] == "InProgress") {
@@ -164,8 +173,8 @@ impl Cluster {
             )));
         }
         // A cluster whose creation or deletion failed can still be deleted.
-        if matches!(self.thing.status(), "CREATING" | "DELETING") {
-            let status = self.thing.status();
+        if matches!(self.resource.status(), "CREATING" | "DELETING") {
+            let status = self.resource.status();
             return Err(in_use(&format!(
                 "Cannot {what} because cluster {name} is {status}"
             )));
@@ -173,8 +182,8 @@ impl Cluster {
         Ok(())
     }
 
-    fn updates(&self, context: Context<'_>) -> Outcome {
-        let group = context.call.asked("nodegroupName");
+    fn updates(&self, context: Context<'_>) -> HandlerResult {
+        let group = context.call.query_param("nodegroupName");
         if let Some(group) = group.filter(|group| !self.groups.contains_key(*group)) {
             return Err(missing(&format!("No node group found for name: {group}.")));
         }
@@ -186,8 +195,8 @@ impl Cluster {
         context.page("updateIds", &ids.collect::<Vec<_>>())
     }
 
-    fn update(&self, context: Context<'_>, id: &str) -> Outcome {
-        let group = context.call.asked("nodegroupName");
+    fn update(&self, context: Context<'_>, id: &str) -> HandlerResult {
+        let group = context.call.query_param("nodegroupName");
         let mut of = self
             .updates
             .iter()
@@ -195,7 +204,7 @@ impl Cluster {
         let found = of.find(|update| update.document["id"] == id);
         let none = || missing(&format!("No update found for ID: {id}"));
         found
-            .map(|update| Answer::json(&json!({"update": update.document})))
+            .map(|update| CloudResponse::json(&json!({"update": update.document})))
             .ok_or_else(none)
     }
 }

@@ -5,12 +5,13 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{
-    ACCOUNT, Answer, Cluster, Context, Outcome, Thing, in_use, invalid, missing, template,
+    ACCOUNT, CloudResponse, Cluster, Context, EksResource, HandlerResult, in_use, invalid, missing,
+    template,
 };
 use crate::cloud::{document::escaped, version::is_ahead};
 
 impl Cluster {
-    pub(super) fn groups(&mut self, context: Context<'_>, rest: &[&str]) -> Outcome {
+    pub(super) fn groups(&mut self, context: Context<'_>, rest: &[&str]) -> HandlerResult {
         let method = &context.call.method;
         match rest {
             [] if method == Method::GET => {
@@ -23,25 +24,27 @@ impl Cluster {
                 let group = self.groups.get_mut(*name).ok_or_else(none)?;
                 match rest {
                     [] if method == Method::GET => {
-                        Ok(Answer::json(&json!({"nodegroup": group.document})))
+                        Ok(CloudResponse::json(&json!({"nodegroup": group.document})))
                     }
                     [] if method == Method::DELETE => {
                         if matches!(group.status(), "CREATING" | "UPDATING" | "DELETING") {
                             return Err(not_active());
                         }
                         group.delete(context.settings.group, context);
-                        Ok(Answer::json(&json!({"nodegroup": group.document})))
+                        Ok(CloudResponse::json(&json!({"nodegroup": group.document})))
                     }
                     ["update-config"] if method == Method::POST => self.update_group(context, name),
-                    ["update-version"] if method == Method::POST => self.move_group(context, name),
-                    _ => Err(Answer::error(
+                    ["update-version"] if method == Method::POST => {
+                        self.update_group_version(context, name)
+                    }
+                    _ => Err(CloudResponse::error(
                         404,
                         "UnknownOperationException",
                         "no such operation here",
                     )),
                 }
             }
-            _ => Err(Answer::error(
+            _ => Err(CloudResponse::error(
                 404,
                 "UnknownOperationException",
                 "no such operation here",
@@ -49,7 +52,7 @@ impl Cluster {
         }
     }
 
-    fn create_group(&mut self, context: Context<'_>) -> Outcome {
+    fn create_group(&mut self, context: Context<'_>) -> HandlerResult {
         let body = context.call.json();
         let name = body["nodegroupName"].as_str().unwrap_or_default();
         if name.is_empty()
@@ -59,18 +62,20 @@ impl Cluster {
             return Err(invalid("nodegroupName, subnets and nodeRole are required"));
         }
         let token = context.token();
-        if let Some(there) = self.groups.get(name) {
-            if !token.is_empty() && there.token == token {
-                return Ok(Answer::json(&json!({"nodegroup": there.document})));
+        if let Some(existing) = self.groups.get(name) {
+            if !token.is_empty() && existing.token == token {
+                return Ok(CloudResponse::json(
+                    &json!({"nodegroup": existing.document}),
+                ));
             }
             return Err(in_use(&format!(
                 "NodeGroup already exists with name {name} and cluster name {}",
                 self.name()
             )));
         }
-        self.ready()?;
-        let standing = &self.thing.document["version"];
-        if !body["version"].is_null() && is_ahead(&body["version"], standing) {
+        self.check_active()?;
+        let cluster_version = &self.resource.document["version"];
+        if !body["version"].is_null() && is_ahead(&body["version"], cluster_version) {
             return Err(invalid(
                 "the node group's version is ahead of the control plane's",
             ));
@@ -83,7 +88,7 @@ impl Cluster {
             }
         };
         let scaling = &body["scalingConfig"];
-        let size = |member: &str, absent: i64| given(&scaling[member], absent.into());
+        let size = |field: &str, absent: i64| given(&scaling[field], absent.into());
         let scaling = json!({"minSize": size("minSize", 1), "maxSize": size("maxSize", 2), "desiredSize": size("desiredSize", 2)});
         check_sizes(&scaling)?;
         let template = body["launchTemplate"].as_object();
@@ -96,7 +101,7 @@ impl Cluster {
             "nodegroupName": name,
             "nodegroupArn": format!("arn:aws:eks:{}:{ACCOUNT}:nodegroup/{}/{name}/{}", context.region, self.name(), Uuid::new_v4()),
             "clusterName": self.name(),
-            "version": given(&body["version"], standing.clone()),
+            "version": given(&body["version"], cluster_version.clone()),
             "releaseVersion": "20260101",
             "createdAt": context.time(),
             "modifiedAt": context.time(),
@@ -125,39 +130,39 @@ impl Cluster {
         if !has_type {
             document["instanceTypes"] = given(&body["instanceTypes"], json!(["t3.medium"]));
         }
-        for member in ["taints", "remoteAccess", "nodeRepairConfig"] {
-            if !body[member].is_null() {
-                document[member] = body[member].clone();
+        for field in ["taints", "remoteAccess", "nodeRepairConfig"] {
+            if !body[field].is_null() {
+                document[field] = body[field].clone();
             }
         }
-        let thing = Thing {
+        let resource = EksResource {
             document: document.clone(),
-            turns: Some(context.now + context.settings.group),
+            completes_at: Some(context.now + context.settings.group),
             token,
             failure: context.failure(),
         };
-        self.groups.insert(name.to_owned(), thing);
-        Ok(Answer::json(&json!({"nodegroup": document})))
+        self.groups.insert(name.to_owned(), resource);
+        Ok(CloudResponse::json(&json!({"nodegroup": document})))
     }
 
-    fn update_group(&mut self, context: Context<'_>, name: &str) -> Outcome {
-        if let Some(again) = self.again(Some(name), &context.token()) {
-            return Ok(again);
+    fn update_group(&mut self, context: Context<'_>, name: &str) -> HandlerResult {
+        if let Some(replayed) = self.replayed_response(Some(name), &context.token()) {
+            return Ok(replayed);
         }
         let body = context.call.json();
         let group = self.groups.get(name).filter(|group| group.is_active());
         let group = group.ok_or_else(not_active)?;
         let mut set = Vec::new();
         let mut params = Vec::new();
-        let mut tell = |kind: &str, value: &Value| {
+        let mut add_param = |kind: &str, value: &Value| {
             params.push(json!({"type": kind, "value": value.to_string()}));
         };
         if let Some(sizes) = body["scalingConfig"].as_object() {
             let mut after = group.document["scalingConfig"].clone();
-            for (member, size) in sizes {
-                after[member] = size.clone();
-                tell(
-                    &format!("{}{}", member[..1].to_uppercase(), &member[1..]),
+            for (field, size) in sizes {
+                after[field] = size.clone();
+                add_param(
+                    &format!("{}{}", field[..1].to_uppercase(), &field[1..]),
                     size,
                 );
             }
@@ -181,16 +186,16 @@ impl Cluster {
                 Value::Null,
             ));
         }
-        tell("LabelsToAdd", &body["labels"]["addOrUpdateLabels"]);
-        tell("LabelsToRemove", &body["labels"]["removeLabels"]);
+        add_param("LabelsToAdd", &body["labels"]["addOrUpdateLabels"]);
+        add_param("LabelsToRemove", &body["labels"]["removeLabels"]);
         if body["taints"].is_object() {
             let id = |taint: &Value| (taint["key"].clone(), taint["effect"].clone());
             let mut after = group.document["taints"]
                 .as_array()
                 .cloned()
                 .unwrap_or_default();
-            let list = |member: &str| {
-                body["taints"][member]
+            let list = |field: &str| {
+                body["taints"][field]
                     .as_array()
                     .cloned()
                     .unwrap_or_default()
@@ -202,13 +207,13 @@ impl Cluster {
                     .any(|other| id(other) == id(taint))
             });
             after.extend(add);
-            tell("TaintsToAdd", &body["taints"]["addOrUpdateTaints"]);
+            add_param("TaintsToAdd", &body["taints"]["addOrUpdateTaints"]);
             set.push(("/taints".to_owned(), after.into()));
         }
-        for member in ["updateConfig", "nodeRepairConfig"] {
-            if !body[member].is_null() {
-                tell(member, &body[member]);
-                set.push((format!("/{member}"), body[member].clone()));
+        for field in ["updateConfig", "nodeRepairConfig"] {
+            if !body[field].is_null() {
+                add_param(field, &body[field]);
+                set.push((format!("/{field}"), body[field].clone()));
             }
         }
         if set.is_empty() {
@@ -217,9 +222,9 @@ impl Cluster {
         Ok(self.begin(context, Some(name), "ConfigUpdate", set, &params))
     }
 
-    fn move_group(&mut self, context: Context<'_>, name: &str) -> Outcome {
-        if let Some(again) = self.again(Some(name), &context.token()) {
-            return Ok(again);
+    fn update_group_version(&mut self, context: Context<'_>, name: &str) -> HandlerResult {
+        if let Some(replayed) = self.replayed_response(Some(name), &context.token()) {
+            return Ok(replayed);
         }
         let body = context.call.json();
         let group = self.groups.get(name).filter(|group| group.is_active());
@@ -227,7 +232,7 @@ impl Cluster {
         let mut set = Vec::new();
         let mut params = Vec::new();
         if let Some(version) = body["version"].as_str() {
-            if is_ahead(&body["version"], &self.thing.document["version"]) {
+            if is_ahead(&body["version"], &self.resource.document["version"]) {
                 return Err(invalid(
                     "the node group's version is ahead of the control plane's",
                 ));
@@ -236,14 +241,14 @@ impl Cluster {
             params.push(json!({"type": "Version", "value": version}));
         } else if group.document["amiType"] != "CUSTOM" {
             // Without a requested version, the node group is upgraded to the control plane's version.
-            let standing = self.thing.document["version"].clone();
-            set.push(("/version".to_owned(), standing));
+            let cluster_version = self.resource.document["version"].clone();
+            set.push(("/version".to_owned(), cluster_version));
         }
         if body["launchTemplate"].is_object() {
             let (named, data) = context.templates.named(&body["launchTemplate"])?;
             template::check(&body, data)?;
-            let its = &group.document["launchTemplate"];
-            if its["id"] != named["id"] {
+            let current = &group.document["launchTemplate"];
+            if current["id"] != named["id"] {
                 return Err(invalid(
                     "You must specify the launch template that the node group was created with.",
                 ));
@@ -253,11 +258,11 @@ impl Cluster {
                     "A node group keeps to images of EKS, or to images of one's own.",
                 ));
             }
-            for (param, member) in [
+            for (param, field) in [
                 ("LaunchTemplateName", "name"),
                 ("LaunchTemplateVersion", "version"),
             ] {
-                params.push(json!({"type": param, "value": named[member]}));
+                params.push(json!({"type": param, "value": named[field]}));
             }
             set.push(("/launchTemplate".to_owned(), named));
         }
@@ -265,16 +270,16 @@ impl Cluster {
     }
 }
 
-fn not_active() -> Answer {
+fn not_active() -> CloudResponse {
     in_use("Nodegroup cannot be updated as it is currently not in Active State")
 }
 
-fn check_sizes(scaling: &Value) -> Result<(), Answer> {
-    let size = |member: &str| scaling[member].as_i64().unwrap_or_default();
-    let (least, most, wanted) = (size("minSize"), size("maxSize"), size("desiredSize"));
-    if least < 0 || most < 1 || wanted < least || wanted > most {
+fn check_sizes(scaling: &Value) -> Result<(), CloudResponse> {
+    let size = |field: &str| scaling[field].as_i64().unwrap_or_default();
+    let (min, max, desired) = (size("minSize"), size("maxSize"), size("desiredSize"));
+    if min < 0 || max < 1 || desired < min || desired > max {
         return Err(invalid(&format!(
-            "Minimum capacity {least}, maximum capacity {most} and desired capacity {wanted} do not go together"
+            "Minimum capacity {min}, maximum capacity {max} and desired capacity {desired} do not go together"
         )));
     }
     Ok(())

@@ -16,8 +16,8 @@ use uuid::Uuid;
 
 pub(super) use self::template::Templates;
 use super::{
-    Asked, Edit, Settings,
-    call::{Answer, Call, Outcome},
+    Edit, RequestContext, Settings,
+    call::{CloudRequest, CloudResponse, HandlerResult},
     document::set,
     signature::Scope,
 };
@@ -34,10 +34,10 @@ pub(super) struct Eks {
 
 /// A cluster, node group or add-on. Its creation and its deletion are asynchronous.
 #[derive(Clone)]
-struct Thing {
+struct EksResource {
     document: Value,
     /// When the pending creation or deletion completes.
-    turns: Option<Timestamp>,
+    completes_at: Option<Timestamp>,
     /// The idempotency token of the create request.
     token: String,
     /// The error code and message with which the pending creation or deletion will fail.
@@ -46,9 +46,9 @@ struct Thing {
 
 #[derive(Clone)]
 struct Cluster {
-    thing: Thing,
-    groups: BTreeMap<String, Thing>,
-    addons: BTreeMap<String, Thing>,
+    resource: EksResource,
+    groups: BTreeMap<String, EksResource>,
+    addons: BTreeMap<String, EksResource>,
     updates: Vec<Update>,
 }
 
@@ -66,10 +66,10 @@ struct Update {
 /// A request, with the state that its handler needs.
 #[derive(Clone, Copy)]
 struct Context<'a> {
-    call: &'a Call,
+    call: &'a CloudRequest,
     region: &'a str,
     settings: &'a Settings,
-    asked: Asked<'a>,
+    request: RequestContext<'a>,
     now: Timestamp,
     templates: &'a Templates,
 }
@@ -77,7 +77,7 @@ struct Context<'a> {
 impl Context<'_> {
     /// Returns the injected error, if any, for an operation that this request starts.
     fn failure(&self) -> Option<(String, String)> {
-        self.asked.failure()
+        self.request.failure()
     }
 
     fn token(&self) -> String {
@@ -94,8 +94,8 @@ impl Context<'_> {
     }
 
     /// Returns the requested page of `names`.
-    fn page(&self, field: &str, names: &[String]) -> Outcome {
-        let start = match self.call.asked("nextToken") {
+    fn page(&self, field: &str, names: &[String]) -> HandlerResult {
+        let start = match self.call.query_param("nextToken") {
             Some(token) => token
                 .parse::<usize>()
                 .map_err(|_| invalid("nextToken is not valid"))?,
@@ -108,23 +108,23 @@ impl Context<'_> {
         if next < names.len() {
             body["nextToken"] = next.to_string().into();
         }
-        Ok(Answer::json(&body))
+        Ok(CloudResponse::json(&body))
     }
 }
 
-fn invalid(message: &str) -> Answer {
-    Answer::error(400, "InvalidParameterException", message)
+fn invalid(message: &str) -> CloudResponse {
+    CloudResponse::error(400, "InvalidParameterException", message)
 }
 
-fn missing(message: &str) -> Answer {
-    Answer::error(404, "ResourceNotFoundException", message)
+fn missing(message: &str) -> CloudResponse {
+    CloudResponse::error(404, "ResourceNotFoundException", message)
 }
 
-fn in_use(message: &str) -> Answer {
-    Answer::error(409, "ResourceInUseException", message)
+fn in_use(message: &str) -> CloudResponse {
+    CloudResponse::error(409, "ResourceInUseException", message)
 }
 
-impl Thing {
+impl EksResource {
     fn status(&self) -> &str {
         self.document["status"].as_str().unwrap_or_default()
     }
@@ -134,11 +134,14 @@ impl Thing {
     }
 
     /// Completes the pending creation or deletion if it is due. Returns `false` if the resource is now deleted.
-    fn settle(&mut self, failed: &str, now: Timestamp) -> bool {
-        if self.turns.is_none_or(|turns| turns > now) {
+    fn complete_due_operations(&mut self, failed: &str, now: Timestamp) -> bool {
+        if self
+            .completes_at
+            .is_none_or(|completes_at| completes_at > now)
+        {
             return true;
         }
-        self.turns = None;
+        self.completes_at = None;
         let failure = self.failure.take();
         match (self.status(), failure) {
             ("DELETING", None) => return false,
@@ -155,19 +158,19 @@ impl Thing {
             json!({"issues": [{"code": code, "message": message, "resourceIds": []}]});
     }
 
-    fn delete(&mut self, lasts: Duration, context: Context<'_>) {
+    fn delete(&mut self, duration: Duration, context: Context<'_>) {
         self.document["status"] = "DELETING".into();
-        self.turns = Some(context.now + lasts);
+        self.completes_at = Some(context.now + duration);
         self.failure = context.failure();
     }
 }
 
 impl Cluster {
-    fn settle(&mut self, now: Timestamp) -> bool {
+    fn complete_due_operations(&mut self, now: Timestamp) -> bool {
         self.groups
-            .retain(|_, group| group.settle("CREATE_FAILED", now));
+            .retain(|_, group| group.complete_due_operations("CREATE_FAILED", now));
         self.addons
-            .retain(|_, addon| addon.settle("CREATE_FAILED", now));
+            .retain(|_, addon| addon.complete_due_operations("CREATE_FAILED", now));
         for update in &mut self.updates {
             if update.document["status"] != "InProgress" || update.ends > now {
                 continue;
@@ -179,18 +182,18 @@ impl Cluster {
                 continue;
             }
             update.document["status"] = "Successful".into();
-            let thing = match &update.group {
+            let resource = match &update.group {
                 Some(group) => self.groups.get_mut(group),
-                None => Some(&mut self.thing),
+                None => Some(&mut self.resource),
             };
-            if let Some(thing) = thing {
-                for (place, value) in &update.set {
-                    set(&mut thing.document, place, value);
+            if let Some(resource) = resource {
+                for (pointer, value) in &update.set {
+                    set(&mut resource.document, pointer, value);
                 }
             }
         }
         self.show_updates();
-        self.thing.settle("FAILED", now)
+        self.resource.complete_due_operations("FAILED", now)
     }
 
     /// Sets the status of the cluster and of each node group to UPDATING while it has a running update.
@@ -202,12 +205,13 @@ impl Cluster {
                 .filter(|update| update.document["status"] == "InProgress");
             running.any(|update| update.group.as_ref() == of)
         };
-        let show = |thing: &mut Thing, is_running: bool| match (thing.status(), is_running) {
-            ("ACTIVE", true) => thing.document["status"] = "UPDATING".into(),
-            ("UPDATING", false) => thing.document["status"] = "ACTIVE".into(),
-            _ => {}
-        };
-        show(&mut self.thing, running(None));
+        let show =
+            |resource: &mut EksResource, is_running: bool| match (resource.status(), is_running) {
+                ("ACTIVE", true) => resource.document["status"] = "UPDATING".into(),
+                ("UPDATING", false) => resource.document["status"] = "ACTIVE".into(),
+                _ => {}
+            };
+        show(&mut self.resource, running(None));
         for (name, group) in &mut self.groups {
             show(group, running(Some(name)));
         }
@@ -215,27 +219,28 @@ impl Cluster {
 }
 
 impl Eks {
-    pub fn answer(&mut self, asked: Asked<'_>, scope: &Scope) -> Outcome {
-        self.settle(asked.now);
+    pub fn handle(&mut self, request: RequestContext<'_>, scope: &Scope) -> HandlerResult {
+        self.complete_due_operations(request.now);
         let templates = self.templates.clone();
         let context = Context {
-            call: asked.call,
+            call: request.call,
             region: &scope.region,
-            settings: asked.settings,
-            asked,
-            now: asked.now,
+            settings: request.settings,
+            request,
+            now: request.now,
             templates: &templates,
         };
-        let answer = self.dispatch(context);
-        self.settle(asked.now);
-        answer
+        let response = self.dispatch(context);
+        self.complete_due_operations(request.now);
+        response
     }
 
-    fn settle(&mut self, now: Timestamp) {
-        self.clusters.retain(|_, cluster| cluster.settle(now));
+    fn complete_due_operations(&mut self, now: Timestamp) {
+        self.clusters
+            .retain(|_, cluster| cluster.complete_due_operations(now));
     }
 
-    fn dispatch(&mut self, context: Context<'_>) -> Outcome {
+    fn dispatch(&mut self, context: Context<'_>) -> HandlerResult {
         let parts = context
             .call
             .parts
@@ -256,10 +261,10 @@ impl Eks {
                 let key = (context.region.to_owned(), (*name).to_owned());
                 let none = || missing(&format!("No cluster found for name: {name}."));
                 let cluster = self.clusters.get_mut(&key).ok_or_else(none)?;
-                cluster.answer(context, rest)
+                cluster.handle(context, rest)
             }
             (_, ["tags", arn]) => self.tags(context, arn),
-            _ => Err(Answer::error(
+            _ => Err(CloudResponse::error(
                 404,
                 "UnknownOperationException",
                 "no such operation here",
@@ -269,12 +274,12 @@ impl Eks {
 
     /// Returns the full state of the cluster `name` in any region, for the console.
     pub fn state(&mut self, name: &str, now: Timestamp) -> Option<Value> {
-        self.settle(now);
+        self.complete_due_operations(now);
         let cluster = self.find(name)?;
-        let documents = |things: &BTreeMap<String, Thing>| {
-            let pairs = things
+        let documents = |resources: &BTreeMap<String, EksResource>| {
+            let pairs = resources
                 .iter()
-                .map(|(name, thing)| (name.clone(), thing.document.clone()));
+                .map(|(name, resource)| (name.clone(), resource.document.clone()));
             pairs.collect::<Map<_, _>>()
         };
         let updates = cluster
@@ -283,7 +288,7 @@ impl Eks {
             .map(|update| &update.document)
             .collect::<Vec<_>>();
         Some(json!({
-            "cluster": cluster.thing.document,
+            "cluster": cluster.resource.document,
             "nodegroups": documents(&cluster.groups),
             "addons": documents(&cluster.addons),
             "updates": updates,
@@ -292,7 +297,7 @@ impl Eks {
 
     /// Applies a console edit without validation. It appears as a regular update.
     pub fn edit(&mut self, name: &str, edit: &Edit, now: Timestamp) -> Result<(), &'static str> {
-        self.settle(now);
+        self.complete_due_operations(now);
         let cluster = self.find(name).ok_or("no such cluster")?;
         let pool = edit.pool.as_ref();
         if pool.is_some_and(|group| !cluster.groups.contains_key(group)) {
@@ -302,11 +307,11 @@ impl Eks {
             document: json!({"id": Uuid::new_v4().to_string(), "status": "InProgress", "type": "ConfigUpdate", "params": [], "errors": []}),
             group: edit.pool.clone(),
             token: String::new(),
-            ends: now + edit.lasts(),
+            ends: now + edit.duration(),
             set: edit.set.clone().into_iter().collect(),
             failure: None,
         });
-        self.settle(now);
+        self.complete_due_operations(now);
         Ok(())
     }
 
@@ -316,7 +321,7 @@ impl Eks {
         for update in &mut cluster.updates {
             update.ends = update.ends.min(now);
         }
-        self.settle(now);
+        self.complete_due_operations(now);
         Ok(())
     }
 

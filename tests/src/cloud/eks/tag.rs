@@ -3,15 +3,16 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{Answer, Context, Eks, Outcome, set};
+use super::{CloudResponse, Context, Eks, HandlerResult, set};
 use crate::cloud::document::escaped;
 
 impl Eks {
-    pub(super) fn tags(&mut self, context: Context<'_>, arn: &str) -> Outcome {
-        let none = || Answer::error(404, "NotFoundException", "there is nothing with this ARN");
+    pub(super) fn tags(&mut self, context: Context<'_>, arn: &str) -> HandlerResult {
+        let none =
+            || CloudResponse::error(404, "NotFoundException", "there is nothing with this ARN");
         let document = self.by_arn(arn).ok_or_else(none)?;
         match context.call.method {
-            Method::GET => return Ok(Answer::json(&json!({"tags": document["tags"]}))),
+            Method::GET => return Ok(CloudResponse::json(&json!({"tags": document["tags"]}))),
             Method::POST => {
                 let body = context.call.json();
                 for (key, value) in body["tags"].as_object().into_iter().flatten() {
@@ -29,23 +30,24 @@ impl Eks {
                 }
             }
             _ => {
-                return Err(Answer::error(
+                return Err(CloudResponse::error(
                     404,
                     "UnknownOperationException",
                     "no such operation here",
                 ));
             }
         }
-        Ok(Answer::json(&json!({})))
+        Ok(CloudResponse::json(&json!({})))
     }
 
     fn by_arn(&mut self, arn: &str) -> Option<&mut Value> {
         let clusters = self.clusters.values_mut();
-        let mut things = clusters.flat_map(|cluster| {
-            std::iter::once(&mut cluster.thing).chain(cluster.groups.values_mut())
+        let mut resources = clusters.flat_map(|cluster| {
+            std::iter::once(&mut cluster.resource).chain(cluster.groups.values_mut())
         });
-        let found = things
-            .find(|thing| thing.document["arn"] == arn || thing.document["nodegroupArn"] == arn);
-        found.map(|thing| &mut thing.document)
+        let found = resources.find(|resource| {
+            resource.document["arn"] == arn || resource.document["nodegroupArn"] == arn
+        });
+        found.map(|resource| &mut resource.document)
     }
 }

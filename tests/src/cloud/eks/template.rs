@@ -6,7 +6,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{Answer, Outcome, invalid};
+use super::{CloudResponse, HandlerResult, invalid};
 
 /// The parameters and values of a form.
 type Form = [(String, String)];
@@ -55,14 +55,14 @@ struct Version {
     data: Vec<(String, String)>,
 }
 
-fn refused(code: &str, message: &str) -> Answer {
+fn ec2_error(code: &str, message: &str) -> CloudResponse {
     let body = format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Response><Errors><Error><Code>{code}</Code><Message>{message}</Message>\
          </Error></Errors><RequestID>r</RequestID></Response>"
     );
-    Answer {
+    CloudResponse {
         status: 400,
-        ..Answer::xml(body)
+        ..CloudResponse::xml(body)
     }
 }
 
@@ -72,7 +72,7 @@ fn value<'a>(form: &'a Form, name: &str) -> &'a str {
 }
 
 /// Returns the parameters under the prefix `name`, without that prefix.
-fn below(form: &Form, name: &str) -> Vec<(String, String)> {
+fn with_prefix(form: &Form, name: &str) -> Vec<(String, String)> {
     let inside = form.iter().filter_map(|(key, value)| {
         let rest = key.strip_prefix(name)?;
         let rest = rest.strip_prefix('.').or(rest.is_empty().then_some(""))?;
@@ -82,7 +82,7 @@ fn below(form: &Form, name: &str) -> Vec<(String, String)> {
 }
 
 /// Renders launch template data as response XML.
-fn told(data: &Form) -> Result<String, Answer> {
+fn to_xml(data: &Form) -> Result<String, CloudResponse> {
     let mut text = String::new();
     let mut heads = Vec::new();
     for (path, value) in data {
@@ -100,26 +100,26 @@ fn told(data: &Form) -> Result<String, Answer> {
             None if head.parse::<usize>().is_ok() => "item",
             None => {
                 let why = format!("The parameter {head} is not recognized");
-                return Err(refused("UnknownParameter", &why));
+                return Err(ec2_error("UnknownParameter", &why));
             }
         };
-        let inside = told(&below(data, head))?;
+        let inside = to_xml(&with_prefix(data, head))?;
         text.extend(["<", element, ">", &inside, "</", element, ">"]);
     }
     Ok(text)
 }
 
-fn checked(form: &Form) -> Result<Vec<(String, String)>, Answer> {
-    let data = below(form, "LaunchTemplateData");
+fn validated_data(form: &Form) -> Result<Vec<(String, String)>, CloudResponse> {
+    let data = with_prefix(form, "LaunchTemplateData");
     if data.is_empty() {
         let why = "The request must contain the parameter LaunchTemplateData";
-        return Err(refused("MissingParameter", why));
+        return Err(ec2_error("MissingParameter", why));
     }
     if BASE64_STANDARD.decode(value(&data, "UserData")).is_err() {
         let why = "Invalid BASE64 encoding of user data.";
-        return Err(refused("InvalidUserData.Malformed", why));
+        return Err(ec2_error("InvalidUserData.Malformed", why));
     }
-    told(&data)?;
+    to_xml(&data)?;
     Ok(data)
 }
 
@@ -130,7 +130,7 @@ impl Template {
         self.last
     }
 
-    fn version(&self, number: u64) -> Result<String, Answer> {
+    fn version(&self, number: u64) -> Result<String, CloudResponse> {
         let version = &self.versions[&number];
         Ok(format!(
             "<launchTemplateId>{}</launchTemplateId><launchTemplateName>{}</launchTemplateName><versionNumber>{number}\
@@ -140,14 +140,14 @@ impl Template {
             self.name,
             version.description,
             number == 1,
-            told(&version.data)?
+            to_xml(&version.data)?
         ))
     }
 }
 
 impl Templates {
     /// Handles an EC2 request. Returns `None` if its action does not concern launch templates.
-    pub fn answer(&mut self, form: &Form, page: usize) -> Option<Outcome> {
+    pub fn handle(&mut self, form: &Form, page: usize) -> Option<HandlerResult> {
         let action = value(form, "Action");
         let body = match action {
             "CreateLaunchTemplate" => self.create(form),
@@ -160,10 +160,14 @@ impl Templates {
             }),
             _ => return None,
         };
-        Some(body.map(|body| Answer::xml(format!("<{action}Response>{body}</{action}Response>"))))
+        Some(
+            body.map(|body| {
+                CloudResponse::xml(format!("<{action}Response>{body}</{action}Response>"))
+            }),
+        )
     }
 
-    fn find(&self, form: &Form) -> Result<usize, Answer> {
+    fn find(&self, form: &Form) -> Result<usize, CloudResponse> {
         let (id, name) = (
             value(form, "LaunchTemplateId"),
             value(form, "LaunchTemplateName"),
@@ -178,21 +182,21 @@ impl Templates {
             ("InvalidLaunchTemplateId.NotFound", id)
         };
         let why = format!("The specified launch template, {which}, does not exist.");
-        found.ok_or_else(|| refused(code, &why))
+        found.ok_or_else(|| ec2_error(code, &why))
     }
 
-    fn create(&mut self, form: &Form) -> Result<String, Answer> {
+    fn create(&mut self, form: &Form) -> Result<String, CloudResponse> {
         let (name, token) = (
             value(form, "LaunchTemplateName"),
             value(form, "ClientToken"),
         );
-        let data = checked(form)?;
-        if let Some(there) = self.0.iter().find(|one| one.name == name) {
-            if !token.is_empty() && there.token == token {
+        let data = validated_data(form)?;
+        if let Some(existing) = self.0.iter().find(|one| one.name == name) {
+            if !token.is_empty() && existing.token == token {
                 return Ok(String::new());
             }
             let code = "InvalidLaunchTemplateName.AlreadyExistsException";
-            return Err(refused(code, "Launch template name already in use."));
+            return Err(ec2_error(code, "Launch template name already in use."));
         }
         let mut template = Template {
             id: format!("lt-{}", &Uuid::new_v4().simple().to_string()[..17]),
@@ -209,12 +213,12 @@ impl Templates {
         Ok(String::new())
     }
 
-    fn create_version(&mut self, form: &Form) -> Result<String, Answer> {
+    fn create_version(&mut self, form: &Form) -> Result<String, CloudResponse> {
         let at = self.find(form)?;
         let version = Version {
             description: value(form, "VersionDescription").to_owned(),
             token: value(form, "ClientToken").to_owned(),
-            data: checked(form)?,
+            data: validated_data(form)?,
         };
         let template = &mut self.0[at];
         let mut known = template.versions.iter();
@@ -223,13 +227,13 @@ impl Templates {
             Some((number, _)) => *number,
             None => template.add(version),
         };
-        let made = template.version(number)?;
+        let xml = template.version(number)?;
         Ok(format!(
-            "<launchTemplateVersion>{made}</launchTemplateVersion>"
+            "<launchTemplateVersion>{xml}</launchTemplateVersion>"
         ))
     }
 
-    fn describe(&self, form: &Form, page: usize) -> Result<String, Answer> {
+    fn describe(&self, form: &Form, page: usize) -> Result<String, CloudResponse> {
         let template = &self.0[self.find(form)?];
         let start = value(form, "NextToken").parse::<u64>().unwrap_or_default();
         let mut left = template.versions.range(start..);
@@ -245,9 +249,9 @@ impl Templates {
         ))
     }
 
-    fn delete_versions(&mut self, form: &Form) -> Result<String, Answer> {
+    fn delete_versions(&mut self, form: &Form) -> Result<String, CloudResponse> {
         let at = self.find(form)?;
-        for (_, number) in below(form, "LaunchTemplateVersion") {
+        for (_, number) in with_prefix(form, "LaunchTemplateVersion") {
             let number = number.parse::<u64>().unwrap_or_default();
             if number != 1 {
                 self.0[at].versions.remove(&number);
@@ -297,30 +301,30 @@ impl Templates {
     }
 
     /// Resolves the launch template of an EKS request. Returns the reference as node groups show it, and the version's data.
-    pub(super) fn named(&self, asked: &Value) -> Result<(Value, &Form), Answer> {
-        if asked["id"].is_string() == asked["name"].is_string() {
+    pub(super) fn named(&self, requested: &Value) -> Result<(Value, &Form), CloudResponse> {
+        if requested["id"].is_string() == requested["name"].is_string() {
             return Err(invalid(
                 "Either provide launch template ID or launch template name in the request.",
             ));
         }
-        let is = |one: &&Template| asked["id"] == *one.id || asked["name"] == *one.name;
+        let is = |one: &&Template| requested["id"] == *one.id || requested["name"] == *one.name;
         let template = self.0.iter().find(is);
         let version = template.and_then(|template| {
-            let number = asked["version"].as_str().unwrap_or("1");
+            let number = requested["version"].as_str().unwrap_or("1");
             let number = number.parse::<u64>().ok()?;
             let named =
                 json!({"id": template.id, "name": template.name, "version": number.to_string()});
             Some((named, template.versions.get(&number)?.data.as_slice()))
         });
-        version.ok_or_else(|| invalid(&format!("Launch template {asked} was not found.")))
+        version.ok_or_else(|| invalid(&format!("Launch template {requested} was not found.")))
     }
 }
 
 /// Rejects the node group fields that EKS does not allow together with this launch template data.
-pub(super) fn check(body: &Value, data: &Form) -> Result<(), Answer> {
+pub(super) fn check(body: &Value, data: &Form) -> Result<(), CloudResponse> {
     let (image, user) = (value(data, "ImageId"), value(data, "UserData"));
     let user = BASE64_STANDARD.decode(user).unwrap_or_default();
-    let is_given = |member: &str| !body[member].is_null();
+    let is_given = |field: &str| !body[field].is_null();
     let why = if is_given("diskSize") {
         "Disk size must be specified within the launch template."
     } else if is_given("remoteAccess") {

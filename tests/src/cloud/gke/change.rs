@@ -3,9 +3,11 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{Answer, Begun, apply, create::full, fingerprint, invalid, refused};
+use super::{
+    CloudResponse, NewOperation, apply, create::full_version, fingerprint, gke_error, invalid,
+};
 use crate::cloud::{
-    Asked,
+    RequestContext,
     document::{items, named_mut, or},
     version::{is_known, minor},
 };
@@ -27,11 +29,15 @@ const UPDATES: [&[(&str, &str)]; 6] = [
 ];
 
 /// Returns the operation that a cluster request starts. `verb` is the custom method after the colon in the path.
-pub(super) fn of_cluster(asked: Asked<'_>, cluster: &Value, verb: &str) -> Result<Begun, Answer> {
-    let body = asked.call.json();
-    let set = match (&asked.call.method, verb) {
+pub(super) fn cluster_operation(
+    request: RequestContext<'_>,
+    cluster: &Value,
+    verb: &str,
+) -> Result<NewOperation, CloudResponse> {
+    let body = request.call.json();
+    let set = match (&request.call.method, verb) {
         (&Method::DELETE, "") => {
-            return Ok(Begun {
+            return Ok(NewOperation {
                 kind: "DELETE_CLUSTER",
                 pool: None,
                 status: Some("STOPPING"),
@@ -40,34 +46,34 @@ pub(super) fn of_cluster(asked: Asked<'_>, cluster: &Value, verb: &str) -> Resul
         }
         (&Method::PUT, "") => return update(cluster, &body["update"]),
         (&Method::POST, "setResourceLabels") => {
-            let wanted = body["labelFingerprint"].as_str().unwrap_or_default();
-            let standing = cluster["labelFingerprint"].as_str().unwrap_or_default();
-            if wanted != standing {
+            let desired = body["labelFingerprint"].as_str().unwrap_or_default();
+            let current = cluster["labelFingerprint"].as_str().unwrap_or_default();
+            if desired != current {
                 let why = format!(
-                    "Labels could not be set due to fingerprint mismatch; try again with the proper fingerprint: incorrect fingerprint supplied was \"{wanted}\", the expected one is \"{standing}\"."
+                    "Labels could not be set due to fingerprint mismatch; try again with the proper fingerprint: incorrect fingerprint supplied was \"{desired}\", the expected one is \"{current}\"."
                 );
-                return Err(refused(400, "FAILED_PRECONDITION", &why));
+                return Err(gke_error(400, "FAILED_PRECONDITION", &why));
             }
             vec![("/resourceLabels".to_owned(), body["resourceLabels"].clone())]
         }
         (&Method::POST, "setMaintenancePolicy") => {
-            let standing = &cluster["maintenancePolicy"]["resourceVersion"];
-            let wanted = &body["maintenancePolicy"];
-            if wanted["resourceVersion"] != *standing {
+            let current = &cluster["maintenancePolicy"]["resourceVersion"];
+            let desired = &body["maintenancePolicy"];
+            if desired["resourceVersion"] != *current {
                 let why = "The resource version of the maintenance policy is not the current one.";
-                return Err(refused(400, "FAILED_PRECONDITION", why));
+                return Err(gke_error(400, "FAILED_PRECONDITION", why));
             }
-            let mut policy = json!({"window": wanted["window"]});
-            policy["resourceVersion"] = fingerprint(&wanted["window"]).into();
+            let mut policy = json!({"window": desired["window"]});
+            policy["resourceVersion"] = fingerprint(&desired["window"]).into();
             vec![("/maintenancePolicy".to_owned(), policy)]
         }
         (&Method::POST, "setNetworkPolicy") => {
-            let wanted = &body["networkPolicy"];
-            if wanted["enabled"] == true && !has_policies(cluster) {
+            let desired = &body["networkPolicy"];
+            if desired["enabled"] == true && !has_policies(cluster) {
                 let why = "Network policy addon must be enabled before enabling for nodes.";
                 return Err(invalid(why));
             }
-            vec![("/networkPolicy".to_owned(), wanted.clone())]
+            vec![("/networkPolicy".to_owned(), desired.clone())]
         }
         _ => return Err(super::missing("Method not found.")),
     };
@@ -75,13 +81,13 @@ pub(super) fn of_cluster(asked: Asked<'_>, cluster: &Value, verb: &str) -> Resul
 }
 
 /// Builds a cluster update. Only an upgrade changes the cluster's status. Other updates are visible only as operations.
-fn updating(status: Option<&'static str>, set: Vec<(String, Value)>) -> Begun {
+fn updating(status: Option<&'static str>, set: Vec<(String, Value)>) -> NewOperation {
     let kind = if status.is_some() {
         "UPGRADE_MASTER"
     } else {
         "UPDATE_CLUSTER"
     };
-    Begun {
+    NewOperation {
         kind,
         pool: None,
         status,
@@ -93,21 +99,21 @@ fn has_policies(cluster: &Value) -> bool {
     cluster["addonsConfig"]["networkPolicyConfig"]["disabled"] != true
 }
 
-fn update(cluster: &Value, update: &Value) -> Result<Begun, Answer> {
-    holds(cluster, update)?;
+fn update(cluster: &Value, update: &Value) -> Result<NewOperation, CloudResponse> {
+    check_etag(cluster, update)?;
     if let Some(name) = update["desiredNodePoolId"].as_str() {
         let mut pools = items(&cluster["nodePools"]).iter();
-        let place = pools.position(|pool| pool["name"] == name);
-        let place = place.ok_or_else(|| invalid("desired_node_pool_id is no pool's."))?;
+        let index = pools.position(|pool| pool["name"] == name);
+        let index = index.ok_or_else(|| invalid("desired_node_pool_id is no pool's."))?;
         let scaling = update["desiredNodePoolAutoscaling"].clone();
-        let at = format!("/nodePools/{place}/autoscaling");
+        let at = format!("/nodePools/{index}/autoscaling");
         return Ok(updating(None, vec![(at, scaling)]));
     }
-    let asked = |members: &&&[(&str, &str)]| {
-        let mut members = members.iter();
-        members.any(|(from, _)| !update[*from].is_null())
+    let is_requested = |fields: &&&[(&str, &str)]| {
+        let mut fields = fields.iter();
+        fields.any(|(from, _)| !update[*from].is_null())
     };
-    let families = UPDATES.iter().filter(asked).collect::<Vec<_>>();
+    let families = UPDATES.iter().filter(is_requested).collect::<Vec<_>>();
     let [family] = families[..] else {
         return Err(invalid("Exactly one field to update must be specified."));
     };
@@ -117,10 +123,10 @@ fn update(cluster: &Value, update: &Value) -> Result<Begun, Answer> {
         match *from {
             "desiredMasterVersion" => {
                 let value = value.as_str().unwrap_or_default();
-                upgrade(&cluster["currentMasterVersion"], value)?;
+                check_upgrade(&cluster["currentMasterVersion"], value)?;
                 return Ok(updating(
                     Some("RECONCILING"),
-                    vec![((*to).to_owned(), full(value).into())],
+                    vec![((*to).to_owned(), full_version(value).into())],
                 ));
             }
             // Add-ons that the request omits are unchanged.
@@ -141,29 +147,29 @@ fn update(cluster: &Value, update: &Value) -> Result<Begun, Answer> {
 }
 
 /// Rejects an update whose etag is set and differs from the resource's.
-pub(super) fn holds(thing: &Value, update: &Value) -> Result<(), Answer> {
-    if update["etag"].is_null() || update["etag"] == thing["etag"] {
+pub(super) fn check_etag(resource: &Value, update: &Value) -> Result<(), CloudResponse> {
+    if update["etag"].is_null() || update["etag"] == resource["etag"] {
         return Ok(());
     }
-    Err(refused(409, "ABORTED", "etag mismatch"))
+    Err(gke_error(409, "ABORTED", "etag mismatch"))
 }
 
-fn upgrade(standing: &Value, wanted: &str) -> Result<(), Answer> {
-    if !is_known(wanted) {
+fn check_upgrade(current: &Value, desired: &str) -> Result<(), CloudResponse> {
+    if !is_known(desired) {
         return Err(invalid(&format!(
-            "Master version \"{wanted}\" is unsupported."
+            "Master version \"{desired}\" is unsupported."
         )));
     }
-    let standing = standing.as_str().unwrap_or_default();
+    let current = current.as_str().unwrap_or_default();
     let (from, to) = (
-        minor(standing).unwrap_or_default(),
-        minor(wanted).unwrap_or_default(),
+        minor(current).unwrap_or_default(),
+        minor(desired).unwrap_or_default(),
     );
     if to == from || to == from + 1 {
         return Ok(());
     }
     let why = format!(
-        "Master cannot be upgraded from \"{standing}\" to \"{wanted}\": one minor version at a time, and never back."
+        "Master cannot be upgraded from \"{current}\" to \"{desired}\": one minor version at a time, and never back."
     );
     Err(invalid(&why))
 }
@@ -173,7 +179,7 @@ pub(super) fn end(
     cluster: &mut Value,
     kind: &str,
     pool: Option<&str>,
-    members: &[(String, Value)],
+    fields: &[(String, Value)],
     failure: Option<&(String, String)>,
 ) {
     if let (Some(name), "DELETE_NODE_POOL", None) = (pool, kind, failure) {
@@ -182,30 +188,30 @@ pub(super) fn end(
         }
         return;
     }
-    let thing = match pool {
+    let resource = match pool {
         None => Some(&mut *cluster),
         Some(name) => named_mut(&mut cluster["nodePools"], name),
     };
-    let Some(thing) = thing else {
+    let Some(resource) = resource else {
         return;
     };
     if let Some((code, message)) = failure {
         let is_new = kind.starts_with("CREATE");
-        thing["status"] = if is_new { "ERROR" } else { "RUNNING" }.into();
-        thing["conditions"] = json!([{"canonicalCode": code, "message": message}]);
+        resource["status"] = if is_new { "ERROR" } else { "RUNNING" }.into();
+        resource["conditions"] = json!([{"canonicalCode": code, "message": message}]);
         return;
     }
-    thing["status"] = "RUNNING".into();
+    resource["status"] = "RUNNING".into();
     if kind == "CREATE_CLUSTER" {
-        let pools = thing["nodePools"].as_array_mut();
+        let pools = resource["nodePools"].as_array_mut();
         for pool in pools.into_iter().flatten() {
             pool["status"] = "RUNNING".into();
         }
     }
-    if let Some(members) = thing.as_object_mut() {
-        members.remove("conditions");
+    if let Some(fields) = resource.as_object_mut() {
+        fields.remove("conditions");
     }
-    apply(thing, members);
+    apply(resource, fields);
     if pool.is_none() {
         cluster["labelFingerprint"] =
             fingerprint(&or(&cluster["resourceLabels"], Value::Null)).into();

@@ -2,52 +2,59 @@
 
 use serde_json::{Value, json};
 
-use super::{Answer, Id, fingerprint, invalid, pool};
+use super::{CloudResponse, Id, fingerprint, invalid, pool};
 use crate::cloud::{
-    Asked,
+    RequestContext,
     document::{items, or},
-    version::{DEFAULT, is_known, patched},
+    version::{DEFAULT, is_known, with_patch_version},
 };
 
 /// Expands a version to GKE's full form, such as `1.34.7-gke.1200`.
-pub(super) fn full(version: &str) -> String {
+pub(super) fn full_version(version: &str) -> String {
     if version.contains("-gke.") {
         version.to_owned()
     } else {
-        format!("{}-gke.1200", patched(version))
+        format!("{}-gke.1200", with_patch_version(version))
     }
 }
 
 /// Builds a new cluster from the request and the defaults.
-pub(super) fn cluster(asked: Asked<'_>, id: &Id, wanted: &Value) -> Result<Value, Answer> {
-    let [project, place, name] = id;
+pub(super) fn cluster(
+    request: RequestContext<'_>,
+    id: &Id,
+    desired: &Value,
+) -> Result<Value, CloudResponse> {
+    let [project, location, name] = id;
     if name.is_empty() {
         return Err(invalid("Cluster.name must be specified."));
     }
-    let version = wanted["initialClusterVersion"].as_str().unwrap_or(DEFAULT);
+    let version = desired["initialClusterVersion"].as_str().unwrap_or(DEFAULT);
     if !is_known(version) {
         return Err(invalid(&format!(
             "Master version \"{version}\" is unsupported."
         )));
     }
-    let version = full(version);
+    let version = full_version(version);
     // A zone name ends in a single letter. Any other location is a region with three zones.
-    let is_zone = place.rsplit('-').next().is_some_and(|last| last.len() == 1);
+    let is_zone = location
+        .rsplit('-')
+        .next()
+        .is_some_and(|last| last.len() == 1);
     let zones = if is_zone {
-        json!([place])
+        json!([location])
     } else {
         json!([
-            format!("{place}-a"),
-            format!("{place}-b"),
-            format!("{place}-c")
+            format!("{location}-a"),
+            format!("{location}-b"),
+            format!("{location}-c")
         ])
     };
-    let zones = or(&wanted["locations"], zones);
-    let is_autopilot = wanted["autopilot"]["enabled"] == true;
-    let own = json!([{"name": "default-pool", "initialNodeCount": wanted["initialNodeCount"]}]);
-    let pools = match items(&wanted["nodePools"]) {
+    let zones = or(&desired["locations"], zones);
+    let is_autopilot = desired["autopilot"]["enabled"] == true;
+    let own = json!([{"name": "default-pool", "initialNodeCount": desired["initialNodeCount"]}]);
+    let pools = match items(&desired["nodePools"]) {
         [] if is_autopilot => &[],
-        [] if wanted["initialNodeCount"].is_null() => {
+        [] if desired["initialNodeCount"].is_null() => {
             return Err(invalid(
                 "Cluster.initial_node_count must be greater than zero.",
             ));
@@ -57,10 +64,10 @@ pub(super) fn cluster(asked: Asked<'_>, id: &Id, wanted: &Value) -> Result<Value
     };
     let pools = pools
         .iter()
-        .map(|wanted| pool::create(wanted, &version, &zones));
+        .map(|desired| pool::create(desired, &version, &zones));
     let pools = pools.collect::<Result<Vec<_>, _>>()?;
     let link = format!(
-        "https://container.googleapis.com/v1/projects/{project}/locations/{place}/clusters/{name}"
+        "https://container.googleapis.com/v1/projects/{project}/locations/{location}/clusters/{name}"
     );
     let mut cluster = json!({
         "name": name,
@@ -86,33 +93,33 @@ pub(super) fn cluster(asked: Asked<'_>, id: &Id, wanted: &Value) -> Result<Value
         "databaseEncryption": {"state": "DECRYPTED"},
         "releaseChannel": {"channel": "REGULAR"},
         "selfLink": link,
-        "zone": place,
-        "location": place,
+        "zone": location,
+        "location": location,
         "endpoint": "203.0.113.10",
         "initialClusterVersion": version,
         "currentMasterVersion": version,
-        "createTime": asked.now.to_string(),
+        "createTime": request.now.to_string(),
         "autopilot": {},
         "etag": uuid::Uuid::new_v4().to_string(),
     });
-    let copied = wanted.as_object().into_iter().flatten();
-    for (member, value) in copied.filter(|(member, _)| {
+    let copied = desired.as_object().into_iter().flatten();
+    for (field, value) in copied.filter(|(field, _)| {
         ![
             "nodePools",
             "initialClusterVersion",
             "initialNodeCount",
             "locations",
         ]
-        .contains(&member.as_str())
+        .contains(&field.as_str())
     }) {
         match value {
             // Add-ons that the request omits keep their defaults.
-            Value::Object(members) if member == "addonsConfig" => {
-                for (name, addon) in members {
-                    cluster[member][name] = addon.clone();
+            Value::Object(fields) if field == "addonsConfig" => {
+                for (name, addon) in fields {
+                    cluster[field][name] = addon.clone();
                 }
             }
-            value => cluster[member] = value.clone(),
+            value => cluster[field] = value.clone(),
         }
     }
     if let Some(policy) = cluster["maintenancePolicy"].as_object_mut() {

@@ -16,15 +16,15 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::cloud::{
-    Asked,
-    call::{Answer, Outcome, pairs},
-    token::{Fault, Tokens},
+    RequestContext,
+    call::{CloudResponse, HandlerResult, pairs},
+    token::{TokenError, Tokens},
 };
 
 /// The OAuth scope of the issued tokens.
 const AUDIENCE: &str = "https://www.googleapis.com/auth/cloud-platform";
 /// The required audience of assertions, regardless of the endpoint's address.
-const EXCHANGE: &str = "https://oauth2.googleapis.com/token";
+const TOKEN_URI: &str = "https://oauth2.googleapis.com/token";
 
 /// Service account keys, and the issued tokens.
 #[derive(Clone, Default)]
@@ -37,12 +37,12 @@ pub(crate) struct Accounts {
 impl Accounts {
     /// Issues an access token.
     pub fn token(&mut self, now: Timestamp) -> String {
-        self.tokens.give("ya29", AUDIENCE, now).0
+        self.tokens.issue("ya29", AUDIENCE, now).0
     }
 
     /// Checks that the request has a valid token.
-    pub fn check(&self, asked: Asked<'_>) -> Result<(), Fault> {
-        self.tokens.check(asked.call, AUDIENCE, asked.now)
+    pub fn check(&self, request: RequestContext<'_>) -> Result<(), TokenError> {
+        self.tokens.check(request.call, AUDIENCE, request.now)
     }
 
     /// Creates a service account key file. Like Google, keeps only the public key. Returns `None` if key generation fails.
@@ -59,14 +59,14 @@ impl Accounts {
             "private_key_id": id,
             "private_key": format!("-----BEGIN PRIVATE KEY-----\n{text}\n-----END PRIVATE KEY-----\n"),
             "client_email": email,
-            "token_uri": EXCHANGE,
+            "token_uri": TOKEN_URI,
         }))
     }
 
     /// Handles a token request. Returns `None` if the path is not a token endpoint.
-    pub fn answer(&mut self, asked: Asked<'_>, parts: &[&str]) -> Option<Outcome> {
+    pub fn handle(&mut self, request: RequestContext<'_>, parts: &[&str]) -> Option<HandlerResult> {
         match parts {
-            ["token"] => Some(self.exchange(asked)),
+            ["token"] => Some(self.exchange(request)),
             [
                 "computeMetadata",
                 "v1",
@@ -75,40 +75,43 @@ impl Accounts {
                 "default",
                 "token",
             ] => {
-                if asked.call.header("metadata-flavor") != "Google" {
-                    return Some(Err(Answer::of(403, &json!({"error": "forbidden"}))));
+                if request.call.header("metadata-flavor") != "Google" {
+                    return Some(Err(CloudResponse::of(403, &json!({"error": "forbidden"}))));
                 }
-                Some(Ok(self.given(asked)))
+                Some(Ok(self.token_response(request)))
             }
             _ => None,
         }
     }
 
-    fn exchange(&mut self, asked: Asked<'_>) -> Outcome {
-        let form = pairs(&String::from_utf8_lossy(&asked.call.body));
+    fn exchange(&mut self, request: RequestContext<'_>) -> HandlerResult {
+        let form = pairs(&String::from_utf8_lossy(&request.call.body));
         let field = |name: &str| {
             let mut found = form.iter().filter(|(key, _)| key == name);
             found.next().map_or("", |(_, value)| value.as_str())
         };
-        let refused = |error: &str, words: &str| {
-            Answer::of(400, &json!({"error": error, "error_description": words}))
+        let oauth_error = |error: &str, description: &str| {
+            CloudResponse::of(
+                400,
+                &json!({"error": error, "error_description": description}),
+            )
         };
         if field("grant_type") != "urn:ietf:params:oauth:grant-type:jwt-bearer" {
-            return Err(refused("unsupported_grant_type", "Invalid grant_type"));
+            return Err(oauth_error("unsupported_grant_type", "Invalid grant_type"));
         }
         match self.claims(field("assertion")) {
-            None => Err(refused("invalid_grant", "Invalid JWT Signature.")),
+            None => Err(oauth_error("invalid_grant", "Invalid JWT Signature.")),
             Some(claims) => {
-                let now = asked.now.as_second();
+                let now = request.now.as_second();
                 let time = |claim: &str| claims[claim].as_i64().unwrap_or_default();
                 let is_now = time("iat") <= now + 300
                     && time("exp") > now
                     && time("exp") - time("iat") <= 3600;
-                if claims["aud"] != EXCHANGE || claims["scope"] != AUDIENCE || !is_now {
-                    let words = "Invalid JWT: Token must be a short-lived token (60 minutes) and in a reasonable timeframe.";
-                    return Err(refused("invalid_grant", words));
+                if claims["aud"] != TOKEN_URI || claims["scope"] != AUDIENCE || !is_now {
+                    let description = "Invalid JWT: Token must be a short-lived token (60 minutes) and in a reasonable timeframe.";
+                    return Err(oauth_error("invalid_grant", description));
                 }
-                Ok(self.given(asked))
+                Ok(self.token_response(request))
             }
         }
     }
@@ -128,8 +131,10 @@ impl Accounts {
         part(claims)
     }
 
-    fn given(&mut self, asked: Asked<'_>) -> Answer {
-        let (token, seconds) = self.tokens.give("ya29", AUDIENCE, asked.now);
-        Answer::json(&json!({"access_token": token, "expires_in": seconds, "token_type": "Bearer"}))
+    fn token_response(&mut self, request: RequestContext<'_>) -> CloudResponse {
+        let (token, seconds) = self.tokens.issue("ya29", AUDIENCE, request.now);
+        CloudResponse::json(
+            &json!({"access_token": token, "expires_in": seconds, "token_type": "Bearer"}),
+        )
     }
 }

@@ -17,14 +17,14 @@ use uuid::Uuid;
 
 pub(super) use self::login::Accounts;
 use super::{
-    Asked, Edit,
-    call::{Answer, Outcome},
+    Edit, RequestContext,
+    call::{CloudResponse, HandlerResult},
     document::{named_mut, set},
-    token::Fault,
+    token::TokenError,
 };
 
 /// The number of operations at which the completed ones are discarded.
-const KEPT: usize = 1_000;
+const MAX_OPERATIONS: usize = 1_000;
 
 /// Project, location and name.
 type Id = [String; 3];
@@ -43,13 +43,13 @@ struct Operation {
     document: Value,
     cluster: Id,
     ends: Timestamp,
-    begun: Begun,
+    spec: NewOperation,
     failure: Option<(String, String)>,
 }
 
 /// An operation that a request starts.
 #[derive(Clone)]
-struct Begun {
+struct NewOperation {
     /// The operation type, such as `UPDATE_CLUSTER`.
     kind: &'static str,
     /// The pool that the operation applies to, or `None` for the cluster.
@@ -60,19 +60,19 @@ struct Begun {
     set: Vec<(String, Value)>,
 }
 
-fn refused(status: u16, code: &str, message: &str) -> Answer {
-    Answer::of(
+fn gke_error(status: u16, code: &str, message: &str) -> CloudResponse {
+    CloudResponse::of(
         status,
         &json!({"error": {"code": status, "message": message, "status": code}}),
     )
 }
 
-fn invalid(message: &str) -> Answer {
-    refused(400, "INVALID_ARGUMENT", message)
+fn invalid(message: &str) -> CloudResponse {
+    gke_error(400, "INVALID_ARGUMENT", message)
 }
 
-fn missing(message: &str) -> Answer {
-    refused(404, "NOT_FOUND", message)
+fn missing(message: &str) -> CloudResponse {
+    gke_error(404, "NOT_FOUND", message)
 }
 
 /// Hashes a value, for label fingerprints and resource versions.
@@ -88,33 +88,33 @@ fn fingerprint(value: &Value) -> String {
 }
 
 impl Gke {
-    pub fn answer(&mut self, asked: Asked<'_>) -> Outcome {
-        self.settle(asked.now);
-        let parts = asked.call.parts.iter().map(String::as_str);
+    pub fn handle(&mut self, request: RequestContext<'_>) -> HandlerResult {
+        self.complete_due_operations(request.now);
+        let parts = request.call.parts.iter().map(String::as_str);
         let parts = parts.collect::<Vec<_>>();
-        if let Some(answer) = self.accounts.answer(asked, &parts) {
-            return answer;
+        if let Some(response) = self.accounts.handle(request, &parts) {
+            return response;
         }
-        self.accounts.check(asked).map_err(|fault| {
+        self.accounts.check(request).map_err(|fault| {
             let why = match fault {
-                Fault::Missing => "Request is missing required authentication credential.",
-                Fault::Unknown | Fault::Ended => {
+                TokenError::Missing => "Request is missing required authentication credential.",
+                TokenError::Unknown | TokenError::Expired => {
                     "Request had invalid authentication credentials. Expected OAuth 2 access token, login cookie or other valid authentication credential."
                 }
             };
-            refused(401, "UNAUTHENTICATED", why)
+            gke_error(401, "UNAUTHENTICATED", why)
         })?;
-        let ["v1", "projects", project, "locations", place, rest @ ..] = &parts[..] else {
+        let ["v1", "projects", project, "locations", location, rest @ ..] = &parts[..] else {
             return Err(missing("Method not found."));
         };
-        let method = &asked.call.method;
-        let here = |id: &Id| id[0] == *project && id[1] == *place;
+        let method = &request.call.method;
+        let here = |id: &Id| id[0] == *project && id[1] == *location;
         match rest {
             ["operations"] => {
                 let mut list = self.operations.iter();
                 let list = list.by_ref().filter(|operation| here(&operation.cluster));
                 let list = list.map(|operation| &operation.document);
-                Ok(Answer::json(
+                Ok(CloudResponse::json(
                     &json!({"operations": list.collect::<Vec<_>>()}),
                 ))
             }
@@ -123,71 +123,77 @@ impl Gke {
                 let found = list.find(|one| here(&one.cluster) && one.document["name"] == **name);
                 let none = || missing(&format!("Not found: {name}."));
                 found
-                    .map(|one| Answer::json(&one.document))
+                    .map(|one| CloudResponse::json(&one.document))
                     .ok_or_else(none)
             }
             ["clusters"] if method == Method::GET => {
                 let list = self.clusters.iter().filter(|(id, _)| here(id));
                 let list = list.map(|(_, cluster)| cluster).collect::<Vec<_>>();
-                Ok(Answer::json(&json!({"clusters": list})))
+                Ok(CloudResponse::json(&json!({"clusters": list})))
             }
-            ["clusters"] if method == Method::POST => self.create(asked, project, place),
+            ["clusters"] if method == Method::POST => self.create(request, project, location),
             ["clusters", name, rest @ ..] => {
                 // A custom method follows the name, as in `name:verb`.
                 let (name, verb) = name.split_once(':').unwrap_or((name, ""));
-                let id = [project, place, name].map(str::to_owned);
+                let id = [project, location, name].map(str::to_owned);
                 let Some(cluster) = self.clusters.get(&id) else {
-                    let place = format!("projects/{project}/locations/{place}/clusters/{name}");
-                    return Err(missing(&format!("Not found: {place}.")));
+                    let location =
+                        format!("projects/{project}/locations/{location}/clusters/{name}");
+                    return Err(missing(&format!("Not found: {location}.")));
                 };
-                let begun = match (method, verb, rest) {
-                    (&Method::GET, "", []) => return Ok(Answer::json(cluster)),
+                let spec = match (method, verb, rest) {
+                    (&Method::GET, "", []) => return Ok(CloudResponse::json(cluster)),
                     (_, _, []) => {
-                        self.free(&id)?;
-                        change::of_cluster(asked, cluster, verb)?
+                        self.check_idle(&id)?;
+                        change::cluster_operation(request, cluster, verb)?
                     }
                     (_, "", ["nodePools", rest @ ..]) => {
                         if method == Method::GET {
                             return pool::show(cluster, rest);
                         }
-                        self.free(&id)?;
+                        self.check_idle(&id)?;
                         let cluster = self.clusters.get_mut(&id);
-                        pool::change(asked, cluster.unwrap_or(&mut Value::Null), rest)?
+                        pool::change(request, cluster.unwrap_or(&mut Value::Null), rest)?
                     }
                     _ => return Err(missing("Method not found.")),
                 };
-                Ok(self.begin(asked, id, begun))
+                Ok(self.begin(request, id, spec))
             }
             _ => Err(missing("Method not found.")),
         }
     }
 
-    fn create(&mut self, asked: Asked<'_>, project: &str, place: &str) -> Outcome {
-        let body = asked.call.json();
-        let wanted = &body["cluster"];
-        let name = wanted["name"].as_str().unwrap_or_default();
-        let id = [project, place, name].map(str::to_owned);
+    fn create(
+        &mut self,
+        request: RequestContext<'_>,
+        project: &str,
+        location: &str,
+    ) -> HandlerResult {
+        let body = request.call.json();
+        let desired = &body["cluster"];
+        let name = desired["name"].as_str().unwrap_or_default();
+        let id = [project, location, name].map(str::to_owned);
         if self.clusters.contains_key(&id) {
-            let path = format!("projects/{project}/locations/{place}/clusters/{name}");
-            return Err(refused(
+            let path = format!("projects/{project}/locations/{location}/clusters/{name}");
+            return Err(gke_error(
                 409,
                 "ALREADY_EXISTS",
                 &format!("Already exists: {path}."),
             ));
         }
-        let cluster = create::cluster(asked, &id, wanted)?;
+        let cluster = create::cluster(request, &id, desired)?;
         self.clusters.insert(id.clone(), cluster);
-        let begun = Begun {
+        let spec = NewOperation {
             kind: "CREATE_CLUSTER",
             pool: None,
             status: Some("PROVISIONING"),
             set: Vec::new(),
         };
-        Ok(self.begin(asked, id, begun))
+        Ok(self.begin(request, id, spec))
     }
 
     /// Rejects the request if the cluster has a running operation.
-    fn free(&self, id: &Id) -> Result<(), Answer> {
+    fn check_idle(&self, id: &Id) -> Result<(), CloudResponse> {
         let mut running = self.operations.iter();
         let running = running.find(|one| one.cluster == *id && one.document["status"] != "DONE");
         let Some(running) = running else {
@@ -195,43 +201,49 @@ impl Gke {
         };
         let name = running.document["name"].as_str().unwrap_or_default();
         let why = format!("Cluster is running incompatible operation {name}.");
-        Err(refused(400, "FAILED_PRECONDITION", &why))
+        Err(gke_error(400, "FAILED_PRECONDITION", &why))
     }
 
-    fn begin(&mut self, asked: Asked<'_>, id: Id, begun: Begun) -> Answer {
-        let lasts = match begun.pool {
-            Some(_) => asked.settings.group,
-            None => asked.settings.cluster,
+    fn begin(&mut self, request: RequestContext<'_>, id: Id, spec: NewOperation) -> CloudResponse {
+        let duration = match spec.pool {
+            Some(_) => request.settings.group,
+            None => request.settings.cluster,
         };
-        let operation = Operation::new(id, begun, asked.now, asked.now + lasts, asked.failure());
-        let answer = Answer::json(&operation.document);
+        let operation = Operation::new(
+            id,
+            spec,
+            request.now,
+            request.now + duration,
+            request.failure(),
+        );
+        let response = CloudResponse::json(&operation.document);
         self.start(operation);
-        answer
+        response
     }
 
     fn start(&mut self, operation: Operation) {
-        if let Some(status) = operation.begun.status {
-            self.mark(&operation.cluster, operation.begun.pool.as_deref(), status);
+        if let Some(status) = operation.spec.status {
+            self.set_status(&operation.cluster, operation.spec.pool.as_deref(), status);
         }
-        if self.operations.len() == KEPT {
+        if self.operations.len() == MAX_OPERATIONS {
             self.operations
                 .retain(|one| one.document["status"] != "DONE");
         }
         self.operations.push(operation);
     }
 
-    fn mark(&mut self, id: &Id, pool: Option<&str>, status: &str) {
-        let thing = self.clusters.get_mut(id);
-        let thing = thing.and_then(|cluster| match pool {
+    fn set_status(&mut self, id: &Id, pool: Option<&str>, status: &str) {
+        let resource = self.clusters.get_mut(id);
+        let resource = resource.and_then(|cluster| match pool {
             None => Some(cluster),
             Some(name) => named_mut(&mut cluster["nodePools"], name),
         });
-        if let Some(thing) = thing {
-            thing["status"] = status.into();
+        if let Some(resource) = resource {
+            resource["status"] = status.into();
         }
     }
 
-    fn settle(&mut self, now: Timestamp) {
+    fn complete_due_operations(&mut self, now: Timestamp) {
         for operation in &mut self.operations {
             if operation.document["status"] == "DONE" || operation.ends > now {
                 continue;
@@ -242,9 +254,9 @@ impl Gke {
             if let Some((_, message)) = &failure {
                 operation.document["error"] = json!({"code": 13, "message": message});
             }
-            let Begun {
+            let NewOperation {
                 kind, pool, set, ..
-            } = &operation.begun;
+            } = &operation.spec;
             if *kind == "DELETE_CLUSTER" && failure.is_none() {
                 self.clusters.remove(&operation.cluster);
                 continue;
@@ -257,27 +269,27 @@ impl Gke {
 
     /// Returns the cluster `name` in any project and location, for the console.
     pub fn state(&mut self, name: &str, now: Timestamp) -> Option<Value> {
-        self.settle(now);
+        self.complete_due_operations(now);
         self.clusters.get(&self.find(name)?).cloned()
     }
 
     /// Applies a console edit without validation. It appears as a regular operation.
     pub fn edit(&mut self, name: &str, edit: &Edit, now: Timestamp) -> Result<(), &'static str> {
-        self.settle(now);
+        self.complete_due_operations(now);
         let id = self.find(name).ok_or("no such cluster")?;
         let cluster = self.clusters.get_mut(&id).ok_or("no such cluster")?;
         if let Some(pool) = &edit.pool {
             named_mut(&mut cluster["nodePools"], pool).ok_or("no such pool")?;
         }
-        let begun = Begun {
+        let spec = NewOperation {
             kind: "UPDATE_CLUSTER",
             pool: edit.pool.clone(),
             status: None,
             set: edit.set.clone().into_iter().collect(),
         };
-        let operation = Operation::new(id, begun, now, now + edit.lasts(), None);
+        let operation = Operation::new(id, spec, now, now + edit.duration(), None);
         self.start(operation);
-        self.settle(now);
+        self.complete_due_operations(now);
         Ok(())
     }
 
@@ -287,7 +299,7 @@ impl Gke {
         for operation in self.operations.iter_mut().filter(|one| one.cluster == id) {
             operation.ends = operation.ends.min(now);
         }
-        self.settle(now);
+        self.complete_due_operations(now);
         Ok(())
     }
 
@@ -299,23 +311,23 @@ impl Gke {
 impl Operation {
     fn new(
         cluster: Id,
-        begun: Begun,
+        spec: NewOperation,
         now: Timestamp,
         ends: Timestamp,
         failure: Option<(String, String)>,
     ) -> Self {
-        let [project, place, name] = &cluster;
+        let [project, location, name] = &cluster;
         let id = format!("operation-{}-{}", now.as_millisecond(), Uuid::new_v4());
         let link =
-            format!("https://container.googleapis.com/v1/projects/{project}/locations/{place}");
-        let pool = begun.pool.as_ref();
+            format!("https://container.googleapis.com/v1/projects/{project}/locations/{location}");
+        let pool = spec.pool.as_ref();
         let pool = pool
             .map(|pool| format!("/nodePools/{pool}"))
             .unwrap_or_default();
         let document = json!({
             "name": id,
-            "zone": place,
-            "operationType": begun.kind,
+            "zone": location,
+            "operationType": spec.kind,
             "status": "RUNNING",
             "selfLink": format!("{link}/operations/{id}"),
             "targetLink": format!("{link}/clusters/{name}{pool}"),
@@ -325,16 +337,16 @@ impl Operation {
             document,
             cluster,
             ends,
-            begun,
+            spec,
             failure,
         }
     }
 }
 
 /// Sets fields of a cluster or pool, and gives it a new etag.
-fn apply(thing: &mut Value, members: &[(String, Value)]) {
-    for (place, value) in members {
-        set(thing, place, value);
+fn apply(resource: &mut Value, fields: &[(String, Value)]) {
+    for (pointer, value) in fields {
+        set(resource, pointer, value);
     }
-    thing["etag"] = Uuid::new_v4().to_string().into();
+    resource["etag"] = Uuid::new_v4().to_string().into();
 }

@@ -4,9 +4,12 @@ use http::Method;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{Answer, Begun, Outcome, change::holds, create::full, invalid, missing, refused};
+use super::{
+    CloudResponse, HandlerResult, NewOperation, change::check_etag, create::full_version,
+    gke_error, invalid, missing,
+};
 use crate::cloud::{
-    Asked,
+    RequestContext,
     document::{named, or},
     version::{is_ahead, is_known},
 };
@@ -25,14 +28,18 @@ const UPDATES: [&[(&str, &str)]; 6] = [
 ];
 
 /// Builds a new pool from the request and the defaults.
-pub(super) fn create(wanted: &Value, version: &str, zones: &Value) -> Result<Value, Answer> {
-    let name = wanted["name"].as_str().unwrap_or_default();
+pub(super) fn create(
+    desired: &Value,
+    version: &str,
+    zones: &Value,
+) -> Result<Value, CloudResponse> {
+    let name = desired["name"].as_str().unwrap_or_default();
     if name.is_empty() {
         return Err(invalid("NodePool.name must be specified."));
     }
-    let own = wanted["version"]
+    let own = desired["version"]
         .as_str()
-        .map_or_else(|| version.to_owned(), full);
+        .map_or_else(|| version.to_owned(), full_version);
     check_version(&own, version)?;
     let mut config = json!({
         "machineType": "e2-medium",
@@ -42,27 +49,27 @@ pub(super) fn create(wanted: &Value, version: &str, zones: &Value) -> Result<Val
         "serviceAccount": "default",
         "oauthScopes": ["https://www.googleapis.com/auth/devstorage.read_only"],
     });
-    for (member, value) in wanted["config"].as_object().into_iter().flatten() {
-        config[member] = value.clone();
+    for (field, value) in desired["config"].as_object().into_iter().flatten() {
+        config[field] = value.clone();
     }
-    let scaling = &wanted["autoscaling"];
+    let scaling = &desired["autoscaling"];
     check_scaling(scaling)?;
     Ok(json!({
         "name": name,
         "config": config,
-        "initialNodeCount": or(&wanted["initialNodeCount"], 3),
+        "initialNodeCount": or(&desired["initialNodeCount"], 3),
         "autoscaling": or(scaling, json!({})),
-        "management": or(&wanted["management"], json!({"autoUpgrade": true, "autoRepair": true})),
-        "maxPodsConstraint": or(&wanted["maxPodsConstraint"], json!({"maxPodsPerNode": "110"})),
-        "locations": or(&wanted["locations"], zones.clone()),
+        "management": or(&desired["management"], json!({"autoUpgrade": true, "autoRepair": true})),
+        "maxPodsConstraint": or(&desired["maxPodsConstraint"], json!({"maxPodsPerNode": "110"})),
+        "locations": or(&desired["locations"], zones.clone()),
         "version": own,
         "status": "PROVISIONING",
-        "upgradeSettings": or(&wanted["upgradeSettings"], json!({"maxSurge": 1, "strategy": "SURGE"})),
+        "upgradeSettings": or(&desired["upgradeSettings"], json!({"maxSurge": 1, "strategy": "SURGE"})),
         "etag": Uuid::new_v4().to_string(),
     }))
 }
 
-fn check_version(version: &str, master: &str) -> Result<(), Answer> {
+fn check_version(version: &str, master: &str) -> Result<(), CloudResponse> {
     if !is_known(version) {
         return Err(invalid(&format!(
             "Node version \"{version}\" is unsupported."
@@ -77,12 +84,12 @@ fn check_version(version: &str, master: &str) -> Result<(), Answer> {
     Ok(())
 }
 
-fn check_scaling(scaling: &Value) -> Result<(), Answer> {
-    let bound = |member: &str| scaling[member].as_i64().unwrap_or_default();
-    let (least, most) = (bound("minNodeCount"), bound("maxNodeCount"));
-    if scaling["enabled"] == true && (most < 1 || least > most) {
+fn check_scaling(scaling: &Value) -> Result<(), CloudResponse> {
+    let bound = |field: &str| scaling[field].as_i64().unwrap_or_default();
+    let (min, max) = (bound("minNodeCount"), bound("maxNodeCount"));
+    if scaling["enabled"] == true && (max < 1 || min > max) {
         let why = format!(
-            "Autoscaling.max_node_count {most} must be greater than zero and not less than min_node_count {least}."
+            "Autoscaling.max_node_count {max} must be greater than zero and not less than min_node_count {min}."
         );
         return Err(invalid(&why));
     }
@@ -90,14 +97,16 @@ fn check_scaling(scaling: &Value) -> Result<(), Answer> {
 }
 
 /// Gets one pool, or lists all pools.
-pub(super) fn show(cluster: &Value, rest: &[&str]) -> Outcome {
+pub(super) fn show(cluster: &Value, rest: &[&str]) -> HandlerResult {
     match rest {
-        [] => Ok(Answer::json(&json!({"nodePools": cluster["nodePools"]}))),
-        [name, ..] => find(cluster, name).map(Answer::json),
+        [] => Ok(CloudResponse::json(
+            &json!({"nodePools": cluster["nodePools"]}),
+        )),
+        [name, ..] => find(cluster, name).map(CloudResponse::json),
     }
 }
 
-fn find<'a>(cluster: &'a Value, name: &str) -> Result<&'a Value, Answer> {
+fn find<'a>(cluster: &'a Value, name: &str) -> Result<&'a Value, CloudResponse> {
     let cluster_name = cluster["name"].as_str().unwrap_or_default();
     let none = || {
         missing(&format!(
@@ -109,42 +118,47 @@ fn find<'a>(cluster: &'a Value, name: &str) -> Result<&'a Value, Answer> {
 
 /// Returns the operation that a pool request starts. A new pool is added to the cluster immediately.
 pub(super) fn change(
-    asked: Asked<'_>,
+    request: RequestContext<'_>,
     cluster: &mut Value,
     rest: &[&str],
-) -> Result<Begun, Answer> {
-    let body = asked.call.json();
+) -> Result<NewOperation, CloudResponse> {
+    let body = request.call.json();
     let master = cluster["currentMasterVersion"]
         .as_str()
         .unwrap_or_default()
         .to_owned();
-    let begun = |kind, name: &str, status, set| Begun {
+    let operation = |kind, name: &str, status, set| NewOperation {
         kind,
         pool: Some(name.to_owned()),
         status: Some(status),
         set,
     };
     let [name] = rest else {
-        let wanted = &body["nodePool"];
-        let name = wanted["name"].as_str().unwrap_or_default();
+        let desired = &body["nodePool"];
+        let name = desired["name"].as_str().unwrap_or_default();
         if named(&cluster["nodePools"], name).is_some() {
             let why = format!("Already exists: node pool {name}.");
-            return Err(refused(409, "ALREADY_EXISTS", &why));
+            return Err(gke_error(409, "ALREADY_EXISTS", &why));
         }
-        let pool = create(wanted, &master, &cluster["locations"])?;
+        let pool = create(desired, &master, &cluster["locations"])?;
         if let Some(pools) = cluster["nodePools"].as_array_mut() {
             pools.push(pool);
         }
-        return Ok(begun("CREATE_NODE_POOL", name, "PROVISIONING", Vec::new()));
+        return Ok(operation(
+            "CREATE_NODE_POOL",
+            name,
+            "PROVISIONING",
+            Vec::new(),
+        ));
     };
     let (name, verb) = name.split_once(':').unwrap_or((name, ""));
     let pool = find(cluster, name)?;
-    let (kind, set) = match (&asked.call.method, verb) {
+    let (kind, set) = match (&request.call.method, verb) {
         (&Method::DELETE, "") => {
-            return Ok(begun("DELETE_NODE_POOL", name, "STOPPING", Vec::new()));
+            return Ok(operation("DELETE_NODE_POOL", name, "STOPPING", Vec::new()));
         }
         (&Method::PUT, "") => {
-            holds(pool, &body)?;
+            check_etag(pool, &body)?;
             ("UPDATE_CLUSTER", update(&body, &master)?)
         }
         (&Method::POST, "setSize") => {
@@ -175,10 +189,10 @@ pub(super) fn change(
         }
         _ => return Err(missing("Method not found.")),
     };
-    Ok(begun(kind, name, "RECONCILING", set))
+    Ok(operation(kind, name, "RECONCILING", set))
 }
 
-fn update(body: &Value, master: &str) -> Result<Vec<(String, Value)>, Answer> {
+fn update(body: &Value, master: &str) -> Result<Vec<(String, Value)>, CloudResponse> {
     let mut set = Vec::new();
     let mut families = 0;
     for family in UPDATES {
@@ -187,7 +201,7 @@ fn update(body: &Value, master: &str) -> Result<Vec<(String, Value)>, Answer> {
             let value = &body[*from];
             let value = match *from {
                 "nodeVersion" => {
-                    let version = full(value.as_str().unwrap_or_default());
+                    let version = full_version(value.as_str().unwrap_or_default());
                     check_version(&version, master)?;
                     version.into()
                 }

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use super::{Action, Pod, Workload, counts, int, name, pod_from, status_of, template_hash, text};
 
 /// The node fields that the DaemonSet controller needs.
-pub struct Place<'a> {
+pub struct NodeInfo<'a> {
     pub name: &'a str,
     pub labels: &'a Value,
 }
@@ -14,8 +14,8 @@ pub struct Place<'a> {
 pub fn plan(
     set: &Value,
     pods: &[&Pod],
-    nodes: &[Place<'_>],
-    fresh: &mut dyn FnMut() -> String,
+    nodes: &[NodeInfo<'_>],
+    random_suffix: &mut dyn FnMut() -> String,
 ) -> Vec<Action> {
     if set.pointer("/metadata/deletionTimestamp").is_some() {
         return Vec::new();
@@ -36,13 +36,13 @@ pub fn plan(
         .collect::<Vec<_>>();
     let mut actions = Vec::new();
     for node in &admitted {
-        let there = pods
+        let has_pod = pods
             .iter()
             .any(|pod| pod.node.as_deref() == Some(node.name) && !pod.finished());
-        if !there {
+        if !has_pod {
             let mut object = pod_from(
                 set,
-                &format!("{}-{}", name(set), fresh()),
+                &format!("{}-{}", name(set), random_suffix()),
                 &[("controller-revision-hash", &revision)],
             );
             // The real controller sets a node affinity for the scheduler instead. The resulting node is the same.

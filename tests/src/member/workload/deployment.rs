@@ -18,7 +18,7 @@ pub fn plan(deployment: &Value, sets: &[Arc<Value>], now: Timestamp) -> Vec<Acti
     if deployment.pointer("/metadata/deletionTimestamp").is_some() {
         return Vec::new();
     }
-    let wanted = int(deployment, "/spec/replicas").unwrap_or(1);
+    let desired = int(deployment, "/spec/replicas").unwrap_or(1);
     let mut actions = Vec::new();
     let current = sets
         .iter()
@@ -30,8 +30,8 @@ pub fn plan(deployment: &Value, sets: &[Arc<Value>], now: Timestamp) -> Vec<Acti
 
     if deployment.pointer("/spec/paused") != Some(&Value::Bool(true)) {
         match current {
-            None => actions.push(first(deployment, sets, wanted)),
-            Some(current) => actions.extend(roll(deployment, current, &old, wanted)),
+            None => actions.push(create_replica_set(deployment, sets, desired)),
+            Some(current) => actions.extend(roll(deployment, current, &old, desired)),
         }
     }
     if let Some(current) = current {
@@ -52,7 +52,7 @@ pub fn plan(deployment: &Value, sets: &[Arc<Value>], now: Timestamp) -> Vec<Acti
             });
         }
     }
-    actions.extend(status(deployment, sets, current, wanted, now));
+    actions.extend(status(deployment, sets, current, desired, now));
     actions
 }
 
@@ -82,7 +82,7 @@ fn status_int(set: &Value, field: &str) -> i64 {
 }
 
 /// Resolves `maxSurge` or `maxUnavailable` to a number of pods. `up` rounds a percentage up.
-fn bound(deployment: &Value, field: &str, wanted: i64, up: bool) -> i64 {
+fn rolling_limit(deployment: &Value, field: &str, desired: i64, up: bool) -> i64 {
     let Some(value) = deployment.pointer(&format!("/spec/strategy/rollingUpdate/{field}")) else {
         return i64::from(up);
     };
@@ -94,7 +94,7 @@ fn bound(deployment: &Value, field: &str, wanted: i64, up: bool) -> i64 {
         .and_then(|text| text.strip_suffix('%'))
         .and_then(|text| text.parse::<i64>().ok())
         .unwrap_or(25);
-    let scaled = wanted * percent;
+    let scaled = desired * percent;
     if up {
         (scaled + 99) / 100
     } else {
@@ -103,18 +103,18 @@ fn bound(deployment: &Value, field: &str, wanted: i64, up: bool) -> i64 {
 }
 
 /// Returns the action that creates the ReplicaSet for a new pod template.
-fn first(deployment: &Value, sets: &[Arc<Value>], wanted: i64) -> Action {
+fn create_replica_set(deployment: &Value, sets: &[Arc<Value>], desired: i64) -> Action {
     let recreate = text(deployment, "/spec/strategy/type") == Some("Recreate");
     let running = sets
         .iter()
         .map(|set| int(set, "/spec/replicas").unwrap_or(0))
         .sum::<i64>();
     let replicas = if sets.is_empty() {
-        wanted
+        desired
     } else if recreate {
         0
     } else {
-        (wanted + bound(deployment, "maxSurge", wanted, true) - running).clamp(0, wanted)
+        (desired + rolling_limit(deployment, "maxSurge", desired, true) - running).clamp(0, desired)
     };
     let revision = sets
         .iter()
@@ -139,7 +139,7 @@ fn first(deployment: &Value, sets: &[Arc<Value>], wanted: i64) -> Action {
         "metadata": {
             "name": format!("{}-{hash}", name(deployment)), "namespace": namespace(deployment),
             "labels": template["metadata"]["labels"],
-            "annotations": {REVISION: revision.to_string(), "deployment.kubernetes.io/desired-replicas": wanted.to_string()},
+            "annotations": {REVISION: revision.to_string(), "deployment.kubernetes.io/desired-replicas": desired.to_string()},
             "ownerReferences": [owner_reference(deployment)],
         },
         "spec": {"replicas": replicas, "selector": selector, "template": template},
@@ -160,38 +160,44 @@ fn scale(set: &Value, replicas: i64) -> Option<Action> {
 }
 
 /// Plans one rollout step from the old ReplicaSets to the current one, within maxSurge and maxUnavailable.
-fn roll(deployment: &Value, current: &Arc<Value>, old: &[&Arc<Value>], wanted: i64) -> Vec<Action> {
+fn roll(
+    deployment: &Value,
+    current: &Arc<Value>,
+    old: &[&Arc<Value>],
+    desired: i64,
+) -> Vec<Action> {
     let size = |set: &Value| int(set, "/spec/replicas").unwrap_or(0);
     let others = old.iter().map(|set| size(set)).sum::<i64>();
     if others == 0 {
-        return scale(current, wanted).into_iter().collect();
+        return scale(current, desired).into_iter().collect();
     }
     if text(deployment, "/spec/strategy/type") == Some("Recreate") {
         return old.iter().filter_map(|set| scale(set, 0)).collect();
     }
-    let surge = bound(deployment, "maxSurge", wanted, true);
-    let mut unavailable = bound(deployment, "maxUnavailable", wanted, false);
+    let surge = rolling_limit(deployment, "maxSurge", desired, true);
+    let mut unavailable = rolling_limit(deployment, "maxUnavailable", desired, false);
     if surge == 0 && unavailable == 0 {
         unavailable = 1;
     }
     let mut actions = Vec::new();
-    let room = wanted + surge - others - size(current);
-    if room > 0 && size(current) < wanted {
-        actions.extend(scale(current, (size(current) + room).min(wanted)));
-    } else if size(current) > wanted {
-        actions.extend(scale(current, wanted));
+    let budget = desired + surge - others - size(current);
+    if budget > 0 && size(current) < desired {
+        actions.extend(scale(current, (size(current) + budget).min(desired)));
+    } else if size(current) > desired {
+        actions.extend(scale(current, desired));
     }
     // The status may lag behind the spec, so cap the available replicas at the desired number.
     let available = |set: &Value| status_int(set, "availableReplicas").min(size(set));
-    let least = wanted - unavailable;
-    let mut room = others + size(current) - least - (size(current) - available(current));
-    let mut spare = old.iter().map(|set| available(set)).sum::<i64>() + available(current) - least;
+    let min_available = desired - unavailable;
+    let mut budget = others + size(current) - min_available - (size(current) - available(current));
+    let mut spare =
+        old.iter().map(|set| available(set)).sum::<i64>() + available(current) - min_available;
     for set in old {
         // Unavailable replicas can be removed without reducing availability.
-        let idle = (size(set) - available(set)).clamp(0, room.max(0));
-        room -= idle;
-        let cut = available(set).clamp(0, spare.min(room).max(0));
-        room -= cut;
+        let idle = (size(set) - available(set)).clamp(0, budget.max(0));
+        budget -= idle;
+        let cut = available(set).clamp(0, spare.min(budget).max(0));
+        budget -= cut;
         spare -= cut;
         if idle + cut > 0 {
             actions.extend(scale(set, size(set) - idle - cut));
@@ -204,14 +210,14 @@ fn status(
     deployment: &Value,
     sets: &[Arc<Value>],
     current: Option<&Arc<Value>>,
-    wanted: i64,
+    desired: i64,
     now: Timestamp,
 ) -> Option<Action> {
     let sum = |field: &str| sets.iter().map(|set| status_int(set, field)).sum::<i64>();
     let replicas = sum("replicas");
     let available = sum("availableReplicas");
     let updated = current.map_or(0, |set| status_int(set, "replicas"));
-    let unavailable = (wanted.max(replicas) - available).max(0);
+    let unavailable = (desired.max(replicas) - available).max(0);
     let mut status = Map::new();
     counts(
         &mut status,
@@ -227,7 +233,7 @@ fn status(
             ("unavailableReplicas", unavailable),
         ],
     );
-    let enough = available >= wanted - bound(deployment, "maxUnavailable", wanted, false);
+    let enough = available >= desired - rolling_limit(deployment, "maxUnavailable", desired, false);
     let minimum = if enough {
         transition(
             deployment,
@@ -247,7 +253,7 @@ fn status(
             now,
         )
     };
-    let complete = updated == wanted && replicas == wanted && available == wanted;
+    let complete = updated == desired && replicas == desired && available == desired;
     let progress = match current {
         Some(set) if complete => transition(
             deployment,

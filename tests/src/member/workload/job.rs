@@ -4,7 +4,8 @@ use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
 use super::{
-    Action, Phase, Pod, Workload, counts, int, name, pod_from, second, status_of, surplus, text,
+    Action, Phase, Pod, Workload, counts, format_time, int, name, pod_from, status_of, surplus,
+    text,
 };
 
 /// Plans the next actions for a Job. `pods` are the pods that it controls.
@@ -12,7 +13,7 @@ pub fn plan(
     job: &Value,
     pods: &[&Pod],
     now: Timestamp,
-    fresh: &mut dyn FnMut() -> String,
+    random_suffix: &mut dyn FnMut() -> String,
 ) -> Vec<Action> {
     if job.pointer("/metadata/deletionTimestamp").is_some() {
         return Vec::new();
@@ -49,14 +50,14 @@ pub fn plan(
         ];
         actions.push(Action::Create {
             kind: Workload::Pod,
-            object: pod_from(job, &format!("{}-{}", name(job), fresh()), &labels),
+            object: pod_from(job, &format!("{}-{}", name(job), random_suffix()), &labels),
         });
     }
-    let over = usize::try_from(number(active.len()) - target).unwrap_or(0);
-    actions.extend(surplus(&active, over));
+    let excess = usize::try_from(number(active.len()) - target).unwrap_or(0);
+    actions.extend(surplus(&active, excess));
 
     let mut status = Map::new();
-    let start = text(job, "/status/startTime").map_or_else(|| second(now), Into::into);
+    let start = text(job, "/status/startTime").map_or_else(|| format_time(now), Into::into);
     status.insert("startTime".into(), start.into());
     counts(
         &mut status,
@@ -81,7 +82,7 @@ pub fn plan(
     );
     status.insert("uncountedTerminatedPods".into(), json!({}));
     if complete {
-        let end = text(job, "/status/completionTime").map_or_else(|| second(now), Into::into);
+        let end = text(job, "/status/completionTime").map_or_else(|| format_time(now), Into::into);
         let conditions = ["SuccessCriteriaMet", "Complete"].map(|type_| {
             json!({
                 "type": type_, "status": "True", "reason": "CompletionsReached", "lastProbeTime": end,

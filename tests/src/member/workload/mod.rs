@@ -221,7 +221,7 @@ fn transition(
         .pointer("/status/conditions")
         .and_then(Value::as_array)
         .and_then(|all| all.iter().find(|old| text(old, "/type") == Some(type_)));
-    let now = Value::from(second(now));
+    let now = Value::from(format_time(now));
     let since = old
         .filter(|old| text(old, "/status") == Some(status))
         .and_then(|old| old.get("lastTransitionTime").cloned());
@@ -236,7 +236,7 @@ fn transition(
 }
 
 /// Formats a time as Kubernetes does: UTC, in whole seconds.
-pub fn second(now: Timestamp) -> String {
+pub fn format_time(now: Timestamp) -> String {
     now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
@@ -264,7 +264,7 @@ fn status_of(kind: Workload, object: &Value, status: Map<String, Value>) -> Opti
 
 /// Hashes a pod template to a short name. Equal templates have equal names.
 fn template_hash(template: &Value) -> String {
-    fn feed(value: &Value, hash: &mut u64) {
+    fn hash_value(value: &Value, hash: &mut u64) {
         let mut bytes = |bytes: &[u8]| {
             for byte in bytes {
                 *hash = (*hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
@@ -276,14 +276,14 @@ fn template_hash(template: &Value) -> String {
                 sorted.sort_unstable_by_key(|(name, _)| name.as_str());
                 bytes(b"{");
                 for (name, value) in sorted {
-                    feed(&Value::from(name.as_str()), hash);
-                    feed(value, hash);
+                    hash_value(&Value::from(name.as_str()), hash);
+                    hash_value(value, hash);
                 }
             }
             Value::Array(items) => {
                 bytes(b"[");
                 for item in items {
-                    feed(item, hash);
+                    hash_value(item, hash);
                 }
             }
             scalar => bytes(scalar.to_string().as_bytes()),
@@ -292,7 +292,7 @@ fn template_hash(template: &Value) -> String {
     // Kubernetes uses this alphabet for generated names, so that they form no words.
     const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
     let mut hash = 0xcbf2_9ce4_8422_2325;
-    feed(template, &mut hash);
+    hash_value(template, &mut hash);
     let mut name = String::with_capacity(10);
     for _ in 0..10 {
         name.push(char::from(

@@ -3,14 +3,14 @@
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::{second, text};
+use super::{format_time, text};
 
 /// A pod with this tag on an image never becomes ready, as with an image that cannot be pulled.
 pub const BROKEN_TAG: &str = ":broken";
 
 /// Returns the status that the kubelet reports for a bound pod. `address` is the node's IP address.
 pub fn run(pod: &Value, address: &str, now: Timestamp) -> Value {
-    let now = second(now);
+    let now = format_time(now);
     // The pods of Jobs complete immediately.
     let owners = pod
         .pointer("/metadata/ownerReferences")
@@ -78,7 +78,7 @@ fn pod_address(name: &str) -> String {
 }
 
 /// Returns whether the pod's node selector matches these node labels.
-pub fn admits(pod: &Value, labels: &Value) -> bool {
+pub fn matches_node_selector(pod: &Value, labels: &Value) -> bool {
     pod.pointer("/spec/nodeSelector")
         .and_then(Value::as_object)
         .is_none_or(|selector| {

@@ -5,24 +5,24 @@ use serde_json::{Map, Value};
 use super::{Action, Pod, Workload, counts, int, name, pod_from, status_of, surplus};
 
 /// Plans the next actions for a ReplicaSet. `pods` are the pods that it controls, and `random_suffix` completes pod names.
-pub fn plan(set: &Value, pods: &[&Pod], fresh: &mut dyn FnMut() -> String) -> Vec<Action> {
+pub fn plan(set: &Value, pods: &[&Pod], random_suffix: &mut dyn FnMut() -> String) -> Vec<Action> {
     if set.pointer("/metadata/deletionTimestamp").is_some() {
         return Vec::new();
     }
-    let wanted = usize::try_from(int(set, "/spec/replicas").unwrap_or(1)).unwrap_or(0);
+    let desired = usize::try_from(int(set, "/spec/replicas").unwrap_or(1)).unwrap_or(0);
     let live = pods
         .iter()
         .copied()
         .filter(|pod| !pod.deleting && !pod.finished())
         .collect::<Vec<_>>();
     let mut actions = Vec::new();
-    for _ in live.len()..wanted {
+    for _ in live.len()..desired {
         actions.push(Action::Create {
             kind: Workload::Pod,
-            object: pod_from(set, &format!("{}-{}", name(set), fresh()), &[]),
+            object: pod_from(set, &format!("{}-{}", name(set), random_suffix()), &[]),
         });
     }
-    actions.extend(surplus(&live, live.len().saturating_sub(wanted)));
+    actions.extend(surplus(&live, live.len().saturating_sub(desired)));
 
     let count = |test: fn(&Pod) -> bool| {
         i64::try_from(live.iter().filter(|pod| test(pod)).count()).unwrap_or(i64::MAX)

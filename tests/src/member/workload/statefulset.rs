@@ -9,7 +9,7 @@ pub fn plan(set: &Value, pods: &[&Pod]) -> Vec<Action> {
     if set.pointer("/metadata/deletionTimestamp").is_some() {
         return Vec::new();
     }
-    let wanted = int(set, "/spec/replicas").unwrap_or(1);
+    let desired = int(set, "/spec/replicas").unwrap_or(1);
     let parallel = text(set, "/spec/podManagementPolicy") == Some("Parallel");
     let revision = format!("{}-{}", name(set), template_hash(&set["spec"]["template"]));
     let ordinal = |pod: &Pod| {
@@ -22,7 +22,7 @@ pub fn plan(set: &Value, pods: &[&Pod]) -> Vec<Action> {
     let at = |number: i64| pods.iter().copied().find(|pod| ordinal(pod) == number);
 
     let mut actions = Vec::new();
-    for number in 0..wanted {
+    for number in 0..desired {
         match at(number) {
             Some(pod) if pod.ready || parallel => {}
             Some(_) => break,
@@ -51,11 +51,11 @@ pub fn plan(set: &Value, pods: &[&Pod]) -> Vec<Action> {
     }
     actions.extend(
         pods.iter()
-            .filter(|pod| ordinal(pod) >= wanted && !pod.deleting)
+            .filter(|pod| ordinal(pod) >= desired && !pod.deleting)
             .map(|pod| pod.delete()),
     );
     let settled =
-        (0..wanted).all(|number| at(number).is_some_and(|pod| pod.ready && !pod.deleting));
+        (0..desired).all(|number| at(number).is_some_and(|pod| pod.ready && !pod.deleting));
     if settled && text(set, "/spec/updateStrategy/type") != Some("OnDelete") {
         let outdated = pods
             .iter()
@@ -69,7 +69,7 @@ pub fn plan(set: &Value, pods: &[&Pod]) -> Vec<Action> {
     };
     let updated = count(&|pod| pod.revision.as_deref() == Some(revision.as_str()));
     let old = text(set, "/status/currentRevision").unwrap_or(&revision);
-    let current = if updated == wanted {
+    let current = if updated == desired {
         revision.as_str()
     } else {
         old

@@ -13,17 +13,17 @@ use super::{
 
 /// Objects by kind and name, in one namespace.
 #[derive(Default)]
-struct Toy {
+struct FakeCluster {
     objects: BTreeMap<(Workload, String), Value>,
     count: u64,
     /// The smallest number of ready pods since the test set this to `Some`.
     fewest_ready: Option<usize>,
-    most_pods: usize,
+    max_pods: usize,
 }
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 
-impl Toy {
+impl FakeCluster {
     fn put(&mut self, kind: Workload, mut object: Value) {
         self.count += 1;
         object["metadata"]["uid"] = json!(format!("uid-{}", self.count));
@@ -57,7 +57,7 @@ impl Toy {
         let now = Timestamp::UNIX_EPOCH;
         let pods = self.pods();
         let mut count = self.count;
-        let mut fresh = || {
+        let mut random_suffix = || {
             count += 1;
             format!("x{count}")
         };
@@ -78,17 +78,17 @@ impl Toy {
                         now,
                     )
                 }
-                Workload::ReplicaSet => replicaset::plan(object, &own, &mut fresh),
+                Workload::ReplicaSet => replicaset::plan(object, &own, &mut random_suffix),
                 Workload::StatefulSet => statefulset::plan(object, &own),
                 Workload::DaemonSet => {
                     let labels = json!({});
-                    let places = NODES.map(|name| daemonset::Place {
+                    let nodes = NODES.map(|name| daemonset::NodeInfo {
                         name,
                         labels: &labels,
                     });
-                    daemonset::plan(object, &own, &places, &mut fresh)
+                    daemonset::plan(object, &own, &nodes, &mut random_suffix)
                 }
-                Workload::Job => job::plan(object, &own, now, &mut fresh),
+                Workload::Job => job::plan(object, &own, now, &mut random_suffix),
                 Workload::Pod if object.get("status").is_none() => {
                     vec![Action::Status {
                         kind: Workload::Pod,
@@ -105,7 +105,7 @@ impl Toy {
     }
 
     /// Applies the planned actions until there are none.
-    fn settle(&mut self) {
+    fn converge(&mut self) {
         for _ in 0..200 {
             let actions = self.plan();
             if actions.is_empty() {
@@ -129,7 +129,7 @@ impl Toy {
                 }
             }
             let ready = self.pods().iter().filter(|pod| pod.ready).count();
-            self.most_pods = self.most_pods.max(self.pods().len());
+            self.max_pods = self.max_pods.max(self.pods().len());
             self.fewest_ready = self.fewest_ready.map(|fewest| fewest.min(ready));
         }
         panic!("the controllers did not converge: {:?}", self.plan());
@@ -153,14 +153,14 @@ fn image(image: &str) -> Value {
 }
 
 #[test]
-fn a_deployment_becomes_ready_pods_and_says_so() {
-    let mut toy = Toy::default();
-    toy.put(
+fn a_deployment_creates_ready_pods_and_reports_them() {
+    let mut cluster = FakeCluster::default();
+    cluster.put(
         Workload::Deployment,
         workload("Deployment", "i:1", &json!({"replicas": 3})),
     );
-    toy.settle();
-    let status = &toy.get(Workload::Deployment, "w")["status"];
+    cluster.converge();
+    let status = &cluster.get(Workload::Deployment, "w")["status"];
     let counts = [
         "observedGeneration",
         "replicas",
@@ -180,20 +180,20 @@ fn a_deployment_becomes_ready_pods_and_says_so() {
         ]
     );
     assert_eq!(
-        toy.get(Workload::Deployment, "w")["metadata"]["annotations"]["deployment.kubernetes.io/revision"],
+        cluster.get(Workload::Deployment, "w")["metadata"]["annotations"]["deployment.kubernetes.io/revision"],
         "1"
     );
 }
 
 #[test]
 fn an_image_that_cannot_run_leaves_a_deployment_unavailable() {
-    let mut toy = Toy::default();
-    toy.put(
+    let mut cluster = FakeCluster::default();
+    cluster.put(
         Workload::Deployment,
         workload("Deployment", "i:broken", &json!({"replicas": 2})),
     );
-    toy.settle();
-    let status = &toy.get(Workload::Deployment, "w")["status"];
+    cluster.converge();
+    let status = &cluster.get(Workload::Deployment, "w")["status"];
     assert_eq!(
         (
             int(status, "/unavailableReplicas"),
@@ -207,23 +207,23 @@ fn an_image_that_cannot_run_leaves_a_deployment_unavailable() {
 proptest! {
     /// A rollout ends with only the new template, and stays within maxSurge and maxUnavailable throughout.
     #[test]
-    fn a_rollout_keeps_its_bounds(replicas in 1_i64..12, surge in 0_i64..4, unavailable in 0_i64..4, after in 0_i64..12) {
-        let mut toy = Toy::default();
+    fn a_rollout_respects_max_surge_and_max_unavailable(replicas in 1_i64..12, surge in 0_i64..4, unavailable in 0_i64..4, after in 0_i64..12) {
+        let mut toy = FakeCluster::default();
         let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": surge, "maxUnavailable": unavailable}});
         toy.put(Workload::Deployment, workload("Deployment", "i:1", &json!({"replicas": replicas, "strategy": strategy})));
-        toy.settle();
+        toy.converge();
         toy.fewest_ready = Some(usize::MAX);
-        toy.most_pods = 0;
+        toy.max_pods = 0;
         toy.spec(Workload::Deployment, "w", &image("i:2"));
-        toy.settle();
+        toy.converge();
         // If both limits are zero, the real controller allows one unavailable pod.
         let least = replicas - if surge == 0 { unavailable.max(1) } else { unavailable };
         prop_assert!(toy.fewest_ready.unwrap() >= usize::try_from(least.max(0)).unwrap());
-        prop_assert!(toy.most_pods <= usize::try_from(replicas + surge).unwrap());
+        prop_assert!(toy.max_pods <= usize::try_from(replicas + surge).unwrap());
         prop_assert!(toy.of(Workload::Pod).all(|pod| pod["spec"]["containers"][0]["image"] == "i:2"));
 
         toy.spec(Workload::Deployment, "w", &json!({"replicas": after}));
-        toy.settle();
+        toy.converge();
         prop_assert_eq!(toy.pods().len(), usize::try_from(after).unwrap());
         let status = &toy.get(Workload::Deployment, "w")["status"];
         prop_assert_eq!(int(status, "/observedGeneration"), Some(3));
@@ -232,9 +232,9 @@ proptest! {
 }
 
 #[test]
-fn recreate_ends_the_old_pods_first() {
-    let mut toy = Toy::default();
-    toy.put(
+fn recreate_deletes_the_old_pods_first() {
+    let mut cluster = FakeCluster::default();
+    cluster.put(
         Workload::Deployment,
         workload(
             "Deployment",
@@ -242,21 +242,22 @@ fn recreate_ends_the_old_pods_first() {
             &json!({"replicas": 2, "strategy": {"type": "Recreate"}}),
         ),
     );
-    toy.settle();
-    toy.most_pods = 0;
-    toy.spec(Workload::Deployment, "w", &image("i:2"));
-    toy.settle();
-    assert_eq!(toy.most_pods, 2);
+    cluster.converge();
+    cluster.max_pods = 0;
+    cluster.spec(Workload::Deployment, "w", &image("i:2"));
+    cluster.converge();
+    assert_eq!(cluster.max_pods, 2);
     assert!(
-        toy.of(Workload::Pod)
+        cluster
+            .of(Workload::Pod)
             .all(|pod| pod["spec"]["containers"][0]["image"] == "i:2")
     );
 }
 
 #[test]
 fn a_stateful_set_has_numbered_pods_and_replaces_them() {
-    let mut toy = Toy::default();
-    toy.put(
+    let mut cluster = FakeCluster::default();
+    cluster.put(
         Workload::StatefulSet,
         workload(
             "StatefulSet",
@@ -264,30 +265,33 @@ fn a_stateful_set_has_numbered_pods_and_replaces_them() {
             &json!({"replicas": 3, "serviceName": "s"}),
         ),
     );
-    toy.settle();
+    cluster.converge();
     assert_eq!(
-        toy.pods()
+        cluster
+            .pods()
             .into_iter()
             .map(|pod| pod.name)
             .collect::<Vec<_>>(),
         ["w-0", "w-1", "w-2"]
     );
-    toy.spec(Workload::StatefulSet, "w", &image("i:2"));
-    toy.settle();
+    cluster.spec(Workload::StatefulSet, "w", &image("i:2"));
+    cluster.converge();
     assert!(
-        toy.of(Workload::Pod)
+        cluster
+            .of(Workload::Pod)
             .all(|pod| pod["spec"]["containers"][0]["image"] == "i:2")
     );
-    toy.spec(Workload::StatefulSet, "w", &json!({"replicas": 1}));
-    toy.settle();
+    cluster.spec(Workload::StatefulSet, "w", &json!({"replicas": 1}));
+    cluster.converge();
     assert_eq!(
-        toy.pods()
+        cluster
+            .pods()
             .into_iter()
             .map(|pod| pod.name)
             .collect::<Vec<_>>(),
         ["w-0"]
     );
-    let status = &toy.get(Workload::StatefulSet, "w")["status"];
+    let status = &cluster.get(Workload::StatefulSet, "w")["status"];
     assert_eq!(status["currentRevision"], status["updateRevision"]);
     assert_eq!(
         (int(status, "/replicas"), int(status, "/readyReplicas")),
@@ -297,20 +301,20 @@ fn a_stateful_set_has_numbered_pods_and_replaces_them() {
 
 #[test]
 fn a_daemon_set_has_a_pod_on_every_node() {
-    let mut toy = Toy::default();
-    toy.put(
+    let mut cluster = FakeCluster::default();
+    cluster.put(
         Workload::DaemonSet,
         workload("DaemonSet", "i:1", &json!({})),
     );
-    toy.settle();
-    let mut nodes = toy
+    cluster.converge();
+    let mut nodes = cluster
         .pods()
         .into_iter()
         .filter_map(|pod| pod.node)
         .collect::<Vec<_>>();
     nodes.sort();
     assert_eq!(nodes, NODES.map(Box::<str>::from));
-    let status = &toy.get(Workload::DaemonSet, "w")["status"];
+    let status = &cluster.get(Workload::DaemonSet, "w")["status"];
     let counts = [
         "desiredNumberScheduled",
         "currentNumberScheduled",
@@ -322,20 +326,21 @@ fn a_daemon_set_has_a_pod_on_every_node() {
 }
 
 #[test]
-fn a_job_runs_its_completions_and_ends() {
-    let mut toy = Toy::default();
+fn a_job_runs_its_completions_and_completes() {
+    let mut cluster = FakeCluster::default();
     let mut object = workload("Job", "i:1", &json!({"completions": 5, "parallelism": 2}));
     object["apiVersion"] = "batch/v1".into();
-    toy.put(Workload::Job, object);
-    toy.settle();
-    let status = &toy.get(Workload::Job, "w")["status"];
+    cluster.put(Workload::Job, object);
+    cluster.converge();
+    let status = &cluster.get(Workload::Job, "w")["status"];
     assert_eq!(
         (int(status, "/succeeded"), int(status, "/active")),
         (Some(5), None)
     );
     assert_eq!(text(status, "/conditions/1/type"), Some("Complete"));
     assert_eq!(
-        toy.pods()
+        cluster
+            .pods()
             .iter()
             .filter(|pod| pod.phase == Phase::Succeeded)
             .count(),

@@ -26,13 +26,13 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::e2e::ARRIVES;
 
 /// An API server, a client, and a namespace that only this test uses.
-struct Place {
+struct Fixture {
     server: Server,
     client: Client,
     namespace: String,
 }
 
-impl Place {
+impl Fixture {
     async fn start() -> Self {
         let server = Server::start().await;
         let client = server.client().await;
@@ -46,29 +46,29 @@ impl Place {
 
     /// Returns whether the server supports streaming lists (`sendInitialEvents`). kube-apiserver needs an etcd with watch
     /// progress notifications for that (3.4.31, 3.5.13). Otherwise clients fall back to a list.
-    async fn streams_lists(&self) -> bool {
+    async fn supports_streaming_lists(&self) -> bool {
         let path = format!(
             "/api/v1/namespaces/{}/configmaps?watch=true&sendInitialEvents=true&allowWatchBookmarks=true\
              &resourceVersionMatch=NotOlderThan&timeoutSeconds=1",
             self.namespace
         );
         let request = http::Request::get(path).body(Vec::new()).expect("a path");
-        let answer = self.client.request_text(request).await;
-        let refused = answer
+        let response = self.client.request_text(request).await;
+        let unsupported = response
             .unwrap_or_else(|error| error.to_string())
             .contains("RequestWatchProgress is disabled");
-        if refused {
+        if unsupported {
             eprintln!("skipping streaming lists: this server's etcd is too old for them");
         }
-        !refused
+        !unsupported
     }
 
-    fn maps(&self) -> Api<ConfigMap> {
+    fn config_maps(&self) -> Api<ConfigMap> {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 }
 
-fn map(name: &str, data: &Value) -> ConfigMap {
+fn config_map(name: &str, data: &Value) -> ConfigMap {
     serde_json::from_value(
         json!({"metadata": {"name": name, "labels": {"set": "x"}}, "data": data}),
     )
@@ -81,20 +81,20 @@ fn reflect(
     config: watcher::Config,
 ) -> (reflector::Store<ConfigMap>, DropGuard) {
     let (store, writer) = reflector::store();
-    let ended = CancellationToken::new();
-    let until = ended.clone();
+    let shutdown = CancellationToken::new();
+    let until = shutdown.clone();
     let stream = watcher(api, config).default_backoff().reflect(writer);
     tokio::spawn(async move {
         until
             .run_until_cancelled(stream.for_each(|_| std::future::ready(())))
             .await;
     });
-    (store, ended.drop_guard())
+    (store, shutdown.drop_guard())
 }
 
-async fn holds(store: &reflector::Store<ConfigMap>, wanted: &[&str]) {
+async fn wait_for_names(store: &reflector::Store<ConfigMap>, expected: &[&str]) {
     eventually(
-        &format!("the store holds {wanted:?}"),
+        &format!("the store holds {expected:?}"),
         ARRIVES,
         async || {
             let mut names = store
@@ -103,7 +103,7 @@ async fn holds(store: &reflector::Store<ConfigMap>, wanted: &[&str]) {
                 .map(|object| object.name_any())
                 .collect::<Vec<_>>();
             names.sort();
-            if names == wanted {
+            if names == expected {
                 Ok(())
             } else {
                 Err(format!("{names:?}"))
@@ -114,11 +114,11 @@ async fn holds(store: &reflector::Store<ConfigMap>, wanted: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reflectors_follow_by_both_ways_of_listing_and_over_a_restart() {
-    let mut place = Place::start().await;
-    let maps = place.maps();
+async fn reflectors_sync_with_paged_and_streaming_lists_and_survive_a_restart() {
+    let mut fixture = Fixture::start().await;
+    let maps = fixture.config_maps();
     for name in ["r-0", "r-1", "r-2"] {
-        maps.create(&PostParams::default(), &map(name, &json!({})))
+        maps.create(&PostParams::default(), &config_map(name, &json!({})))
             .await
             .expect(name);
     }
@@ -126,7 +126,7 @@ async fn reflectors_follow_by_both_ways_of_listing_and_over_a_restart() {
     let (listed, _listing) = reflect(maps.clone(), selected().page_size(2));
     let mut stores = vec![listed];
     let mut _streaming = None;
-    if place.streams_lists().await {
+    if fixture.supports_streaming_lists().await {
         let (streamed, guard) = reflect(maps.clone(), selected().streaming_lists());
         stores.push(streamed);
         _streaming = Some(guard);
@@ -136,7 +136,7 @@ async fn reflectors_follow_by_both_ways_of_listing_and_over_a_restart() {
             .await
             .expect("the store syncs in time")
             .expect("the store syncs");
-        holds(store, &["r-0", "r-1", "r-2"]).await;
+        wait_for_names(store, &["r-0", "r-1", "r-2"]).await;
     }
     maps.delete("r-1", &DeleteParams::default())
         .await
@@ -146,25 +146,25 @@ async fn reflectors_follow_by_both_ways_of_listing_and_over_a_restart() {
         .await
         .expect("a patch");
     for store in &stores {
-        holds(store, &["r-0"]).await;
+        wait_for_names(store, &["r-0"]).await;
     }
-    if let Some(control_plane) = place.server.own() {
-        control_plane.start_again().await;
+    if let Some(control_plane) = fixture.server.own() {
+        control_plane.restart().await;
     }
     eventually("the server accepts writes", ARRIVES, async || {
-        maps.create(&PostParams::default(), &map("r-3", &json!({})))
+        maps.create(&PostParams::default(), &config_map("r-3", &json!({})))
             .await
     })
     .await;
     for store in &stores {
-        holds(store, &["r-0", "r-3"]).await;
+        wait_for_names(store, &["r-0", "r-3"]).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kinds_are_found_and_objects_without_a_type_are_written() {
-    let place = Place::start().await;
-    let discovery = Discovery::new(place.client.clone())
+async fn kinds_are_discovered_and_dynamic_objects_are_written() {
+    let fixture = Fixture::start().await;
+    let discovery = Discovery::new(fixture.client.clone())
         .run_aggregated()
         .await
         .expect("discovery");
@@ -185,7 +185,7 @@ async fn kinds_are_found_and_objects_without_a_type_are_written() {
             .iter()
             .any(|(part, _)| part.plural.ends_with("scale"))
     );
-    let older = Discovery::new(place.client.clone())
+    let older = Discovery::new(fixture.client.clone())
         .run()
         .await
         .expect("discovery, group by group");
@@ -197,23 +197,23 @@ async fn kinds_are_found_and_objects_without_a_type_are_written() {
     );
 
     let deployments: Api<DynamicObject> =
-        Api::namespaced_with(place.client.clone(), &place.namespace, &resource);
-    let wanted = |replicas: u32, name: &str| {
+        Api::namespaced_with(fixture.client.clone(), &fixture.namespace, &resource);
+    let manifest = |replicas: u32, name: &str| {
         json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": {
             "replicas": replicas, "paused": true, "selector": {"matchLabels": {"app": name}},
             "template": {"metadata": {"labels": {"app": name}}, "spec": {"containers": [{"name": "c", "image": "i:1"}]}}}})
     };
     let ours = PatchParams::apply("ours");
-    let made = deployments
-        .patch("web", &ours, &Patch::Apply(wanted(2, "web")))
+    let created = deployments
+        .patch("web", &ours, &Patch::Apply(manifest(2, "web")))
         .await
         .expect("applied");
-    assert_eq!(made.data["spec"]["replicas"], 2);
+    assert_eq!(created.data["spec"]["replicas"], 2);
     let theirs = deployments
         .patch(
             "web",
             &PatchParams::apply("theirs"),
-            &Patch::Apply(wanted(3, "web")),
+            &Patch::Apply(manifest(3, "web")),
         )
         .await;
     let Err(kube::Error::Api(status)) = theirs else {
@@ -227,7 +227,7 @@ async fn kinds_are_found_and_objects_without_a_type_are_written() {
     assert_eq!(causes[0].field, ".spec.replicas");
     let forced = PatchParams::apply("theirs").force();
     let changed = deployments
-        .patch("web", &forced, &Patch::Apply(wanted(3, "web")))
+        .patch("web", &forced, &Patch::Apply(manifest(3, "web")))
         .await
         .expect("forced");
     assert_eq!(changed.data["spec"]["replicas"], 3);
@@ -256,7 +256,7 @@ async fn kinds_are_found_and_objects_without_a_type_are_written() {
         dry_run: true,
         ..PostParams::default()
     };
-    let body = serde_json::from_value(wanted(1, "dry")).expect("an object");
+    let body = serde_json::from_value(manifest(1, "dry")).expect("an object");
     deployments.create(&dry, &body).await.expect("a dry run");
     assert!(
         deployments
@@ -269,10 +269,10 @@ async fn kinds_are_found_and_objects_without_a_type_are_written() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_finalizer_holds_an_object_until_the_cleanup_is_done() {
-    let place = Place::start().await;
-    let maps = place.maps();
-    let made = maps
-        .create(&PostParams::default(), &map("held", &json!({})))
+    let fixture = Fixture::start().await;
+    let maps = fixture.config_maps();
+    let created = maps
+        .create(&PostParams::default(), &config_map("held", &json!({})))
         .await
         .expect("created");
     let name = "example.org/held";
@@ -286,21 +286,21 @@ async fn a_finalizer_holds_an_object_until_the_cleanup_is_done() {
         .await
         .expect("reconciled")
     };
-    reconcile(made).await;
+    reconcile(created).await;
     let held = maps.get("held").await.expect("it exists");
     assert_eq!(held.finalizers(), [name]);
     maps.delete("held", &DeleteParams::foreground())
         .await
         .expect("deletion begins");
-    let going = maps.get("held").await.expect("it still exists");
-    assert!(going.metadata.deletion_timestamp.is_some());
-    let uid = going.uid().unwrap_or_default();
+    let terminating = maps.get("held").await.expect("it still exists");
+    assert!(terminating.metadata.deletion_timestamp.is_some());
+    let uid = terminating.uid().unwrap_or_default();
     let gone = await_condition(
         maps.clone(),
         "held",
         kube::runtime::conditions::is_deleted(&uid),
     );
-    let (_, waited) = tokio::join!(reconcile(going), tokio::time::timeout(ARRIVES, gone));
+    let (_, waited) = tokio::join!(reconcile(terminating), tokio::time::timeout(ARRIVES, gone));
     waited.expect("it is deleted in time").expect("a watch");
 }
 
@@ -316,13 +316,13 @@ async fn copy(original: Arc<ConfigMap>, maps: Arc<Api<ConfigMap>>) -> kube::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_controller_keeps_what_its_objects_own() {
-    let place = Place::start().await;
-    let maps = place.maps();
-    let ended = CancellationToken::new();
+async fn a_controller_reconciles_its_owned_objects() {
+    let fixture = Fixture::start().await;
+    let maps = fixture.config_maps();
+    let shutdown = CancellationToken::new();
     let controller = Controller::new(maps.clone(), watcher::Config::default().labels("set=x"))
         .owns(maps.clone(), watcher::Config::default())
-        .graceful_shutdown_on(ended.clone().cancelled_owned())
+        .graceful_shutdown_on(shutdown.clone().cancelled_owned())
         .run(
             copy,
             |_, _, _| Action::requeue(Duration::from_secs(1)),
@@ -344,7 +344,7 @@ async fn a_controller_keeps_what_its_objects_own() {
         })
         .await
     };
-    maps.create(&PostParams::default(), &map("c", &json!({"a": "1"})))
+    maps.create(&PostParams::default(), &config_map("c", &json!({"a": "1"})))
         .await
         .expect("created");
     copied("1").await;
@@ -375,7 +375,7 @@ async fn a_controller_keeps_what_its_objects_own() {
         }
     })
     .await;
-    ended.cancel();
+    shutdown.cancel();
     tokio::time::timeout(ARRIVES, controller)
         .await
         .expect("the controller stops in time")
@@ -383,9 +383,9 @@ async fn a_controller_keeps_what_its_objects_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_come_in_their_order_from_where_a_list_ended() {
-    let place = Place::start().await;
-    let maps = place.maps();
+async fn a_watch_delivers_events_in_order_from_the_resource_version_of_a_list() {
+    let fixture = Fixture::start().await;
+    let maps = fixture.config_maps();
     let list = maps.list(&ListParams::default()).await.expect("a list");
     let version = list.metadata.resource_version.unwrap_or_default();
     for count in 0..5 {
@@ -407,15 +407,16 @@ async fn events_come_in_their_order_from_where_a_list_ended() {
         .take(5)
         .try_filter_map(|event| async move {
             Ok(match event {
-                kube::core::WatchEvent::Added(map) => Some(("added", map)),
-                kube::core::WatchEvent::Modified(map) => Some(("modified", map)),
+                kube::core::WatchEvent::Added(config_map) => Some(("added", config_map)),
+                kube::core::WatchEvent::Modified(config_map) => Some(("modified", config_map)),
                 _ => None,
             })
         })
-        .map_ok(|(what, map)| {
+        .map_ok(|(what, config_map)| {
             (
                 what,
-                map.data
+                config_map
+                    .data
                     .unwrap_or_default()
                     .remove("count")
                     .unwrap_or_default(),
@@ -433,7 +434,7 @@ async fn events_come_in_their_order_from_where_a_list_ended() {
     assert_eq!(seen, wanted.collect::<Vec<_>>());
     let resource = ApiResource::erase::<ConfigMap>(&());
     let untyped: Api<DynamicObject> =
-        Api::namespaced_with(place.client.clone(), &place.namespace, &resource);
+        Api::namespaced_with(fixture.client.clone(), &fixture.namespace, &resource);
     assert_eq!(
         untyped.get("e").await.expect("it exists").data["data"]["count"],
         "4"

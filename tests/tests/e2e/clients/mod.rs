@@ -17,15 +17,15 @@ use tokio::{
 };
 
 /// The timeout for all checks of one client.
-const CHECKS: Duration = Duration::from_mins(2);
+const CHECK_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Returns the path of `tests/clients`.
-fn sources() -> PathBuf {
+fn sources_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients")
 }
 
 /// Returns `target/clients/PATH`, a file that `tests/run.sh clients` installs.
-fn installed(path: &str) -> PathBuf {
+fn installed_path(path: &str) -> PathBuf {
     let own = std::env::current_exe().expect("the test's own path");
     let mut candidates = own
         .ancestors()
@@ -57,14 +57,14 @@ async fn run(mut server: Server, command: &mut Command) {
         child.stdout.take().expect("a pipe"),
         child.stderr.take().expect("a pipe"),
     );
-    let talk = async {
+    let read_stdout = async {
         let mut printed = String::new();
         let mut lines = BufReader::new(output).lines();
         while let Ok(Some(line)) = lines.next_line().await {
             if line == "restart"
                 && let Some(control_plane) = server.own()
             {
-                control_plane.start_again().await;
+                control_plane.restart().await;
                 input.write_all(b"\n").await.expect("stdin is open");
             }
             printed.push_str(&line);
@@ -72,33 +72,34 @@ async fn run(mut server: Server, command: &mut Command) {
         }
         printed
     };
-    let complain = async {
+    let read_stderr = async {
         let mut text = String::new();
         let _ = errors.read_to_string(&mut text).await;
         text
     };
-    let (printed, complaints) =
-        tokio::time::timeout(CHECKS, async { tokio::join!(talk, complain) })
-            .await
-            .unwrap_or_else(|_| panic!("{command:?}: not done within {CHECKS:?}"));
+    let (printed, error_output) = tokio::time::timeout(CHECK_TIMEOUT, async {
+        tokio::join!(read_stdout, read_stderr)
+    })
+    .await
+    .unwrap_or_else(|_| panic!("{command:?}: not done within {CHECK_TIMEOUT:?}"));
     let status = child.wait().await.expect("an exit status");
-    assert!(status.success(), "{status}\n{printed}{complaints}");
+    assert!(status.success(), "{status}\n{printed}{error_output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_python_client_works() {
-    let python = installed("python/bin/python");
-    let script = sources().join("python/check.py");
+    let python = installed_path("python/bin/python");
+    let script = sources_dir().join("python/check.py");
     Box::pin(run(Server::start().await, Command::new(python).arg(script))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_javascript_client_works_and_its_informer_survives_a_restart() {
-    let modules = installed("javascript/node_modules");
+    let modules = installed_path("javascript/node_modules");
     // Node.js looks for modules next to the script.
     let server = Server::start().await;
     let script = server.folder().path().join("check.mjs");
-    std::fs::copy(sources().join("javascript/check.mjs"), &script).expect("a copy");
+    std::fs::copy(sources_dir().join("javascript/check.mjs"), &script).expect("a copy");
     std::os::unix::fs::symlink(modules, server.folder().path().join("node_modules"))
         .expect("a link");
     Box::pin(run(server, Command::new("node").arg(script))).await;
@@ -106,7 +107,7 @@ async fn the_javascript_client_works_and_its_informer_survives_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn helm_installs_upgrades_and_rolls_back() {
-    let helm = installed("helm/helm");
+    let helm = installed_path("helm/helm");
     let path = std::env::var_os("PATH").unwrap_or_default();
     let folders = helm
         .parent()
@@ -117,6 +118,6 @@ async fn helm_installs_upgrades_and_rolls_back() {
     let server = Server::start().await;
     let server = server
         .with_variable("PATH", path)
-        .with_variable("CHART", sources().join("chart"));
-    server.tell(helm::CASES).await;
+        .with_variable("CHART", sources_dir().join("chart"));
+    server.run_cases(helm::CASES).await;
 }

@@ -13,7 +13,7 @@ use evenkeel_store::{Change, Key, Precondition, Write};
 use evenkeel_tests::{
     ca::{Identity, client_config},
     clock::now,
-    harness::{Agent, ControlPlane, Dial, Folder, Target, etcd::Etcd, eventually},
+    harness::{Agent, ControlPlane, FakeTime, Folder, Target, etcd::Etcd, eventually},
     kubeconfig::read_with_certificate,
     wire::Endpoint,
 };
@@ -62,7 +62,7 @@ impl Fixture {
         let status = tar.current_dir(folder.path()).status().unwrap();
         assert!(status.success(), "failed to unpack the fixture");
 
-        let clock = Dial::new(folder.path().join("clock"));
+        let clock = FakeTime::new(folder.path().join("clock"));
         let offset = Self::read(folder.path()).stopped_at + 1 - now().as_second();
         clock.set(&format!("{offset:+}"));
         let (_crate, module) = module.split_once("::").unwrap();
@@ -186,7 +186,7 @@ impl Fixture {
         agent.kill();
         let identity = self.path(&format!("identities/{name}"));
         copy_folder(&identity, &agent.folder.path().join("identity"));
-        agent.start_again();
+        agent.restart();
         agent
     }
 }

@@ -91,7 +91,7 @@ async fn config_files_keep_their_keys() {
     let control_plane = ControlPlane::start_with(Timings::SHORT, &[&flag]).await;
     let member = Target::simulated("alpha", "eu-west-1").await;
     let agent = Agent::join_with(&control_plane, &member, &[&config("agent-config.yaml")]);
-    agent.answers(200, JOINS).await;
+    agent.wait_for_readyz(200, JOINS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,7 +99,7 @@ async fn routes_are_still_served() {
     let control_plane = ControlPlane::start().await;
     let member = Target::simulated("alpha", "eu-west-1").await;
     let agent = Agent::join(&control_plane, &member);
-    agent.answers(200, JOINS).await;
+    agent.wait_for_readyz(200, JOINS).await;
     let admin = control_plane.admin_endpoint();
     for line in recorded_lines("routes.txt") {
         let words: Vec<_> = line.split(' ').collect();

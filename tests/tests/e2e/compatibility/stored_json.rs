@@ -4,7 +4,7 @@ use evenkeel_control_plane::controllers::{
     cluster_health::checkpoint, registration::removals::Removal,
 };
 use evenkeel_hosted::operation::Operation;
-use evenkeel_propagation::{failover::application::Timer, plan::rebalance::Memory};
+use evenkeel_propagation::{failover::application::Timer, plan::rebalance::RebalanceState};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
@@ -46,7 +46,7 @@ fn failover_timers() {
 #[test]
 fn rebalance_annotation() {
     let tried = json!({"excess": [2, 1], "cells": u64::MAX, "generation": 3});
-    assert_round_trip::<Memory>(&json!({
+    assert_round_trip::<RebalanceState>(&json!({
         "since": "2015-01-01T12:00:00Z",
         "moving": {"begun": "2015-01-01T12:05:00Z", "from": {"alpha": 4}, "to": {"alpha": 3, "beta": 1}, "tried": tried},
         "tried": tried,

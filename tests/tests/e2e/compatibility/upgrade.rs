@@ -37,7 +37,7 @@ async fn from_a_data_directory() {
     };
     let (mut control_plane, cloud) = prepare(&fixture).await;
     copy_folder(&fixture.path("data"), &control_plane.data_dir());
-    control_plane.start_again().await;
+    control_plane.restart().await;
     verify(&fixture, &mut control_plane, &cloud).await;
 }
 
@@ -52,7 +52,7 @@ async fn from_a_backup() {
     // A backup holds only the store, so the operator restores the CA separately.
     let pki = control_plane.data_dir().join("pki");
     copy_folder(&fixture.path("data/pki"), &pki);
-    control_plane.start_again().await;
+    control_plane.restart().await;
     verify(&fixture, &mut control_plane, &cloud).await;
 }
 
@@ -65,7 +65,7 @@ async fn from_an_etcd_prefix() {
     // The data directory stays empty, so the CA has to come from etcd.
     let (mut control_plane, cloud) = prepare(&fixture).await;
     let store = format!("{}/fleet", etcd.flag());
-    control_plane.start_again_with(&store).await;
+    control_plane.restart_with(&store).await;
     verify(&fixture, &mut control_plane, &cloud).await;
 }
 
@@ -75,7 +75,7 @@ async fn prepare(fixture: &Fixture) -> (ControlPlane, Cloud) {
     let id = operation["id"].as_str().unwrap();
     let (cloud, address) = cloud::replay(&fixture.cloud_writes, id).await;
     let flags = ["--failover", "--hosted-refresh-interval=1s"];
-    let mut control_plane = ControlPlane::start_in(variables(address), TIMINGS, &flags).await;
+    let mut control_plane = ControlPlane::start_with_env(variables(address), TIMINGS, &flags).await;
     control_plane.kill();
     fs::remove_dir_all(control_plane.data_dir()).unwrap();
     fs::create_dir(control_plane.data_dir()).unwrap();
@@ -256,10 +256,8 @@ async fn assert_eviction_and_removal_complete(fixture: &Fixture, control_plane: 
 
     // After a start, evictions wait for one grace period. The agents run now, so that period can be short.
     let grace = "--cluster-monitor-grace-period";
-    control_plane
-        .start_again_without(&format!("{grace}=2m"))
-        .await;
-    control_plane.start_again_with(&format!("{grace}=4s")).await;
+    control_plane.restart_without(&format!("{grace}=2m")).await;
+    control_plane.restart_with(&format!("{grace}=4s")).await;
     wait_for_deployments(fixture, &beta, &[("divided", 1)]).await;
     let binding = format!("{BINDINGS}/evicted-deployment");
     wait_for(control_plane, &binding, "the eviction ends", |binding| {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::fixture::{
-    APP, Fleet, WEB, WIDGET_CRD, binding, deployment, policy, renaming, widget_crd,
+    APP, Fleet, WEB, WIDGET_CRD, binding, deployment, policy, renaming_policy, widget_crd,
 };
 
 const CLAIM: &str = "v1/persistentvolumeclaims/data";
@@ -35,12 +35,12 @@ async fn a_claim_is_released_by_a_cluster_that_leaves_and_deleted_with_its_templ
     let fleet = Fleet::start(2).await;
     fleet.hub.apply(DATA).await;
     fleet
-        .place("v1/PersistentVolumeClaim", "m1, m2", "", "")
+        .apply_policy("v1/PersistentVolumeClaim", "m1, m2", "", "")
         .await;
-    let uid = fleet.m[1].gets(CLAIM).await["metadata"]["uid"].clone();
+    let uid = fleet.m[1].wait_for_object(CLAIM).await["metadata"]["uid"].clone();
     // An eviction waits for a healthy replacement, which needs a volume.
-    fleet.m[0].gets(CLAIM).await;
-    fleet.members[0].take_away(&fleet.hub.path("/v1/persistentvolumes/$NS"));
+    fleet.m[0].wait_for_object(CLAIM).await;
+    fleet.members[0].delete_on_drop(&fleet.hub.path("/v1/persistentvolumes/$NS"));
     let volume = "{apiVersion: v1, kind: PersistentVolume, metadata: {name: $NS}, spec: {accessModes: [ReadWriteOnce],
         capacity: {storage: 1Gi}, nfs: {server: nfs.invalid, path: /x}, claimRef: {namespace: $NS, name: data}}}";
     fleet.m[0].apply(volume).await;
@@ -52,23 +52,23 @@ async fn a_claim_is_released_by_a_cluster_that_leaves_and_deleted_with_its_templ
         .await;
 
     fleet
-        .place("v1/PersistentVolumeClaim", "m1, n2", "", "")
+        .apply_policy("v1/PersistentVolumeClaim", "m1, n2", "", "")
         .await;
-    fleet.m[1].keeps_released(CLAIM).await;
+    fleet.m[1].wait_for_release(CLAIM).await;
     fleet
         .hub
-        .has_event("PersistentVolumeClaim", "LeftBehind", "stays in cluster m2")
+        .wait_for_event("PersistentVolumeClaim", "LeftBehind", "stays in cluster m2")
         .await;
     fleet
-        .place("v1/PersistentVolumeClaim", "m1, m2", "", "")
+        .apply_policy("v1/PersistentVolumeClaim", "m1, m2", "", "")
         .await;
-    fleet.m[1].becomes(CLAIM, MANAGED, "true").await;
+    fleet.m[1].wait_for_value(CLAIM, MANAGED, "true").await;
     assert_eq!(fleet.m[1].field(CLAIM, "/metadata/uid").await, uid);
 
     fleet.hub.run("delete cluster m2").await;
-    fleet.m[1].keeps_released(CLAIM).await;
+    fleet.m[1].wait_for_release(CLAIM).await;
     fleet.hub.run("delete pvc data").await;
-    fleet.m[0].loses(CLAIM).await;
+    fleet.m[0].wait_for_deletion(CLAIM).await;
     assert_eq!(fleet.m[1].field(CLAIM, "/metadata/uid").await, uid);
 }
 
@@ -78,34 +78,39 @@ async fn a_crd_stays_while_the_member_has_objects_of_its_kind() {
     fleet.hub.apply(&widget_crd("")).await;
     place_crd(&fleet, "m1, m2").await;
     fleet.m[1]
-        .has_condition(WIDGET_CRD, "Established", "True")
+        .wait_for_condition(WIDGET_CRD, "Established", "True")
         .await;
     fleet.m[1].run("create namespace $NS").await;
     fleet.m[1].apply(&widget("own")).await;
     place_crd(&fleet, "m1").await;
-    fleet.m[1].keeps_released(WIDGET_CRD).await;
+    fleet.m[1].wait_for_release(WIDGET_CRD).await;
     fleet
         .hub
-        .has_event("CustomResourceDefinition", "LeftBehind", "custom resources")
+        .wait_for_event("CustomResourceDefinition", "LeftBehind", "custom resources")
         .await;
 
     fleet.hub.apply(&widget("placed")).await;
-    fleet.place("$NS.test/v1/Widget", "m1", "", "").await;
-    fleet.m[0].gets("$NS.test/v1/widgets/placed").await;
+    fleet.apply_policy("$NS.test/v1/Widget", "m1", "", "").await;
+    fleet.m[0]
+        .wait_for_object("$NS.test/v1/widgets/placed")
+        .await;
     place_crd(&fleet, "m2").await;
-    fleet.m[1].becomes(WIDGET_CRD, MANAGED, "true").await;
-    let bound = "/work.karmada.io/v1alpha2/clusterresourcebindings/widgets.$NS.test-customresourcedefinition";
+    fleet.m[1].wait_for_value(WIDGET_CRD, MANAGED, "true").await;
+    let binding_address = "/work.karmada.io/v1alpha2/clusterresourcebindings/widgets.$NS.test-customresourcedefinition";
     fleet
         .hub
-        .becomes(bound, "/spec/gracefulEvictionTasks", Value::Null)
+        .wait_for_value(binding_address, "/spec/gracefulEvictionTasks", Value::Null)
         .await;
-    fleet.m[0].stays(WIDGET_CRD, MANAGED, "true").await;
-    fleet.hub.has_condition(bound, "FullyApplied", "True").await;
+    fleet.m[0].assert_stays(WIDGET_CRD, MANAGED, "true").await;
+    fleet
+        .hub
+        .wait_for_condition(binding_address, "FullyApplied", "True")
+        .await;
 
     fleet.hub.run("delete crd widgets.$NS.test").await;
-    fleet.m[0].loses(WIDGET_CRD).await;
-    fleet.m[1].keeps_released(WIDGET_CRD).await;
-    fleet.m[1].gets("$NS.test/v1/widgets/own").await;
+    fleet.m[0].wait_for_deletion(WIDGET_CRD).await;
+    fleet.m[1].wait_for_release(WIDGET_CRD).await;
+    fleet.m[1].wait_for_object("$NS.test/v1/widgets/own").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,7 +133,9 @@ async fn dependencies_inherit_from_the_workload() {
         .await;
     let spec =
         "propagateDeps: true, preserveResourcesOnDeletion: true, conflictResolution: Overwrite";
-    fleet.place("apps/v1/Deployment", "m1", "", spec).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1", "", spec)
+        .await;
     // Another workload keeps the Secret's binding alive.
     let pod = format!(
         "{{apiVersion: v1, kind: Pod, metadata: {{name: other}}, spec: {{imagePullSecrets: [{{name: conf}}], {APP}}}}}"
@@ -154,14 +161,14 @@ async fn dependencies_inherit_from_the_workload() {
     ] {
         fleet
             .hub
-            .has_condition(&binding(name), "FullyApplied", "True")
+            .wait_for_condition(&binding(name), "FullyApplied", "True")
             .await;
     }
-    fleet.m[0].becomes(SECRET, "/data/k", "bmV3").await;
-    fleet.m[1].gets(SECRET).await;
+    fleet.m[0].wait_for_value(SECRET, "/data/k", "bmV3").await;
+    fleet.m[1].wait_for_object(SECRET).await;
     fleet.hub.run("delete deployment web").await;
     for address in [WEB, SECRET, CLAIM] {
-        fleet.m[0].keeps_released(address).await;
+        fleet.m[0].wait_for_release(address).await;
     }
 }
 
@@ -169,7 +176,7 @@ async fn dependencies_inherit_from_the_workload() {
 async fn a_dependency_stays_until_the_rollout_that_drops_it_is_healthy() {
     let fleet = Fleet::start(1).await;
     fleet
-        .place("apps/v1/Deployment", "m1", "", "propagateDeps: true")
+        .apply_policy("apps/v1/Deployment", "m1", "", "propagateDeps: true")
         .await;
     let version = |map: &str, image: &str| {
         let pod = format!(
@@ -181,14 +188,17 @@ async fn a_dependency_stays_until_the_rollout_that_drops_it_is_healthy() {
         )
     };
     fleet.hub.apply(&version("one", "app")).await;
-    fleet.hub.becomes(WEB, "/status/availableReplicas", 1).await;
+    fleet
+        .hub
+        .wait_for_value(WEB, "/status/availableReplicas", 1)
+        .await;
     fleet.hub.apply(&version("two", "crash")).await;
-    fleet.m[0].gets("v1/configmaps/two").await;
+    fleet.m[0].wait_for_object("v1/configmaps/two").await;
     fleet.m[0]
-        .stays("v1/configmaps/one", "/metadata/name", "one")
+        .assert_stays("v1/configmaps/one", "/metadata/name", "one")
         .await;
     fleet.hub.apply(&version("two", "fixed")).await;
-    fleet.m[0].loses("v1/configmaps/one").await;
+    fleet.m[0].wait_for_deletion("v1/configmaps/one").await;
 
     // A claim that is deleted right after its workload must be deleted in the member too, not released in between.
     let with_claim = deployment(
@@ -196,11 +206,11 @@ async fn a_dependency_stays_until_the_rollout_that_drops_it_is_healthy() {
         &format!("volumes: [{{name: d, persistentVolumeClaim: {{claimName: data}}}}], {APP}"),
     );
     fleet.hub.apply(&format!("{DATA}\n---\n{with_claim}")).await;
-    fleet.m[0].gets(CLAIM).await;
+    fleet.m[0].wait_for_object(CLAIM).await;
     fleet.hub.run("delete deployment web").await;
-    fleet.m[0].loses(WEB).await;
+    fleet.m[0].wait_for_deletion(WEB).await;
     fleet.hub.run("delete pvc data").await;
-    fleet.m[0].loses(CLAIM).await;
+    fleet.m[0].wait_for_deletion(CLAIM).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -210,7 +220,7 @@ async fn protected_objects_and_the_fleets_namespaces_cannot_be_deleted() {
     fleet.hub.apply(&widget_crd("")).await;
     fleet
         .hub
-        .has_condition(WIDGET_CRD, "Established", "True")
+        .wait_for_condition(WIDGET_CRD, "Established", "True")
         .await;
     fleet.hub.apply(&widget("w")).await;
     fleet
@@ -231,7 +241,7 @@ async fn protected_objects_and_the_fleets_namespaces_cannot_be_deleted() {
     ] {
         fleet
             .hub
-            .rejects(&format!("delete --wait=false {target}"), expected)
+            .assert_rejects(&format!("delete --wait=false {target}"), expected)
             .await;
     }
     fleet.hub.run(&format!("label widget w {LABEL}-")).await;
@@ -264,33 +274,39 @@ async fn a_dependency_of_a_released_workload_outlives_its_other_workloads() {
         .await;
     fleet.hub.apply(&deployment("", &pod)).await;
     let spec = "propagateDeps: true, preserveResourcesOnDeletion: true";
-    fleet.place("apps/v1/Deployment", "m1", "", spec).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1", "", spec)
+        .await;
     for name in ["web-deployment", "other-pod"] {
         fleet
             .hub
-            .has_condition(&binding(name), "FullyApplied", "True")
+            .wait_for_condition(&binding(name), "FullyApplied", "True")
             .await;
-        fleet.hub.mentions(&binding("conf-secret"), name).await;
+        fleet.hub.wait_for_text(&binding("conf-secret"), name).await;
     }
-    fleet.m[0].gets(SECRET).await;
+    fleet.m[0].wait_for_object(SECRET).await;
     fleet.hub.run("delete deployment web").await;
-    fleet.m[0].keeps_released(WEB).await;
+    fleet.m[0].wait_for_release(WEB).await;
     fleet.hub.run("delete pod other").await;
-    fleet.m[0].keeps_released(SECRET).await;
+    fleet.m[0].wait_for_release(SECRET).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn renaming_a_claim_releases_the_old_one() {
     let fleet = Fleet::start(1).await;
-    fleet.place("v1/PersistentVolumeClaim", "m1", "", "").await;
+    fleet
+        .apply_policy("v1/PersistentVolumeClaim", "m1", "", "")
+        .await;
     fleet.hub.apply(DATA).await;
-    fleet.m[0].gets(CLAIM).await;
+    fleet.m[0].wait_for_object(CLAIM).await;
     fleet
         .hub
-        .apply(&renaming("v1", "PersistentVolumeClaim"))
+        .apply(&renaming_policy("v1", "PersistentVolumeClaim"))
         .await;
-    fleet.m[0].gets("v1/persistentvolumeclaims/renamed").await;
-    fleet.m[0].keeps_released(CLAIM).await;
+    fleet.m[0]
+        .wait_for_object("v1/persistentvolumeclaims/renamed")
+        .await;
+    fleet.m[0].wait_for_release(CLAIM).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -299,16 +315,18 @@ async fn a_crd_is_delivered_again_after_its_binding_was_deleted() {
     fleet.hub.apply(&widget_crd("")).await;
     place_crd(&fleet, "m1").await;
     fleet.m[0]
-        .has_condition(WIDGET_CRD, "Established", "True")
+        .wait_for_condition(WIDGET_CRD, "Established", "True")
         .await;
-    fleet.place("$NS.test/v1/Widget", "m1", "", "").await;
+    fleet.apply_policy("$NS.test/v1/Widget", "m1", "", "").await;
     fleet.hub.apply(&widget("placed")).await;
-    let placed = fleet.m[0].gets("$NS.test/v1/widgets/placed").await;
+    let placed = fleet.m[0]
+        .wait_for_object("$NS.test/v1/widgets/placed")
+        .await;
     fleet.hub.run("delete clusterresourcebindings --all").await;
     fleet.hub.run("label crd widgets.$NS.test edit=one").await;
     tokio::time::sleep(std::time::Duration::from_secs(30)).await;
     fleet.m[0]
-        .becomes(WIDGET_CRD, "/metadata/labels/edit", "one")
+        .wait_for_value(WIDGET_CRD, "/metadata/labels/edit", "one")
         .await;
     let uid = fleet.m[0]
         .field("$NS.test/v1/widgets/placed", "/metadata/uid")

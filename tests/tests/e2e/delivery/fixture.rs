@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use evenkeel_tests::{
     harness::{
-        Agent, ControlPlane, Kubectl, Target, Timings, eventually, kubectl::Printed, throughout,
+        Agent, ControlPlane, Kubectl, Target, Timings, eventually, kubectl::KubectlOutput,
+        throughout,
     },
     real::objects::Objects,
 };
@@ -13,19 +14,19 @@ use serde_json::{Value, json};
 use crate::e2e::JOINS;
 
 /// The deadline for a change to pass through Kubernetes' controllers.
-pub const SETTLES: Duration = Duration::from_mins(1);
+pub const SETTLE_TIMEOUT: Duration = Duration::from_mins(1);
 pub const DIVIDED: &str =
     "replicaScheduling: {replicaSchedulingType: Divided, replicaDivisionPreference: Weighted}";
 
 /// One API server of the fleet. An address is `GROUP/VERSION/PLURAL/NAME`, with a leading `/` if it is cluster-scoped.
-pub struct Side {
+pub struct ApiServer {
     kubectl: Kubectl,
     objects: Objects,
     namespace: String,
 }
 
-impl Side {
-    pub fn of(member: &Target, namespace: &str) -> Self {
+impl ApiServer {
+    pub fn for_member(member: &Target, namespace: &str) -> Self {
         Self {
             kubectl: member.kubectl(),
             objects: Objects(member.client.clone()),
@@ -34,7 +35,7 @@ impl Side {
     }
 
     /// Runs kubectl in the namespace. The arguments are separated by spaces.
-    pub async fn try_with(&self, arguments: &str, manifests: &str) -> Printed {
+    pub async fn try_with(&self, arguments: &str, manifests: &str) -> KubectlOutput {
         let arguments = format!("-n $NS {arguments}").replace("$NS", &self.namespace);
         let manifests = format!("---\n{manifests}").replace("$NS", &self.namespace);
         self.kubectl
@@ -63,7 +64,7 @@ impl Side {
             .await
     }
 
-    pub async fn rejects(&self, arguments: &str, expected: &str) {
+    pub async fn assert_rejects(&self, arguments: &str, expected: &str) {
         let printed = self.try_with(arguments, "").await;
         assert!(
             printed.code != Some(0) && printed.stderr.contains(expected),
@@ -116,8 +117,13 @@ impl Side {
     }
 
     /// Waits until an object passes a check, and returns it.
-    pub async fn until(&self, address: &str, what: &str, check: impl Fn(&Value) -> bool) -> Value {
-        eventually(&format!("{address}: {what}"), SETTLES, async || {
+    pub async fn wait_until(
+        &self,
+        address: &str,
+        what: &str,
+        check: impl Fn(&Value) -> bool,
+    ) -> Value {
+        eventually(&format!("{address}: {what}"), SETTLE_TIMEOUT, async || {
             let mut object = self.get(address).await;
             if check(&object) {
                 return Ok(object);
@@ -131,32 +137,33 @@ impl Side {
         .await
     }
 
-    pub async fn becomes(&self, address: &str, pointer: &str, expected: impl Into<Value>) {
+    pub async fn wait_for_value(&self, address: &str, pointer: &str, expected: impl Into<Value>) {
         let expected = expected.into();
-        let is_so = |object: &Value| {
+        let has_value = |object: &Value| {
             !object.is_null() && *object.pointer(pointer).unwrap_or(&Value::Null) == expected
         };
-        self.until(address, &format!("{pointer} is {expected}"), is_so)
+        self.wait_until(address, &format!("{pointer} is {expected}"), has_value)
             .await;
     }
 
-    pub async fn mentions(&self, address: &str, text: &str) {
-        self.until(address, text, |object| object.to_string().contains(text))
+    pub async fn wait_for_text(&self, address: &str, text: &str) {
+        self.wait_until(address, text, |object| object.to_string().contains(text))
             .await;
     }
 
-    pub async fn gets(&self, address: &str) -> Value {
-        self.until(address, "it exists", |object| !object.is_null())
+    pub async fn wait_for_object(&self, address: &str) -> Value {
+        self.wait_until(address, "it exists", |object| !object.is_null())
             .await
     }
 
-    pub async fn loses(&self, address: &str) {
-        self.until(address, "it is deleted", Value::is_null).await;
+    pub async fn wait_for_deletion(&self, address: &str) {
+        self.wait_until(address, "it is deleted", Value::is_null)
+            .await;
     }
 
     /// Waits until the agent has removed its `managed` label from an object, and asserts that the object is not being deleted.
-    pub async fn keeps_released(&self, address: &str) {
-        self.becomes(address, "/metadata/labels/karmada.io~1managed", Value::Null)
+    pub async fn wait_for_release(&self, address: &str) {
+        self.wait_for_value(address, "/metadata/labels/karmada.io~1managed", Value::Null)
             .await;
         assert_eq!(
             self.field(address, "/metadata/deletionTimestamp").await,
@@ -166,7 +173,7 @@ impl Side {
     }
 
     /// Checks for three seconds, many times the latency of a delivery, that a field keeps a value. Null stands for absent.
-    pub async fn stays(&self, address: &str, pointer: &str, expected: impl Into<Value>) {
+    pub async fn assert_stays(&self, address: &str, pointer: &str, expected: impl Into<Value>) {
         let expected = expected.into();
         throughout(
             &format!("{address}{pointer} is {expected}"),
@@ -180,9 +187,9 @@ impl Side {
     }
 
     /// Waits until an object has a condition with this status, and returns its message.
-    pub async fn has_condition(&self, address: &str, type_: &str, status: &str) -> String {
+    pub async fn wait_for_condition(&self, address: &str, type_: &str, status: &str) -> String {
         let object = self
-            .until(address, &format!("{type_} is {status}"), |object| {
+            .wait_until(address, &format!("{type_} is {status}"), |object| {
                 condition(object, type_)["status"] == status
             })
             .await;
@@ -193,14 +200,14 @@ impl Side {
     }
 
     /// Waits for an event with this reason on an object of this kind, whose message contains `text`.
-    pub async fn has_event(&self, kind: &str, reason: &str, text: &str) {
+    pub async fn wait_for_event(&self, kind: &str, reason: &str, text: &str) {
         let matches = |event: &Value| {
             event["involvedObject"]["kind"] == kind
                 && event["reason"] == reason
                 && event["message"].to_string().contains(text)
         };
         let has_it = |list: &Value| list["items"].as_array().into_iter().flatten().any(matches);
-        self.until(
+        self.wait_until(
             "/v1/events",
             &format!("{reason} on a {kind}: {text}"),
             has_it,
@@ -254,8 +261,8 @@ pub const APP: &str = "containers: [{name: app, image: app}]";
 pub struct Fleet {
     // Agents are dropped first, or they would recreate the objects that their members clean up.
     pub agents: Vec<Agent>,
-    pub hub: Side,
-    pub m: Vec<Side>,
+    pub hub: ApiServer,
+    pub m: Vec<ApiServer>,
     pub control_plane: ControlPlane,
     pub members: Vec<Target>,
 }
@@ -270,10 +277,10 @@ impl Fleet {
         let members = ["m1", "m2"].into_iter().take(size).enumerate();
         let members =
             futures::future::join_all(members.map(|(index, name)| Target::real(name, index)));
-        Self::of(members.await, flags).await
+        Self::with_members(members.await, flags).await
     }
 
-    pub async fn of(members: Vec<Target>, flags: &[&str]) -> Self {
+    pub async fn with_members(members: Vec<Target>, flags: &[&str]) -> Self {
         // Real members share the machine's CPUs, and may respond to a probe late.
         let timings = Timings {
             monitor_grace: Duration::from_secs(6),
@@ -292,7 +299,7 @@ impl Fleet {
             .map(|member| Agent::join(&control_plane, member))
             .collect();
         let namespace = members[0].namespace.clone();
-        let hub = Side {
+        let hub = ApiServer {
             kubectl: control_plane.kubectl(),
             objects: Objects(control_plane.client().await),
             namespace: namespace.clone(),
@@ -304,13 +311,15 @@ impl Fleet {
             .await
             .unwrap();
         for member in &members {
-            member.look_after(&namespace);
-            member.take_away(&hub.path(WIDGET_CRD));
-            control_plane.reported(&member.name, JOINS).await;
+            member.delete_namespace_on_drop(&namespace);
+            member.delete_on_drop(&hub.path(WIDGET_CRD));
+            control_plane
+                .wait_for_full_status(&member.name, JOINS)
+                .await;
         }
         let m = members
             .iter()
-            .map(|member| Side::of(member, &namespace))
+            .map(|member| ApiServer::for_member(member, &namespace))
             .collect();
         Self {
             agents,
@@ -322,7 +331,13 @@ impl Fleet {
     }
 
     /// Applies the PropagationPolicy `p`, and returns the warnings. `kinds` are `API_VERSION/KIND`, separated by spaces.
-    pub async fn place(&self, kinds: &str, clusters: &str, placement: &str, spec: &str) -> String {
+    pub async fn apply_policy(
+        &self,
+        kinds: &str,
+        clusters: &str,
+        placement: &str,
+        spec: &str,
+    ) -> String {
         self.hub
             .apply(&policy(
                 "PropagationPolicy",
@@ -356,7 +371,7 @@ pub fn policy(
 }
 
 /// Returns a ClusterOverridePolicy that gives every object of a kind the name `renamed`.
-pub fn renaming(api_version: &str, kind: &str) -> String {
+pub fn renaming_policy(api_version: &str, kind: &str) -> String {
     format!(
         "{{apiVersion: policy.karmada.io/v1alpha1, kind: ClusterOverridePolicy, metadata: {{name: renaming}}, spec: {{
           resourceSelectors: [{{apiVersion: {api_version}, kind: {kind}}}],

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::fixture::{DIVIDED, Fleet, Side, binding, renaming};
+use super::fixture::{ApiServer, DIVIDED, Fleet, binding, renaming_policy};
 
 const JOB: &str = "batch/v1/jobs/task";
 
@@ -13,74 +13,76 @@ fn job(spec: &str, image: &str) -> String {
     )
 }
 
-async fn resume(side: &Side) {
-    side.patch(JOB, json!({"spec": {"suspend": false}})).await;
+async fn resume(server: &ApiServer) {
+    server.patch(JOB, json!({"spec": {"suspend": false}})).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_finished_job_is_never_started_again_and_ends_with_its_ttl() {
+async fn a_finished_job_is_never_restarted_and_is_deleted_after_its_ttl() {
     let mut fleet = Fleet::start(2).await;
-    fleet.place("batch/v1/Job", "m1", "", "").await;
+    fleet.apply_policy("batch/v1/Job", "m1", "", "").await;
     fleet.hub.apply(&job("suspend: true", "work")).await;
-    fleet.m[0].gets(JOB).await;
+    fleet.m[0].wait_for_object(JOB).await;
     resume(&fleet.hub).await;
-    fleet.hub.has_condition(JOB, "Complete", "True").await;
+    fleet.hub.wait_for_condition(JOB, "Complete", "True").await;
 
     fleet.m[0].run("delete job task").await;
-    fleet.agents[0].start_again();
+    fleet.agents[0].restart();
     fleet.hub.run("label job task edit=one").await;
-    fleet.m[0].stays(JOB, "", Value::Null).await;
-    fleet.place("batch/v1/Job", "m1, m2", "", "").await;
+    fleet.m[0].assert_stays(JOB, "", Value::Null).await;
+    fleet.apply_policy("batch/v1/Job", "m1, m2", "", "").await;
     fleet.hub.run("delete resourcebinding task-job").await;
     tokio::join!(
-        fleet.m[0].stays(JOB, "", Value::Null),
-        fleet.m[1].stays(JOB, "", Value::Null)
+        fleet.m[0].assert_stays(JOB, "", Value::Null),
+        fleet.m[1].assert_stays(JOB, "", Value::Null)
     );
 
     fleet
         .hub
         .patch(JOB, json!({"spec": {"ttlSecondsAfterFinished": 1}}))
         .await;
-    fleet.hub.loses(JOB).await;
+    fleet.hub.wait_for_deletion(JOB).await;
     fleet
         .hub
         .apply(&job("ttlSecondsAfterFinished: 4", "work"))
         .await;
-    fleet.m[1].has_condition(JOB, "Complete", "True").await;
-    fleet.hub.has_condition(JOB, "Complete", "True").await;
-    fleet.hub.loses(JOB).await;
-    fleet.m[1].loses(JOB).await;
+    fleet.m[1].wait_for_condition(JOB, "Complete", "True").await;
+    fleet.hub.wait_for_condition(JOB, "Complete", "True").await;
+    fleet.hub.wait_for_deletion(JOB).await;
+    fleet.m[1].wait_for_deletion(JOB).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_job_is_recreated_only_if_it_is_known_to_be_unfinished() {
     let mut fleet = Fleet::start(1).await;
-    fleet.place("batch/v1/Job", "m1", "", "").await;
+    fleet.apply_policy("batch/v1/Job", "m1", "", "").await;
     fleet.hub.apply(&job("", "endless")).await;
-    fleet.hub.becomes(JOB, "/status/active", 1).await;
+    fleet.hub.wait_for_value(JOB, "/status/active", 1).await;
     let first = fleet.m[0].field(JOB, "/metadata/uid").await;
     fleet.m[0].run("delete job task --wait=false").await;
     fleet.m[0]
-        .until(JOB, "it is recreated", |job| {
+        .wait_until(JOB, "it is recreated", |job| {
             job["status"]["active"] == 1 && job["metadata"]["uid"] != first
         })
         .await;
 
     fleet.agents[0].kill();
     fleet.m[0].run("delete job task").await;
-    fleet.agents[0].start_again();
+    fleet.agents[0].restart();
     fleet
         .hub
-        .has_event("Job", "ApplyFailed", "may have finished")
+        .wait_for_event("Job", "ApplyFailed", "may have finished")
         .await;
-    fleet.agents[0].start_again();
-    fleet.m[0].stays(JOB, "", Value::Null).await;
+    fleet.agents[0].restart();
+    fleet.m[0].assert_stays(JOB, "", Value::Null).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_share_that_stands_is_never_changed() {
+async fn completions_assigned_to_a_cluster_never_change() {
     let fleet = Fleet::start(2).await;
-    fleet.place("batch/v1/Job", "m1, m2", DIVIDED, "").await;
+    fleet
+        .apply_policy("batch/v1/Job", "m1, m2", DIVIDED, "")
+        .await;
     fleet
         .hub
         .apply(&job(
@@ -89,40 +91,42 @@ async fn a_share_that_stands_is_never_changed() {
         ))
         .await;
     for member in &fleet.m {
-        member.becomes(JOB, "/spec/completions", 4).await;
+        member.wait_for_value(JOB, "/spec/completions", 4).await;
     }
     // The new placement does not divide the Job, but each cluster keeps the completions that it was assigned.
-    fleet.place("batch/v1/Job", "m1", "", "").await;
+    fleet.apply_policy("batch/v1/Job", "m1", "", "").await;
     fleet
         .hub
-        .mentions(
+        .wait_for_text(
             &binding("task-job"),
             "No cluster takes over the completions of m2",
         )
         .await;
     resume(&fleet.hub).await;
-    fleet.hub.has_condition(JOB, "Complete", "True").await;
+    fleet.hub.wait_for_condition(JOB, "Complete", "True").await;
     assert_eq!(fleet.hub.field(JOB, "/status/succeeded").await, 8);
     assert_eq!(fleet.m[0].field(JOB, "/status/succeeded").await, 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_finished_share_counts_after_its_cluster_is_gone() {
+async fn finished_completions_count_after_their_cluster_is_deleted() {
     let fleet = Fleet::start(2).await;
-    let held = "suspension: {dispatchingOnClusters: {clusterNames: [m1]}}";
-    fleet.place("batch/v1/Job", "m1, m2", DIVIDED, held).await;
+    let suspension = "suspension: {dispatchingOnClusters: {clusterNames: [m1]}}";
+    fleet
+        .apply_policy("batch/v1/Job", "m1, m2", DIVIDED, suspension)
+        .await;
     fleet
         .hub
         .apply(&job("completions: 4, parallelism: 2", "work"))
         .await;
-    fleet.m[1].has_condition(JOB, "Complete", "True").await;
+    fleet.m[1].wait_for_condition(JOB, "Complete", "True").await;
     fleet
         .hub
-        .mentions(&binding("task-job"), "completionTime")
+        .wait_for_text(&binding("task-job"), "completionTime")
         .await;
     fleet.hub.run("delete cluster m2").await;
-    fleet.place("batch/v1/Job", "m1", DIVIDED, "").await;
-    fleet.hub.has_condition(JOB, "Complete", "True").await;
+    fleet.apply_policy("batch/v1/Job", "m1", DIVIDED, "").await;
+    fleet.hub.wait_for_condition(JOB, "Complete", "True").await;
     assert_eq!(fleet.hub.field(JOB, "/status/succeeded").await, 4);
     assert_eq!(fleet.m[0].field(JOB, "/status/succeeded").await, 2);
 }
@@ -130,7 +134,9 @@ async fn a_finished_share_counts_after_its_cluster_is_gone() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_indexed_job_runs_each_index_once() {
     let fleet = Fleet::start(2).await;
-    fleet.place("batch/v1/Job", "m1, m2", DIVIDED, "").await;
+    fleet
+        .apply_policy("batch/v1/Job", "m1, m2", DIVIDED, "")
+        .await;
     fleet
         .hub
         .apply(&job(
@@ -138,7 +144,7 @@ async fn an_indexed_job_runs_each_index_once() {
             "work",
         ))
         .await;
-    fleet.hub.has_condition(JOB, "Complete", "True").await;
+    fleet.hub.wait_for_condition(JOB, "Complete", "True").await;
     let mut indexes = Vec::new();
     for member in &fleet.m {
         indexes.extend(
@@ -163,29 +169,29 @@ async fn a_finished_job_survives_a_renaming_override_and_its_ttl_if_it_is_protec
         .hub
         .run("label job task resourcetemplate.karmada.io/deletion-protected=Always")
         .await;
-    fleet.place("batch/v1/Job", "m1", "", "").await;
-    fleet.hub.has_condition(JOB, "Complete", "True").await;
+    fleet.apply_policy("batch/v1/Job", "m1", "", "").await;
+    fleet.hub.wait_for_condition(JOB, "Complete", "True").await;
     fleet.hub.run("label job task edit=one").await;
     fleet.m[0]
-        .becomes(JOB, "/metadata/labels/edit", "one")
+        .wait_for_value(JOB, "/metadata/labels/edit", "one")
         .await;
-    fleet.hub.apply(&renaming("batch/v1", "Job")).await;
+    fleet.hub.apply(&renaming_policy("batch/v1", "Job")).await;
     fleet.m[0]
-        .stays("batch/v1/jobs/renamed", "", Value::Null)
+        .assert_stays("batch/v1/jobs/renamed", "", Value::Null)
         .await;
     fleet
         .hub
         .run("label job task resourcetemplate.karmada.io/deletion-protected-")
         .await;
-    fleet.m[0].loses(JOB).await;
+    fleet.m[0].wait_for_deletion(JOB).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recreated_job_does_not_report_the_result_of_its_terminating_namesake() {
     let fleet = Fleet::start(1).await;
-    fleet.place("batch/v1/Job", "m1", "", "").await;
+    fleet.apply_policy("batch/v1/Job", "m1", "", "").await;
     fleet.hub.apply(&job("", "work")).await;
-    fleet.hub.has_condition(JOB, "Complete", "True").await;
+    fleet.hub.wait_for_condition(JOB, "Complete", "True").await;
     fleet.m[0]
         .patch(
             JOB,
@@ -196,10 +202,10 @@ async fn a_recreated_job_does_not_report_the_result_of_its_terminating_namesake(
     fleet.hub.apply(&job("", "endless")).await;
     fleet
         .hub
-        .mentions(&binding("task-job"), "is being deleted")
+        .wait_for_text(&binding("task-job"), "is being deleted")
         .await;
     fleet.m[0]
         .patch(JOB, json!({"metadata": {"finalizers": null}}))
         .await;
-    fleet.hub.becomes(JOB, "/status/active", 1).await;
+    fleet.hub.wait_for_value(JOB, "/status/active", 1).await;
 }

@@ -3,7 +3,7 @@
 use evenkeel_tests::harness::etcd::Etcd;
 use serde_json::{Value, json};
 
-use super::fixture::{APP, Fleet, WEB, binding, deployment, policy, renaming};
+use super::fixture::{APP, Fleet, WEB, binding, deployment, policy, renaming_policy};
 
 fn override_policy(kind: &str, name: &str, path: &str, value: &Value) -> String {
     json!({"apiVersion": "policy.karmada.io/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": {
@@ -13,10 +13,10 @@ fn override_policy(kind: &str, name: &str, path: &str, value: &Value) -> String 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_valid_name_arrives_and_leaves_alone() {
+async fn objects_with_any_valid_name_are_propagated_and_deleted_independently() {
     let fleet = Fleet::start(1).await;
     fleet
-        .place("rbac.authorization.k8s.io/v1/Role", "m1", "", "")
+        .apply_policy("rbac.authorization.k8s.io/v1/Role", "m1", "", "")
         .await;
     let long = "n".repeat(253);
     let names = [
@@ -36,20 +36,20 @@ async fn every_valid_name_arrives_and_leaves_alone() {
     });
     fleet.hub.apply(&manifests.join("\n---\n")).await;
     for name in names {
-        fleet.m[0].gets(&role(name)).await;
+        fleet.m[0].wait_for_object(&role(name)).await;
     }
-    fleet.hub.gets(&binding("app.reader-role")).await;
+    fleet.hub.wait_for_object(&binding("app.reader-role")).await;
     let uid = fleet.m[0].field(&role("team.view"), "/metadata/uid").await;
     fleet.hub.run("delete role team:view Team.View").await;
-    fleet.m[0].loses(&role("team:view")).await;
-    fleet.m[0].loses(&role("Team.View")).await;
+    fleet.m[0].wait_for_deletion(&role("team:view")).await;
+    fleet.m[0].wait_for_deletion(&role("Team.View")).await;
     fleet.m[0]
-        .stays(&role("team.view"), "/metadata/uid", uid)
+        .assert_stays(&role("team.view"), "/metadata/uid", uid)
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_that_cannot_do_what_it_says_is_warned_of() {
+async fn an_ineffective_policy_gets_a_warning() {
     let fleet = Fleet::with_flags(
         1,
         &["--skipped-propagating-namespaces=kube-system,skipped-.*"],
@@ -74,12 +74,12 @@ async fn a_policy_that_cannot_do_what_it_says_is_warned_of() {
             "is cluster-scoped",
         ),
     ] {
-        let warnings = fleet.place(kinds, clusters, "", "").await;
+        let warnings = fleet.apply_policy(kinds, clusters, "", "").await;
         assert!(warnings.contains(expected), "{kinds}: {warnings}");
     }
     assert_eq!(
         fleet
-            .place(
+            .apply_policy(
                 "v1/Secret autoscaling/v1/HorizontalPodAutoscaler",
                 "m1",
                 "",
@@ -115,31 +115,32 @@ async fn a_policy_that_cannot_do_what_it_says_is_warned_of() {
         if is_skipped {
             fleet
                 .hub
-                .has_event("ConfigMap", "NamespaceSkipped", namespace)
+                .wait_for_event("ConfigMap", "NamespaceSkipped", namespace)
                 .await;
             assert_eq!(fleet.m[0].get(&address).await, Value::Null);
         } else {
-            fleet.members[0].take_away(&fleet.hub.path(&format!("/v1/namespaces/{namespace}")));
-            fleet.m[0].gets(&address).await;
+            fleet.members[0]
+                .delete_on_drop(&fleet.hub.path(&format!("/v1/namespaces/{namespace}")));
+            fleet.m[0].wait_for_object(&address).await;
         }
     }
     fleet
         .hub
-        .has_event("Deployment", "NoPolicy", "runs in no cluster")
+        .wait_for_event("Deployment", "NoPolicy", "runs in no cluster")
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn skipping_a_namespace_releases_what_was_placed_from_it() {
+async fn skipping_a_namespace_releases_its_propagated_objects() {
     let mut fleet = Fleet::start(1).await;
-    fleet.place("v1/ConfigMap", "m1", "", "").await;
+    fleet.apply_policy("v1/ConfigMap", "m1", "", "").await;
     fleet.hub.run("create configmap a").await;
-    fleet.m[0].gets("v1/configmaps/a").await;
+    fleet.m[0].wait_for_object("v1/configmaps/a").await;
     fleet
         .control_plane
-        .start_again_with("--skipped-propagating-namespaces=evenkeel-test-.*")
+        .restart_with("--skipped-propagating-namespaces=evenkeel-test-.*")
         .await;
-    fleet.m[0].keeps_released("v1/configmaps/a").await;
+    fleet.m[0].wait_for_release("v1/configmaps/a").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -158,12 +159,12 @@ async fn an_override_never_reaches_another_object() {
             .contains("spec.overrideRules[0].overriders.plaintext[0].path"),
         "{printed:?}"
     );
-    fleet.place("v1/ConfigMap", "m1", "", "").await;
+    fleet.apply_policy("v1/ConfigMap", "m1", "", "").await;
     fleet
         .hub
         .run("create configmap victim --from-literal=owner=victim")
         .await;
-    fleet.m[0].gets("v1/configmaps/victim").await;
+    fleet.m[0].wait_for_object("v1/configmaps/victim").await;
     for (kind, name, path, value, expected) in [
         (
             "OverridePolicy",
@@ -206,11 +207,11 @@ async fn an_override_never_reaches_another_object() {
             .await;
         fleet
             .hub
-            .mentions(&binding(&format!("{name}-configmap")), expected)
+            .wait_for_text(&binding(&format!("{name}-configmap")), expected)
             .await;
         fleet
             .hub
-            .has_event("ConfigMap", "ApplyFailed", expected)
+            .wait_for_event("ConfigMap", "ApplyFailed", expected)
             .await;
     }
     assert_eq!(
@@ -243,9 +244,9 @@ async fn a_large_override_arrives_and_a_work_that_cannot_be_stored_is_reported()
         .hub
         .run("create configmap large --from-literal=v=x")
         .await;
-    fleet.place("v1/ConfigMap", "m1", "", "").await;
+    fleet.apply_policy("v1/ConfigMap", "m1", "", "").await;
     fleet.m[0]
-        .becomes("v1/configmaps/large", "/data/v", large)
+        .wait_for_value("v1/configmaps/large", "/data/v", large)
         .await;
 
     // Each policy fits the size limit of etcd, and the Work, which holds all their values, does not.
@@ -263,11 +264,11 @@ async fn a_large_override_arrives_and_a_work_that_cannot_be_stored_is_reported()
     }
     fleet
         .hub
-        .has_event("ConfigMap", "PropagationFailed", "too large to be stored")
+        .wait_for_event("ConfigMap", "PropagationFailed", "too large to be stored")
         .await;
     let message = fleet
         .hub
-        .has_condition(&binding("large-configmap"), "FullyApplied", "False")
+        .wait_for_condition(&binding("large-configmap"), "FullyApplied", "False")
         .await;
     assert!(message.contains("m1"), "{message}");
 }
@@ -278,21 +279,21 @@ async fn a_lazy_policy_waits_for_an_edit_of_the_template() {
     let fleet = Fleet::start(2).await;
     let lazy = "activationPreference: Lazy";
     fleet.hub.run("create configmap a").await;
-    fleet.place("v1/ConfigMap", "m1", "", lazy).await;
+    fleet.apply_policy("v1/ConfigMap", "m1", "", lazy).await;
     fleet.hub.run("create configmap later").await;
-    fleet.m[0].gets("v1/configmaps/later").await;
+    fleet.m[0].wait_for_object("v1/configmaps/later").await;
     fleet
         .hub
-        .has_event("ConfigMap", "AwaitingActivation", "is Lazy")
+        .wait_for_event("ConfigMap", "AwaitingActivation", "is Lazy")
         .await;
     assert_eq!(fleet.m[0].get(MAP).await, Value::Null);
     fleet.hub.patch(MAP, json!({"data": {"k": "1"}})).await;
-    fleet.m[0].gets(MAP).await;
+    fleet.m[0].wait_for_object(MAP).await;
 
-    fleet.place("v1/ConfigMap", "m2", "", lazy).await;
-    fleet.m[1].stays(MAP, "", Value::Null).await;
+    fleet.apply_policy("v1/ConfigMap", "m2", "", lazy).await;
+    fleet.m[1].assert_stays(MAP, "", Value::Null).await;
     fleet.hub.patch(MAP, json!({"data": {"k": "2"}})).await;
-    fleet.m[1].gets(MAP).await;
+    fleet.m[1].wait_for_object(MAP).await;
 
     fleet.hub.apply(&deployment("", APP)).await;
     fleet
@@ -306,7 +307,7 @@ async fn a_lazy_policy_waits_for_an_edit_of_the_template() {
             "",
         ))
         .await;
-    fleet.m[0].gets(WEB).await;
+    fleet.m[0].wait_for_object(WEB).await;
     let preempting = policy(
         "PropagationPolicy",
         "q",
@@ -321,23 +322,23 @@ async fn a_lazy_policy_waits_for_an_edit_of_the_template() {
         .await;
     fleet
         .hub
-        .becomes(
+        .wait_for_value(
             &binding("web-deployment"),
             "/metadata/annotations/propagationpolicy.karmada.io~1name",
             "q",
         )
         .await;
-    fleet.m[1].stays(WEB, "", Value::Null).await;
+    fleet.m[1].assert_stays(WEB, "", Value::Null).await;
     fleet.hub.run("label deployment web edit=one").await;
-    fleet.m[1].gets(WEB).await;
+    fleet.m[1].wait_for_object(WEB).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_works_that_create_one_object_at_once_only_one_is_applied() {
+async fn only_one_of_several_concurrent_works_for_the_same_object_is_applied() {
     let mut fleet = Fleet::start(1).await;
     fleet.agents[0].kill();
-    fleet.hub.apply(&renaming("v1", "ConfigMap")).await;
-    fleet.place("v1/ConfigMap", "m1", "", "").await;
+    fleet.hub.apply(&renaming_policy("v1", "ConfigMap")).await;
+    fleet.apply_policy("v1/ConfigMap", "m1", "", "").await;
     for name in ["a", "b", "c"] {
         fleet
             .hub
@@ -345,12 +346,15 @@ async fn of_works_that_create_one_object_at_once_only_one_is_applied() {
                 "create configmap {name} --from-literal=owner={name}"
             ))
             .await;
-        fleet.hub.gets(&binding(&format!("{name}-configmap"))).await;
+        fleet
+            .hub
+            .wait_for_object(&binding(&format!("{name}-configmap")))
+            .await;
     }
     // The index of Works is rebuilt from the store, and the agent gets all Works together.
-    fleet.control_plane.start_again().await;
-    fleet.agents[0].start_again();
-    fleet.m[0].gets("v1/configmaps/renamed").await;
+    fleet.control_plane.restart().await;
+    fleet.agents[0].restart();
+    fleet.m[0].wait_for_object("v1/configmaps/renamed").await;
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     let owner = fleet.m[0]
         .field("v1/configmaps/renamed", "/data/owner")
@@ -360,10 +364,13 @@ async fn of_works_that_create_one_object_at_once_only_one_is_applied() {
         if owner == name {
             fleet
                 .hub
-                .has_condition(&address, "FullyApplied", "True")
+                .wait_for_condition(&address, "FullyApplied", "True")
                 .await;
         } else {
-            fleet.hub.mentions(&address, "belongs to the Work").await;
+            fleet
+                .hub
+                .wait_for_text(&address, "belongs to the Work")
+                .await;
         }
     }
 }

@@ -7,19 +7,21 @@ use evenkeel_propagation::template::{group_of, is_template_kind};
 use evenkeel_tests::harness::{Target, eventually};
 use serde_json::{Value, json};
 
-use super::fixture::{Fleet, SETTLES, Side, WEB, binding, condition, deployment, policy};
+use super::fixture::{
+    ApiServer, Fleet, SETTLE_TIMEOUT, WEB, binding, condition, deployment, policy,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Step {
+enum Stage {
     Delivered,
     Edited,
     FieldsRemoved,
 }
 
-fn objects(step: Step) -> Vec<Value> {
+fn objects(stage: Stage) -> Vec<Value> {
     let is_in = |line: &&str| {
-        !(line.ends_with("# added") && step == Step::Delivered
-            || line.ends_with("# removed") && step == Step::FieldsRemoved)
+        !(line.ends_with("# added") && stage == Stage::Delivered
+            || line.ends_with("# removed") && stage == Stage::FieldsRemoved)
     };
     let text = include_str!("kinds.yaml")
         .lines()
@@ -30,8 +32,11 @@ fn objects(step: Step) -> Vec<Value> {
         let mut object: Value = serde_saphyr::from_str(document).unwrap();
         let labels = &mut object["metadata"]["labels"];
         labels["round"] = json!("trip");
-        for (label, absent_in) in [("added", Step::Delivered), ("removed", Step::FieldsRemoved)] {
-            if step != absent_in {
+        for (label, absent_in) in [
+            ("added", Stage::Delivered),
+            ("removed", Stage::FieldsRemoved),
+        ] {
+            if stage != absent_in {
                 labels[label] = json!("yes");
             }
         }
@@ -55,17 +60,17 @@ async fn template_kinds(client: kube::Client) -> Vec<(String, String, bool)> {
         .groups()
         .flat_map(kube::discovery::ApiGroup::recommended_resources);
     kinds
-        .filter(|(kind, able)| {
+        .filter(|(kind, capabilities)| {
             let is_built_in = !kind.group.contains('.') || kind.group.ends_with(".k8s.io");
             is_built_in
-                && able.supports_operation("patch")
+                && capabilities.supports_operation("patch")
                 && is_template_kind(group_of(&kind.api_version), &kind.kind)
         })
-        .map(|(kind, able)| {
+        .map(|(kind, capabilities)| {
             (
                 format!("{}/{}", kind.api_version, kind.kind),
                 kind.plural,
-                able.scope == kube::discovery::Scope::Namespaced,
+                capabilities.scope == kube::discovery::Scope::Namespaced,
             )
         })
         .collect()
@@ -108,20 +113,20 @@ fn comparable(mut object: Value) -> Value {
     object
 }
 
-async fn read(side: &Side, addresses: &[String]) -> Vec<Value> {
-    futures::future::join_all(addresses.iter().map(|address| side.get(address))).await
+async fn read(server: &ApiServer, addresses: &[String]) -> Vec<Value> {
+    futures::future::join_all(addresses.iter().map(|address| server.get(address))).await
 }
 
 /// Waits until no object changes for two seconds, and returns their resourceVersions.
-async fn at_rest(side: &Side, addresses: &[String]) -> Vec<Value> {
+async fn wait_until_stable(server: &ApiServer, addresses: &[String]) -> Vec<Value> {
     let versions = async || -> Vec<Value> {
-        let objects = read(side, addresses).await;
+        let objects = read(server, addresses).await;
         objects
             .iter()
             .map(|object| object["metadata"]["resourceVersion"].clone())
             .collect()
     };
-    eventually("writes stop", SETTLES, async || {
+    eventually("writes stop", SETTLE_TIMEOUT, async || {
         let before = versions().await;
         tokio::time::sleep(Duration::from_secs(2)).await;
         let after = versions().await;
@@ -143,8 +148,8 @@ async fn at_rest(side: &Side, addresses: &[String]) -> Vec<Value> {
 async fn every_built_in_kind_makes_the_round_trip() {
     let mut fleet = Fleet::start(1).await;
     let other = Target::real("twin", 1).await;
-    let twin = Side::of(&other, &fleet.members[0].namespace);
-    other.look_after(&fleet.members[0].namespace);
+    let twin = ApiServer::for_member(&other, &fleet.members[0].namespace);
+    other.delete_namespace_on_drop(&fleet.members[0].namespace);
     twin.run("create namespace $NS").await;
 
     let served = template_kinds(fleet.members[0].client.clone()).await;
@@ -157,7 +162,7 @@ async fn every_built_in_kind_makes_the_round_trip() {
             object["kind"].as_str().unwrap()
         )
     };
-    let covered: BTreeSet<_> = objects(Step::Delivered).iter().map(kind_of).collect();
+    let covered: BTreeSet<_> = objects(Stage::Delivered).iter().map(kind_of).collect();
     assert_eq!(
         covered,
         kinds.iter().map(|(kind, ..)| kind.clone()).collect()
@@ -174,10 +179,10 @@ async fn every_built_in_kind_makes_the_round_trip() {
             if *namespaced { "" } else { "/" }
         )
     };
-    let addresses: Vec<String> = objects(Step::Delivered).iter().map(address).collect();
+    let addresses: Vec<String> = objects(Stage::Delivered).iter().map(address).collect();
     for address in addresses.iter().filter(|address| address.starts_with('/')) {
-        fleet.members[0].take_away(&twin.path(address));
-        other.take_away(&twin.path(address));
+        fleet.members[0].delete_on_drop(&twin.path(address));
+        other.delete_on_drop(&twin.path(address));
     }
     let kinds = covered.into_iter().collect::<Vec<_>>().join(" ");
     let everything = policy("ClusterPropagationPolicy", "p", &kinds, "m1", "", "");
@@ -186,16 +191,16 @@ async fn every_built_in_kind_makes_the_round_trip() {
         .apply(&everything.replace("'}", "', labelSelector: {matchLabels: {round: trip}}}"))
         .await;
 
-    for step in [Step::Delivered, Step::Edited, Step::FieldsRemoved] {
-        let manifests = manifests(&objects(step));
-        twin.until("v1/serviceaccounts/default", "it exists", |account| {
+    for stage in [Stage::Delivered, Stage::Edited, Stage::FieldsRemoved] {
+        let manifests = manifests(&objects(stage));
+        twin.wait_until("v1/serviceaccounts/default", "it exists", |account| {
             !account.is_null()
         })
         .await;
         tokio::join!(fleet.hub.apply(&manifests), twin.apply(&manifests));
         eventually(
-            &format!("{step:?}: the members are equal"),
-            SETTLES,
+            &format!("{stage:?}: the members are equal"),
+            SETTLE_TIMEOUT,
             async || {
                 let (placed, applied) =
                     tokio::join!(read(&fleet.m[0], &addresses), read(&twin, &addresses));
@@ -214,18 +219,18 @@ async fn every_built_in_kind_makes_the_round_trip() {
             },
         )
         .await;
-        all_applied(&fleet).await;
+        wait_until_applied(&fleet).await;
         // The member's controller may take 15 s to bind the claim, and its writes would look like the agent's.
         fleet.m[0]
-            .becomes("v1/persistentvolumeclaims/x", "/status/phase", "Bound")
+            .wait_for_value("v1/persistentvolumeclaims/x", "/status/phase", "Bound")
             .await;
-        let before = at_rest(&fleet.m[0], &addresses).await;
-        if step == Step::Delivered {
+        let before = wait_until_stable(&fleet.m[0], &addresses).await;
+        if stage == Stage::Delivered {
             fleet.hub.apply(&manifests).await;
-            fleet.agents[0].start_again();
+            fleet.agents[0].restart();
             eventually(
                 "the agent has applied everything again",
-                SETTLES,
+                SETTLE_TIMEOUT,
                 async || {
                     let (_, metrics) = fleet.agents[0].health("/metrics").await?;
                     let placed = metrics
@@ -238,9 +243,9 @@ async fn every_built_in_kind_makes_the_round_trip() {
                 },
             )
             .await;
-            all_applied(&fleet).await;
+            wait_until_applied(&fleet).await;
             assert_eq!(
-                at_rest(&fleet.m[0], &addresses).await,
+                wait_until_stable(&fleet.m[0], &addresses).await,
                 before,
                 "a restart of the agent writes nothing"
             );
@@ -250,35 +255,39 @@ async fn every_built_in_kind_makes_the_round_trip() {
     // Kubernetes' aggregation controller recreates a role that is deleted while a role that it aggregates changes.
     fleet.hub.run("delete clusterrole $NS-aggregated").await;
     fleet.m[0]
-        .loses("/rbac.authorization.k8s.io/v1/clusterroles/$NS-aggregated")
+        .wait_for_deletion("/rbac.authorization.k8s.io/v1/clusterroles/$NS-aggregated")
         .await;
     fleet
         .hub
         .run_with(
             "delete --wait=false --ignore-not-found -f -",
-            &manifests(&objects(Step::FieldsRemoved)),
+            &manifests(&objects(Stage::FieldsRemoved)),
         )
         .await;
     for address in &addresses {
-        fleet.m[0].loses(address).await;
+        fleet.m[0].wait_for_deletion(address).await;
     }
 }
 
-async fn all_applied(fleet: &Fleet) {
+async fn wait_until_applied(fleet: &Fleet) {
     for bindings in [
         "work.karmada.io/v1alpha2/resourcebindings",
         "/work.karmada.io/v1alpha2/clusterresourcebindings",
     ] {
-        eventually("all bindings are fully applied", SETTLES, async || {
-            let list = fleet.hub.get(bindings).await;
-            let conditions = list["items"]
-                .as_array()
-                .unwrap()
-                .iter()
-                .map(|one| condition(one, "FullyApplied"));
-            let failed: Vec<_> = conditions.filter(|one| one["status"] != "True").collect();
-            failed.is_empty().then_some(()).ok_or(format!("{failed:?}"))
-        })
+        eventually(
+            "all bindings are fully applied",
+            SETTLE_TIMEOUT,
+            async || {
+                let list = fleet.hub.get(bindings).await;
+                let conditions = list["items"]
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .map(|one| condition(one, "FullyApplied"));
+                let failed: Vec<_> = conditions.filter(|one| one["status"] != "True").collect();
+                failed.is_empty().then_some(()).ok_or(format!("{failed:?}"))
+            },
+        )
         .await;
     }
 }
@@ -286,7 +295,7 @@ async fn all_applied(fleet: &Fleet) {
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_keys_arrive_and_can_be_edited() {
     let mut fleet = Fleet::start(1).await;
-    fleet.place("apps/v1/Deployment", "m1", "", "").await;
+    fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
     let variables = |values: &[&str]| {
         json!(
             values
@@ -319,7 +328,7 @@ async fn duplicate_keys_arrive_and_can_be_edited() {
             .run_with(&format!("{verb} -f -"), &deployment(spec, &pod))
             .await;
         fleet.m[0]
-            .becomes(
+            .wait_for_value(
                 WEB,
                 "/spec/template/spec/containers/0/env",
                 variables(values),
@@ -339,20 +348,22 @@ async fn duplicate_keys_arrive_and_can_be_edited() {
     }
     fleet
         .hub
-        .becomes(WEB, "/status/observedGeneration", 5)
+        .wait_for_value(WEB, "/status/observedGeneration", 5)
         .await;
-    fleet.agents[0].start_again();
-    fleet.m[0].stays(WEB, "/metadata/generation", 5).await;
+    fleet.agents[0].restart();
+    fleet.m[0]
+        .assert_stays(WEB, "/metadata/generation", 5)
+        .await;
     fleet
         .hub
-        .has_condition(&binding("web-deployment"), "FullyApplied", "True")
+        .wait_for_condition(&binding("web-deployment"), "FullyApplied", "True")
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_largest_objects_that_kubernetes_accepts_arrive() {
     let fleet = Fleet::start(1).await;
-    fleet.place("v1/ConfigMap", "m1", "", "").await;
+    fleet.apply_policy("v1/ConfigMap", "m1", "", "").await;
     let map = |name: &str, field: &str, value: &str| {
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, field: {"d": value}}).to_string()
     };
@@ -379,12 +390,12 @@ async fn the_largest_objects_that_kubernetes_accepts_arrive() {
         .hub
         .apply(&map("applied", "data", &"x".repeat(261_700)))
         .await;
-    assert!(fleet.m[0].gets("v1/configmaps/binary").await["binaryData"]["d"] == blob);
-    fleet.m[0].gets("v1/configmaps/applied").await;
+    assert!(fleet.m[0].wait_for_object("v1/configmaps/binary").await["binaryData"]["d"] == blob);
+    fleet.m[0].wait_for_object("v1/configmaps/applied").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cel_cost_is_judged_as_kubernetes_judges_it() {
+async fn cel_cost_is_estimated_as_in_kubernetes() {
     let fleet = Fleet::start(1).await;
     let rule = |rule: &str| format!("x-kubernetes-validations: [{{rule: \"{rule}\"}}]");
     let pair = "type: object, properties: {a: {type: string, maxLength: 253}, b: {type: string}}";
@@ -410,8 +421,8 @@ async fn cel_cost_is_judged_as_kubernetes_judges_it() {
         (list("maxItems: 16,", &format!("{pair}, {pattern}")), false),
     ] {
         let crd = super::fixture::widget_crd(&format!("x: {{{schema}}}"));
-        for side in [&fleet.m[0], &fleet.hub] {
-            let printed = side
+        for server in [&fleet.m[0], &fleet.hub] {
+            let printed = server
                 .try_with("create --dry-run=server --validate=false -f -", &crd)
                 .await;
             assert_eq!(

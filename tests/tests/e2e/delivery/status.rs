@@ -21,67 +21,69 @@ async fn an_edit_that_the_member_rejects_with_500_is_not_applied() {
         .await;
     fleet
         .hub
-        .has_condition(super::fixture::WIDGET_CRD, "Established", "True")
+        .wait_for_condition(super::fixture::WIDGET_CRD, "Established", "True")
         .await;
     // Restarting the agent avoids the wait for its next discovery.
     let mut fleet = fleet;
     fleet.m[0]
-        .has_condition(super::fixture::WIDGET_CRD, "Established", "True")
+        .wait_for_condition(super::fixture::WIDGET_CRD, "Established", "True")
         .await;
-    fleet.agents[0].start_again();
+    fleet.agents[0].restart();
     fleet.hub.apply(&widget("size: 1")).await;
     // The selector names a version that is served and not stored.
-    fleet.place("$NS.test/v1beta1/Widget", "m1", "", "").await;
-    let bound = binding("w-widget");
+    fleet
+        .apply_policy("$NS.test/v1beta1/Widget", "m1", "", "")
+        .await;
+    let binding_address = binding("w-widget");
     fleet
         .hub
-        .has_condition(&bound, "FullyApplied", "True")
+        .wait_for_condition(&binding_address, "FullyApplied", "True")
         .await;
 
     fleet.hub.apply(&widget("size: 2, colour: red")).await;
     fleet
         .hub
-        .has_event("Widget", "ApplyFailed", "field not declared in schema")
+        .wait_for_event("Widget", "ApplyFailed", "field not declared in schema")
         .await;
     assert!(
         fleet
             .hub
-            .has_condition(&bound, "FullyApplied", "False")
+            .wait_for_condition(&binding_address, "FullyApplied", "False")
             .await
             .contains(".spec.colour")
     );
-    assert_eq!(fleet.hub.field(&bound, HEALTH).await, "Unknown");
+    assert_eq!(fleet.hub.field(&binding_address, HEALTH).await, "Unknown");
 
     fleet.hub.apply(&widget("size: 3")).await;
     fleet.m[0]
-        .becomes("$NS.test/v1/widgets/w", "/spec/size", 3)
+        .wait_for_value("$NS.test/v1/widgets/w", "/spec/size", 3)
         .await;
     fleet
         .hub
-        .has_condition(&bound, "FullyApplied", "True")
+        .wait_for_condition(&binding_address, "FullyApplied", "True")
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_result_never_stands_for_a_newer_manifest() {
+async fn an_apply_result_is_never_reported_for_a_newer_manifest() {
     let fleet = Fleet::start(1).await;
-    let bound = binding("a-configmap");
-    fleet.place("v1/ConfigMap", "m1", "", "").await;
+    let binding_address = binding("a-configmap");
+    fleet.apply_policy("v1/ConfigMap", "m1", "", "").await;
     fleet.hub.run("create configmap a").await;
     fleet
         .hub
-        .has_condition(&bound, "FullyApplied", "True")
+        .wait_for_condition(&binding_address, "FullyApplied", "True")
         .await;
     fleet
-        .place("v1/ConfigMap", "m1", "", "suspension: {dispatching: true}")
-        .await;
-    fleet
-        .hub
-        .mentions("/work.karmada.io/v1alpha1/works", "SuspendDispatching")
+        .apply_policy("v1/ConfigMap", "m1", "", "suspension: {dispatching: true}")
         .await;
     fleet
         .hub
-        .has_condition(&bound, "FullyApplied", "True")
+        .wait_for_text("/work.karmada.io/v1alpha1/works", "SuspendDispatching")
+        .await;
+    fleet
+        .hub
+        .wait_for_condition(&binding_address, "FullyApplied", "True")
         .await;
     fleet
         .hub
@@ -90,15 +92,18 @@ async fn a_result_never_stands_for_a_newer_manifest() {
     assert!(
         fleet
             .hub
-            .has_condition(&bound, "FullyApplied", "False")
+            .wait_for_condition(&binding_address, "FullyApplied", "False")
             .await
             .contains("suspended")
     );
-    fleet.hub.stays(&bound, HEALTH, "Unknown").await;
-    fleet.place("v1/ConfigMap", "m1", "", "").await;
     fleet
         .hub
-        .has_condition(&bound, "FullyApplied", "True")
+        .assert_stays(&binding_address, HEALTH, "Unknown")
+        .await;
+    fleet.apply_policy("v1/ConfigMap", "m1", "", "").await;
+    fleet
+        .hub
+        .wait_for_condition(&binding_address, "FullyApplied", "True")
         .await;
     assert_eq!(fleet.m[0].field("v1/configmaps/a", "/data/k").await, "new");
 }
@@ -107,7 +112,7 @@ async fn a_result_never_stands_for_a_newer_manifest() {
 async fn health_follows_the_update_strategy() {
     let fleet = Fleet::start(1).await;
     fleet
-        .place(
+        .apply_policy(
             "apps/v1/Deployment apps/v1/StatefulSet apps/v1/DaemonSet",
             "m1",
             "",
@@ -154,25 +159,29 @@ async fn health_follows_the_update_strategy() {
         fleet.hub.apply(&manifests.join("\n---\n")).await;
         for (kind, name, _, _, expected) in table {
             let expected = if generation == 1 { "Healthy" } else { expected };
-            let bound = binding(&format!("{name}-{}-{}", kind.len(), kind.to_lowercase()));
-            let is_so = |binding: &Value| {
+            let binding_address =
+                binding(&format!("{name}-{}-{}", kind.len(), kind.to_lowercase()));
+            let is_expected = |binding: &Value| {
                 let item = &binding["status"]["aggregatedStatus"][0];
                 let has_begun = expected == "Healthy" || item["status"]["updatedReplicas"] == 1;
                 item["health"] == expected
                     && item["status"]["observedGeneration"] == generation
                     && has_begun
             };
-            fleet.hub.until(&bound, expected, is_so).await;
+            fleet
+                .hub
+                .wait_until(&binding_address, expected, is_expected)
+                .await;
         }
     }
     fleet
         .hub
-        .stays(&binding("stuck-10-deployment"), HEALTH, "Unhealthy")
+        .assert_stays(&binding("stuck-10-deployment"), HEALTH, "Unhealthy")
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn why_pods_do_not_run_reaches_the_binding_the_explanation_and_an_event() {
+async fn pod_failures_are_reported_in_the_binding_the_explanation_and_an_event() {
     let fleet = Fleet::start(1).await;
     fleet.m[0].run("create namespace $NS").await;
     fleet.m[0]
@@ -182,10 +191,10 @@ async fn why_pods_do_not_run_reaches_the_binding_the_explanation_and_an_event() 
         .run("create quota cpu --hard=requests.cpu=0 --scopes=NotBestEffort")
         .await;
     fleet.m[0]
-        .becomes("v1/resourcequotas/cpu", "/status/hard/requests.cpu", "0")
+        .wait_for_value("v1/resourcequotas/cpu", "/status/hard/requests.cpu", "0")
         .await;
     fleet
-        .place(
+        .apply_policy(
             "apps/v1/Deployment apps/v1/StatefulSet apps/v1/DaemonSet batch/v1/Job",
             "m1",
             "",
@@ -247,7 +256,7 @@ async fn why_pods_do_not_run_reaches_the_binding_the_explanation_and_an_event() 
         let name = format!("{name}-{}", kind.to_lowercase());
         let message = fleet
             .hub
-            .has_condition(&binding(&name), "Degraded", "True")
+            .wait_for_condition(&binding(&name), "Degraded", "True")
             .await;
         assert!(
             message.contains(cause) && message.contains("m1"),
@@ -260,18 +269,24 @@ async fn why_pods_do_not_run_reaches_the_binding_the_explanation_and_an_event() 
         );
         fleet
             .hub
-            .mentions(
+            .wait_for_text(
                 &format!("placement.evenkeel.io/v1alpha1/placementexplanations/{name}"),
                 cause,
             )
             .await;
-        fleet.hub.has_event(kind, "PodsNotRunning", cause).await;
+        fleet
+            .hub
+            .wait_for_event(kind, "PodsNotRunning", cause)
+            .await;
     }
     fleet.hub.apply(&deployment("", APP)).await;
-    fleet.hub.becomes(WEB, "/status/availableReplicas", 1).await;
+    fleet
+        .hub
+        .wait_for_value(WEB, "/status/availableReplicas", 1)
+        .await;
     let is_clear = |binding: &Value| condition(binding, "Degraded").is_null();
     fleet
         .hub
-        .until(&binding("web-deployment"), "it is not degraded", is_clear)
+        .wait_until(&binding("web-deployment"), "it is not degraded", is_clear)
         .await;
 }

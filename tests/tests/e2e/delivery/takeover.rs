@@ -37,7 +37,7 @@ async fn a_takeover_restarts_nothing_and_every_later_edit_takes_effect() {
         ))
         .await;
     fleet
-        .place(
+        .apply_policy(
             "apps/v1/Deployment v1/Service v1/ConfigMap batch/v1/Job",
             "m1",
             "",
@@ -47,7 +47,7 @@ async fn a_takeover_restarts_nothing_and_every_later_edit_takes_effect() {
     for kind in ["deployment", "service", "configmap", "job"] {
         fleet
             .hub
-            .has_condition(&binding(&format!("web-{kind}")), "FullyApplied", "True")
+            .wait_for_condition(&binding(&format!("web-{kind}")), "FullyApplied", "True")
             .await;
     }
     assert_eq!(member.field(WEB, "/spec/template").await, template);
@@ -62,21 +62,21 @@ async fn a_takeover_restarts_nothing_and_every_later_edit_takes_effect() {
         .await;
     let containers = fleet.hub.field(WEB, "/spec/template/spec/containers").await;
     member
-        .becomes(WEB, "/spec/template/spec/containers", containers)
+        .wait_for_value(WEB, "/spec/template/spec/containers", containers)
         .await;
     member
-        .becomes("v1/configmaps/web", "/data", json!({"a": "x"}))
+        .wait_for_value("v1/configmaps/web", "/data", json!({"a": "x"}))
         .await;
 
     // The member sets a label first. It is removed when the resource template sets it too and later drops it.
     member.run("label configmap web both=x").await;
     fleet.hub.run("label configmap web both=x seen=x").await;
     member
-        .becomes("v1/configmaps/web", "/metadata/labels/seen", "x")
+        .wait_for_value("v1/configmaps/web", "/metadata/labels/seen", "x")
         .await;
     fleet.hub.run("label configmap web both-").await;
     member
-        .becomes("v1/configmaps/web", "/metadata/labels/both", Value::Null)
+        .wait_for_value("v1/configmaps/web", "/metadata/labels/both", Value::Null)
         .await;
 }
 
@@ -96,7 +96,7 @@ async fn the_templates_annotation_wins_over_the_policy() {
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"from": "hub"},
             "metadata": {"name": annotation, "annotations": {"work.karmada.io/conflict-resolution": annotation}}});
         fleet
-            .place(
+            .apply_policy(
                 "v1/ConfigMap",
                 "m1",
                 "",
@@ -106,14 +106,14 @@ async fn the_templates_annotation_wins_over_the_policy() {
         fleet.hub.apply(&map.to_string()).await;
         fleet
             .hub
-            .has_condition(
+            .wait_for_condition(
                 &binding(&format!("{annotation}-configmap")),
                 "FullyApplied",
                 applied,
             )
             .await;
         fleet.m[0]
-            .stays(&format!("v1/configmaps/{annotation}"), "/data/from", owner)
+            .assert_stays(&format!("v1/configmaps/{annotation}"), "/data/from", owner)
             .await;
     }
 }
@@ -122,25 +122,25 @@ async fn the_templates_annotation_wins_over_the_policy() {
 async fn replicas_are_left_to_an_autoscaler_only_while_it_exists_and_can_act() {
     let fleet = Fleet::start(1).await;
     let member = &fleet.m[0];
-    fleet.place("apps/v1/Deployment", "m1", "", "").await;
+    fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
     fleet.hub.apply(&deployment("replicas: 1", APP)).await;
-    member.gets(WEB).await;
+    member.wait_for_object(WEB).await;
     let autoscaler = "{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: web},
         spec: {minReplicas: 3, maxReplicas: 5, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}}}";
     member.apply(autoscaler).await;
-    member.becomes(WEB, "/spec/replicas", 3).await;
+    member.wait_for_value(WEB, "/spec/replicas", 3).await;
     fleet.hub.run("set image deployment/web app=next").await;
-    member.stays(WEB, "/spec/replicas", 3).await;
+    member.assert_stays(WEB, "/spec/replicas", 3).await;
 
     for (template, expected) in [(0, 0), (2, 3)] {
         fleet
             .hub
             .run(&format!("scale deployment web --replicas={template}"))
             .await;
-        member.becomes(WEB, "/spec/replicas", expected).await;
+        member.wait_for_value(WEB, "/spec/replicas", expected).await;
     }
     member.run("delete hpa web").await;
-    member.becomes(WEB, "/spec/replicas", 2).await;
+    member.wait_for_value(WEB, "/spec/replicas", 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -154,7 +154,7 @@ async fn a_takeover_keeps_the_replicas_that_are_retained() {
         .run("label deployment web resourcetemplate.karmada.io/retain-replicas=true")
         .await;
     fleet
-        .place(
+        .apply_policy(
             "apps/v1/Deployment",
             "m1",
             "",
@@ -163,7 +163,7 @@ async fn a_takeover_keeps_the_replicas_that_are_retained() {
         .await;
     fleet
         .hub
-        .has_condition(&binding("web-deployment"), "FullyApplied", "True")
+        .wait_for_condition(&binding("web-deployment"), "FullyApplied", "True")
         .await;
-    fleet.m[0].stays(WEB, "/spec/replicas", 3).await;
+    fleet.m[0].assert_stays(WEB, "/spec/replicas", 3).await;
 }

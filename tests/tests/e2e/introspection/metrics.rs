@@ -61,7 +61,7 @@ pub async fn scrape_all() -> [(&'static str, Vec<Family>); 2] {
         startup_grace: Duration::from_secs(2),
         ..Timings::SHORT
     };
-    let control_plane = ControlPlane::start_in(variables, timings, &flags).await;
+    let control_plane = ControlPlane::start_with_env(variables, timings, &flags).await;
 
     let pulled = Target::simulated("pulled", "eu-west-1").await;
     let pushed = Target::simulated("pushed", "eu-west-1").await;
@@ -168,8 +168,8 @@ fn object(api_version: &str, kind: &str, name: &str, field: &str, value: &Value)
 
 /// Adds a cluster in push mode, and one in pull mode whose agent never reports.
 async fn add_clusters(control_plane: &ControlPlane, pushed: &Target) {
-    let door = pushed.door();
-    let data = json!({"token": BASE64_STANDARD.encode(door.token), "caBundle": BASE64_STANDARD.encode(door.authority)});
+    let door = pushed.access();
+    let data = json!({"token": BASE64_STANDARD.encode(door.token), "caBundle": BASE64_STANDARD.encode(door.ca_pem)});
     let secret = object("v1", "Secret", "pushed", "data", &data);
     create(
         control_plane,
@@ -226,20 +226,18 @@ async fn exceed_rate_limit(control_plane: &ControlPlane) {
 
 /// Restarts the agent with a certificate that is due for renewal.
 async fn renew_certificate(control_plane: &ControlPlane, agent: &mut Agent) {
-    agent.answers(200, JOINS).await;
+    agent.wait_for_readyz(200, JOINS).await;
     agent.kill();
     let validity = Validity {
         from: SignedDuration::from_hours(-20),
         until: SignedDuration::from_hours(1),
     };
     let (user, groups) = ("system:karmada:agent:pulled", ["system:karmada:agents"]);
-    let identity = control_plane
-        .signing_authority()
-        .client(user, &groups, validity);
+    let identity = control_plane.signing_ca().client(user, &groups, validity);
     let identity = identity.unwrap();
     let path = agent.folder.path().join("identity/client.pem");
     std::fs::write(path, identity.certificate + &identity.key).unwrap();
-    agent.start_again();
+    agent.restart();
 }
 
 /// Runs a Deployment in the pull-mode cluster, and then moves it to the push-mode cluster.
@@ -269,7 +267,7 @@ async fn move_workload(control_plane: &ControlPlane) {
         is_ready.then_some(()).ok_or(web.to_string())
     })
     .await;
-    control_plane.reported("pushed", JOINS).await;
+    control_plane.wait_for_full_status("pushed", JOINS).await;
     let change = json!({"spec": spec("pushed")});
     patch(control_plane, &format!("{POLICIES}/web"), &change).await;
     // This family shares its registration with the agent's, so the search of the source does not find it.

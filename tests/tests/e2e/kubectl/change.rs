@@ -68,7 +68,7 @@ pub const CASES: &[Case] = &[
     },
     Case {
         name: "edit of the status",
-        on: On::Ours,
+        on: On::Evenkeel,
         script: r"
             $ kubectl create deployment w --image=registry.example/web:1
             deployment.apps/w created

@@ -121,7 +121,7 @@ pub const CASES: &[Case] = &[
     },
     Case {
         name: "describe objects that a real cluster's controllers would modify",
-        on: On::Ours,
+        on: On::Evenkeel,
         script: r"
             $ kubectl create deployment d --image=registry.example/web:1 --port=80 | cat; kubectl describe deployment d
             deployment.apps/d created

@@ -14,7 +14,7 @@ fn cells(table: &str) -> Vec<Vec<&str>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_control_plane_answers_at_once() {
+async fn an_empty_control_plane_serves_basic_commands() {
     let control_plane = ControlPlane::start().await;
     let kubectl = control_plane.kubectl();
     let printed = kubectl.run(&["get", "clusters"]).await;
@@ -107,7 +107,7 @@ async fn clusters_are_shown_described_labelled_watched_and_deleted() {
     let control_plane = ControlPlane::start().await;
     let member = Target::start("alpha").await;
     let _agent = Agent::join(&control_plane, &member);
-    control_plane.reported("alpha", JOINS).await;
+    control_plane.wait_for_full_status("alpha", JOINS).await;
     let kubectl = control_plane.kubectl();
 
     let table = kubectl.ok(&["get", "clusters"]).await;

@@ -13,42 +13,42 @@ mod server;
 use evenkeel_tests::harness::{Case, Server};
 
 /// Runs a table of cases against its own server.
-async fn tell(cases: &[Case]) {
+async fn run_cases(cases: &[Case]) {
     evenkeel_tests::harness::skip::require_program("kubectl");
-    Server::start().await.tell(cases).await;
+    Server::start().await.run_cases(cases).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn manifests_are_applied() {
-    tell(apply::CASES).await;
+    run_cases(apply::CASES).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_are_changed_in_place() {
-    tell(change::CASES).await;
+    run_cases(change::CASES).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn generators_make_objects() {
-    tell(create::CASES).await;
+async fn generators_create_objects() {
+    run_cases(create::CASES).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_are_deleted_and_waited_for() {
-    tell(delete::CASES).await;
+    run_cases(delete::CASES).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_are_described() {
-    tell(describe::CASES).await;
+    run_cases(describe::CASES).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_are_shown() {
-    tell(get::CASES).await;
+    run_cases(get::CASES).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_server_answers_about_itself() {
-    tell(server::CASES).await;
+async fn discovery_auth_and_server_commands_work() {
+    run_cases(server::CASES).await;
 }

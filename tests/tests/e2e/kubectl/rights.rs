@@ -8,7 +8,7 @@ use evenkeel_tests::{
 use crate::e2e::ARRIVES;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rights_are_asked_for_and_answered() {
+async fn rbac_is_enforced_and_reported_by_can_i() {
     let control_plane = ControlPlane::start().await;
     let kubectl = control_plane.kubectl();
     assert_eq!(
@@ -21,22 +21,20 @@ async fn rights_are_asked_for_and_answered() {
     assert!(who.contains("system:masters"), "{who}");
     kubectl.ok(&["create", "namespace", "team"]).await;
 
-    let authority = control_plane.signing_authority();
-    let reader = authority
-        .client("reader", &["readers"], Validity::DAY)
-        .unwrap();
+    let ca = control_plane.signing_ca();
+    let reader = ca.client("reader", &["readers"], Validity::DAY).unwrap();
     let config = evenkeel_tests::kubeconfig::with_certificate(
         "reader",
         &format!("https://{}", control_plane.address),
-        authority.certificate(),
+        ca.certificate(),
         &reader,
     );
     let reader =
         control_plane.kubectl_with(&control_plane.folder.write("reader.kubeconfig", &config));
-    let refused = reader.fails(&["get", "configmaps", "-n", "team"]).await;
+    let error = reader.fails(&["get", "configmaps", "-n", "team"]).await;
     assert!(
-        refused.contains("configmaps is forbidden: User \"reader\" cannot list resource \"configmaps\" in API group \"\" in the namespace \"team\""),
-        "{refused}"
+        error.contains("configmaps is forbidden: User \"reader\" cannot list resource \"configmaps\" in API group \"\" in the namespace \"team\""),
+        "{error}"
     );
     kubectl
         .ok(&[

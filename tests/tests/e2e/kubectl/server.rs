@@ -235,7 +235,7 @@ pub const CASES: &[Case] = &[
     },
     Case {
         name: "commands that need nodes or running pods",
-        on: On::Ours,
+        on: On::Evenkeel,
         script: r#"
             $ kubectl get nodes
             No resources found
@@ -275,7 +275,7 @@ pub const CASES: &[Case] = &[
     },
     Case {
         name: "rollout",
-        on: On::Ours,
+        on: On::Evenkeel,
         script: r#"
             $ kubectl create deployment w --image=registry.example/web:1
             deployment.apps/w created

@@ -13,9 +13,9 @@ use super::{
 use crate::{
     auth::{
         Admission, Attributes, Authorizer, MASTERS, UserInfo, chain,
-        masters::{Masters, everything},
+        masters::{Masters, wildcard_rules},
     },
-    status::Failure,
+    status::StatusError,
 };
 
 /// Rejects a role or binding that grants permissions its author lacks, unless the author may `escalate` or `bind` the role.
@@ -32,7 +32,7 @@ impl RbacAdmission {
         Self { rbac, store, chain }
     }
 
-    fn may(&self, user: &UserInfo, verb: &str, role: &RoleRef, namespace: &str) -> bool {
+    fn is_allowed(&self, user: &UserInfo, verb: &str, role: &RoleRef, namespace: &str) -> bool {
         let resource = if role.kind == "ClusterRole" {
             "clusterroles"
         } else {
@@ -50,14 +50,14 @@ impl RbacAdmission {
         chain::authorize(&self.chain, user, &request).allowed
     }
 
-    fn role(
+    fn admit_role(
         &self,
         user: &UserInfo,
         attributes: &Attributes,
         old: Option<&Value>,
         new: &Value,
-    ) -> Result<(), Failure> {
-        let read = |object| Role::deserialize(object).map_err(unreadable);
+    ) -> Result<(), StatusError> {
+        let read = |object| Role::deserialize(object).map_err(decode_error);
         let (old, new) = (old.map(read).transpose()?, read(new)?);
         if old.as_ref().is_some_and(|old| {
             old.rules == new.rules && old.aggregation_rule == new.aggregation_rule
@@ -72,7 +72,7 @@ impl RbacAdmission {
             },
             name: new.metadata.name.clone(),
         };
-        if self.may(user, "escalate", &reference, &attributes.namespace) {
+        if self.is_allowed(user, "escalate", &reference, &attributes.namespace) {
             return Ok(());
         }
         // Other roles can add any rule to an aggregated role later, so writing one requires all permissions.
@@ -81,39 +81,39 @@ impl RbacAdmission {
                 .as_ref()
                 .is_some_and(|rule| *rule != AggregationRule::default())
         };
-        let mut wanted = new.rules.clone();
+        let mut requested = new.rules.clone();
         if aggregates(&new) || old.as_ref().is_some_and(aggregates) {
-            wanted.extend(everything());
+            requested.extend(wildcard_rules());
         }
-        self.covered(user, attributes, &new.metadata.name, &wanted)
+        self.check_no_escalation(user, attributes, &new.metadata.name, &requested)
     }
 
-    fn binding(
+    fn admit_binding(
         &self,
         user: &UserInfo,
         attributes: &Attributes,
         old: Option<&Value>,
         new: &Value,
-    ) -> Result<(), Failure> {
-        let read = |object| Binding::deserialize(object).map_err(unreadable);
+    ) -> Result<(), StatusError> {
+        let read = |object| Binding::deserialize(object).map_err(decode_error);
         let (old, new) = (old.map(read).transpose()?, read(new)?);
         if old.is_some_and(|old| old.role_ref == new.role_ref && old.subjects == new.subjects)
-            || self.may(user, "bind", &new.role_ref, &attributes.namespace)
+            || self.is_allowed(user, "bind", &new.role_ref, &attributes.namespace)
         {
             return Ok(());
         }
-        let wanted = self.rules_of(&new.role_ref, &attributes.namespace)?;
-        self.covered(user, attributes, &new.metadata.name, &wanted)
+        let requested = self.rules_of(&new.role_ref, &attributes.namespace)?;
+        self.check_no_escalation(user, attributes, &new.metadata.name, &requested)
     }
 
     /// Returns the rules of a role from the store, which may be newer than the index. Aggregated rules come from the index.
-    fn rules_of(&self, role: &RoleRef, namespace: &str) -> Result<Vec<PolicyRule>, Failure> {
+    fn rules_of(&self, role: &RoleRef, namespace: &str) -> Result<Vec<PolicyRule>, StatusError> {
         let (plural, namespace) = if role.kind == "ClusterRole" {
             ("clusterroles", None)
         } else {
             ("roles", Some(namespace))
         };
-        let absent = || Failure::not_found(GROUP, plural, &role.name);
+        let not_found = || StatusError::not_found(GROUP, plural, &role.name);
         let object = self
             .store
             .get(&Key::new(
@@ -121,8 +121,8 @@ impl RbacAdmission {
                 namespace,
                 &role.name,
             ))
-            .ok_or_else(absent)?;
-        let stored: Role = serde_json::from_slice(&object.json).map_err(unreadable)?;
+            .ok_or_else(not_found)?;
+        let stored: Role = serde_json::from_slice(&object.json).map_err(decode_error)?;
         if stored.aggregation_rule.is_none() {
             return Ok(stored.rules);
         }
@@ -130,25 +130,25 @@ impl RbacAdmission {
             .index()
             .cluster_role(&role.name)
             .map(|rules| rules.to_vec())
-            .ok_or_else(absent)
+            .ok_or_else(not_found)
     }
 
-    fn covered(
+    fn check_no_escalation(
         &self,
         user: &UserInfo,
         attributes: &Attributes,
         name: &str,
-        wanted: &[PolicyRule],
-    ) -> Result<(), Failure> {
-        let owned = self.rbac.index().rules_for(user, &attributes.namespace);
-        escalation::check(user, &owned, wanted)
-            .map_err(|why| Failure::forbidden(GROUP, &attributes.resource, name, &why))
+        requested: &[PolicyRule],
+    ) -> Result<(), StatusError> {
+        let held = self.rbac.index().rules_for(user, &attributes.namespace);
+        escalation::check(user, &held, requested)
+            .map_err(|reason| StatusError::forbidden(GROUP, &attributes.resource, name, &reason))
     }
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
-fn unreadable(error: serde_json::Error) -> Failure {
-    Failure::bad_request(error.to_string())
+fn decode_error(error: serde_json::Error) -> StatusError {
+    StatusError::bad_request(error.to_string())
 }
 
 impl Admission for RbacAdmission {
@@ -158,7 +158,7 @@ impl Admission for RbacAdmission {
         attributes: &Attributes,
         old: Option<&Value>,
         new: Option<&mut Value>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         let Some(new) = new else {
             return Ok(());
         };
@@ -166,8 +166,10 @@ impl Admission for RbacAdmission {
             return Ok(());
         }
         match attributes.resource.as_str() {
-            "roles" | "clusterroles" => self.role(user, attributes, old, new),
-            "rolebindings" | "clusterrolebindings" => self.binding(user, attributes, old, new),
+            "roles" | "clusterroles" => self.admit_role(user, attributes, old, new),
+            "rolebindings" | "clusterrolebindings" => {
+                self.admit_binding(user, attributes, old, new)
+            }
             _ => Ok(()),
         }
     }
@@ -230,7 +232,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_writes_roles_and_bindings_beyond_their_own_rights() {
+    async fn users_cannot_grant_permissions_they_do_not_hold() {
         let admission = admission().await;
         let role = |verbs: &[&str]| json!({"metadata": {"name": "r2"}, "rules": [{"verbs": verbs, "apiGroups": [""], "resources": ["pods"]}]});
         let binding = |role: &str| {
@@ -312,13 +314,13 @@ mod tests {
             };
             let message = admission
                 .admit(&user, &attributes, old.as_ref(), Some(&mut new.clone()))
-                .map_or_else(|failure| failure.message, |()| String::new());
+                .map_or_else(|error| error.message, |()| String::new());
             assert_eq!(message, expected, "{} {plural} {new}", user.name);
         }
     }
 
     #[tokio::test]
-    async fn an_aggregated_role_takes_all_rights_to_write() {
+    async fn writing_an_aggregated_role_requires_all_permissions() {
         let admission = admission().await;
         let attributes = Attributes {
             group: GROUP.into(),

@@ -9,18 +9,21 @@ use crate::auth::UserInfo;
 const MAX_RIGHTS: usize = 100_000;
 
 /// Checks that `held` covers all of `requested`. The error lists the missing permissions in kube-apiserver's words.
-pub fn check(user: &UserInfo, owned: &[PolicyRule], wanted: &[PolicyRule]) -> Result<(), String> {
-    let total: usize = wanted.iter().map(rights).fold(0, usize::saturating_add);
+pub fn check(user: &UserInfo, held: &[PolicyRule], requested: &[PolicyRule]) -> Result<(), String> {
+    let total: usize = requested
+        .iter()
+        .map(count_permissions)
+        .fold(0, usize::saturating_add);
     if total > MAX_RIGHTS {
         return Err(format!(
             "the rules expand to {total} permissions, but the privilege escalation check is limited to {MAX_RIGHTS}"
         ));
     }
     let mut missing = Vec::new();
-    for rule in wanted {
-        break_down(rule, &mut |right| {
-            if !owned.iter().any(|rule| rule.covers(&right)) {
-                missing.push(right);
+    for rule in requested {
+        for_each_permission(rule, &mut |permission| {
+            if !held.iter().any(|rule| rule.covers(&permission)) {
+                missing.push(permission);
             }
         });
     }
@@ -36,7 +39,7 @@ pub fn check(user: &UserInfo, owned: &[PolicyRule], wanted: &[PolicyRule]) -> Re
     ))
 }
 
-fn rights(rule: &PolicyRule) -> usize {
+fn count_permissions(rule: &PolicyRule) -> usize {
     let resources = rule
         .verbs
         .len()
@@ -50,24 +53,24 @@ fn rights(rule: &PolicyRule) -> usize {
     )
 }
 
-fn break_down(rule: &PolicyRule, each: &mut impl FnMut(PolicyRule)) {
+fn for_each_permission(rule: &PolicyRule, each: &mut impl FnMut(PolicyRule)) {
     let one = |item: &String| vec![item.clone()];
     for group in &rule.api_groups {
         for resource in &rule.resources {
             for verb in &rule.verbs {
-                let right = PolicyRule {
+                let permission = PolicyRule {
                     verbs: one(verb),
                     api_groups: one(group),
                     resources: one(resource),
                     ..PolicyRule::default()
                 };
                 if rule.resource_names.is_empty() {
-                    each(right);
+                    each(permission);
                 } else {
                     for name in &rule.resource_names {
                         each(PolicyRule {
                             resource_names: one(name),
-                            ..right.clone()
+                            ..permission.clone()
                         });
                     }
                 }
@@ -86,27 +89,27 @@ fn break_down(rule: &PolicyRule, each: &mut impl FnMut(PolicyRule)) {
 }
 
 /// Merges the verbs for the same group, resource and name into one rule.
-fn compact(rights: Vec<PolicyRule>) -> Vec<PolicyRule> {
+fn compact(permissions: Vec<PolicyRule>) -> Vec<PolicyRule> {
     let mut rules: Vec<PolicyRule> = Vec::new();
-    let mut places: HashMap<_, usize> = HashMap::new();
-    for right in rights {
-        if right.resources.is_empty() {
-            rules.push(right);
+    let mut positions: HashMap<_, usize> = HashMap::new();
+    for permission in permissions {
+        if permission.resources.is_empty() {
+            rules.push(permission);
             continue;
         }
         let key = (
-            right.api_groups.clone(),
-            right.resources.clone(),
-            right.resource_names.clone(),
+            permission.api_groups.clone(),
+            permission.resources.clone(),
+            permission.resource_names.clone(),
         );
-        if let Some(&place) = places.get(&key) {
-            let verbs: &mut Vec<String> = &mut rules[place].verbs;
-            if !verbs.contains(&right.verbs[0]) {
-                verbs.extend(right.verbs);
+        if let Some(&position) = positions.get(&key) {
+            let verbs: &mut Vec<String> = &mut rules[position].verbs;
+            if !verbs.contains(&permission.verbs[0]) {
+                verbs.extend(permission.verbs);
             }
         } else {
-            places.insert(key, rules.len());
-            rules.push(right);
+            positions.insert(key, rules.len());
+            rules.push(permission);
         }
     }
     rules
@@ -135,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_covered() {
+    fn held_rules_must_cover_requested_rules() {
         let cases = [
             (
                 vec![rule(&["*"], &["*"], &["*"], &[])],
@@ -202,31 +205,31 @@ mod tests {
             ),
             (vec![], vec![], true),
         ];
-        for (owned, wanted, expected) in cases {
-            let outcome = check(&UserInfo::default(), &owned, &wanted);
+        for (held, requested, expected) in cases {
+            let outcome = check(&UserInfo::default(), &held, &requested);
             assert_eq!(
                 outcome.is_ok(),
                 expected,
-                "{owned:?} {wanted:?} {outcome:?}"
+                "{held:?} {requested:?} {outcome:?}"
             );
         }
     }
 
     #[test]
-    fn the_text_lists_what_is_missing() {
+    fn the_error_lists_the_missing_permissions() {
         let user = UserInfo {
             name: "dave".into(),
             groups: vec!["devs".into(), "system:authenticated".into()],
             ..UserInfo::default()
         };
-        let owned = [rule(&["list"], &[""], &["secrets"], &[])];
-        let wanted = [
+        let held = [rule(&["list"], &[""], &["secrets"], &[])];
+        let requested = [
             rule(&["get", "list", "watch"], &[""], &["secrets"], &[]),
             rule(&["get"], &["apps"], &["deployments"], &["a"]),
             paths(&["get"], &["/metrics"]),
         ];
         assert_eq!(
-            check(&user, &owned, &wanted).unwrap_err(),
+            check(&user, &held, &requested).unwrap_err(),
             "user \"dave\" (groups=[\"devs\" \"system:authenticated\"]) is attempting to grant RBAC permissions not currently held:\n\
              {APIGroups:[\"\"], Resources:[\"secrets\"], Verbs:[\"get\" \"watch\"]}\n\
              {APIGroups:[\"apps\"], Resources:[\"deployments\"], ResourceNames:[\"a\"], Verbs:[\"get\"]}\n\
@@ -235,16 +238,16 @@ mod tests {
     }
 
     #[test]
-    fn a_role_with_a_flood_of_rights_is_refused_before_it_is_compared() {
+    fn a_role_with_too_many_permissions_is_rejected_before_expansion() {
         let many: Vec<String> = (0..1000).map(|n| n.to_string()).collect();
-        let flood = PolicyRule {
+        let huge = PolicyRule {
             verbs: many.clone(),
             api_groups: many.clone(),
             resources: many.clone(),
             resource_names: many,
             non_resource_urls: Vec::new(),
         };
-        let error = check(&UserInfo::default(), &[], &vec![flood; 3]).unwrap_err();
+        let error = check(&UserInfo::default(), &[], &vec![huge; 3]).unwrap_err();
         assert!(
             error.starts_with("the rules expand to 3000000000000 permissions"),
             "{error}"

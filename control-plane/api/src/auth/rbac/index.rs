@@ -115,7 +115,7 @@ pub(super) struct Grant {
 
 #[derive(Debug, Default)]
 struct Grants {
-    everywhere: Vec<Grant>,
+    cluster_wide: Vec<Grant>,
     in_namespace: HashMap<String, Vec<Grant>>,
 }
 
@@ -160,32 +160,33 @@ impl Index {
             return;
         };
         let shared = Arc::new(binding.clone());
-        for (place, subject) in binding.subjects.iter().enumerate() {
+        for (position, subject) in binding.subjects.iter().enumerate() {
             let grants = match subject.kind.as_str() {
                 "User" => self.users.entry(subject.name.clone()),
                 "Group" => self.groups.entry(subject.name.clone()),
                 "ServiceAccount" => {
-                    let home = if subject.namespace.is_empty() {
+                    let account_namespace = if subject.namespace.is_empty() {
                         namespace.unwrap_or_default()
                     } else {
                         &subject.namespace
                     };
-                    if home.is_empty() {
+                    if account_namespace.is_empty() {
                         continue;
                     }
-                    self.users.entry(service_account_user(home, &subject.name))
+                    self.users
+                        .entry(service_account_user(account_namespace, &subject.name))
                 }
                 _ => continue,
             }
             .or_default();
             let list = match namespace {
-                None => &mut grants.everywhere,
+                None => &mut grants.cluster_wide,
                 Some(namespace) => grants.in_namespace.entry(namespace.to_owned()).or_default(),
             };
             list.push(Grant {
                 rules: Arc::clone(&rules),
                 binding: Arc::clone(&shared),
-                subject: place,
+                subject: position,
             });
         }
     }
@@ -208,14 +209,14 @@ impl Index {
         user: &'a UserInfo,
         namespace: &'a str,
     ) -> impl Iterator<Item = &'a Grant> {
-        let holders = self.users.get(&user.name).into_iter().chain(
+        let subject_grants = self.users.get(&user.name).into_iter().chain(
             user.groups
                 .iter()
                 .filter_map(|group| self.groups.get(group)),
         );
-        holders.flat_map(move |grants| {
+        subject_grants.flat_map(move |grants| {
             grants
-                .everywhere
+                .cluster_wide
                 .iter()
                 .chain(grants.in_namespace.get(namespace).into_iter().flatten())
         })
@@ -297,45 +298,45 @@ fn aggregate(roles: &[Role]) -> HashMap<String, Arc<[PolicyRule]>> {
                 .collect(),
         )
     };
-    let parts: Vec<Option<Vec<usize>>> = roles
+    let selections: Vec<Option<Vec<usize>>> = roles
         .iter()
         .map(|role| {
             let selectors = selects(role)?;
-            let mut chosen: Vec<_> = (0..roles.len())
+            let mut selected: Vec<_> = (0..roles.len())
                 .filter(|&other| {
                     selectors
                         .iter()
                         .any(|selector| selector.matches_labels(&roles[other].metadata.labels))
                 })
                 .collect();
-            chosen.sort_by(|&a, &b| roles[a].metadata.name.cmp(&roles[b].metadata.name));
-            Some(chosen)
+            selected.sort_by(|&a, &b| roles[a].metadata.name.cmp(&roles[b].metadata.name));
+            Some(selected)
         })
         .collect();
     let mut all = HashMap::with_capacity(roles.len());
-    for (place, role) in roles.iter().enumerate() {
+    for (position, role) in roles.iter().enumerate() {
         let mut rules: Vec<PolicyRule> = Vec::new();
         let mut seen = vec![
             false;
-            if parts[place].is_some() {
+            if selections[position].is_some() {
                 roles.len()
             } else {
                 0
             }
         ];
-        let mut open = vec![place];
-        if parts[place].is_none() {
+        let mut stack = vec![position];
+        if selections[position].is_none() {
             rules.clone_from(&role.rules);
-            open.clear();
+            stack.clear();
         }
-        while let Some(at) = open.pop() {
-            if std::mem::replace(&mut seen[at], true) {
+        while let Some(current) = stack.pop() {
+            if std::mem::replace(&mut seen[current], true) {
                 continue;
             }
-            match &parts[at] {
-                Some(chosen) => open.extend(chosen.iter().rev()),
+            match &selections[current] {
+                Some(selected) => stack.extend(selected.iter().rev()),
                 None => {
-                    for rule in &roles[at].rules {
+                    for rule in &roles[current].rules {
                         if !rules.contains(rule) {
                             rules.push(rule.clone());
                         }
@@ -419,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn bindings_reach_their_subjects_where_they_are_and_nobody_else() {
+    fn bindings_apply_only_to_their_subjects_and_namespace() {
         let index = Index::compile(&policy());
         for (user, resource, namespace, expected) in [
             (user("alice", &[]), "configmaps", "ns", true),
@@ -455,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn aggregation_follows_labels_through_circles_and_replaces_own_rules() {
+    fn aggregation_is_transitive_tolerates_cycles_and_replaces_own_rules() {
         let index = Index::compile(&policy());
         let verbs = |name: &str| {
             index
@@ -469,13 +470,13 @@ mod tests {
         let path = r#"{NonResourceURLs:["/x"], Verbs:["get"]}"#;
         assert_eq!(verbs("all"), [secrets, path]);
         assert_eq!(verbs("b"), [secrets, path]);
-        let mut circle = policy();
-        circle.cluster_roles[0].metadata.labels = [("to".to_owned(), "b".to_owned())].into();
-        assert_eq!(Index::compile(&circle).cluster_role("b").unwrap().len(), 2);
+        let mut cyclic = policy();
+        cyclic.cluster_roles[0].metadata.labels = [("to".to_owned(), "b".to_owned())].into();
+        assert_eq!(Index::compile(&cyclic).cluster_role("b").unwrap().len(), 2);
     }
 
     #[test]
-    fn reasons_are_the_reference_servers() {
+    fn reasons_match_kube_apiserver() {
         let index = Index::compile(&policy());
         for (user, resource, expected) in [
             (

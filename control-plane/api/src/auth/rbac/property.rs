@@ -10,13 +10,13 @@ use super::{
 use crate::auth::{Attributes, UserInfo};
 
 /// Authorizes a request by walking every binding and rule, without an index.
-fn naive(policy: &Policy, user: &UserInfo, request: &Attributes) -> bool {
-    let is_subject = |subject: &Subject, home: &str| match subject.kind.as_str() {
+fn naive_allows(policy: &Policy, user: &UserInfo, request: &Attributes) -> bool {
+    let is_subject = |subject: &Subject, binding_namespace: &str| match subject.kind.as_str() {
         "User" => subject.name == user.name,
         "Group" => user.groups.contains(&subject.name),
         "ServiceAccount" => {
             let namespace = if subject.namespace.is_empty() {
-                home
+                binding_namespace
             } else {
                 &subject.namespace
             };
@@ -90,8 +90,8 @@ fn text(options: &'static [&'static str]) -> impl Strategy<Value = String> {
     select(options).prop_map(str::to_owned)
 }
 
-fn texts(options: &'static [&'static str], most: usize) -> impl Strategy<Value = Vec<String>> {
-    prop::collection::vec(text(options), 0..=most)
+fn texts(options: &'static [&'static str], max_len: usize) -> impl Strategy<Value = Vec<String>> {
+    prop::collection::vec(text(options), 0..=max_len)
 }
 
 const VERBS: &[&str] = &["get", "list", "create", "escalate", "*"];
@@ -253,7 +253,7 @@ proptest! {
         let policy = Policy { roles, cluster_roles, role_bindings, cluster_role_bindings };
         let index = Index::compile(&policy);
         for request in requests {
-            prop_assert_eq!(index.allows(&user, &request), naive(&policy, &user, &request), "{:?}", request);
+            prop_assert_eq!(index.allows(&user, &request), naive_allows(&policy, &user, &request), "{:?}", request);
         }
     }
 

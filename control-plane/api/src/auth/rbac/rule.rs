@@ -82,25 +82,25 @@ impl PolicyRule {
 
     /// Returns whether this rule includes `requested`, which is a single permission: one verb on one URL path, or on one
     /// resource of one group with at most one name.
-    pub(super) fn covers(&self, wanted: &PolicyRule) -> bool {
+    pub(super) fn covers(&self, requested: &PolicyRule) -> bool {
         let all_of = |have: &[String], want: &[String]| {
             has(have, ALL) || want.iter().all(|item| has(have, item))
         };
-        all_of(&self.verbs, &wanted.verbs)
-            && all_of(&self.api_groups, &wanted.api_groups)
-            && wanted.resources.iter().all(|resource| {
+        all_of(&self.verbs, &requested.verbs)
+            && all_of(&self.api_groups, &requested.api_groups)
+            && requested.resources.iter().all(|resource| {
                 has_or_all(&self.resources, resource)
                     || resource.split_once('/').is_some_and(|(_, subresource)| {
                         has(&self.resources, &format!("{ALL}/{subresource}"))
                     })
             })
             && (self.resource_names.is_empty()
-                || !wanted.resource_names.is_empty()
-                    && wanted
+                || !requested.resource_names.is_empty()
+                    && requested
                         .resource_names
                         .iter()
                         .all(|name| has(&self.resource_names, name)))
-            && wanted
+            && requested
                 .non_resource_urls
                 .iter()
                 .all(|path| self.covers_path(path))

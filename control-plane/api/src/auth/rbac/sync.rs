@@ -13,24 +13,24 @@ use super::{
 };
 
 /// Changes within this time of the first one are batched into one rebuild of the index.
-const SETTLE: Duration = Duration::from_millis(5);
+const DEBOUNCE: Duration = Duration::from_millis(5);
 
 /// The informer and the decoded objects of one of the four RBAC kinds.
-struct Table<T> {
+struct KindCache<T> {
     informer: Informer,
     objects: BTreeMap<Arc<str>, T>,
 }
 
-impl<T: DeserializeOwned> Table<T> {
+impl<T: DeserializeOwned> KindCache<T> {
     fn open(store: &Store, plural: &str) -> Self {
-        let mut table = Self {
+        let mut cache = Self {
             informer: Informer::new(store, Resource::new(GROUP, plural)),
             objects: BTreeMap::new(),
         };
-        for event in table.informer.take_initial_events() {
-            table.put(&event.object);
+        for event in cache.informer.take_initial_events() {
+            cache.put(&event.object);
         }
-        table
+        cache
     }
 
     fn put(&mut self, object: &Object) {
@@ -47,7 +47,7 @@ impl<T: DeserializeOwned> Table<T> {
     }
 
     /// Waits for the next watch event and applies it. Returns `false` if the store is closed.
-    async fn follow(&mut self) -> bool {
+    async fn apply_next_event(&mut self) -> bool {
         let Some(event) = self.informer.next_event().await else {
             return false;
         };
@@ -60,20 +60,20 @@ impl<T: DeserializeOwned> Table<T> {
     }
 }
 
-struct Tables {
-    roles: Table<Role>,
-    cluster_roles: Table<Role>,
-    role_bindings: Table<Binding>,
-    cluster_role_bindings: Table<Binding>,
+struct RbacCaches {
+    roles: KindCache<Role>,
+    cluster_roles: KindCache<Role>,
+    role_bindings: KindCache<Binding>,
+    cluster_role_bindings: KindCache<Binding>,
 }
 
-impl Tables {
+impl RbacCaches {
     fn open(store: &Store) -> Self {
         Self {
-            roles: Table::open(store, "roles"),
-            cluster_roles: Table::open(store, "clusterroles"),
-            role_bindings: Table::open(store, "rolebindings"),
-            cluster_role_bindings: Table::open(store, "clusterrolebindings"),
+            roles: KindCache::open(store, "roles"),
+            cluster_roles: KindCache::open(store, "clusterroles"),
+            role_bindings: KindCache::open(store, "rolebindings"),
+            cluster_role_bindings: KindCache::open(store, "clusterrolebindings"),
         }
     }
 
@@ -91,12 +91,12 @@ impl Tables {
         }
     }
 
-    async fn follow(&mut self) -> bool {
+    async fn apply_next_event(&mut self) -> bool {
         tokio::select! {
-            open = self.roles.follow() => open,
-            open = self.cluster_roles.follow() => open,
-            open = self.role_bindings.follow() => open,
-            open = self.cluster_role_bindings.follow() => open,
+            open = self.roles.apply_next_event() => open,
+            open = self.cluster_roles.apply_next_event() => open,
+            open = self.role_bindings.apply_next_event() => open,
+            open = self.cluster_role_bindings.apply_next_event() => open,
         }
     }
 }
@@ -107,30 +107,30 @@ impl Rbac {
         store: &Store,
         stop: CancellationToken,
     ) -> (Arc<Self>, impl Future<Output = ()> + Send + 'static) {
-        let mut tables = Tables::open(store);
-        let rbac = Arc::new(Self::new(&tables.policy()));
-        let follower = Arc::clone(&rbac);
-        let follow = async move {
+        let mut caches = RbacCaches::open(store);
+        let rbac = Arc::new(Self::new(&caches.policy()));
+        let synced = Arc::clone(&rbac);
+        let sync = async move {
             loop {
                 let open = tokio::select! {
                     () = stop.cancelled() => return,
-                    open = tables.follow() => open,
+                    open = caches.apply_next_event() => open,
                 };
                 if !open {
                     return;
                 }
-                let settled = tokio::time::sleep(SETTLE);
-                tokio::pin!(settled);
+                let debounce = tokio::time::sleep(DEBOUNCE);
+                tokio::pin!(debounce);
                 loop {
                     tokio::select! {
-                        () = &mut settled => break,
-                        open = tables.follow() => if !open { return },
+                        () = &mut debounce => break,
+                        open = caches.apply_next_event() => if !open { return },
                     }
                 }
-                follower.set(&tables.policy());
+                synced.set(&caches.policy());
             }
         };
-        (rbac, follow)
+        (rbac, sync)
     }
 }
 
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn decisions_follow_the_store() {
+    async fn decisions_track_changes_in_the_store() {
         let store = Store::in_memory(StoreOptions::without_attributes());
         store
             .commit(vec![put(
@@ -175,8 +175,8 @@ mod tests {
             .await
             .unwrap();
         let stop = CancellationToken::new();
-        let (rbac, follow) = Rbac::of_store(&store, stop.clone());
-        let task = tokio::spawn(follow);
+        let (rbac, sync) = Rbac::of_store(&store, stop.clone());
+        let task = tokio::spawn(sync);
         let request = Attributes {
             verb: "get".into(),
             resource: "pods".into(),
@@ -187,16 +187,16 @@ mod tests {
             name: "alice".into(),
             ..UserInfo::default()
         };
-        let becomes = async |expected: Decision| {
+        let wait_for_decision = async |expected: Decision| {
             tokio::time::timeout(Duration::from_secs(5), async {
                 while rbac.authorize(&alice, &request) != expected {
-                    tokio::time::sleep(SETTLE).await;
+                    tokio::time::sleep(DEBOUNCE).await;
                 }
             })
             .await
             .unwrap();
         };
-        becomes(Decision::NoOpinion).await;
+        wait_for_decision(Decision::NoOpinion).await;
         let binding = put(
             "rolebindings",
             Some("ns"),
@@ -205,7 +205,7 @@ mod tests {
         );
         let key = binding.key.clone();
         let written = store.commit(vec![binding]).await.unwrap();
-        becomes(Decision::Allow).await;
+        wait_for_decision(Decision::Allow).await;
         store
             .commit(vec![Write {
                 key,
@@ -214,7 +214,7 @@ mod tests {
             }])
             .await
             .unwrap();
-        becomes(Decision::NoOpinion).await;
+        wait_for_decision(Decision::NoOpinion).await;
         stop.cancel();
         task.await.unwrap();
     }

@@ -10,21 +10,21 @@ use super::{AUTHORIZATION, invalid, rules};
 use crate::{
     auth::{Attributes, Authorizer, UserInfo, chain},
     kind::{RequestContext, Review},
-    status::Failure,
+    status::StatusError,
 };
 
 /// The variant of an access review, which determines the user that is checked.
-pub(super) enum About {
+pub(super) enum ReviewVariant {
     /// SelfSubjectAccessReview checks the requesting user.
-    Asker,
+    SelfSubject,
     /// SubjectAccessReview checks the user in the spec.
-    Named,
+    Subject,
     /// LocalSubjectAccessReview checks the user in the spec, in the request's namespace only.
-    NamedHere,
+    LocalSubject,
 }
 
 pub(super) struct AccessReview {
-    pub about: About,
+    pub variant: ReviewVariant,
     pub chain: Arc<[Arc<dyn Authorizer>]>,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct AccessReview {
 #[serde(rename_all = "camelCase", default)]
 struct Spec {
     resource_attributes: Option<ResourceAttributes>,
-    non_resource_attributes: Option<PathAttributes>,
+    non_resource_attributes: Option<NonResourceAttributes>,
     user: Option<String>,
     groups: Option<Vec<String>>,
     uid: Option<String>,
@@ -53,50 +53,50 @@ struct ResourceAttributes {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct PathAttributes {
+struct NonResourceAttributes {
     path: String,
     verb: String,
 }
 
 impl AccessReview {
-    fn answer(&self, ctx: &RequestContext, mut body: Value) -> Result<Value, Failure> {
+    fn evaluate(&self, ctx: &RequestContext, mut body: Value) -> Result<Value, StatusError> {
         let spec: Spec = match body.get("spec") {
             None | Some(Value::Null) => Spec::default(),
             Some(spec) => Spec::deserialize(spec)
-                .map_err(|error| Failure::bad_request(format!("spec: {error}")))?,
+                .map_err(|error| StatusError::bad_request(format!("spec: {error}")))?,
         };
-        if let (About::NamedHere, Some(namespace)) = (&self.about, &ctx.namespace)
-            && let Some(named) = body["metadata"]["namespace"].as_str()
-            && !named.is_empty()
-            && named != namespace.as_str()
+        if let (ReviewVariant::LocalSubject, Some(namespace)) = (&self.variant, &ctx.namespace)
+            && let Some(body_namespace) = body["metadata"]["namespace"].as_str()
+            && !body_namespace.is_empty()
+            && body_namespace != namespace.as_str()
         {
-            return Err(Failure::bad_request(
+            return Err(StatusError::bad_request(
                 "the namespace of the provided object does not match the namespace sent on the request",
             ));
         }
-        let wrong = rules::question(&self.about, &body, ctx.namespace.as_deref());
-        if !wrong.is_empty() {
-            return Err(invalid(AUTHORIZATION, &wrong));
+        let errors = rules::validate_review(&self.variant, &body, ctx.namespace.as_deref());
+        if !errors.is_empty() {
+            return Err(invalid(AUTHORIZATION, &errors));
         }
         let (user, attributes) = (self.user(ctx, &spec), attributes(&spec));
-        if let (About::NamedHere, Some(namespace)) = (&self.about, &ctx.namespace) {
+        if let (ReviewVariant::LocalSubject, Some(namespace)) = (&self.variant, &ctx.namespace) {
             body["metadata"]["namespace"] = namespace.as_str().into();
         }
-        let verdict = chain::review(&self.chain, &user, &attributes);
+        let result = chain::review(&self.chain, &user, &attributes);
         let mut status = Map::new();
-        status.insert("allowed".into(), verdict.allowed.into());
-        if verdict.denied {
+        status.insert("allowed".into(), result.allowed.into());
+        if result.denied {
             status.insert("denied".into(), true.into());
         }
-        if !verdict.reason.is_empty() {
-            status.insert("reason".into(), verdict.reason.into());
+        if !result.reason.is_empty() {
+            status.insert("reason".into(), result.reason.into());
         }
         body["status"] = status.into();
         Ok(body)
     }
 
     fn user(&self, ctx: &RequestContext, spec: &Spec) -> UserInfo {
-        if matches!(self.about, About::Asker) {
+        if matches!(self.variant, ReviewVariant::SelfSubject) {
             return (*ctx.user).clone();
         }
         UserInfo {
@@ -130,8 +130,12 @@ fn attributes(spec: &Spec) -> Attributes {
 }
 
 impl Review for AccessReview {
-    fn review(&self, ctx: RequestContext, body: Value) -> BoxFuture<'_, Result<Value, Failure>> {
-        Box::pin(std::future::ready(self.answer(&ctx, body)))
+    fn review(
+        &self,
+        ctx: RequestContext,
+        body: Value,
+    ) -> BoxFuture<'_, Result<Value, StatusError>> {
+        Box::pin(std::future::ready(self.evaluate(&ctx, body)))
     }
 }
 
@@ -139,12 +143,12 @@ impl Review for AccessReview {
 pub(super) struct RulesReview(pub Arc<[Arc<dyn Authorizer>]>);
 
 impl RulesReview {
-    fn answer(&self, ctx: &RequestContext, mut body: Value) -> Result<Value, Failure> {
+    fn evaluate(&self, ctx: &RequestContext, mut body: Value) -> Result<Value, StatusError> {
         let namespace = body
             .pointer("/spec/namespace")
             .and_then(Value::as_str)
             .filter(|namespace| !namespace.is_empty())
-            .ok_or_else(|| Failure::bad_request("no namespace on request"))?;
+            .ok_or_else(|| StatusError::bad_request("no namespace on request"))?;
         let (mut resource_rules, mut path_rules, mut incomplete) =
             (Vec::new(), Vec::new(), Vec::new());
         for authorizer in self.0.iter() {
@@ -176,7 +180,11 @@ impl RulesReview {
 }
 
 impl Review for RulesReview {
-    fn review(&self, ctx: RequestContext, body: Value) -> BoxFuture<'_, Result<Value, Failure>> {
-        Box::pin(std::future::ready(self.answer(&ctx, body)))
+    fn review(
+        &self,
+        ctx: RequestContext,
+        body: Value,
+    ) -> BoxFuture<'_, Result<Value, StatusError>> {
+        Box::pin(std::future::ready(self.evaluate(&ctx, body)))
     }
 }

@@ -18,7 +18,7 @@ use crate::{
     kind::{Kind, KindScope, Review, Storage},
     protobuf::Decoder,
     schema::TypeRef,
-    status::Failure,
+    status::StatusError,
 };
 
 const AUTHORIZATION: &str = "authorization.k8s.io";
@@ -29,9 +29,9 @@ pub fn kinds(
     authenticators: Arc<[Arc<dyn Authenticator>]>,
     authorizers: &Arc<[Arc<dyn Authorizer>]>,
 ) -> Vec<Kind> {
-    let access = |about| {
+    let access = |variant| {
         Arc::new(access::AccessReview {
-            about,
+            variant,
             chain: Arc::clone(authorizers),
         })
     };
@@ -41,7 +41,7 @@ pub fn kinds(
             "SelfSubjectAccessReview",
             "selfsubjectaccessreviews",
             "selfsubjectaccessreview",
-            access(access::About::Asker),
+            access(access::ReviewVariant::SelfSubject),
         ),
         kind(
             AUTHORIZATION,
@@ -55,7 +55,7 @@ pub fn kinds(
             "SubjectAccessReview",
             "subjectaccessreviews",
             "subjectaccessreview",
-            access(access::About::Named),
+            access(access::ReviewVariant::Subject),
         ),
         Kind {
             scope: KindScope::Namespaced,
@@ -64,7 +64,7 @@ pub fn kinds(
                 "LocalSubjectAccessReview",
                 "localsubjectaccessreviews",
                 "localsubjectaccessreview",
-                access(access::About::NamedHere),
+                access(access::ReviewVariant::LocalSubject),
             )
         },
         kind(
@@ -72,7 +72,7 @@ pub fn kinds(
             "SelfSubjectReview",
             "selfsubjectreviews",
             "selfsubjectreview",
-            Arc::new(identity::SelfReview),
+            Arc::new(identity::SelfSubjectReview),
         ),
         kind(
             AUTHENTICATION,
@@ -105,12 +105,12 @@ pub(super) fn kind(
 }
 
 /// Returns the Invalid error for a review. As in kube-apiserver, it has neither a kind nor a name.
-fn invalid(group: &str, errors: &[evenkeel_shared::field::FieldError]) -> Failure {
-    let mut failure = Failure::invalid(group, "", "", errors);
-    if let Some(details) = failure.details.as_object_mut() {
+fn invalid(group: &str, errors: &[evenkeel_shared::field::FieldError]) -> StatusError {
+    let mut error = StatusError::invalid(group, "", "", errors);
+    if let Some(details) = error.details.as_object_mut() {
         details.retain(|_, value| value != "");
     }
-    failure
+    error
 }
 
 /// Returns the `userInfo` of a review's status.

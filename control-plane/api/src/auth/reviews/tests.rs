@@ -24,7 +24,12 @@ fn policy() -> Policy {
     }
 }
 
-fn ask(plural: &str, user: &str, groups: &[&str], body: Value) -> Result<Value, Failure> {
+fn create_review(
+    plural: &str,
+    user: &str,
+    groups: &[&str],
+    body: Value,
+) -> Result<Value, StatusError> {
     let authorizers: Arc<[Arc<dyn Authorizer>]> =
         Arc::new([Arc::new(Masters) as _, Arc::new(Rbac::new(&policy())) as _]);
     let tokens: Arc<[Arc<dyn Authenticator>]> =
@@ -55,7 +60,7 @@ const OTHER: &str = "subjectaccessreviews";
 const LOCAL: &str = "localsubjectaccessreviews";
 
 #[test]
-fn access_reviews_answer_as_the_reference_server() {
+fn access_reviews_match_kube_apiserver() {
     let pods =
         json!({"resourceAttributes": {"namespace": "ns", "verb": "get", "resource": "pods"}});
     let path = |path: &str| json!({"nonResourceAttributes": {"path": path, "verb": "get"}});
@@ -106,14 +111,14 @@ fn access_reviews_answer_as_the_reference_server() {
         ),
     ] {
         let body = json!({"metadata": {"creationTimestamp": null}, "spec": spec});
-        let answer = ask(plural, "alice", &[groups], body.clone()).unwrap();
-        assert_eq!(answer["status"], expected, "{plural} {spec}");
-        assert_eq!(answer["spec"], spec);
+        let response = create_review(plural, "alice", &[groups], body.clone()).unwrap();
+        assert_eq!(response["status"], expected, "{plural} {spec}");
+        assert_eq!(response["spec"], spec);
     }
 }
 
 #[test]
-fn what_is_wrong_with_a_review_is_told_as_the_reference_server_does() {
+fn validation_errors_match_kube_apiserver() {
     let pods = json!({"namespace": "ns", "verb": "get", "resource": "pods"});
     for (plural, body, message, field) in [
         (
@@ -153,37 +158,37 @@ fn what_is_wrong_with_a_review_is_told_as_the_reference_server_does() {
             "spec.nonResourceAttributes",
         ),
     ] {
-        let failure = ask(plural, "alice", &[], body).unwrap_err();
+        let error = create_review(plural, "alice", &[], body).unwrap_err();
         assert_eq!(
-            failure.message,
+            error.message,
             format!(".authorization.k8s.io \"\" is invalid: {field}: {message}")
         );
         assert_eq!(
-            failure.details,
+            error.details,
             json!({"group": "authorization.k8s.io", "causes": [
                 {"reason": FieldErrorKind::Invalid.as_str(), "message": message, "field": field}]})
         );
     }
-    let failure = ask(
+    let error = create_review(
         SELF,
         "a",
         &[],
         json!({"spec": {"resourceAttributes": {"verb": 1}}}),
     )
     .unwrap_err();
-    assert_eq!(failure.code, 400);
+    assert_eq!(error.code, 400);
 }
 
 #[test]
 fn rules_are_listed_for_a_namespace() {
     let status = |groups: &[&str], namespace: &str| {
-        ask(
+        create_review(
             "selfsubjectrulesreviews",
             "alice",
             groups,
             json!({"spec": {"namespace": namespace}}),
         )
-        .map(|answer| answer["status"].clone())
+        .map(|response| response["status"].clone())
     };
     assert_eq!(
         status(&["system:authenticated"], "ns").unwrap(),
@@ -201,29 +206,29 @@ fn rules_are_listed_for_a_namespace() {
 }
 
 #[test]
-fn identities() {
-    let me = ask("selfsubjectreviews", "alice", &["devs"], json!({})).unwrap();
+fn self_subject_and_token_reviews_return_the_user() {
+    let me = create_review("selfsubjectreviews", "alice", &["devs"], json!({})).unwrap();
     assert_eq!(
         me["status"],
         json!({"userInfo": {"username": "alice", "groups": ["devs"]}})
     );
-    let whose = |token: &str| {
-        ask(
+    let review_token = |token: &str| {
+        create_review(
             "tokenreviews",
             "alice",
             &[],
             json!({"spec": {"token": token}}),
         )
-        .map(|answer| answer["status"].clone())
+        .map(|response| response["status"].clone())
     };
     assert_eq!(
-        whose("t0p").unwrap(),
+        review_token("t0p").unwrap(),
         json!({"authenticated": true, "user": {"username": "admin", "groups": ["system:masters", "system:authenticated"]},
             "audiences": ["https://kubernetes.default.svc"]})
     );
     assert_eq!(
-        whose("guess").unwrap(),
+        review_token("guess").unwrap(),
         json!({"user": {}, "error": "invalid bearer token"})
     );
-    assert_eq!(whose("").unwrap_err().code, 400);
+    assert_eq!(review_token("").unwrap_err().code, 400);
 }

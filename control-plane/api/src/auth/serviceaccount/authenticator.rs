@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use evenkeel_store::Store;
 
-use super::{BINDABLE, ISSUER, find, keys::Keys, token, uid};
+use super::{BINDABLE, ISSUER, get_core_object, keys::Keys, token, uid};
 use crate::auth::{
     Authenticator, BadCredential, Clock, Credentials, UserInfo, rbac::service_account_user,
 };
@@ -13,43 +13,51 @@ use crate::auth::{
 const GROUP: &str = "system:serviceaccounts";
 
 /// Authenticates service account tokens.
-pub struct ServiceAccounts {
+pub struct ServiceAccountAuthenticator {
     store: Store,
     keys: Keys,
     clock: Clock,
 }
 
-impl ServiceAccounts {
+impl ServiceAccountAuthenticator {
     /// Creates an authenticator that looks up accounts in `store`, verifies with `keys`, and checks expiration against `clock`.
     pub fn new(store: Store, keys: Keys, clock: Clock) -> Self {
         Self { store, keys, clock }
     }
 
     /// Checks that the token's bound objects still exist with the same UID, and returns the user's `extra` entries for them.
-    fn bound(&self, about: &token::About) -> Result<BTreeMap<String, Vec<String>>, &'static str> {
+    fn check_bound_objects(
+        &self,
+        kubernetes_claims: &token::KubernetesClaims,
+    ) -> Result<BTreeMap<String, Vec<String>>, &'static str> {
         let mut extra = BTreeMap::new();
-        let bound = [&about.pod, &about.secret, &about.node];
-        for ((kind, plural), named) in BINDABLE.into_iter().zip(bound) {
-            let Some(named) = named else {
+        let bound = [
+            &kubernetes_claims.pod,
+            &kubernetes_claims.secret,
+            &kubernetes_claims.node,
+        ];
+        for ((kind, plural), reference) in BINDABLE.into_iter().zip(bound) {
+            let Some(reference) = reference else {
                 continue;
             };
-            let namespace = (kind != "Node").then_some(about.namespace.as_str());
-            let object = find(&self.store, plural, namespace, &named.name);
-            if object.is_none_or(|object| uid(&object) != named.uid) {
+            let namespace = (kind != "Node").then_some(kubernetes_claims.namespace.as_str());
+            let object = get_core_object(&self.store, plural, namespace, &reference.name);
+            if object.is_none_or(|object| uid(&object) != reference.uid) {
                 return Err("its bound object was deleted");
             }
             if kind != "Secret" {
-                let plain = kind.to_lowercase();
-                let key = |part: &str| format!("authentication.kubernetes.io/{plain}-{part}");
-                extra.insert(key("name"), vec![named.name.clone()]);
-                extra.insert(key("uid"), vec![named.uid.clone()]);
+                let lowercase_kind = kind.to_lowercase();
+                let key =
+                    |part: &str| format!("authentication.kubernetes.io/{lowercase_kind}-{part}");
+                extra.insert(key("name"), vec![reference.name.clone()]);
+                extra.insert(key("uid"), vec![reference.uid.clone()]);
             }
         }
         Ok(extra)
     }
 }
 
-impl Authenticator for ServiceAccounts {
+impl Authenticator for ServiceAccountAuthenticator {
     fn authenticate(
         &self,
         credentials: &Credentials<'_>,
@@ -57,48 +65,53 @@ impl Authenticator for ServiceAccounts {
         let Some(text) = credentials.bearer else {
             return Ok(None);
         };
-        let Some(claims) = token::claimed(text) else {
+        let Some(claims) = token::unverified_claims(text) else {
             return Ok(None);
         };
-        let bad = |why: &dyn std::fmt::Display| {
-            BadCredential(format!("token of service account {}: {why}", claims.sub))
+        let reject = |reason: &dyn std::fmt::Display| {
+            BadCredential(format!("token of service account {}: {reason}", claims.sub))
         };
-        let ring = self.keys.ring().map_err(|error| bad(&error))?;
-        let claims = token::verify(&ring, text, (self.clock)()).map_err(|error| bad(&error))?;
-        let is_for = |audience: &str| claims.aud.iter().any(|aud| aud == audience);
-        let is_meant = match credentials.audiences {
-            [] => is_for(ISSUER),
-            audiences => audiences.iter().any(|audience| is_for(audience)),
+        let ring = self.keys.ring().map_err(|error| reject(&error))?;
+        let claims = token::verify(&ring, text, (self.clock)()).map_err(|error| reject(&error))?;
+        let has_audience = |audience: &str| claims.aud.iter().any(|aud| aud == audience);
+        let audience_matches = match credentials.audiences {
+            [] => has_audience(ISSUER),
+            audiences => audiences.iter().any(|audience| has_audience(audience)),
         };
-        if !is_meant {
-            return Err(bad(&"its audience does not match"));
+        if !audience_matches {
+            return Err(reject(&"its audience does not match"));
         }
-        let about = &claims.about;
-        let account = &about.serviceaccount;
-        let stands = find(
+        let kubernetes_claims = &claims.about;
+        let account = &kubernetes_claims.serviceaccount;
+        let account_exists = get_core_object(
             &self.store,
             "serviceaccounts",
-            Some(&about.namespace),
+            Some(&kubernetes_claims.namespace),
             &account.name,
         )
         .is_some_and(|object| uid(&object) == account.uid);
-        if !stands {
-            return Err(bad(&"the account was deleted"));
+        if !account_exists {
+            return Err(reject(&"the account was deleted"));
         }
-        let mut extra = self.bound(about).map_err(|why| bad(&why))?;
+        let mut extra = self
+            .check_bound_objects(kubernetes_claims)
+            .map_err(|reason| reject(&reason))?;
         extra.insert(
             "authentication.kubernetes.io/credential-id".into(),
             vec![format!("JTI={}", claims.jti)],
         );
         Ok(Some(UserInfo {
-            name: service_account_user(&about.namespace, &account.name),
+            name: service_account_user(&kubernetes_claims.namespace, &account.name),
             uid: account.uid.clone(),
-            groups: vec![GROUP.into(), format!("{GROUP}:{}", about.namespace)],
+            groups: vec![
+                GROUP.into(),
+                format!("{GROUP}:{}", kubernetes_claims.namespace),
+            ],
             extra,
         }))
     }
 
     fn audiences(&self, bearer: &str) -> Option<Vec<String>> {
-        token::claimed(bearer).map(|claims| claims.aud)
+        token::unverified_claims(bearer).map(|claims| claims.aud)
     }
 }

@@ -48,10 +48,10 @@ pub enum KeyError {
 }
 
 /// The parsed keys of one revision of the Secret, by name.
-pub(super) struct Ring(BTreeMap<String, EcdsaKeyPair>);
+pub(super) struct KeyRing(BTreeMap<String, EcdsaKeyPair>);
 
-impl Ring {
-    fn read(secret: &[u8]) -> Self {
+impl KeyRing {
+    fn parse(secret: &[u8]) -> Self {
         #[derive(Deserialize)]
         struct Secret {
             #[serde(default)]
@@ -60,7 +60,7 @@ impl Ring {
         let data = serde_json::from_slice(secret)
             .map_or_else(|_| BTreeMap::new(), |secret: Secret| secret.data);
         let keys = data.into_iter().filter_map(|(name, text)| {
-            made(&name)?;
+            creation_time(&name)?;
             let bytes = BASE64_STANDARD.decode(text).ok()?;
             let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &bytes);
             if pair.is_err() {
@@ -73,7 +73,7 @@ impl Ring {
 
     /// Returns the name of the current signing key.
     pub fn signer(&self) -> Result<&str, KeyError> {
-        let newest = self.0.keys().max_by_key(|name| made(name));
+        let newest = self.0.keys().max_by_key(|name| creation_time(name));
         newest.map(String::as_str).ok_or(KeyError::None)
     }
 
@@ -97,20 +97,20 @@ impl Ring {
 }
 
 /// Returns the creation time in a key's name.
-fn made(name: &str) -> Option<Timestamp> {
+fn creation_time(name: &str) -> Option<Timestamp> {
     let second = name.strip_prefix(PREFIX)?.parse().ok()?;
     Timestamp::from_second(second).ok()
 }
 
 /// The Secret's JSON, and the keys that were parsed from it.
-type Held = (Bytes, Arc<Ring>);
+type CachedKeys = (Bytes, Arc<KeyRing>);
 
 /// A cached view of the signing keys in the store.
 #[derive(Clone)]
 pub struct Keys {
     store: Store,
     /// The last Secret that was read, so that the keys are not parsed for every request.
-    read: Arc<Mutex<Option<Held>>>,
+    cache: Arc<Mutex<Option<CachedKeys>>>,
 }
 
 impl Keys {
@@ -118,22 +118,22 @@ impl Keys {
     pub fn new(store: Store) -> Self {
         Self {
             store,
-            read: Arc::default(),
+            cache: Arc::default(),
         }
     }
 
-    pub(super) fn ring(&self) -> Result<Arc<Ring>, KeyError> {
+    pub(super) fn ring(&self) -> Result<Arc<KeyRing>, KeyError> {
         let key = Key::new(Resource::new("", "secrets"), Some(NAMESPACE), NAME);
         let json = self.store.get(&key).ok_or(KeyError::None)?.json.clone();
-        let mut read = self.read.lock();
+        let mut cache = self.cache.lock();
         // The cache keeps its bytes alive, so the same address and length imply the same content.
-        if let Some((held, ring)) = &*read
-            && (held.as_ptr(), held.len()) == (json.as_ptr(), json.len())
+        if let Some((cached_json, ring)) = &*cache
+            && (cached_json.as_ptr(), cached_json.len()) == (json.as_ptr(), json.len())
         {
             return Ok(Arc::clone(ring));
         }
-        let ring = Arc::new(Ring::read(&json));
-        *read = Some((json, Arc::clone(&ring)));
+        let ring = Arc::new(KeyRing::parse(&json));
+        *cache = Some((json, Arc::clone(&ring)));
         Ok(ring)
     }
 }
@@ -142,7 +142,7 @@ impl Keys {
 ///
 /// # Errors
 /// Fails if a key cannot be generated.
-pub fn settle(secret: &Value, now: Timestamp) -> Result<Option<Value>, KeyError> {
+pub fn rotate(secret: &Value, now: Timestamp) -> Result<Option<Value>, KeyError> {
     let mut next = if secret.is_null() {
         json!({
             "apiVersion": "v1", "kind": "Secret", "type": TYPE,
@@ -151,15 +151,15 @@ pub fn settle(secret: &Value, now: Timestamp) -> Result<Option<Value>, KeyError>
     } else {
         secret.clone()
     };
-    let known = next["data"].as_object().into_iter().flatten();
-    let mut keys: Vec<_> = known
-        .filter_map(|(name, _)| Some((made(name)?, name.clone())))
+    let existing = next["data"].as_object().into_iter().flatten();
+    let mut keys: Vec<_> = existing
+        .filter_map(|(name, _)| Some((creation_time(name)?, name.clone())))
         .collect();
     keys.sort();
     let mut changed = false;
     if keys
         .last()
-        .is_none_or(|(made, _)| now.duration_since(*made) >= ROTATION)
+        .is_none_or(|(created, _)| now.duration_since(*created) >= ROTATION)
     {
         let pair =
             EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new())

@@ -18,14 +18,19 @@ pub mod token;
 use evenkeel_store::{Key, Resource, Store};
 use serde_json::Value;
 
-pub use self::{authenticator::ServiceAccounts, request::action};
+pub use self::{authenticator::ServiceAccountAuthenticator, request::action};
 pub use super::ISSUER;
 
 /// The kinds that a token can be bound to, with their plural resource names.
 const BINDABLE: [(&str, &str); 3] = [("Pod", "pods"), ("Secret", "secrets"), ("Node", "nodes")];
 
 /// Returns an object of the core group from the store, or `None` if it is missing or cannot be decoded.
-fn find(store: &Store, plural: &str, namespace: Option<&str>, name: &str) -> Option<Value> {
+fn get_core_object(
+    store: &Store,
+    plural: &str,
+    namespace: Option<&str>,
+    name: &str,
+) -> Option<Value> {
     let key = Key::new(Resource::new("", plural), namespace, name);
     serde_json::from_slice(&store.get(&key)?.json).ok()
 }

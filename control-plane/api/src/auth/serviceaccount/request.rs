@@ -10,9 +10,9 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use super::{
-    BINDABLE, ISSUER, find,
+    BINDABLE, ISSUER, get_core_object,
     keys::{Keys, MAX_LIFETIME},
-    token::{self, About, Claims, Named},
+    token::{self, Claims, KubernetesClaims, NameAndUid},
     uid,
 };
 use crate::{
@@ -22,15 +22,15 @@ use crate::{
     },
     clock,
     kind::{RequestContext, Review, Subresource, SubresourceKind},
-    status::Failure,
+    status::StatusError,
 };
 
 /// The default of `spec.expirationSeconds`.
-const DEFAULT: i64 = 3600;
+const DEFAULT_EXPIRATION_SECONDS: i64 = 3600;
 /// The minimum of `spec.expirationSeconds`.
-const LEAST: i64 = 600;
+const MIN_EXPIRATION_SECONDS: i64 = 600;
 /// The maximum of `spec.expirationSeconds`. A valid value above [`MAX_LIFETIME`] is capped to it.
-const MOST: i64 = 1 << 32;
+const MAX_EXPIRATION_SECONDS: i64 = 1 << 32;
 
 /// Returns the `token` subresource of ServiceAccounts.
 pub fn action(store: Store, keys: Keys) -> Subresource {
@@ -53,25 +53,29 @@ struct TokenRequest {
 }
 
 impl Review for TokenRequest {
-    fn review(&self, ctx: RequestContext, body: Value) -> BoxFuture<'_, Result<Value, Failure>> {
-        Box::pin(std::future::ready(self.answer(&ctx, body)))
+    fn review(
+        &self,
+        ctx: RequestContext,
+        body: Value,
+    ) -> BoxFuture<'_, Result<Value, StatusError>> {
+        Box::pin(std::future::ready(self.issue_token(&ctx, body)))
     }
 }
 
 impl TokenRequest {
-    fn answer(&self, ctx: &RequestContext, mut body: Value) -> Result<Value, Failure> {
+    fn issue_token(&self, ctx: &RequestContext, mut body: Value) -> Result<Value, StatusError> {
         let namespace = ctx.namespace.as_deref().unwrap_or_default();
         let name = ctx.name.as_deref().unwrap_or_default();
-        let account = find(&self.store, "serviceaccounts", Some(namespace), name)
-            .ok_or_else(|| Failure::not_found("", "serviceaccounts", name))?;
+        let account = get_core_object(&self.store, "serviceaccounts", Some(namespace), name)
+            .ok_or_else(|| StatusError::not_found("", "serviceaccounts", name))?;
         for (field, expected) in [("name", name), ("namespace", namespace)] {
             match body["metadata"][field].as_str() {
                 None | Some("") => {}
                 Some(found) if found == expected => {}
                 Some(found) if field == "name" => {
-                    let why = "must match the service account name if specified";
-                    let error = FieldError::invalid("metadata.name", &found.into(), why);
-                    return Err(Failure::invalid(
+                    let detail = "must match the service account name if specified";
+                    let error = FieldError::invalid("metadata.name", &found.into(), detail);
+                    return Err(StatusError::invalid(
                         AUTHENTICATION,
                         "TokenRequest",
                         name,
@@ -79,7 +83,7 @@ impl TokenRequest {
                     ));
                 }
                 Some(_) => {
-                    return Err(Failure::bad_request(format!(
+                    return Err(StatusError::bad_request(format!(
                         "the {field} of the provided object does not match the {field} sent on the request"
                     )));
                 }
@@ -90,9 +94,9 @@ impl TokenRequest {
             spec["audiences"] = json!([ISSUER]);
         }
         if spec["expirationSeconds"].is_null() {
-            spec["expirationSeconds"] = DEFAULT.into();
+            spec["expirationSeconds"] = DEFAULT_EXPIRATION_SECONDS.into();
         }
-        let seconds = lifetime(&spec["expirationSeconds"])?;
+        let seconds = validate_expiration(&spec["expirationSeconds"])?;
         let audiences = spec["audiences"].as_array().into_iter().flatten();
         let now = ctx.now;
         let expires = now + SignedDuration::from_secs(seconds).min(MAX_LIFETIME);
@@ -104,13 +108,13 @@ impl TokenRequest {
             iat: now.as_second(),
             iss: ISSUER.into(),
             jti: uuid::Uuid::new_v4().to_string(),
-            about: About {
+            about: KubernetesClaims {
                 namespace: namespace.into(),
-                serviceaccount: Named {
+                serviceaccount: NameAndUid {
                     name: name.into(),
                     uid: uid(&account).into(),
                 },
-                ..About::default()
+                ..KubernetesClaims::default()
             },
             nbf: now.as_second(),
             sub: service_account_user(namespace, name),
@@ -120,83 +124,88 @@ impl TokenRequest {
         }
         let sign = || token::sign(&*self.keys.ring()?, &claims);
         let signed = sign().map_err(|error| {
-            Failure::new(
+            StatusError::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "ServiceUnavailable",
                 error.to_string(),
             )
         })?;
         body["metadata"] = json!({
-            "name": name, "namespace": namespace, "creationTimestamp": clock::seconds(now),
+            "name": name, "namespace": namespace, "creationTimestamp": clock::format_rfc3339(now),
         });
-        body["status"] = json!({"token": signed, "expirationTimestamp": seconds_of(claims.exp)});
+        body["status"] =
+            json!({"token": signed, "expirationTimestamp": format_unix_time(claims.exp)});
         Ok(body)
     }
 
     /// Binds a token to an object, which must exist.
-    fn bind(&self, about: &mut About, reference: &mut Value) -> Result<(), Failure> {
+    fn bind(
+        &self,
+        kubernetes_claims: &mut KubernetesClaims,
+        reference: &mut Value,
+    ) -> Result<(), StatusError> {
         let text = |field: &str| reference[field].as_str().unwrap_or_default().to_owned();
-        let (kind, version, name, wanted) =
+        let (kind, version, name, requested_uid) =
             (text("kind"), text("apiVersion"), text("name"), text("uid"));
         let found = BINDABLE
             .iter()
             .find(|(bindable, _)| *bindable == kind && version == "v1");
         let Some((kind, plural)) = found else {
             let (group, version) = version.rsplit_once('/').unwrap_or(("", &version));
-            return Err(Failure::bad_request(format!(
+            return Err(StatusError::bad_request(format!(
                 "cannot bind token to object of type {group}/{version}, Kind={kind}"
             )));
         };
-        let namespace = (*kind != "Node").then_some(about.namespace.as_str());
-        let object = find(&self.store, plural, namespace, &name)
-            .ok_or_else(|| Failure::not_found("", plural, &name))?;
-        let account = &about.serviceaccount.name;
+        let namespace = (*kind != "Node").then_some(kubernetes_claims.namespace.as_str());
+        let object = get_core_object(&self.store, plural, namespace, &name)
+            .ok_or_else(|| StatusError::not_found("", plural, &name))?;
+        let account = &kubernetes_claims.serviceaccount.name;
         if *kind == "Pod" && object["spec"]["serviceAccountName"].as_str() != Some(account) {
-            return Err(Failure::bad_request(format!(
+            return Err(StatusError::bad_request(format!(
                 "cannot bind token for serviceaccount \"{account}\" to pod running with different serviceaccount name."
             )));
         }
-        if !wanted.is_empty() && wanted != uid(&object) {
-            return Err(Failure::conflict(
+        if !requested_uid.is_empty() && requested_uid != uid(&object) {
+            return Err(StatusError::conflict(
                 "",
                 plural,
                 &name,
                 &format!(
-                    "the UID in the bound object reference ({wanted}) does not match the UID in record. The object might have been deleted and then recreated"
+                    "the UID in the bound object reference ({requested_uid}) does not match the UID in record. The object might have been deleted and then recreated"
                 ),
             ));
         }
-        let named = Some(Named {
+        let named = Some(NameAndUid {
             name,
             uid: uid(&object).into(),
         });
         reference["uid"] = uid(&object).into();
         match *kind {
-            "Pod" => about.pod = named,
-            "Secret" => about.secret = named,
-            _ => about.node = named,
+            "Pod" => kubernetes_claims.pod = named,
+            "Secret" => kubernetes_claims.secret = named,
+            _ => kubernetes_claims.node = named,
         }
         Ok(())
     }
 }
 
-fn lifetime(asked: &Value) -> Result<i64, Failure> {
-    let refused = |why: &str| {
-        let error = FieldError::invalid("spec.expirationSeconds", asked, why);
-        Failure::invalid(AUTHENTICATION, "TokenRequest", "", &[error])
+fn validate_expiration(requested: &Value) -> Result<i64, StatusError> {
+    let invalid = |detail: &str| {
+        let error = FieldError::invalid("spec.expirationSeconds", requested, detail);
+        StatusError::invalid(AUTHENTICATION, "TokenRequest", "", &[error])
     };
-    match asked.as_i64() {
-        Some(seconds) if seconds < LEAST => {
-            Err(refused("may not specify a duration less than 10 minutes"))
+    match requested.as_i64() {
+        Some(seconds) if seconds < MIN_EXPIRATION_SECONDS => {
+            Err(invalid("may not specify a duration less than 10 minutes"))
         }
-        Some(seconds) if seconds > MOST => Err(refused(
+        Some(seconds) if seconds > MAX_EXPIRATION_SECONDS => Err(invalid(
             "may not specify a duration larger than 2^32 seconds",
         )),
         Some(seconds) => Ok(seconds),
-        None => Err(refused("must be an integer")),
+        None => Err(invalid("must be an integer")),
     }
 }
 
-fn seconds_of(second: i64) -> String {
-    Timestamp::from_second(second).map_or_else(|_| String::new(), clock::seconds)
+fn format_unix_time(second: i64) -> String {
+    Timestamp::from_second(second).map_or_else(|_| String::new(), clock::format_rfc3339)
 }

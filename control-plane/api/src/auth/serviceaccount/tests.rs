@@ -13,29 +13,29 @@ use super::{keys::Keys, *};
 use crate::{
     auth::{Authenticator, Credentials, UserInfo},
     kind::{RequestContext, Storage, SubresourceKind},
-    status::Failure,
+    status::StatusError,
 };
 
 fn start() -> Timestamp {
     "2030-01-01T00:00:00Z".parse().unwrap()
 }
 
-struct World {
+struct Fixture {
     store: Store,
     now: Arc<Mutex<Timestamp>>,
-    accounts: ServiceAccounts,
+    accounts: ServiceAccountAuthenticator,
     action: crate::kind::Subresource,
 }
 
-impl World {
+impl Fixture {
     /// Creates a store with signing keys, a ServiceAccount, and objects to bind tokens to.
     async fn new() -> Self {
         let store = Store::in_memory(StoreOptions::without_attributes());
         let now = Arc::new(Mutex::new(start()));
         let clock = Arc::clone(&now);
         let keys = Keys::new(store.clone());
-        let world = Self {
-            accounts: ServiceAccounts::new(
+        let fixture = Self {
+            accounts: ServiceAccountAuthenticator::new(
                 store.clone(),
                 keys.clone(),
                 Arc::new(move || *clock.lock()),
@@ -44,11 +44,11 @@ impl World {
             store,
             now,
         };
-        let secret = keys::settle(&Value::Null, start()).unwrap().unwrap();
-        world
+        let secret = keys::rotate(&Value::Null, start()).unwrap().unwrap();
+        fixture
             .put("secrets", Some("kube-system"), keys::NAME, &secret)
             .await;
-        world
+        fixture
             .put(
                 "serviceaccounts",
                 Some("ns"),
@@ -56,23 +56,23 @@ impl World {
                 &named("robot", "u1"),
             )
             .await;
-        world
+        fixture
             .put("secrets", Some("ns"), "s", &named("s", "u2"))
             .await;
-        world.put("nodes", None, "n", &named("n", "u3")).await;
+        fixture.put("nodes", None, "n", &named("n", "u3")).await;
         let mut pod = named("p", "u4");
         pod["spec"]["serviceAccountName"] = "robot".into();
-        world.put("pods", Some("ns"), "p", &pod).await;
+        fixture.put("pods", Some("ns"), "p", &pod).await;
         pod["spec"]["serviceAccountName"] = "other".into();
-        world.put("pods", Some("ns"), "q", &pod).await;
-        world
+        fixture.put("pods", Some("ns"), "q", &pod).await;
+        fixture
     }
 
     async fn change(&self, plural: &str, namespace: Option<&str>, name: &str, change: Change) {
         let key = Key::new(Resource::new("", plural), namespace, name);
-        let standing = self.store.get(&key);
+        let current = self.store.get(&key);
         let write = Write {
-            precondition: standing.map_or(Precondition::Absent, |object| {
+            precondition: current.map_or(Precondition::Absent, |object| {
                 Precondition::At(object.revision)
             }),
             key,
@@ -92,7 +92,7 @@ impl World {
             .await;
     }
 
-    fn ask(&self, name: &str, spec: &Value) -> Result<Value, Failure> {
+    fn request_token(&self, name: &str, spec: &Value) -> Result<Value, StatusError> {
         let SubresourceKind::Action(kind) = &self.action.kind else {
             panic!("the subresource is not an action")
         };
@@ -108,16 +108,16 @@ impl World {
             dry_run: false,
             labelled: false,
         };
-        let answer = review.review(ctx, json!({"spec": spec}));
-        answer.now_or_never().expect("an immediate result")
+        let response = review.review(ctx, json!({"spec": spec}));
+        response.now_or_never().expect("an immediate result")
     }
 
     fn token(&self, spec: &Value) -> String {
-        let answer = self.ask("robot", spec).unwrap();
-        answer["status"]["token"].as_str().unwrap().to_owned()
+        let response = self.request_token("robot", spec).unwrap();
+        response["status"]["token"].as_str().unwrap().to_owned()
     }
 
-    fn whose(&self, token: &str, audiences: &[String]) -> Result<Option<UserInfo>, String> {
+    fn authenticate(&self, token: &str, audiences: &[String]) -> Result<Option<UserInfo>, String> {
         let credentials = Credentials {
             certificate: None,
             bearer: Some(token),
@@ -130,7 +130,7 @@ impl World {
         })
     }
 
-    fn pass(&self, seconds: i64) {
+    fn advance_clock(&self, seconds: i64) {
         let mut now = self.now.lock();
         *now += SignedDuration::from_secs(seconds);
     }
@@ -141,20 +141,20 @@ fn named(name: &str, uid: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_token_is_its_accounts() {
-    let world = World::new().await;
-    let answer = world.ask("robot", &json!({})).unwrap();
+async fn a_token_authenticates_as_its_account_until_it_expires() {
+    let fixture = Fixture::new().await;
+    let response = fixture.request_token("robot", &json!({})).unwrap();
     assert_eq!(
-        answer["spec"],
+        response["spec"],
         json!({"audiences": [ISSUER], "expirationSeconds": 3600})
     );
-    assert_eq!(answer["metadata"]["name"], "robot");
+    assert_eq!(response["metadata"]["name"], "robot");
     assert_eq!(
-        answer["status"]["expirationTimestamp"],
+        response["status"]["expirationTimestamp"],
         "2030-01-01T01:00:00Z"
     );
-    let token = answer["status"]["token"].as_str().unwrap();
-    let user = world.whose(token, &[]).unwrap().unwrap();
+    let token = response["status"]["token"].as_str().unwrap();
+    let user = fixture.authenticate(token, &[]).unwrap().unwrap();
     assert_eq!(user.name, "system:serviceaccount:ns:robot");
     assert_eq!(user.uid, "u1");
     assert_eq!(
@@ -163,20 +163,20 @@ async fn a_token_is_its_accounts() {
     );
     let id = &user.extra["authentication.kubernetes.io/credential-id"][0];
     assert!(id.starts_with("JTI="), "{id}");
-    world.pass(3599);
-    assert!(world.whose(token, &[]).is_ok());
-    world.pass(1);
+    fixture.advance_clock(3599);
+    assert!(fixture.authenticate(token, &[]).is_ok());
+    fixture.advance_clock(1);
     assert!(
-        world
-            .whose(token, &[])
+        fixture
+            .authenticate(token, &[])
             .unwrap_err()
             .ends_with("it has expired")
     );
 }
 
 #[tokio::test]
-async fn what_is_asked_for_badly_is_refused() {
-    let world = World::new().await;
+async fn invalid_token_requests_are_rejected() {
+    let fixture = Fixture::new().await;
     let bound = |kind: &str, name: &str, uid: &str| json!({"boundObjectRef": {"kind": kind, "apiVersion": "v1", "name": name, "uid": uid}});
     for (account, spec, code, expected) in [
         (
@@ -222,27 +222,27 @@ async fn what_is_asked_for_badly_is_refused() {
             "cannot bind token to object of type /v1, Kind=ConfigMap",
         ),
     ] {
-        let failure = world.ask(account, &spec).unwrap_err();
-        assert_eq!(failure.code, code, "{spec}: {}", failure.message);
+        let error = fixture.request_token(account, &spec).unwrap_err();
+        assert_eq!(error.code, code, "{spec}: {}", error.message);
         assert!(
-            failure.message.contains(expected),
+            error.message.contains(expected),
             "{spec}: {}",
-            failure.message
+            error.message
         );
     }
     // The lifetime is capped at `MAX_LIFETIME`, because keys are not kept for longer.
-    let answer = world
-        .ask("robot", &json!({"expirationSeconds": 4_294_967_296_i64}))
+    let response = fixture
+        .request_token("robot", &json!({"expirationSeconds": 4_294_967_296_i64}))
         .unwrap();
     assert_eq!(
-        answer["status"]["expirationTimestamp"],
+        response["status"]["expirationTimestamp"],
         "2031-01-01T00:00:00Z"
     );
 }
 
 #[tokio::test]
-async fn a_token_ends_with_what_it_is_for() {
-    let world = World::new().await;
+async fn deleting_the_account_or_bound_object_revokes_a_token() {
+    let fixture = Fixture::new().await;
     let bound = |kind: &str, name: &str| json!({"boundObjectRef": {"kind": kind, "apiVersion": "v1", "name": name}});
     for (kind, name, plural, namespace, extra) in [
         (
@@ -261,8 +261,8 @@ async fn a_token_ends_with_what_it_is_for() {
             Some("authentication.kubernetes.io/node-uid"),
         ),
     ] {
-        let token = world.token(&bound(kind, name));
-        let user = world.whose(&token, &[]).unwrap().unwrap();
+        let token = fixture.token(&bound(kind, name));
+        let user = fixture.authenticate(&token, &[]).unwrap().unwrap();
         assert_eq!(
             user.extra.len(),
             if extra.is_some() { 3 } else { 1 },
@@ -273,14 +273,14 @@ async fn a_token_ends_with_what_it_is_for() {
             "{kind}"
         );
         // A recreated object has the same name but a different UID.
-        world
+        fixture
             .put(plural, namespace, name, &named(name, "other"))
             .await;
-        let why = world.whose(&token, &[]).unwrap_err();
-        assert!(why.ends_with("its bound object was deleted"), "{why}");
+        let reason = fixture.authenticate(&token, &[]).unwrap_err();
+        assert!(reason.ends_with("its bound object was deleted"), "{reason}");
     }
-    let token = world.token(&json!({}));
-    world
+    let token = fixture.token(&json!({}));
+    fixture
         .put(
             "serviceaccounts",
             Some("ns"),
@@ -288,45 +288,45 @@ async fn a_token_ends_with_what_it_is_for() {
             &named("robot", "u9"),
         )
         .await;
-    let why = world.whose(&token, &[]).unwrap_err();
-    assert!(why.ends_with("the account was deleted"), "{why}");
-    world
+    let reason = fixture.authenticate(&token, &[]).unwrap_err();
+    assert!(reason.ends_with("the account was deleted"), "{reason}");
+    fixture
         .change("serviceaccounts", Some("ns"), "robot", Change::Delete)
         .await;
-    assert!(world.whose(&token, &[]).is_err());
+    assert!(fixture.authenticate(&token, &[]).is_err());
 }
 
 #[tokio::test]
-async fn a_token_is_for_its_audiences() {
-    let world = World::new().await;
+async fn a_token_is_valid_only_for_its_audiences() {
+    let fixture = Fixture::new().await;
     let texts = |texts: &[&str]| {
         texts
             .iter()
             .map(|&text| text.to_owned())
             .collect::<Vec<_>>()
     };
-    let token = world.token(&json!({"audiences": ["vault", "mesh"]}));
+    let token = fixture.token(&json!({"audiences": ["vault", "mesh"]}));
     assert_eq!(
-        world.accounts.audiences(&token),
+        fixture.accounts.audiences(&token),
         Some(texts(&["vault", "mesh"]))
     );
-    for (audiences, good) in [
+    for (audiences, valid) in [
         (texts(&[]), false),
         (texts(&["other"]), false),
         (texts(&["other", "mesh"]), true),
     ] {
         assert_eq!(
-            world.whose(&token, &audiences).is_ok(),
-            good,
+            fixture.authenticate(&token, &audiences).is_ok(),
+            valid,
             "{audiences:?}"
         );
     }
 }
 
 #[tokio::test]
-async fn what_no_key_signed_is_refused() {
-    let world = World::new().await;
-    let token = world.token(&json!({}));
+async fn forged_tokens_are_rejected() {
+    let fixture = Fixture::new().await;
+    let token = fixture.token(&json!({}));
     let parts: Vec<_> = token.split('.').collect();
     let decoded = |part: &str| BASE64_URL_SAFE_NO_PAD.decode(part).unwrap();
     let encoded = |value: &Value| BASE64_URL_SAFE_NO_PAD.encode(value.to_string());
@@ -343,7 +343,7 @@ async fn what_no_key_signed_is_refused() {
         format!("{}.{}", parts[0], parts[1]),
     ] {
         assert!(
-            !matches!(world.whose(&forged, &[]), Ok(Some(_))),
+            !matches!(fixture.authenticate(&forged, &[]), Ok(Some(_))),
             "{forged}"
         );
     }
@@ -355,38 +355,38 @@ async fn what_no_key_signed_is_refused() {
         "abcdef.0123456789abcdef".into(),
         String::new(),
     ] {
-        assert_eq!(world.whose(&other, &[]), Ok(None), "{other}");
+        assert_eq!(fixture.authenticate(&other, &[]), Ok(None), "{other}");
     }
 }
 
 #[tokio::test]
-async fn keys_follow_each_other_and_old_tokens_stay_good() {
-    let world = World::new().await;
+async fn key_rotation_keeps_old_tokens_valid() {
+    let fixture = Fixture::new().await;
     let key = Key::new(
         Resource::new("", "secrets"),
         Some(keys::NAMESPACE),
         keys::NAME,
     );
-    let standing =
-        || serde_json::from_slice::<Value>(&world.store.get(&key).unwrap().json).unwrap();
-    assert_eq!(keys::settle(&standing(), start()).unwrap(), None);
+    let current =
+        || serde_json::from_slice::<Value>(&fixture.store.get(&key).unwrap().json).unwrap();
+    assert_eq!(keys::rotate(&current(), start()).unwrap(), None);
     let year = 365 * 24 * 3600;
-    let old = world.token(&json!({"expirationSeconds": year}));
-    world.pass(90 * 24 * 3600);
-    let next = keys::settle(&standing(), *world.now.lock())
+    let old = fixture.token(&json!({"expirationSeconds": year}));
+    fixture.advance_clock(90 * 24 * 3600);
+    let next = keys::rotate(&current(), *fixture.now.lock())
         .unwrap()
         .expect("a successor");
     assert_eq!(next["data"].as_object().unwrap().len(), 2);
-    world
+    fixture
         .put("secrets", Some(keys::NAMESPACE), keys::NAME, &next)
         .await;
-    let new = world.token(&json!({"expirationSeconds": year}));
-    let head = |token: &str| token.split('.').next().unwrap().to_owned();
-    assert_ne!(head(&old), head(&new));
-    assert!(world.whose(&old, &[]).is_ok() && world.whose(&new, &[]).is_ok());
+    let new = fixture.token(&json!({"expirationSeconds": year}));
+    let jwt_header = |token: &str| token.split('.').next().unwrap().to_owned();
+    assert_ne!(jwt_header(&old), jwt_header(&new));
+    assert!(fixture.authenticate(&old, &[]).is_ok() && fixture.authenticate(&new, &[]).is_ok());
     // The first key is removed after its last token has expired.
-    world.pass(year + 1);
-    let last = keys::settle(&standing(), *world.now.lock())
+    fixture.advance_clock(year + 1);
+    let last = keys::rotate(&current(), *fixture.now.lock())
         .unwrap()
         .expect("a rotation");
     let names: Vec<_> = last["data"].as_object().unwrap().keys().cloned().collect();
@@ -401,13 +401,13 @@ async fn keys_follow_each_other_and_old_tokens_stay_good() {
         .as_object_mut()
         .unwrap()
         .remove(&format!("key-{}", start().as_second()));
-    *world.now.lock() = start();
-    world
+    *fixture.now.lock() = start();
+    fixture
         .put("secrets", Some(keys::NAMESPACE), keys::NAME, &without)
         .await;
     assert!(
-        world
-            .whose(&old, &[])
+        fixture
+            .authenticate(&old, &[])
             .unwrap_err()
             .ends_with("its signature is invalid")
     );

@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ISSUER,
-    keys::{KeyError, Ring},
+    keys::{KeyError, KeyRing},
 };
 
 /// A longer bearer token is not parsed as a service account token.
-const LONGEST: usize = 16 << 10;
+const MAX_TOKEN_BYTES: usize = 16 << 10;
 
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct JwtHeader {
     alg: String,
     kid: String,
 }
@@ -33,7 +33,7 @@ pub struct Claims {
     pub jti: String,
     /// The private `kubernetes.io` claim.
     #[serde(rename = "kubernetes.io")]
-    pub about: About,
+    pub about: KubernetesClaims,
     /// The start of the validity period, in Unix seconds.
     pub nbf: i64,
     /// The user name.
@@ -42,25 +42,25 @@ pub struct Claims {
 
 /// The `kubernetes.io` claim: the token's ServiceAccount and bound object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct About {
+pub struct KubernetesClaims {
     /// The namespace of the ServiceAccount, and of a bound Pod or Secret.
     pub namespace: String,
     /// The ServiceAccount.
-    pub serviceaccount: Named,
+    pub serviceaccount: NameAndUid,
     /// The Pod that the token is bound to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pod: Option<Named>,
+    pub pod: Option<NameAndUid>,
     /// The Secret that the token is bound to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub secret: Option<Named>,
+    pub secret: Option<NameAndUid>,
     /// The Node that the token is bound to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<Named>,
+    pub node: Option<NameAndUid>,
 }
 
 /// A reference to an object by name and UID.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Named {
+pub struct NameAndUid {
     /// The object's name.
     pub name: String,
     /// The object's UID, which distinguishes it from a recreated object of the same name.
@@ -77,20 +77,22 @@ pub(super) enum TokenError {
     #[error("it has expired")]
     Expired,
     #[error("it is not valid yet")]
-    Early,
+    NotYetValid,
 }
 
 /// Returns the claims of a token that names this server as its issuer. They must not be trusted until [`verify`] passes.
-pub(super) fn claimed(text: &str) -> Option<Claims> {
-    let (_, rest) = text.split_once('.').filter(|_| text.len() <= LONGEST)?;
+pub(super) fn unverified_claims(text: &str) -> Option<Claims> {
+    let (_, rest) = text
+        .split_once('.')
+        .filter(|_| text.len() <= MAX_TOKEN_BYTES)?;
     let (claims, _) = rest.split_once('.')?;
     let claims: Claims = serde_json::from_slice(&BASE64.decode(claims).ok()?).ok()?;
     (claims.iss == ISSUER).then_some(claims)
 }
 
-pub(super) fn sign(ring: &Ring, claims: &Claims) -> Result<String, KeyError> {
+pub(super) fn sign(ring: &KeyRing, claims: &Claims) -> Result<String, KeyError> {
     let kid = ring.signer()?;
-    let head = Head {
+    let header = JwtHeader {
         alg: "ES256".into(),
         kid: kid.into(),
     };
@@ -99,7 +101,7 @@ pub(super) fn sign(ring: &Ring, claims: &Claims) -> Result<String, KeyError> {
     };
     let message = format!(
         "{}.{}",
-        part(serde_json::to_vec(&head))?,
+        part(serde_json::to_vec(&header))?,
         part(serde_json::to_vec(claims))?
     );
     let signature = ring.sign(kid, message.as_bytes())?;
@@ -107,20 +109,22 @@ pub(super) fn sign(ring: &Ring, claims: &Claims) -> Result<String, KeyError> {
 }
 
 /// Verifies a token's signature and validity period, and returns its claims.
-pub(super) fn verify(ring: &Ring, text: &str, now: Timestamp) -> Result<Claims, TokenError> {
+pub(super) fn verify(ring: &KeyRing, text: &str, now: Timestamp) -> Result<Claims, TokenError> {
     let (message, signature) = text.rsplit_once('.').ok_or(TokenError::Malformed)?;
-    let (head, _) = message.split_once('.').ok_or(TokenError::Malformed)?;
+    let (header, _) = message.split_once('.').ok_or(TokenError::Malformed)?;
     let decode = |text: &str| BASE64.decode(text).map_err(|_| TokenError::Malformed);
-    let head: Head = serde_json::from_slice(&decode(head)?).map_err(|_| TokenError::Malformed)?;
-    let claims = claimed(text).ok_or(TokenError::Malformed)?;
-    if head.alg != "ES256" || !ring.verifies(&head.kid, message.as_bytes(), &decode(signature)?) {
+    let header: JwtHeader =
+        serde_json::from_slice(&decode(header)?).map_err(|_| TokenError::Malformed)?;
+    let claims = unverified_claims(text).ok_or(TokenError::Malformed)?;
+    if header.alg != "ES256" || !ring.verifies(&header.kid, message.as_bytes(), &decode(signature)?)
+    {
         return Err(TokenError::Signature);
     }
     if now.as_second() >= claims.exp {
         return Err(TokenError::Expired);
     }
     if now.as_second() < claims.nbf {
-        return Err(TokenError::Early);
+        return Err(TokenError::NotYetValid);
     }
     Ok(claims)
 }

@@ -19,7 +19,9 @@ use super::*;
 
 fn decode(name: &str, bytes: &[u8]) -> Result<Value, DecodeError> {
     let mut object = Map::new();
-    let id = Table::get().find(name).expect("a message of the table");
+    let id = MessageTable::get()
+        .find(name)
+        .expect("a message of the table");
     message(id, bytes, &mut object, 1)?;
     Ok(object.into())
 }
@@ -148,7 +150,7 @@ fn deployment() -> apps::Deployment {
 }
 
 #[test]
-fn messages_of_a_client_library_as_their_json() {
+fn client_messages_decode_to_the_equivalent_json() {
     let lease = coordination::LeaseSpec {
         lease_duration_seconds: Some(0),
         renew_time: Some(meta::MicroTime {
@@ -273,13 +275,13 @@ fn messages_of_a_client_library_as_their_json() {
 }
 
 #[test]
-fn what_is_wrong_is_said_with_its_place() {
+fn errors_include_the_field_path() {
     let mut deployment = deployment().encode_to_vec();
-    let place = deployment
+    let offset = deployment
         .windows(4)
         .position(|bytes| bytes == b"http")
         .expect("a port");
-    deployment[place] = 0xff;
+    deployment[offset] = 0xff;
     let table = [
         (
             "core.v1.Secret",
@@ -400,9 +402,9 @@ fn a_schema_is_no_deeper_than_json_may_be() {
                 outer
             })
         };
-        let deepest = decode(SCHEMA, &nested(DEEPEST - 1)).unwrap();
+        let deepest = decode(SCHEMA, &nested(MAX_DEPTH - 1)).unwrap();
         assert!(serde_json::from_str::<Value>(&deepest.to_string()).is_ok());
-        for levels in [DEEPEST, 10_000] {
+        for levels in [MAX_DEPTH, 10_000] {
             let error = decode(SCHEMA, &nested(levels)).unwrap_err().to_string();
             assert!(error.ends_with("is nested too deep"), "{error}");
         }
@@ -412,7 +414,7 @@ fn a_schema_is_no_deeper_than_json_may_be() {
 proptest! {
     /// Arbitrary input is decoded or rejected, and never panics.
     #[test]
-    fn no_bytes_panic(at in 0_usize..4000, byte in any::<u8>(), noise in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_never_panic(at in 0_usize..4000, byte in any::<u8>(), noise in proptest::collection::vec(any::<u8>(), 0..200)) {
         let mut bytes = deployment().encode_to_vec();
         let at = at % bytes.len();
         bytes[at] = byte;

@@ -4,30 +4,31 @@ use evenkeel_store::{Change, CommitError, Precondition};
 use http::StatusCode;
 use serde_json::Value;
 
-use super::{Answer, Call, managed, write};
+use super::{ObjectResponse, ResourceRequest, managed, write};
 use crate::{
     clock,
     object::{encode, meta, names, validate},
-    request::{body::Read, query::WriteOptions},
+    request::{body::DecodedBody, query::WriteOptions},
     server::Server,
-    status::Failure,
+    status::StatusError,
 };
 
 /// The maximum number of names that are tried for `generateName`.
-const GENERATED: usize = 8;
+const MAX_NAME_ATTEMPTS: usize = 8;
 
 /// Creates an object from a body whose kind has been checked.
 pub(crate) async fn create(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &WriteOptions,
-    mut body: Read,
-) -> Result<Answer, Failure> {
-    let mut warnings = write::take_in(&mut body, &call.kind, options.field_validation)?;
+    mut body: DecodedBody,
+) -> Result<ObjectResponse, StatusError> {
+    let mut warnings =
+        write::prune_and_check_fields(&mut body, &request.kind, options.field_validation)?;
     let mut object = body.object;
-    write::settle_namespace(call, &mut object)?;
-    if write::condition(&object)?.is_some() {
-        return Err(Failure::bare_internal(
+    write::set_namespace_from_url(request, &mut object)?;
+    if write::expected_revision(&object)?.is_some() {
+        return Err(StatusError::bare_internal(
             "resourceVersion should not be set on objects to be created",
         ));
     }
@@ -35,32 +36,33 @@ pub(crate) async fn create(
     let generated =
         meta::name(&object).is_empty() && !meta::text(&object, "generateName").is_empty();
     let created = if generated {
-        under_new_name(server, call, options, &object).await
+        create_with_generated_name(server, request, options, &object).await
     } else {
-        insert(server, call, options, object, false).await
+        insert(server, request, options, object, false).await
     };
     match created {
-        Err(failure) => Err(failure.with_warnings(warnings)),
-        Ok(mut answer) => {
-            answer.warnings.splice(0..0, warnings);
-            Ok(answer)
+        Err(status_error) => Err(status_error.with_warnings(warnings)),
+        Ok(mut response) => {
+            response.warnings.splice(0..0, warnings);
+            Ok(response)
         }
     }
 }
 
 /// Creates an object with a name from its `generateName`, retrying if that name is taken.
-async fn under_new_name(
+async fn create_with_generated_name(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &WriteOptions,
     object: &Value,
-) -> Result<Answer, Failure> {
+) -> Result<ObjectResponse, StatusError> {
     for attempt in 1.. {
         let mut candidate = object.clone();
         let name = format!("{}{}", meta::text(object, "generateName"), names::suffix());
         meta::set(&mut candidate, "name", name);
-        match insert(server, call, options, candidate, false).await {
-            Err(failure) if attempt < GENERATED && failure.reason == "AlreadyExists" => {}
+        match insert(server, request, options, candidate, false).await {
+            Err(status_error)
+                if attempt < MAX_NAME_ATTEMPTS && status_error.reason == "AlreadyExists" => {}
             outcome => return outcome,
         }
     }
@@ -70,15 +72,15 @@ async fn under_new_name(
 /// Creates a named object. `tracked` means that server-side apply has already set its managedFields.
 pub(crate) async fn insert(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &WriteOptions,
     mut object: Value,
     tracked: bool,
-) -> Result<Answer, Failure> {
-    let kind = &call.kind;
+) -> Result<ObjectResponse, StatusError> {
+    let kind = &request.kind;
     let name = meta::name(&object).to_owned();
-    write::check_namespace(server, call, &name)?;
-    let mut context = call.context(options.dry_run);
+    write::check_namespace(server, request, &name)?;
+    let mut context = request.context(options.dry_run);
     context.labelled = if tracked {
         managed::has_labels(&object)
     } else {
@@ -87,9 +89,9 @@ pub(crate) async fn insert(
             .is_some_and(|labels| !labels.is_empty())
     };
     if tracked {
-        write::fill_in_applied(&mut object, kind);
+        write::set_defaults_after_apply(&mut object, kind);
     } else {
-        write::fill_in(&mut object, kind);
+        write::set_defaults(&mut object, kind);
     }
     if kind.has_status()
         && let Some(fields) = object.as_object_mut()
@@ -107,61 +109,75 @@ pub(crate) async fn insert(
     // The manager owns the fields that it sent and their defaults, but not those that the server sets below.
     if !tracked {
         meta::drop_empty(&mut object);
-        managed::track(call, options, None, &mut object);
+        managed::track(request, options, None, &mut object);
     }
     meta::set(&mut object, "uid", uuid::Uuid::new_v4().to_string());
-    meta::set(&mut object, "creationTimestamp", clock::seconds(call.now));
+    meta::set(
+        &mut object,
+        "creationTimestamp",
+        clock::format_rfc3339(request.now),
+    );
     if kind.generation {
         meta::set(&mut object, "generation", 1);
     }
     kind.strategy.prepare_create(&context, &mut object)?;
     write::complete(&mut object, kind);
-    write::admit(server, call, "create", None, Some(&mut object))?;
-    write::check(call, &object, None)?;
-    let warnings = write::warnings(server, call, &object, None);
+    write::admit(server, request, "create", None, Some(&mut object))?;
+    write::check(request, &object, None)?;
+    let warnings = write::warnings(server, request, &object, None);
     meta::drop_empty(&mut object);
-    let key = call.key(&name);
+    let key = request.key(&name);
     if options.dry_run {
         if let Some(current) = server.store().get(&key) {
-            return Err(exists(call, &name, write::is_terminating(&current)));
+            return Err(already_exists_error(
+                request,
+                &name,
+                write::is_terminating(&current),
+            ));
         }
-        return Ok(Answer {
+        return Ok(ObjectResponse {
             code: StatusCode::CREATED,
             warnings,
-            ..Answer::value(object)
+            ..ObjectResponse::value(object)
         });
     }
     let change = Change::Put(encode::encode(&object, kind));
     drop(object);
-    match write::commit(server, call, key, Precondition::Absent, change).await {
-        Ok(object) => Ok(Answer {
+    match write::commit(server, request, key, Precondition::Absent, change).await {
+        Ok(object) => Ok(ObjectResponse {
             code: StatusCode::CREATED,
             warnings,
-            ..Answer::stored(object)
+            ..ObjectResponse::stored(object)
         }),
-        Err(CommitError::Conflict { current, .. }) => Err(exists(
-            call,
+        Err(CommitError::Conflict { current, .. }) => Err(already_exists_error(
+            request,
             &name,
             current.is_some_and(|current| write::is_terminating(&current)),
         )),
-        Err(error) => Err(write::not_committed(error)),
+        Err(error) => Err(write::commit_error(error)),
     }
 }
 
 /// Authorizes the create that an update or apply of a missing object implies.
-pub(crate) fn may_create(server: &Server, call: &Call) -> Result<(), Failure> {
-    if !call.restricted {
+pub(crate) fn authorize_create(
+    server: &Server,
+    request: &ResourceRequest,
+) -> Result<(), StatusError> {
+    if !request.is_external {
         return Ok(());
     }
-    let mut attributes = call.attributes.clone();
+    let mut attributes = request.attributes.clone();
     "create".clone_into(&mut attributes.verb);
-    server.authorize(&call.user, &attributes)
+    server.authorize(&request.user, &attributes)
 }
 
-fn exists(call: &Call, name: &str, terminating: bool) -> Failure {
-    let mut failure = Failure::already_exists(call.kind.group, call.kind.plural, name);
+fn already_exists_error(request: &ResourceRequest, name: &str, terminating: bool) -> StatusError {
+    let mut status_error =
+        StatusError::already_exists(request.kind.group, request.kind.plural, name);
     if terminating {
-        failure.message.insert_str(0, "object is being deleted: ");
+        status_error
+            .message
+            .insert_str(0, "object is being deleted: ");
     }
-    failure
+    status_error
 }

@@ -7,7 +7,7 @@ use evenkeel_store::{Change, CommitError, Object, Precondition};
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::{Answer, Call, list, update, write};
+use super::{ObjectResponse, ResourceRequest, list, update, write};
 use crate::{
     builtin, clock,
     object::{encode, meta},
@@ -16,12 +16,12 @@ use crate::{
     render::response::Page,
     request::{
         body,
-        body::Media,
+        body::MediaType,
         query,
         query::{ListOptions, Query},
     },
     server::Server,
-    status::Failure,
+    status::StatusError,
 };
 
 /// The finalizer that makes an owner wait for its dependents.
@@ -31,7 +31,7 @@ pub(crate) const ORPHAN: &str = "orphan";
 
 /// The propagation policy of a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Propagation {
+pub(crate) enum PropagationPolicy {
     Background,
     Foreground,
     Orphan,
@@ -41,7 +41,7 @@ pub(crate) enum Propagation {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DeleteOptions {
     pub dry_run: bool,
-    pub propagation: Option<Propagation>,
+    pub propagation: Option<PropagationPolicy>,
     /// The precondition on the object's UID.
     pub uid: Option<String>,
     /// The precondition on the object's resourceVersion.
@@ -50,24 +50,24 @@ pub(crate) struct DeleteOptions {
 
 impl DeleteOptions {
     /// Parses the options from the body, or from the query if there is no body.
-    pub fn parse(query: &Query, media: Media, text: &[u8]) -> Result<Self, Failure> {
+    pub fn parse(query: &Query, media: MediaType, text: &[u8]) -> Result<Self, StatusError> {
         if text.is_empty() {
             return Self::from_query(query);
         }
         let mut value = match media {
-            Media::Json => body::json(text).map_err(|why| body::no_version(&why)),
-            Media::Yaml => body::yaml(text),
-            Media::Protobuf => protobuf::delete_options(text),
+            MediaType::Json => body::json(text).map_err(|why| body::version_kind_message(&why)),
+            MediaType::Yaml => body::yaml(text),
+            MediaType::Protobuf => protobuf::delete_options(text),
             _ => return Err(body::unsupported_media()),
         }
-        .map_err(Failure::bad_request)?;
+        .map_err(StatusError::bad_request)?;
         let mut options = Self::from_value(&mut value)?;
         // If there is a body, `dryRun` is the only query parameter that applies.
         options.dry_run |= query.all("dryRun").any(|value| value == "All");
         Ok(options)
     }
 
-    fn from_query(query: &Query) -> Result<Self, Failure> {
+    fn from_query(query: &Query) -> Result<Self, StatusError> {
         query.number("gracePeriodSeconds")?;
         let orphan = query
             .get("orphanDependents")
@@ -82,9 +82,9 @@ impl DeleteOptions {
         )
     }
 
-    pub fn from_value(value: &mut Value) -> Result<Self, Failure> {
+    pub fn from_value(value: &mut Value) -> Result<Self, StatusError> {
         if !value.is_object() {
-            return Err(Failure::bad_request(body::no_object(value)));
+            return Err(StatusError::bad_request(body::not_an_object_message(value)));
         }
         let text = |field: &str| value[field].as_str().unwrap_or_default();
         if !matches!(text("kind"), "" | "DeleteOptions") {
@@ -93,11 +93,11 @@ impl DeleteOptions {
                 version => version,
             };
             let why = body::not_registered(text("kind"), version);
-            return Err(Failure::bad_request(why));
+            return Err(StatusError::bad_request(why));
         }
         if let Some(message) = Decoder::of("meta/v1", "DeleteOptions").and_then(Decoder::message) {
             builtin::read(message, value)
-                .map_err(|mismatch| Failure::bad_request(mismatch.to_string()))?;
+                .map_err(|mismatch| StatusError::bad_request(mismatch.to_string()))?;
         }
         let dry_run = value["dryRun"]
             .as_array()
@@ -120,7 +120,7 @@ impl DeleteOptions {
         dry_run: &[&str],
         orphan: Option<bool>,
         policy: Option<&str>,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, StatusError> {
         let mut errors = Vec::new();
         if let (Some(_), Some(policy)) = (orphan, policy) {
             errors.push(FieldError::invalid(
@@ -132,14 +132,14 @@ impl DeleteOptions {
         let propagation = match policy {
             None => orphan.map(|orphan| {
                 if orphan {
-                    Propagation::Orphan
+                    PropagationPolicy::Orphan
                 } else {
-                    Propagation::Background
+                    PropagationPolicy::Background
                 }
             }),
-            Some("Background") => Some(Propagation::Background),
-            Some("Foreground") => Some(Propagation::Foreground),
-            Some("Orphan") => Some(Propagation::Orphan),
+            Some("Background") => Some(PropagationPolicy::Background),
+            Some("Foreground") => Some(PropagationPolicy::Foreground),
+            Some("Orphan") => Some(PropagationPolicy::Orphan),
             Some(other) => {
                 errors.push(FieldError::not_supported(
                     "propagationPolicy",
@@ -157,7 +157,7 @@ impl DeleteOptions {
                 ..Self::default()
             })
         } else {
-            Err(Failure::options("DeleteOptions", &errors))
+            Err(StatusError::options("DeleteOptions", &errors))
         }
     }
 }
@@ -165,52 +165,58 @@ impl DeleteOptions {
 /// Deletes an object, or sets its deletionTimestamp if it has finalizers.
 pub(crate) async fn delete(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &DeleteOptions,
-) -> Result<Answer, Failure> {
-    let key = call.key(&call.name);
-    for _ in 0..write::ATTEMPTS {
+) -> Result<ObjectResponse, StatusError> {
+    let key = request.key(&request.name);
+    for _ in 0..write::MAX_ATTEMPTS {
         let Some(current) = server.store().get(&key) else {
-            return Err(call.not_found(&call.name));
+            return Err(request.not_found(&request.name));
         };
-        if let Some(answer) = attempt(server, call, options, &current).await? {
-            return Ok(answer);
+        if let Some(response) = try_delete(server, request, options, &current).await? {
+            return Ok(response);
         }
     }
-    Err(call.modified(&call.name))
+    Err(request.conflict_error(&request.name))
 }
 
 /// Makes one attempt to delete an object. Returns `None` on a write conflict.
-async fn attempt(
+async fn try_delete(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &DeleteOptions,
     current: &Arc<Object>,
-) -> Result<Option<Answer>, Failure> {
-    let kind = &call.kind;
+) -> Result<Option<ObjectResponse>, StatusError> {
+    let kind = &request.kind;
     let old = encode::decode(current, kind);
-    preconditions(call, options, &old)?;
+    check_preconditions(request, options, &old)?;
     kind.strategy
-        .validate_delete(&call.context(options.dry_run), &old)?;
-    write::admit(server, call, "delete", Some(&old), None)?;
-    let unsaid = kind
+        .validate_delete(&request.context(options.dry_run), &old)?;
+    write::admit(server, request, "delete", Some(&old), None)?;
+    let default_orphan_warning = kind
         .strategy
         .orphans_by_default()
         .filter(|_| options.propagation.is_none());
-    let propagation = options.propagation.or(unsaid.map(|_| Propagation::Orphan));
-    let warning = unsaid.filter(|text| !text.is_empty());
+    let propagation = options
+        .propagation
+        .or(default_orphan_warning.map(|_| PropagationPolicy::Orphan));
+    let warning = default_orphan_warning.filter(|text| !text.is_empty());
     let warnings = warning.map(str::to_owned).into_iter().collect();
     let mut new = old.clone();
     meta::set_finalizers(&mut new, finalizers(&old, propagation));
-    let held = !meta::finalizers(&new).is_empty();
-    let again = meta::is_terminating(&old);
-    if again && meta::finalizers(&new) == meta::finalizers(&old) {
-        return Ok(Some(Answer::stored(Arc::clone(current))));
+    let has_finalizers = !meta::finalizers(&new).is_empty();
+    let was_terminating = meta::is_terminating(&old);
+    if was_terminating && meta::finalizers(&new) == meta::finalizers(&old) {
+        return Ok(Some(ObjectResponse::stored(Arc::clone(current))));
     }
-    if held || kind.strategy.holds_deletion(&old) {
-        if !again {
-            meta::set(&mut new, "deletionTimestamp", clock::seconds(call.now));
-            if held {
+    if has_finalizers || kind.strategy.holds_deletion(&old) {
+        if !was_terminating {
+            meta::set(
+                &mut new,
+                "deletionTimestamp",
+                clock::format_rfc3339(request.now),
+            );
+            if has_finalizers {
                 meta::set(&mut new, "deletionGracePeriodSeconds", 0);
             }
             if kind.generation && kind.strategy.deletion_bumps_generation() {
@@ -219,25 +225,30 @@ async fn attempt(
             kind.strategy.begin_delete(&mut new);
         }
         if options.dry_run {
-            return Ok(Some(Answer {
+            return Ok(Some(ObjectResponse {
                 warnings,
-                ..Answer::value(new)
+                ..ObjectResponse::value(new)
             }));
         }
         let change = Change::Put(encode::encode(&new, kind));
         let precondition = Precondition::At(current.revision);
-        return match write::commit(server, call, current.key.clone(), precondition, change).await {
-            Ok(object) => Ok(Some(Answer {
+        return match write::commit(server, request, current.key.clone(), precondition, change).await
+        {
+            Ok(object) => Ok(Some(ObjectResponse {
                 warnings,
-                ..Answer::stored(object)
+                ..ObjectResponse::stored(object)
             })),
             Err(CommitError::Conflict { .. }) => Ok(None),
-            Err(error) => Err(write::not_committed(error)),
+            Err(error) => Err(write::commit_error(error)),
         };
     }
     let mut last = old;
     if kind.strategy.is_stopped_first() {
-        meta::set(&mut last, "deletionTimestamp", clock::seconds(call.now));
+        meta::set(
+            &mut last,
+            "deletionTimestamp",
+            clock::format_rfc3339(request.now),
+        );
         meta::set(&mut last, "deletionGracePeriodSeconds", 0);
         let generation = update::generation(&last) + 1;
         meta::set(&mut last, "generation", generation);
@@ -246,7 +257,7 @@ async fn attempt(
         let precondition = Precondition::At(current.revision);
         match write::commit(
             server,
-            call,
+            request,
             current.key.clone(),
             precondition,
             Change::Delete,
@@ -255,20 +266,24 @@ async fn attempt(
         {
             Ok(gone) => meta::set(&mut last, "resourceVersion", gone.revision.to_string()),
             Err(CommitError::Conflict { .. }) => return Ok(None),
-            Err(error) => return Err(write::not_committed(error)),
+            Err(error) => return Err(write::commit_error(error)),
         }
     }
     if !kind.delete_answers_object {
-        last = deleted(call, &last);
+        last = success_status(request, &last);
     }
-    Ok(Some(Answer {
+    Ok(Some(ObjectResponse {
         warnings,
-        ..Answer::value(last)
+        ..ObjectResponse::value(last)
     }))
 }
 
-fn preconditions(call: &Call, options: &DeleteOptions, old: &Value) -> Result<(), Failure> {
-    let kind = &call.kind;
+fn check_preconditions(
+    request: &ResourceRequest,
+    options: &DeleteOptions,
+    old: &Value,
+) -> Result<(), StatusError> {
+    let kind = &request.kind;
     let mut why = None;
     if let Some(uid) = &options.uid
         && uid != meta::uid(old)
@@ -287,27 +302,32 @@ fn preconditions(call: &Call, options: &DeleteOptions, old: &Value) -> Result<()
     }
     match why {
         // kube-apiserver names the Kind here, not the plural.
-        Some(why) => Err(Failure::conflict(kind.group, kind.kind, &call.name, &why)),
+        Some(why) => Err(StatusError::conflict(
+            kind.group,
+            kind.kind,
+            &request.name,
+            &why,
+        )),
         None => Ok(()),
     }
 }
 
 /// Returns an object's finalizers, adjusted for the propagation policy.
-fn finalizers(old: &Value, propagation: Option<Propagation>) -> Vec<Value> {
+fn finalizers(old: &Value, propagation: Option<PropagationPolicy>) -> Vec<Value> {
     let mut finalizers = meta::finalizers(old);
     match propagation {
         None => {}
         Some(propagation) => {
-            let wanted = match propagation {
-                Propagation::Background => None,
-                Propagation::Foreground => Some(FOREGROUND),
-                Propagation::Orphan => Some(ORPHAN),
+            let required = match propagation {
+                PropagationPolicy::Background => None,
+                PropagationPolicy::Foreground => Some(FOREGROUND),
+                PropagationPolicy::Orphan => Some(ORPHAN),
             };
             finalizers.retain(|finalizer| {
-                Some(*finalizer) == wanted || !matches!(*finalizer, FOREGROUND | ORPHAN)
+                Some(*finalizer) == required || !matches!(*finalizer, FOREGROUND | ORPHAN)
             });
-            if let Some(wanted) = wanted.filter(|wanted| !finalizers.contains(wanted)) {
-                finalizers.push(wanted);
+            if let Some(required) = required.filter(|required| !finalizers.contains(required)) {
+                finalizers.push(required);
             }
         }
     }
@@ -315,14 +335,14 @@ fn finalizers(old: &Value, propagation: Option<Propagation>) -> Vec<Value> {
 }
 
 /// Returns the Status of a completed deletion.
-fn deleted(call: &Call, old: &Value) -> Value {
+fn success_status(request: &ResourceRequest, old: &Value) -> Value {
     let mut details = json!({
-        "name": call.name,
-        "kind": call.kind.plural,
+        "name": request.name,
+        "kind": request.kind.plural,
         "uid": meta::uid(old),
     });
-    if !call.kind.group.is_empty() {
-        details["group"] = call.kind.group.into();
+    if !request.kind.group.is_empty() {
+        details["group"] = request.kind.group.into();
     }
     json!({
         "kind": "Status",
@@ -336,26 +356,26 @@ fn deleted(call: &Call, old: &Value) -> Value {
 /// Deletes the selected objects one by one. Returns the list from before the deletions, and the warnings.
 pub(crate) async fn collection(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     selection: &ListOptions,
     options: &DeleteOptions,
-) -> Result<(Page, Vec<String>), Failure> {
-    let page = list::list(server, call, selection).await?;
+) -> Result<(Page, Vec<String>), StatusError> {
+    let page = list::list(server, request, selection).await?;
     let mut warnings = Vec::new();
     for object in &page.objects {
-        let mut one = call.clone();
+        let mut one = request.clone();
         object.key.name().clone_into(&mut one.name);
         one.namespace = object.key.namespace().map(str::to_owned);
         match delete(server, &one, options).await {
-            Ok(answer) => {
-                for warning in answer.warnings {
+            Ok(response) => {
+                for warning in response.warnings {
                     if !warnings.contains(&warning) {
                         warnings.push(warning);
                     }
                 }
             }
-            Err(failure) if failure.code == StatusCode::NOT_FOUND => {}
-            Err(failure) => return Err(failure),
+            Err(status_error) if status_error.code == StatusCode::NOT_FOUND => {}
+            Err(status_error) => return Err(status_error),
         }
     }
     Ok((page, warnings))

@@ -12,33 +12,33 @@ use evenkeel_shared::json::parse::{EACH, Path, parse};
 use serde_json::{Map, Value};
 
 use super::{
-    Answer, Call,
-    update::{self, Candidate, Part, Source},
-    write::{self, Attempt, States},
+    ObjectResponse, ResourceRequest,
+    update::{self, Candidate, UpdateSource, WriteTarget},
+    write::{self, AttemptResult, ObjectUpdate},
 };
 use crate::{
     object::{encode, meta},
     request::query::WriteOptions,
     server::Server,
-    status::Failure,
+    status::StatusError,
 };
 
 const OWNED_FIELDS: Path = &["metadata", "managedFields", EACH, "fieldsV1"];
 
 /// Larger objects and patches take the slow path: they may approach the size limits, which apply to the whole object.
-const LARGEST: usize = 256 << 10;
+const MAX_BYTES: usize = 256 << 10;
 
 /// The fields that the fast path does not decode.
 #[derive(Default)]
-pub(super) struct Aside {
+pub(super) struct SkippedFields {
     paths: &'static [Path],
     /// For each path, the raw JSON that the request has there.
     sent: Vec<Option<Value>>,
 }
 
 /// Parses a merge patch and splits off the values at `paths`. Returns `None` if the patch needs the slow path.
-pub(super) fn merge_patch(text: &[u8], paths: &'static [Path]) -> Option<(Value, Aside)> {
-    if text.len() > LARGEST {
+pub(super) fn merge_patch(text: &[u8], paths: &'static [Path]) -> Option<(Value, SkippedFields)> {
+    if text.len() > MAX_BYTES {
         return None;
     }
     let mut patch = parse(text, paths)
@@ -54,26 +54,26 @@ pub(super) fn merge_patch(text: &[u8], paths: &'static [Path]) -> Option<(Value,
     if texts.any(|text| text.contains("null")) {
         return None;
     }
-    Some((patch, Aside { paths, sent }))
+    Some((patch, SkippedFields { paths, sent }))
 }
 
 /// Makes one attempt to update an object. Returns `None` if nothing was written and the slow path is needed.
 pub(super) async fn change(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &WriteOptions,
-    part: Part,
-    aside: Aside,
-    next: impl FnOnce(&Value) -> Result<Candidate, Failure>,
-) -> Option<Result<Answer, Failure>> {
-    let current = server.store().get(&call.key(&call.name))?;
-    if options.dry_run || current.json.len() > LARGEST {
+    part: WriteTarget,
+    skipped: SkippedFields,
+    next: impl FnOnce(&Value) -> Result<Candidate, StatusError>,
+) -> Option<Result<ObjectResponse, StatusError>> {
+    let current = server.store().get(&request.key(&request.name))?;
+    if options.dry_run || current.json.len() > MAX_BYTES {
         return None;
     }
-    let mut verbatim = [&[OWNED_FIELDS], aside.paths].concat();
-    let mut old = encode::decode_sparse(&current, &call.kind, &verbatim);
+    let mut verbatim = [&[OWNED_FIELDS], skipped.paths].concat();
+    let mut old = encode::decode_sparse(&current, &request.kind, &verbatim);
     let mut taken = Vec::new();
-    for (path, sent) in std::iter::zip(aside.paths, aside.sent) {
+    for (path, sent) in std::iter::zip(skipped.paths, skipped.sent) {
         match take(&mut old, path) {
             stored if sent.is_some() && sent != stored => return None,
             Some(stored) => taken.push((*path, stored)),
@@ -84,47 +84,50 @@ pub(super) async fn change(
         return None;
     }
     let mut candidate = next(&old).ok()?;
-    update::precondition(
-        call,
+    update::check_preconditions(
+        request,
         part,
-        Source::Patch,
+        UpdateSource::Patch,
         &candidate.object,
         &old,
         current.revision,
     )
     .ok()?;
-    let warnings = update::prepare(server, call, options, part, &mut candidate, &old).ok()?;
+    let warnings = update::prepare(server, request, options, part, &mut candidate, &old).ok()?;
     let mut new = candidate.object;
     for (path, text) in taken {
         // A patch that removes the field's parent affects the field too, and needs the slow path.
         put(&mut new, path, text.clone())?;
         put(&mut old, path, text)?;
     }
-    let states = States { old, new, verbatim };
-    match write::store(server, call, options, &current, states).await {
-        Ok(Attempt::Done(answer)) => Some(Ok(Answer {
+    let states = ObjectUpdate { old, new, verbatim };
+    match write::store(server, request, options, &current, states).await {
+        Ok(AttemptResult::Done(response)) => Some(Ok(ObjectResponse {
             warnings: [candidate.warnings, warnings].concat(),
-            ..answer
+            ..response
         })),
-        Ok(Attempt::Again) => None,
-        Err(failure) => Some(Err(failure)),
+        Ok(AttemptResult::Conflict) => None,
+        Err(status_error) => Some(Err(status_error)),
     }
 }
 
 /// Returns the map that contains the last segment of `path`, and that segment.
-fn place(object: &mut Value, path: Path) -> Option<(&mut Map<String, Value>, &'static str)> {
+fn parent_and_key(
+    object: &mut Value,
+    path: Path,
+) -> Option<(&mut Map<String, Value>, &'static str)> {
     let (name, above) = path.split_last()?;
     let parent = above.iter().try_fold(object, |at, name| at.get_mut(name))?;
     Some((parent.as_object_mut()?, name))
 }
 
 fn take(object: &mut Value, path: Path) -> Option<Value> {
-    let (fields, name) = place(object, path)?;
+    let (fields, name) = parent_and_key(object, path)?;
     fields.remove(name)
 }
 
 fn put(object: &mut Value, path: Path, value: Value) -> Option<()> {
-    let (fields, name) = place(object, path)?;
+    let (fields, name) = parent_and_key(object, path)?;
     fields.insert(name.into(), value);
     Some(())
 }

@@ -4,22 +4,24 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
-use super::{Call, write};
-use crate::{object::meta, patch, patch::Manager, request::query::WriteOptions, status::Failure};
+use super::{ResourceRequest, write};
+use crate::{
+    object::meta, patch, patch::Manager, request::query::WriteOptions, status::StatusError,
+};
 
-fn manager(call: &Call, options: &WriteOptions) -> Manager {
+fn manager(request: &ResourceRequest, options: &WriteOptions) -> Manager {
     let name = if options.field_manager.is_empty() {
-        &call.manager
+        &request.manager
     } else {
         &options.field_manager
     };
     Manager {
         name: name.clone(),
-        subresource: call.subresource.clone(),
-        api_version: call.kind.api_version(),
-        now: call.now,
-        has_status: call.kind.has_status(),
-        kept_by_status: call.kind.strategy.kept_by_status(),
+        subresource: request.subresource.clone(),
+        api_version: request.kind.api_version(),
+        now: request.now,
+        has_status: request.kind.has_status(),
+        kept_by_status: request.kind.strategy.kept_by_status(),
     }
 }
 
@@ -27,10 +29,15 @@ fn manager(call: &Call, options: &WriteOptions) -> Manager {
 ///
 /// A Lease renewal by a manager that already has an entry leaves `managedFields` unchanged. Renewals are most of a fleet's
 /// writes, and a field-by-field comparison would be most of their cost.
-pub(crate) fn track(call: &Call, options: &WriteOptions, old: Option<&Value>, new: &mut Value) {
-    let manager = manager(call, options);
+pub(crate) fn track(
+    request: &ResourceRequest,
+    options: &WriteOptions,
+    old: Option<&Value>,
+    new: &mut Value,
+) {
+    let manager = manager(request, options);
     if let Some(old) = old
-        && is_known(old, &manager)
+        && has_entry(old, &manager)
     {
         // Avoid the copy if the request did not change `managedFields`.
         let differs = meta::list(new, "managedFields") != meta::list(old, "managedFields");
@@ -40,7 +47,7 @@ pub(crate) fn track(call: &Call, options: &WriteOptions, old: Option<&Value>, ne
             meta::copy(new, old, "managedFields");
             sent
         });
-        if call.kind.strategy.is_volatile(new, old) {
+        if request.kind.strategy.is_volatile(new, old) {
             return;
         }
         match sent {
@@ -49,30 +56,30 @@ pub(crate) fn track(call: &Call, options: &WriteOptions, old: Option<&Value>, ne
             None => {}
         }
     }
-    let old = old.map_or_else(|| Cow::Owned(blank(call)), Cow::Borrowed);
-    patch::track_update(&call.kind.merge_schema(), Some(&old), new, &manager);
+    let old = old.map_or_else(|| Cow::Owned(empty_object(request)), Cow::Borrowed);
+    patch::track_update(&request.kind.merge_schema(), Some(&old), new, &manager);
 }
 
 /// Returns the empty object of a kind, with the fields that its Go type always serializes. No manager owns those.
-fn blank(call: &Call) -> Value {
-    let mut blank = Value::Object(serde_json::Map::new());
-    write::complete(&mut blank, &call.kind);
-    blank
+fn empty_object(request: &ResourceRequest) -> Value {
+    let mut empty_object = Value::Object(serde_json::Map::new());
+    write::complete(&mut empty_object, &request.kind);
+    empty_object
 }
 
 /// Updates `managedFields` for a write through `/scale`. `path` is the JSON pointer to the replicas.
 pub(crate) fn track_scale(
-    call: &Call,
+    request: &ResourceRequest,
     options: &WriteOptions,
     path: &str,
     old: &Value,
     new: &mut Value,
 ) {
     let path = path.split('/').skip(1).collect::<Vec<_>>();
-    patch::track_scale(old, new, &path, &manager(call, options));
+    patch::track_scale(old, new, &path, &manager(request, options));
 }
 
-fn is_known(old: &Value, manager: &Manager) -> bool {
+fn has_entry(old: &Value, manager: &Manager) -> bool {
     meta::list(old, "managedFields").iter().any(|entry| {
         entry["manager"] == manager.name.as_str()
             && entry["operation"] == "Update"
@@ -92,25 +99,25 @@ pub(crate) fn has_labels(object: &Value) -> bool {
 }
 
 /// Applies a configuration to `live`, or builds a new object from it. For `default`, see [`patch::apply::apply`].
-pub(crate) fn applied(
-    call: &Call,
+pub(crate) fn apply_configuration(
+    request: &ResourceRequest,
     options: &WriteOptions,
     live: Option<&Value>,
     config: &Value,
     default: &dyn Fn(&mut Value),
-) -> Result<Value, Failure> {
+) -> Result<Value, StatusError> {
     patch::apply::apply(
-        &call.kind.merge_schema(),
+        &request.kind.merge_schema(),
         live,
         config,
-        &manager(call, options),
+        &manager(request, options),
         options.force,
         default,
         // The versions of a built-in kind use different fields for the same data.
-        &|version| match &call.kind.conversion {
-            Some(conversion) if !call.kind.builtin => conversion.merge_schema(version),
+        &|version| match &request.kind.conversion {
+            Some(conversion) if !request.kind.builtin => conversion.merge_schema(version),
             _ => None,
         },
     )
-    .map_err(Failure::from)
+    .map_err(StatusError::from)
 }

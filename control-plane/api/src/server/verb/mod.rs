@@ -31,16 +31,16 @@ use std::sync::Arc;
 use evenkeel_store::{Fence, Key, Resource};
 use jiff::Timestamp;
 
-pub(crate) use crate::render::response::{Answer, Shown};
+pub(crate) use crate::render::response::{ObjectResponse, Payload};
 use crate::{
     auth::{Attributes, UserInfo},
     kind::{Kind, KindScope, RequestContext},
-    status::Failure,
+    status::StatusError,
 };
 
 /// A parsed and authorized resource request.
 #[derive(Clone)]
-pub(crate) struct Call {
+pub(crate) struct ResourceRequest {
     pub user: Arc<UserInfo>,
     pub kind: Arc<Kind>,
     pub attributes: Attributes,
@@ -52,12 +52,12 @@ pub(crate) struct Call {
     pub manager: String,
     pub now: Timestamp,
     /// Whether the request is from an external client, whose implied actions need authorization. False for loopback clients.
-    pub restricted: bool,
+    pub is_external: bool,
     /// The leadership term that fences the write, if it is made by the leader's controllers.
     pub leader: Option<Fence>,
 }
 
-impl Call {
+impl ResourceRequest {
     pub fn resource(&self) -> Resource {
         self.kind.resource()
     }
@@ -82,12 +82,12 @@ impl Call {
         self.kind.scope == KindScope::Namespaced
     }
 
-    pub fn not_found(&self, name: &str) -> Failure {
-        Failure::not_found(self.kind.group, self.kind.plural, name)
+    pub fn not_found(&self, name: &str) -> StatusError {
+        StatusError::not_found(self.kind.group, self.kind.plural, name)
     }
 
-    pub fn modified(&self, name: &str) -> Failure {
-        Failure::conflict(
+    pub fn conflict_error(&self, name: &str) -> StatusError {
+        StatusError::conflict(
             self.kind.group,
             self.kind.plural,
             name,

@@ -7,39 +7,42 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{
-    Answer, Call, create, fast_path,
-    fast_path::Aside,
+    ObjectResponse, ResourceRequest, create, fast_path,
+    fast_path::SkippedFields,
     managed, scale, update,
-    update::{Candidate, Part, Source},
+    update::{Candidate, UpdateSource, WriteTarget},
     write,
 };
 use crate::{
-    builtin::Mismatch,
+    builtin::TypeMismatch,
     kind::{Kind, SubresourceKind},
     object::{meta, typed::type_name},
     patch,
     request::{
         body,
-        body::Media,
+        body::MediaType,
         query::{FieldValidation, WriteOptions},
     },
     schema::TypeRef,
     server::Server,
-    status::Failure,
+    status::StatusError,
 };
 
 /// Fails with 415 unless the kind supports this patch type.
-pub(crate) fn supports(call: &Call, media: Media) -> Result<(), Failure> {
+pub(crate) fn check_patch_type(
+    request: &ResourceRequest,
+    media: MediaType,
+) -> Result<(), StatusError> {
     match media {
-        Media::JsonPatch | Media::MergePatch | Media::ApplyYaml => Ok(()),
-        Media::StrategicMergePatch if call.kind.builtin => Ok(()),
-        _ if call.kind.builtin => Err(Failure::new(
+        MediaType::JsonPatch | MediaType::MergePatch | MediaType::ApplyYaml => Ok(()),
+        MediaType::StrategicMergePatch if request.kind.builtin => Ok(()),
+        _ if request.kind.builtin => Err(StatusError::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             "UnsupportedMediaType",
             "415: Unsupported Media Type",
         )
         .with_details(json!({}))),
-        _ => Err(Failure::new(
+        _ => Err(StatusError::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             "UnsupportedMediaType",
             "the body of the request was in an unknown format - accepted media types include: application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml",
@@ -51,23 +54,23 @@ pub(crate) fn supports(call: &Call, media: Media) -> Result<(), Failure> {
 const REDACTED: &str = "[redacted]";
 
 /// A parsed patch, which can be applied again after a write conflict.
-enum Reading<'a> {
+enum ParsedPatch<'a> {
     Json(&'a [u8]),
     /// The raw patch and its parsed form. The first attempt consumes the parsed form; a retry, which is rare, parses again.
     Merge(&'a [u8], Option<Value>),
     Strategic(Value),
 }
 
-impl<'a> Reading<'a> {
-    fn parse(media: Media, text: &'a [u8]) -> Result<Self, Failure> {
+impl<'a> ParsedPatch<'a> {
+    fn parse(media: MediaType, text: &'a [u8]) -> Result<Self, StatusError> {
         Ok(match media {
-            Media::JsonPatch => Self::Json(text),
-            Media::StrategicMergePatch => Self::Strategic(patch::strategic::parse(text)?),
+            MediaType::JsonPatch => Self::Json(text),
+            MediaType::StrategicMergePatch => Self::Strategic(patch::strategic::parse(text)?),
             _ => Self::Merge(text, Some(patch::merge::parse(text)?)),
         })
     }
 
-    fn apply(&mut self, type_: &TypeRef, old: &Value) -> Result<Value, Failure> {
+    fn apply(&mut self, type_: &TypeRef, old: &Value) -> Result<Value, StatusError> {
         Ok(match self {
             Self::Json(text) => patch::json::apply(old, text)?,
             Self::Merge(text, read) => {
@@ -90,7 +93,7 @@ impl<'a> Reading<'a> {
 
     /// Returns the error for a patch whose result does not decode. It quotes a strategic merge patch itself, and otherwise the
     /// result. For a confidential kind it quotes neither, because a user who may patch an object may not be allowed to read it.
-    fn refused(&self, kind: &Kind, mismatch: &Mismatch, outcome: &Value) -> Failure {
+    fn decode_error(&self, kind: &Kind, mismatch: &TypeMismatch, outcome: &Value) -> StatusError {
         let shown = match self {
             Self::Strategic(patch) => patch,
             Self::Json(_) | Self::Merge(..) => outcome,
@@ -100,7 +103,7 @@ impl<'a> Reading<'a> {
         } else {
             shown.to_string()
         };
-        Failure::invalid(
+        StatusError::invalid(
             "",
             "",
             "",
@@ -116,53 +119,56 @@ impl<'a> Reading<'a> {
 /// Patches an object, its status, or its scale.
 pub(crate) async fn patch(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &WriteOptions,
-    media: Media,
+    media: MediaType,
     text: &[u8],
-) -> Result<Answer, Failure> {
-    if media == Media::ApplyYaml {
-        return apply(server, call, options, text).await;
+) -> Result<ObjectResponse, StatusError> {
+    if media == MediaType::ApplyYaml {
+        return apply(server, request, options, text).await;
     }
-    if media == Media::MergePatch
-        && let Some(answer) = merge_sparse(server, call, options, text).await
+    if media == MediaType::MergePatch
+        && let Some(response) = try_fast_merge_patch(server, request, options, text).await
     {
-        return answer;
+        return response;
     }
-    let mut reading = Reading::parse(media, text)?;
-    let said = match options.field_validation {
+    let mut parsed_patch = ParsedPatch::parse(media, text)?;
+    let patch_errors = match options.field_validation {
         FieldValidation::Ignore => Vec::new(),
-        _ => patch::complaints(media == Media::JsonPatch, text),
+        _ => patch::field_validation_errors(media == MediaType::JsonPatch, text),
     };
-    let type_ = call.kind.merge_schema();
-    let part = match call.subresource.as_deref() {
-        None => Part::Main,
-        Some(name) => match call.kind.subresource(name).map(|found| &found.kind) {
+    let type_ = request.kind.merge_schema();
+    let part = match request.subresource.as_deref() {
+        None => WriteTarget::Main,
+        Some(name) => match request.kind.subresource(name).map(|found| &found.kind) {
             Some(SubresourceKind::Scale { .. }) => {
                 let mut warnings = Vec::new();
-                let answer = scale::change(server, call, options, |shown| {
-                    let mut wanted = reading.apply(&TypeRef::untyped(), shown)?;
-                    warnings = fits_scale(options, &reading, &mut wanted, &said)?;
-                    Ok(wanted)
+                let response = scale::change(server, request, options, |shown| {
+                    let mut desired = parsed_patch.apply(&TypeRef::untyped(), shown)?;
+                    warnings =
+                        check_patched_scale(options, &parsed_patch, &mut desired, &patch_errors)?;
+                    Ok(desired)
                 })
                 .await?;
-                let told = warnings.into_iter().chain(answer.warnings).collect();
-                return Ok(Answer {
-                    warnings: told,
-                    ..answer
+                let all_warnings = warnings.into_iter().chain(response.warnings).collect();
+                return Ok(ObjectResponse {
+                    warnings: all_warnings,
+                    ..response
                 });
             }
-            Some(SubresourceKind::Part(_)) => Part::Own,
-            _ => Part::Status,
+            Some(SubresourceKind::Part(_)) => WriteTarget::Custom,
+            _ => WriteTarget::Status,
         },
     };
-    update::change(server, call, options, part, Source::Patch, |old| {
-        let mut object = reading.apply(&type_, old)?;
-        let refused = |mismatch: &_, object: &_| reading.refused(&call.kind, mismatch, object);
-        let warnings = settle(call, options, &mut object, &said, &refused)?;
-        write::fill_in(&mut object, &call.kind);
-        if part == Part::Own {
-            object = update::own_part(call, options, &object, old)?;
+    update::change(server, request, options, part, UpdateSource::Patch, |old| {
+        let mut object = parsed_patch.apply(&type_, old)?;
+        let decode_error =
+            |mismatch: &_, object: &_| parsed_patch.decode_error(&request.kind, mismatch, object);
+        let warnings =
+            check_patched_object(request, options, &mut object, &patch_errors, &decode_error)?;
+        write::set_defaults(&mut object, &request.kind);
+        if part == WriteTarget::Custom {
+            object = update::apply_custom_subresource(request, options, &object, old)?;
         }
         Ok(Candidate {
             object,
@@ -174,27 +180,27 @@ pub(crate) async fn patch(
 }
 
 /// Tries a merge patch on the [fast path](fast_path). Returns `None` if it needs the slow path.
-async fn merge_sparse(
+async fn try_fast_merge_patch(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &WriteOptions,
     text: &[u8],
-) -> Option<Result<Answer, Failure>> {
-    let kind = &call.kind;
-    let (part, independent) = match call.subresource.as_deref() {
-        None => (Part::Main, &[][..]),
+) -> Option<Result<ObjectResponse, StatusError>> {
+    let kind = &request.kind;
+    let (part, independent) = match request.subresource.as_deref() {
+        None => (WriteTarget::Main, &[][..]),
         Some(name) => match kind.subresource(name)?.kind {
-            SubresourceKind::Status => (Part::Status, kind.strategy.independent_fields()),
+            SubresourceKind::Status => (WriteTarget::Status, kind.strategy.independent_fields()),
             _ => return None,
         },
     };
-    let (read, aside) = fast_path::merge_patch(text, independent)?;
-    fast_path::change(server, call, options, part, aside, |old| {
+    let (read, skipped) = fast_path::merge_patch(text, independent)?;
+    fast_path::change(server, request, options, part, skipped, |old| {
         let mut object = patch::merge::apply(old, read);
-        let warnings = settle(call, options, &mut object, &[], &|mismatch, _| {
-            write::cannot_handle(kind, &mismatch.to_string())
+        let warnings = check_patched_object(request, options, &mut object, &[], &|mismatch, _| {
+            write::decode_error(kind, &mismatch.to_string())
         })?;
-        write::fill_in(&mut object, kind);
+        write::set_defaults(&mut object, kind);
         Ok(Candidate {
             object,
             tracked: false,
@@ -205,33 +211,37 @@ async fn merge_sparse(
 }
 
 /// Checks that the result of a patch is still a valid Scale.
-fn fits_scale(
+fn check_patched_scale(
     options: &WriteOptions,
-    reading: &Reading<'_>,
-    wanted: &mut Value,
-    said: &[String],
-) -> Result<Vec<String>, Failure> {
+    parsed_patch: &ParsedPatch<'_>,
+    desired: &mut Value,
+    patch_errors: &[String],
+) -> Result<Vec<String>, StatusError> {
     let kind = scale::kind();
-    let outcome = wanted.clone();
-    let unknown = write::drop_unknown(wanted, kind)
-        .map_err(|mismatch| reading.refused(kind, &mismatch, &outcome))?;
+    let outcome = desired.clone();
+    let unknown = write::prune_unknown_fields(desired, kind)
+        .map_err(|mismatch| parsed_patch.decode_error(kind, &mismatch, &outcome))?;
     let unknown = unknown.iter().map(|path| body::unknown_field(path));
-    let complaints = said.iter().cloned().chain(unknown).collect::<Vec<_>>();
-    write::judge(&complaints, options.field_validation, |why| {
-        reading.refused(kind, &Mismatch::new(why.to_owned()), &outcome)
+    let strict_errors = patch_errors
+        .iter()
+        .cloned()
+        .chain(unknown)
+        .collect::<Vec<_>>();
+    write::apply_field_validation(&strict_errors, options.field_validation, |why| {
+        parsed_patch.decode_error(kind, &TypeMismatch::new(why.to_owned()), &outcome)
     })
 }
 
 /// Checks that a patched object still has its type, name and namespace, and returns the warnings. `patch_errors` are the strict
 /// decoding errors of the patch itself. `decode_error` builds the error for a result that does not decode.
-fn settle(
-    call: &Call,
+fn check_patched_object(
+    request: &ResourceRequest,
     options: &WriteOptions,
     object: &mut Value,
-    said: &[String],
-    refused: &dyn Fn(&Mismatch, &Value) -> Failure,
-) -> Result<Vec<String>, Failure> {
-    let kind = &call.kind;
+    patch_errors: &[String],
+    decode_error: &dyn Fn(&TypeMismatch, &Value) -> StatusError,
+) -> Result<Vec<String>, StatusError> {
+    let kind = &request.kind;
     // An object of a built-in kind may omit apiVersion and kind.
     if kind.builtin && object.is_object() {
         for (field, value) in [
@@ -256,12 +266,12 @@ fn settle(
             &text("apiVersion").into(),
             &format!("must be {expected}"),
         );
-        let mut failure = Failure::invalid(kind.group, kind.kind, &call.name, &[error]);
-        failure.warnings = body::without_schema(object).into();
-        return Err(failure);
+        let mut status_error = StatusError::invalid(kind.group, kind.kind, &request.name, &[error]);
+        status_error.warnings = body::unknown_field_warnings(object).into();
+        return Err(status_error);
     }
     if text("apiVersion") != kind.api_version() {
-        return Err(Failure::bad_request(format!(
+        return Err(StatusError::bad_request(format!(
             "the API version in the data ({}) does not match the expected API version ({})",
             text("apiVersion"),
             kind.api_version()
@@ -271,55 +281,60 @@ fn settle(
         return Err(body::wrong_kind(object, text("kind"), kind));
     }
     let outcome = (options.field_validation == FieldValidation::Strict).then(|| object.clone());
-    let complaints = match write::drop_unknown(object, kind) {
+    let strict_errors = match write::prune_unknown_fields(object, kind) {
         Ok(unknown) => {
             let unknown = unknown.iter().map(|path| body::unknown_field(path));
-            said.iter().cloned().chain(unknown).collect::<Vec<_>>()
+            patch_errors
+                .iter()
+                .cloned()
+                .chain(unknown)
+                .collect::<Vec<_>>()
         }
-        Err(mismatch) => return Err(refused(&mismatch, object)),
+        Err(mismatch) => return Err(decode_error(&mismatch, object)),
     };
-    let warnings = write::judge(&complaints, options.field_validation, |why| {
-        let outcome = outcome.as_ref().unwrap_or(&Value::Null);
-        refused(&Mismatch::new(why.to_owned()), outcome)
-    })?;
-    write::settle_name(call, object)?;
-    write::settle_namespace(call, object)?;
+    let warnings =
+        write::apply_field_validation(&strict_errors, options.field_validation, |why| {
+            let outcome = outcome.as_ref().unwrap_or(&Value::Null);
+            decode_error(&TypeMismatch::new(why.to_owned()), outcome)
+        })?;
+    write::check_body_name(request, object)?;
+    write::set_namespace_from_url(request, object)?;
     Ok(warnings)
 }
 
 /// Handles a server-side apply.
 async fn apply(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &WriteOptions,
     text: &[u8],
-) -> Result<Answer, Failure> {
-    let part = match call.subresource.as_deref() {
-        None => Part::Main,
-        Some(name) => match call.kind.subresource(name).map(|found| &found.kind) {
-            Some(SubresourceKind::Status) => Part::Status,
+) -> Result<ObjectResponse, StatusError> {
+    let part = match request.subresource.as_deref() {
+        None => WriteTarget::Main,
+        Some(name) => match request.kind.subresource(name).map(|found| &found.kind) {
+            Some(SubresourceKind::Status) => WriteTarget::Status,
             Some(SubresourceKind::Scale { .. }) => {
-                return scale::apply(server, call, options, text).await;
+                return scale::apply(server, request, options, text).await;
             }
-            _ => return Err(Failure::unknown_path()),
+            _ => return Err(StatusError::unknown_path()),
         },
     };
-    let (config, repeated) = configuration(call, text)?;
-    let repeated = judge_repeated(options, repeated)?;
+    let (config, duplicates) = parse_apply_configuration(request, text)?;
+    let duplicates = check_duplicate_keys(options, duplicates)?;
     // The apply itself rejects fields that the schema lacks. Any further pruning is silent.
     let options = &WriteOptions {
         field_validation: FieldValidation::Ignore,
         ..options.clone()
     };
-    for _ in 0..write::ATTEMPTS {
-        if part == Part::Main && server.store().get(&call.key(&call.name)).is_none() {
-            create::may_create(server, call)?;
+    for _ in 0..write::MAX_ATTEMPTS {
+        if part == WriteTarget::Main && server.store().get(&request.key(&request.name)).is_none() {
+            create::authorize_create(server, request)?;
             let uid = meta::uid(&config).to_owned();
             if !uid.is_empty() {
-                return Err(Failure::conflict(
-                    call.kind.group,
-                    call.kind.plural,
-                    &call.name,
+                return Err(StatusError::conflict(
+                    request.kind.group,
+                    request.kind.plural,
+                    &request.name,
                     &format!(
                         "uid mismatch: the provided object specified uid {uid}, and no existing object was found"
                     ),
@@ -327,94 +342,110 @@ async fn apply(
             }
             let Candidate {
                 object, warnings, ..
-            } = applied(call, options, None, &config)?;
-            match create::insert(server, call, options, object, true).await {
-                Err(failure) if failure.reason == "AlreadyExists" => continue,
-                Err(failure) => return Err(failure.with_warnings(warnings)),
-                Ok(mut answer) => {
-                    answer
+            } = apply_candidate(request, options, None, &config)?;
+            match create::insert(server, request, options, object, true).await {
+                Err(status_error) if status_error.reason == "AlreadyExists" => continue,
+                Err(status_error) => return Err(status_error.with_warnings(warnings)),
+                Ok(mut response) => {
+                    response
                         .warnings
-                        .splice(0..0, repeated.into_iter().chain(warnings));
-                    return Ok(answer);
+                        .splice(0..0, duplicates.into_iter().chain(warnings));
+                    return Ok(response);
                 }
             }
         }
-        let next = |old: &Value| applied(call, options, Some(old), &config);
-        let changed =
-            match fast_path::change(server, call, options, part, Aside::default(), next).await {
-                Some(changed) => changed,
-                None => update::change(server, call, options, part, Source::Patch, next).await,
-            };
+        let next = |old: &Value| apply_candidate(request, options, Some(old), &config);
+        let changed = match fast_path::change(
+            server,
+            request,
+            options,
+            part,
+            SkippedFields::default(),
+            next,
+        )
+        .await
+        {
+            Some(changed) => changed,
+            None => update::change(server, request, options, part, UpdateSource::Patch, next).await,
+        };
         match changed {
             // The object was deleted concurrently, so the next attempt creates it.
-            Err(failure) if part == Part::Main && failure.reason == "NotFound" => {}
-            Err(failure) => return Err(failure),
-            Ok(mut answer) => {
-                answer.warnings.splice(0..0, repeated);
-                return Ok(answer);
+            Err(status_error) if part == WriteTarget::Main && status_error.reason == "NotFound" => {
+            }
+            Err(status_error) => return Err(status_error),
+            Ok(mut response) => {
+                response.warnings.splice(0..0, duplicates);
+                return Ok(response);
             }
         }
     }
-    Err(call.modified(&call.name))
+    Err(request.conflict_error(&request.name))
 }
 
 /// Returns the result of applying a configuration. As in every write, it is decoded as its kind before it is defaulted.
-fn applied(
-    call: &Call,
+fn apply_candidate(
+    request: &ResourceRequest,
     options: &WriteOptions,
     live: Option<&Value>,
     config: &Value,
-) -> Result<Candidate, Failure> {
-    let settled = Cell::new(Ok(Vec::new()));
-    let object = managed::applied(call, options, live, config, &|object| {
-        let refused = |mismatch: &_, _: &_| not_converted(call, config, mismatch);
-        let warnings = settle(call, options, object, &[], &refused);
-        settled.set(warnings.inspect(|_| write::fill_in_applied(object, &call.kind)));
+) -> Result<Candidate, StatusError> {
+    let checked = Cell::new(Ok(Vec::new()));
+    let object = managed::apply_configuration(request, options, live, config, &|object| {
+        let decode_error = |mismatch: &_, _: &_| conversion_error(request, config, mismatch);
+        let warnings = check_patched_object(request, options, object, &[], &decode_error);
+        checked.set(warnings.inspect(|_| write::set_defaults_after_apply(object, &request.kind)));
     })?;
     Ok(Candidate {
         object,
         tracked: true,
-        warnings: settled.into_inner()?,
+        warnings: checked.into_inner()?,
     })
 }
 
 /// Applies `fieldValidation` to a duplicate key in the applied configuration.
-fn judge_repeated(
+fn check_duplicate_keys(
     options: &WriteOptions,
-    repeated: Option<String>,
-) -> Result<Vec<String>, Failure> {
-    let repeated = Vec::from_iter(repeated);
+    duplicates: Option<String>,
+) -> Result<Vec<String>, StatusError> {
+    let duplicates = Vec::from_iter(duplicates);
     if options.field_validation == FieldValidation::Strict
-        && let Some(why) = repeated.first()
+        && let Some(why) = duplicates.first()
     {
-        return Err(Failure::bad_request(format!(
+        return Err(StatusError::bad_request(format!(
             "error strict decoding YAML: error converting YAML to JSON: {why}"
         )));
     }
-    write::judge(&repeated, options.field_validation, |why| {
-        Failure::bad_request(why)
+    write::apply_field_validation(&duplicates, options.field_validation, |why| {
+        StatusError::bad_request(why)
     })
 }
 
 /// Returns the error for an applied configuration that matches the schema but does not decode as the built-in type.
-fn not_converted(call: &Call, config: &Value, mismatch: &Mismatch) -> Failure {
-    Failure::bare_internal(format!(
+fn conversion_error(
+    request: &ResourceRequest,
+    config: &Value,
+    mismatch: &TypeMismatch,
+) -> StatusError {
+    StatusError::bare_internal(format!(
         "failed to decode the applied {} {:?}: {mismatch}",
-        call.kind.kind,
+        request.kind.kind,
         meta::name(config)
     ))
 }
 
 /// Parses the applied configuration, whose apiVersion, kind and name must match the URL. Also returns the message about a
 /// duplicate key, if there is one.
-fn configuration(call: &Call, text: &[u8]) -> Result<(Value, Option<String>), Failure> {
-    let kind = &call.kind;
-    let (config, repeated) = body::yaml_with_repeats(text).map_err(|why| {
+fn parse_apply_configuration(
+    request: &ResourceRequest,
+    text: &[u8],
+) -> Result<(Value, Option<String>), StatusError> {
+    let kind = &request.kind;
+    let (config, duplicates) = body::yaml_with_duplicates(text).map_err(|why| {
         let what = "error decoding YAML: error converting YAML to JSON";
-        Failure::bad_request(format!("{what}: {why}"))
+        StatusError::bad_request(format!("{what}: {why}"))
     })?;
     if !config.is_object() && !config.is_null() {
-        return Err(Failure::bad_request(format!(
+        return Err(StatusError::bad_request(format!(
             "error decoding YAML: expected an object, got {}",
             type_name(&config)
         )));
@@ -430,7 +461,7 @@ fn configuration(call: &Call, text: &[u8]) -> Result<(Value, Option<String>), Fa
             Some((group, version)) => format!("{group}/{version}"),
             None => format!("/{version}"),
         };
-        return Err(Failure::bad_request(format!(
+        return Err(StatusError::bad_request(format!(
             "invalid object type: {}, Kind={}",
             split(text("apiVersion")),
             text("kind")
@@ -440,11 +471,17 @@ fn configuration(call: &Call, text: &[u8]) -> Result<(Value, Option<String>), Fa
         .and_then(|metadata| metadata.get("managedFields"))
         .is_some_and(|fields| !fields.is_null())
     {
-        return Err(Failure::bad_request("metadata.managedFields must be nil"));
+        return Err(StatusError::bad_request(
+            "metadata.managedFields must be nil",
+        ));
     }
-    write::settle_name(call, &config)?;
-    if let Some(namespace) = call.namespace.as_deref().filter(|_| call.is_namespaced()) {
+    write::check_body_name(request, &config)?;
+    if let Some(namespace) = request
+        .namespace
+        .as_deref()
+        .filter(|_| request.is_namespaced())
+    {
         write::check_body_namespace(&config, namespace)?;
     }
-    Ok((config, repeated))
+    Ok((config, duplicates))
 }

@@ -6,56 +6,62 @@ use evenkeel_store::Revision;
 use http::StatusCode;
 use serde_json::json;
 
-use super::{Answer, Call, virtual_read};
-use crate::{request::quote::quote, server::Server, status::Failure};
+use super::{ObjectResponse, ResourceRequest, virtual_read};
+use crate::{request::quote::quote, server::Server, status::StatusError};
 
 /// How long a read waits for the store to reach the requested revision.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REVISION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Gets one object in a state that is not older than `resource_version`.
 pub(crate) async fn get(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     resource_version: &str,
-) -> Result<Answer, Failure> {
+) -> Result<ObjectResponse, StatusError> {
     if let Some(revision) = revision(resource_version)? {
-        reach(server, revision).await?;
+        wait_for_revision(server, revision).await?;
     }
-    let object = match virtual_read::derivation(&call.kind) {
-        None => server.store().get(&call.key(&call.name)),
-        Some(derivation) => {
+    let object = match virtual_read::virtual_resource(&request.kind) {
+        None => server.store().get(&request.key(&request.name)),
+        Some(virtual_resource) => {
             let store = server.store();
-            let source = store.get(&virtual_read::source_key(derivation, call));
-            let made = source.map(|source| {
-                virtual_read::objects(derivation, &call.kind, &source, Some(store.revision()))
+            let source = store.get(&virtual_read::source_key(virtual_resource, request));
+            let computed = source.map(|source| {
+                virtual_read::compute_objects(
+                    virtual_resource,
+                    &request.kind,
+                    &source,
+                    Some(store.revision()),
+                )
             });
-            made.into_iter()
+            computed
+                .into_iter()
                 .flatten()
-                .find(|object| object.key.name() == call.name)
+                .find(|object| object.key.name() == request.name)
         }
     };
     object
-        .map(Answer::stored)
-        .ok_or_else(|| call.not_found(&call.name))
+        .map(ObjectResponse::stored)
+        .ok_or_else(|| request.not_found(&request.name))
 }
 
 /// Parses the `resourceVersion` parameter. Returns `None` if it is empty or `0`, which accepts any state.
-pub(crate) fn revision(text: &str) -> Result<Option<Revision>, Failure> {
+pub(crate) fn revision(text: &str) -> Result<Option<Revision>, StatusError> {
     if text.is_empty() || text == "0" {
         return Ok(None);
     }
     match text.parse() {
         Ok(revision) => Ok(Some(Revision(revision))),
-        Err(_) => Err(Failure::bare_internal(format!(
+        Err(_) => Err(StatusError::bare_internal(format!(
             "resourceVersion: Invalid value: {}: {}",
             serde_json::Value::from(text),
-            unparsable(text)
+            parse_error_message(text)
         ))),
     }
 }
 
 /// Returns the message of kube-apiserver for a resourceVersion that is not a number.
-pub(crate) fn unparsable(text: &str) -> String {
+pub(crate) fn parse_error_message(text: &str) -> String {
     let why = if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         "value out of range"
     } else {
@@ -65,15 +71,18 @@ pub(crate) fn unparsable(text: &str) -> String {
 }
 
 /// Waits until the store has reached `revision`. Fails with 504 on timeout.
-pub(crate) async fn reach(server: &Server, revision: Revision) -> Result<(), Failure> {
+pub(crate) async fn wait_for_revision(
+    server: &Server,
+    revision: Revision,
+) -> Result<(), StatusError> {
     if server.store().revision() >= revision
-        || tokio::time::timeout(PATIENCE, server.store().reached(revision))
+        || tokio::time::timeout(REVISION_TIMEOUT, server.store().reached(revision))
             .await
             .is_ok()
     {
         return Ok(());
     }
-    let mut failure = Failure::new(
+    let mut status_error = StatusError::new(
         StatusCode::GATEWAY_TIMEOUT,
         "Timeout",
         format!(
@@ -85,6 +94,6 @@ pub(crate) async fn reach(server: &Server, revision: Revision) -> Result<(), Fai
         "causes": [{"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}],
         "retryAfterSeconds": 1,
     }));
-    failure.retry_after = Some(1);
-    Err(failure)
+    status_error.retry_after = Some(1);
+    Err(status_error)
 }

@@ -8,8 +8,8 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{
-    Answer, Call, managed,
-    update::{self, Candidate, Part, Source},
+    ObjectResponse, ResourceRequest, managed,
+    update::{self, Candidate, UpdateSource, WriteTarget},
     write,
 };
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
         query::{FieldValidation, WriteOptions},
     },
     server::Server,
-    status::Failure,
+    status::StatusError,
 };
 
 const API_VERSION: &str = "autoscaling/v1";
@@ -63,7 +63,7 @@ static SCALE: LazyLock<Kind> = LazyLock::new(|| {
     kind.columns.splice(0..0, columns);
     if let Some(age) = kind.columns.last_mut() {
         age.type_ = "string".into();
-        age.description = CREATED.into();
+        age.description = AGE_DESCRIPTION.into();
     }
     kind
 });
@@ -74,14 +74,14 @@ pub(crate) fn kind() -> &'static Kind {
 }
 
 /// The description of the Age column in kube-apiserver.
-const CREATED: &str = "CreationTimestamp is a timestamp representing the server time when this object was created. It is not guaranteed to be set in happens-before order across separate operations. Clients may not set this value. It is represented in RFC3339 form and is in UTC.\n\nPopulated by the system. Read-only. Null for lists. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#metadata";
+const AGE_DESCRIPTION: &str = "CreationTimestamp is a timestamp representing the server time when this object was created. It is not guaranteed to be set in happens-before order across separate operations. Clients may not set this value. It is represented in RFC3339 form and is in UTC.\n\nPopulated by the system. Read-only. Null for lists. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#metadata";
 
 fn count(scale: &Value, pointer: &str) -> Value {
     scale.pointer(pointer).cloned().unwrap_or_else(|| 0.into())
 }
 
 /// Returns the kind whose columns a subresource's Table uses: Scale for the scale of a built-in kind, otherwise `kind`.
-pub(crate) fn shown_as<'a>(kind: &'a Kind, part: Option<&SubresourceKind>) -> &'a Kind {
+pub(crate) fn table_kind<'a>(kind: &'a Kind, part: Option<&SubresourceKind>) -> &'a Kind {
     match part {
         Some(SubresourceKind::Scale { .. }) if kind.builtin => &SCALE,
         _ => kind,
@@ -90,14 +90,14 @@ pub(crate) fn shown_as<'a>(kind: &'a Kind, part: Option<&SubresourceKind>) -> &'
 
 /// The JSON pointers to a kind's replicas and selector.
 #[derive(Clone, Copy)]
-struct Paths {
+struct ScalePaths {
     spec_replicas: &'static str,
     status_replicas: &'static str,
     label_selector: Option<&'static str>,
 }
 
-impl Paths {
-    fn of(kind: &Kind) -> Result<Self, Failure> {
+impl ScalePaths {
+    fn of(kind: &Kind) -> Result<Self, StatusError> {
         kind.subresources
             .iter()
             .find_map(|subresource| match subresource.kind {
@@ -112,17 +112,17 @@ impl Paths {
                 }),
                 _ => None,
             })
-            .ok_or_else(Failure::unknown_path)
+            .ok_or_else(StatusError::unknown_path)
     }
 }
 
 /// Returns the JSON pointer to the desired replicas, if the kind has a scale subresource.
-pub(crate) fn replicas_of(kind: &Kind) -> Option<&'static str> {
-    Paths::of(kind).ok().map(|paths| paths.spec_replicas)
+pub(crate) fn replicas_pointer(kind: &Kind) -> Option<&'static str> {
+    ScalePaths::of(kind).ok().map(|paths| paths.spec_replicas)
 }
 
 /// Returns the Scale of an object, or `None` for a custom resource whose replicas are not set.
-fn view(object: &Value, paths: Paths, builtin: bool) -> Option<Value> {
+fn to_scale(object: &Value, paths: ScalePaths, builtin: bool) -> Option<Value> {
     let replicas = object.pointer(paths.spec_replicas).and_then(Value::as_i64);
     if replicas.is_none() && !builtin {
         return None;
@@ -205,21 +205,24 @@ fn selector_text(selector: &Value) -> String {
 }
 
 /// Reads the scale of an object.
-pub(crate) fn get(server: &Server, call: &Call) -> Result<Answer, Failure> {
-    let paths = Paths::of(&call.kind)?;
+pub(crate) fn get(
+    server: &Server,
+    request: &ResourceRequest,
+) -> Result<ObjectResponse, StatusError> {
+    let paths = ScalePaths::of(&request.kind)?;
     let current = server
         .store()
-        .get(&call.key(&call.name))
-        .ok_or_else(|| call.not_found(&call.name))?;
-    let object = encode::decode(&current, &call.kind);
-    view(&object, paths, call.kind.builtin)
-        .map(Answer::value)
-        .ok_or_else(|| no_replicas(paths))
+        .get(&request.key(&request.name))
+        .ok_or_else(|| request.not_found(&request.name))?;
+    let object = encode::decode(&current, &request.kind);
+    to_scale(&object, paths, request.kind.builtin)
+        .map(ObjectResponse::value)
+        .ok_or_else(|| missing_replicas_error(paths))
 }
 
-fn no_replicas(paths: Paths) -> Failure {
+fn missing_replicas_error(paths: ScalePaths) -> StatusError {
     let path = paths.spec_replicas.replace('/', ".");
-    Failure::internal(format!(
+    StatusError::internal(format!(
         "Internal error occurred: the spec replicas field \"{path}\" does not exist"
     ))
     .with_details(json!({"causes": [{
@@ -229,140 +232,165 @@ fn no_replicas(paths: Paths) -> Failure {
 
 /// Decodes a Scale from the body of a PUT, and returns it with its warnings.
 pub(crate) fn decode(
-    call: &Call,
+    request: &ResourceRequest,
     text: &Bytes,
-    media: body::Media,
+    media: body::MediaType,
     validation: FieldValidation,
-) -> Result<(Value, Vec<String>), Failure> {
+) -> Result<(Value, Vec<String>), StatusError> {
     // The CRD handler of kube-apiserver has no Scale type registered, and reports that for any malformed Scale.
-    let misread = |failure: Failure| {
-        if call.kind.builtin || failure.code != StatusCode::BAD_REQUEST {
-            return failure;
+    let map_decode_error = |status_error: StatusError| {
+        if request.kind.builtin || status_error.code != StatusCode::BAD_REQUEST {
+            return status_error;
         }
-        Failure::bad_request("no kind is registered for the type v1.Scale in scheme \"evenkeel\"")
+        StatusError::bad_request(
+            "no kind is registered for the type v1.Scale in scheme \"evenkeel\"",
+        )
     };
-    let mut read = body::object(text, media, &SCALE).map_err(misread)?;
-    let warnings = write::take_in(&mut read, &SCALE, validation).map_err(misread)?;
-    write::settle_name(call, &read.object)?;
+    let mut read = body::object(text, media, &SCALE).map_err(map_decode_error)?;
+    let warnings =
+        write::prune_and_check_fields(&mut read, &SCALE, validation).map_err(map_decode_error)?;
+    write::check_body_name(request, &read.object)?;
     Ok((read.object, warnings))
 }
 
 /// Replaces the replicas of an object.
 pub(crate) async fn update(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &WriteOptions,
     text: &Bytes,
-    media: body::Media,
-) -> Result<Answer, Failure> {
-    let (wanted, warnings) = decode(call, text, media, options.field_validation)?;
-    match change(server, call, options, |_| Ok(wanted.clone())).await {
-        Ok(mut answer) => {
-            answer.warnings.splice(0..0, warnings);
-            Ok(answer)
+    media: body::MediaType,
+) -> Result<ObjectResponse, StatusError> {
+    let (desired, warnings) = decode(request, text, media, options.field_validation)?;
+    match change(server, request, options, |_| Ok(desired.clone())).await {
+        Ok(mut response) => {
+            response.warnings.splice(0..0, warnings);
+            Ok(response)
         }
-        Err(failure) => Err(failure.with_warnings(warnings)),
+        Err(status_error) => Err(status_error.with_warnings(warnings)),
     }
 }
 
 /// Updates the replicas of an object. `next` computes the desired Scale from the current one.
 pub(crate) async fn change(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &WriteOptions,
-    mut next: impl FnMut(&Value) -> Result<Value, Failure>,
-) -> Result<Answer, Failure> {
-    let paths = Paths::of(&call.kind)?;
-    let answer = update::change(server, call, options, Part::Scale, Source::Put, |old| {
-        // Treat the object as built-in, so that unset replicas can be set.
-        let shown = view(old, paths, true).ok_or_else(|| no_replicas(paths))?;
-        let scale = next(&shown)?;
-        let replicas = replicas(&scale, call)?;
-        let mut object = old.clone();
-        set_pointer(&mut object, paths.spec_replicas, replicas.into());
-        for field in ["resourceVersion", "uid"] {
-            meta::copy(&mut object, &scale, field);
-        }
-        Ok(Candidate::new(object))
-    })
+    mut next: impl FnMut(&Value) -> Result<Value, StatusError>,
+) -> Result<ObjectResponse, StatusError> {
+    let paths = ScalePaths::of(&request.kind)?;
+    let response = update::change(
+        server,
+        request,
+        options,
+        WriteTarget::Scale,
+        UpdateSource::Put,
+        |old| {
+            // Treat the object as built-in, so that unset replicas can be set.
+            let current =
+                to_scale(old, paths, true).ok_or_else(|| missing_replicas_error(paths))?;
+            let scale = next(&current)?;
+            let replicas = replicas(&scale, request)?;
+            let mut object = old.clone();
+            set_pointer(&mut object, paths.spec_replicas, replicas.into());
+            for field in ["resourceVersion", "uid"] {
+                meta::copy(&mut object, &scale, field);
+            }
+            Ok(Candidate::new(object))
+        },
+    )
     .await?;
-    of_object(call, paths, answer)
+    to_scale_response(request, paths, response)
 }
 
 /// Converts a response with the parent object to a response with its Scale.
-fn of_object(call: &Call, paths: Paths, mut answer: Answer) -> Result<Answer, Failure> {
-    let (code, warnings) = (answer.code, std::mem::take(&mut answer.warnings));
-    let object = answer.into_value(&call.kind);
-    let scale = view(&object, paths, call.kind.builtin).ok_or_else(|| no_replicas(paths))?;
-    Ok(Answer {
+fn to_scale_response(
+    request: &ResourceRequest,
+    paths: ScalePaths,
+    mut response: ObjectResponse,
+) -> Result<ObjectResponse, StatusError> {
+    let (code, warnings) = (response.code, std::mem::take(&mut response.warnings));
+    let object = response.into_value(&request.kind);
+    let scale = to_scale(&object, paths, request.kind.builtin)
+        .ok_or_else(|| missing_replicas_error(paths))?;
+    Ok(ObjectResponse {
         code,
         warnings,
-        ..Answer::value(scale)
+        ..ObjectResponse::value(scale)
     })
 }
 
 /// Handles a server-side apply of a Scale. The manager owns the object's replicas through the subresource.
 pub(crate) async fn apply(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &WriteOptions,
     text: &[u8],
-) -> Result<Answer, Failure> {
-    let paths = Paths::of(&call.kind)?;
-    let scale = body::yaml(text).map_err(Failure::bad_request)?;
+) -> Result<ObjectResponse, StatusError> {
+    let paths = ScalePaths::of(&request.kind)?;
+    let scale = body::yaml(text).map_err(StatusError::bad_request)?;
     if scale["kind"] != SCALE.kind || scale["apiVersion"] != API_VERSION {
-        return Err(Failure::bad_request(
+        return Err(StatusError::bad_request(
             "no kind is registered for the type v1.Scale in scheme \"evenkeel\"",
         ));
     }
-    write::settle_name(call, &scale)?;
+    write::check_body_name(request, &scale)?;
     let mut config = json!({
-        "apiVersion": call.kind.api_version(),
-        "kind": call.kind.kind,
-        "metadata": {"name": call.name},
+        "apiVersion": request.kind.api_version(),
+        "kind": request.kind.kind,
+        "metadata": {"name": request.name},
     });
-    if let Some(namespace) = &call.namespace {
+    if let Some(namespace) = &request.namespace {
         meta::set(&mut config, "namespace", namespace.as_str());
     }
     if scale.pointer("/spec/replicas").is_some() {
-        let replicas = replicas(&scale, call)?;
+        let replicas = replicas(&scale, request)?;
         set_pointer(&mut config, paths.spec_replicas, replicas.into());
     }
     meta::copy(&mut config, &scale, "resourceVersion");
-    let answer = update::change(server, call, options, Part::Scale, Source::Put, |old| {
-        let default = |object: &mut Value| write::fill_in_applied(object, &call.kind);
-        let mut object = managed::applied(call, options, Some(old), &config, &default)
-            .map_err(|failure| as_scaled(call, failure))?;
-        meta::copy(&mut object, &config, "resourceVersion");
-        forget_time(&mut object);
-        Ok(Candidate {
-            object,
-            tracked: true,
-            warnings: Vec::new(),
-        })
-    })
+    let response = update::change(
+        server,
+        request,
+        options,
+        WriteTarget::Scale,
+        UpdateSource::Put,
+        |old| {
+            let default =
+                |object: &mut Value| write::set_defaults_after_apply(object, &request.kind);
+            let mut object =
+                managed::apply_configuration(request, options, Some(old), &config, &default)
+                    .map_err(|status_error| with_scale_version(request, status_error))?;
+            meta::copy(&mut object, &config, "resourceVersion");
+            clear_scale_entry_time(&mut object);
+            Ok(Candidate {
+                object,
+                tracked: true,
+                warnings: Vec::new(),
+            })
+        },
+    )
     .await?;
-    of_object(call, paths, answer)
+    to_scale_response(request, paths, response)
 }
 
 /// Rewrites an apply conflict to name the API version of Scale instead of that of the parent object.
-fn as_scaled(call: &Call, mut failure: Failure) -> Failure {
+fn with_scale_version(request: &ResourceRequest, mut status_error: StatusError) -> StatusError {
     let (own, scale) = (
-        format!(" using {}", call.kind.api_version()),
+        format!(" using {}", request.kind.api_version()),
         format!(" using {API_VERSION}"),
     );
-    failure.message = failure.message.replace(&own, &scale);
-    let causes = failure.details["causes"].as_array_mut();
+    status_error.message = status_error.message.replace(&own, &scale);
+    let causes = status_error.details["causes"].as_array_mut();
     for cause in causes.into_iter().flatten() {
         if let Some(message) = cause["message"].as_str() {
             cause["message"] = message.replace(&own, &scale).into();
         }
     }
-    failure
+    status_error
 }
 
 /// Removes the time from the managedFields entries of the scale subresource, as kube-apiserver does.
-fn forget_time(object: &mut Value) {
+fn clear_scale_entry_time(object: &mut Value) {
     let entries = object.pointer_mut("/metadata/managedFields");
     let entries = entries.and_then(Value::as_array_mut);
     for entry in entries.into_iter().flatten() {
@@ -375,51 +403,51 @@ fn forget_time(object: &mut Value) {
 }
 
 /// Returns the desired replicas of a Scale. An omitted value means 0.
-fn replicas(scale: &Value, call: &Call) -> Result<i64, Failure> {
-    let wanted = match scale.pointer("/spec/replicas") {
+fn replicas(scale: &Value, request: &ResourceRequest) -> Result<i64, StatusError> {
+    let desired = match scale.pointer("/spec/replicas") {
         None | Some(Value::Null) => 0,
         Some(value) => value
             .as_i64()
             .filter(|replicas| i32::try_from(*replicas).is_ok())
             .ok_or_else(|| {
-                Failure::bad_request(format!(
+                StatusError::bad_request(format!(
                     "Scale in version \"v1\" cannot be handled as a Scale: spec.replicas: expected a 32-bit integer, got {}",
                     crate::json_type::type_name(value)
                 ))
             })?,
     };
     // For a custom resource, the schema decides whether negative values are valid.
-    if wanted < 0 && call.kind.builtin {
-        return Err(Failure::invalid(
+    if desired < 0 && request.kind.builtin {
+        return Err(StatusError::invalid(
             "autoscaling",
             "Scale",
-            &call.name,
+            &request.name,
             &[FieldError::invalid(
                 "spec.replicas",
-                &json!(wanted),
+                &json!(desired),
                 "must be greater than or equal to 0",
             )],
         ));
     }
-    Ok(wanted)
+    Ok(desired)
 }
 
 /// Sets the value at a JSON pointer that has no escapes, creating missing parent objects.
 fn set_pointer(object: &mut Value, pointer: &str, value: Value) {
-    let mut place = object;
+    let mut target = object;
     for field in pointer.split('/').skip(1) {
-        if !place.is_object() {
-            *place = json!({});
+        if !target.is_object() {
+            *target = json!({});
         }
-        place = &mut place[field];
+        target = &mut target[field];
     }
-    *place = value;
+    *target = value;
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::render::{table, table::Include};
+    use crate::render::{table, table::IncludeObject};
 
     #[test]
     fn the_scale_of_a_built_in_kind_is_a_table_of_replicas() {
@@ -455,8 +483,8 @@ mod tests {
         ] {
             let mut kind = Kind::new("apps", "v1", "Deployment", "deployments", "deployment");
             kind.builtin = builtin;
-            let shown = shown_as(&kind, Some(&part));
-            let table = table::one(&scale, shown, "v1", Include::None, now);
+            let shown = table_kind(&kind, Some(&part));
+            let table = table::for_object(&scale, shown, "v1", IncludeObject::None, now);
             let columns = table["columnDefinitions"].as_array().expect("columns");
             let heads = columns.iter().map(|column| column["name"].clone());
             assert_eq!(Value::from(heads.collect::<Vec<_>>()), names, "{name}");

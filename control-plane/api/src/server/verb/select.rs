@@ -6,24 +6,24 @@ use evenkeel_shared::selector::{FieldSelector, LabelSelector};
 use evenkeel_store::{Object, Scope};
 use serde_json::Value;
 
-use super::Call;
-use crate::{kind::Kind, object::encode, request::query::ListOptions, status::Failure};
+use super::ResourceRequest;
+use crate::{kind::Kind, object::encode, request::query::ListOptions, status::StatusError};
 
 /// The label and field selectors of a list or watch.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Selection {
+pub(crate) struct Selectors {
     labels: LabelSelector,
     fields: FieldSelector,
     /// Whether fields are read from the object's JSON. A CRD's selectable fields may have changed since the object was indexed.
     by_content: bool,
 }
 
-impl Selection {
-    pub fn parse(options: &ListOptions, kind: &Kind) -> Result<Self, Failure> {
+impl Selectors {
+    pub fn parse(options: &ListOptions, kind: &Kind) -> Result<Self, StatusError> {
         let labels = LabelSelector::parse(&options.label_selector)
-            .map_err(|error| Failure::bad_request(error.0))?;
+            .map_err(|error| StatusError::bad_request(error.0))?;
         let fields = FieldSelector::parse(&options.field_selector)
-            .map_err(|error| Failure::bad_request(error.0))?;
+            .map_err(|error| StatusError::bad_request(error.0))?;
         for term in &fields.terms {
             let path = term.path.as_str();
             if matches!(path, "metadata.name" | "metadata.namespace")
@@ -31,7 +31,7 @@ impl Selection {
             {
                 continue;
             }
-            return Err(Failure::bad_request(
+            return Err(StatusError::bad_request(
                 if kind.builtin && kind.selectable_fields.is_empty() {
                     format!(
                         "\"{path}\" is not a known field selector: only \"metadata.name\", \"metadata.namespace\""
@@ -75,7 +75,7 @@ impl Selection {
                 .labels
                 .binary_search_by(|(name, _)| name.as_ref().cmp(key))
                 .ok()
-                .map(|place| attributes.labels[place].1.as_ref())
+                .map(|index| attributes.labels[index].1.as_ref())
         }) && self.fields.terms.iter().all(|term| {
             let path = term.path.as_str();
             let value = match path {
@@ -85,8 +85,8 @@ impl Selection {
                 path => attributes
                     .fields
                     .binary_search_by(|(name, _)| name.as_ref().cmp(path))
-                    .map_or("".into(), |place| {
-                        Cow::Borrowed(attributes.fields[place].1.as_ref())
+                    .map_or("".into(), |index| {
+                        Cow::Borrowed(attributes.fields[index].1.as_ref())
                     }),
             };
             (*value == *term.value) == term.equal
@@ -94,30 +94,30 @@ impl Selection {
     }
 
     /// Returns the narrowest scope that contains all selected objects: a single object if a field selector names it.
-    pub fn scope(&self, call: &Call) -> Scope {
-        let resource = call.resource();
-        let namespace = call
+    pub fn scope(&self, request: &ResourceRequest) -> Scope {
+        let resource = request.resource();
+        let namespace = request
             .namespace
             .as_deref()
             .or_else(|| self.fields.required("metadata.namespace"))
-            .filter(|namespace| call.is_namespaced() && !namespace.is_empty());
-        let name = if call.name.is_empty() {
+            .filter(|namespace| request.is_namespaced() && !namespace.is_empty());
+        let name = if request.name.is_empty() {
             self.fields.required("metadata.name")
         } else {
-            Some(call.name.as_str())
+            Some(request.name.as_str())
         };
         Scope {
             resource,
             namespace: namespace.map(Into::into),
             name: name
-                .filter(|_| namespace.is_some() || !call.is_namespaced())
+                .filter(|_| namespace.is_some() || !request.is_namespaced())
                 .map(Into::into),
         }
     }
 }
 
 /// Returns the name to which `fieldSelector=metadata.name=…` limits a list or watch. Authorization uses it.
-pub(crate) fn named(field_selector: &str) -> Option<String> {
+pub(crate) fn selected_name(field_selector: &str) -> Option<String> {
     let fields = FieldSelector::parse(field_selector).ok()?;
     fields.required("metadata.name").map(str::to_owned)
 }

@@ -4,33 +4,33 @@ use evenkeel_shared::field::FieldError;
 use serde_json::{Value, json};
 
 use super::{
-    Answer, Call, managed,
-    write::{self, Attempt, States},
+    ObjectResponse, ResourceRequest, managed,
+    write::{self, AttemptResult, ObjectUpdate},
 };
 use crate::{
     kind::SubresourceKind,
     object::{encode, meta, validate},
-    request::{body::Read, query::WriteOptions},
+    request::{body::DecodedBody, query::WriteOptions},
     server::Server,
-    status::Failure,
+    status::StatusError,
 };
 
 /// The part of an object that a write may change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum WriteTarget {
     /// The main resource: everything except the status, if the kind has a status subresource.
     Main,
     /// Only the status.
     Status,
     /// Any field that the handler of a custom subresource changes.
-    Own,
+    Custom,
     /// Replicas, set through the scale subresource.
     Scale,
 }
 
 /// The kind of request that produced a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Source {
+pub(crate) enum UpdateSource {
     /// A whole object from the client.
     Put,
     /// A patch of the stored object.
@@ -58,79 +58,80 @@ impl Candidate {
 /// Replaces an object, or its status, with a body whose kind has been checked.
 pub(crate) async fn update(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &WriteOptions,
-    mut body: Read,
-) -> Result<Answer, Failure> {
-    let warnings = write::take_in(&mut body, &call.kind, options.field_validation)?;
+    mut body: DecodedBody,
+) -> Result<ObjectResponse, StatusError> {
+    let warnings =
+        write::prune_and_check_fields(&mut body, &request.kind, options.field_validation)?;
     let mut object = body.object;
-    if let Err(failure) =
-        write::settle_name(call, &object).and_then(|()| write::settle_namespace(call, &mut object))
+    if let Err(status_error) = write::check_body_name(request, &object)
+        .and_then(|()| write::set_namespace_from_url(request, &mut object))
     {
-        return Err(failure.with_warnings(warnings));
+        return Err(status_error.with_warnings(warnings));
     }
-    write::fill_in(&mut object, &call.kind);
-    let part = match call.subresource.as_deref() {
-        None => Part::Main,
-        Some(name) => match call.kind.subresource(name).map(|found| &found.kind) {
-            Some(SubresourceKind::Part(_) | SubresourceKind::PutPart(_)) => Part::Own,
-            _ => Part::Status,
+    write::set_defaults(&mut object, &request.kind);
+    let part = match request.subresource.as_deref() {
+        None => WriteTarget::Main,
+        Some(name) => match request.kind.subresource(name).map(|found| &found.kind) {
+            Some(SubresourceKind::Part(_) | SubresourceKind::PutPart(_)) => WriteTarget::Custom,
+            _ => WriteTarget::Status,
         },
     };
-    if part == Part::Main
-        && call.kind.create_on_update
-        && server.store().get(&call.key(&call.name)).is_none()
-        && write::condition(&object)?.is_none()
+    if part == WriteTarget::Main
+        && request.kind.create_on_update
+        && server.store().get(&request.key(&request.name)).is_none()
+        && write::expected_revision(&object)?.is_none()
     {
-        super::create::may_create(server, call)?;
+        super::create::authorize_create(server, request)?;
         meta::remove(&mut object, "uid");
-        return super::create::create(server, call, options, object.into()).await;
+        return super::create::create(server, request, options, object.into()).await;
     }
     // An update with a resourceVersion is never retried, so its body need not be cloned.
-    let conditional = write::condition(&object).is_ok_and(|condition| condition.is_some());
+    let conditional = write::expected_revision(&object).is_ok_and(|condition| condition.is_some());
     let mut body = Some(object);
-    let answer = change(server, call, options, part, Source::Put, |old| {
+    let response = change(server, request, options, part, UpdateSource::Put, |old| {
         let body = if conditional {
             body.take()
         } else {
             body.clone()
         };
         let Some(body) = body else {
-            return Err(call.modified(&call.name));
+            return Err(request.conflict_error(&request.name));
         };
         let object = match part {
-            Part::Own => own_part(call, options, &body, old)?,
+            WriteTarget::Custom => apply_custom_subresource(request, options, &body, old)?,
             _ => body,
         };
         Ok(Candidate::new(object))
     })
     .await;
-    match answer {
-        Ok(mut answer) => {
-            answer.warnings.splice(0..0, warnings);
-            Ok(answer)
+    match response {
+        Ok(mut response) => {
+            response.warnings.splice(0..0, warnings);
+            Ok(response)
         }
-        Err(failure) => Err(failure.with_warnings(warnings)),
+        Err(status_error) => Err(status_error.with_warnings(warnings)),
     }
 }
 
 /// Calls the handler of a custom subresource to compute the new object from the request body.
-pub(crate) fn own_part(
-    call: &Call,
+pub(crate) fn apply_custom_subresource(
+    request: &ResourceRequest,
     options: &WriteOptions,
     body: &Value,
     old: &Value,
-) -> Result<Value, Failure> {
-    let part = call
+) -> Result<Value, StatusError> {
+    let part = request
         .subresource
         .as_deref()
-        .and_then(|name| call.kind.subresource(name));
+        .and_then(|name| request.kind.subresource(name));
     let Some(SubresourceKind::Part(apply) | SubresourceKind::PutPart(apply)) =
         part.map(|part| &part.kind)
     else {
-        return Err(Failure::unknown_path());
+        return Err(StatusError::unknown_path());
     };
-    let mut object = apply(&call.context(options.dry_run), body, old)?;
+    let mut object = apply(&request.context(options.dry_run), body, old)?;
     meta::set(
         &mut object,
         "resourceVersion",
@@ -142,64 +143,68 @@ pub(crate) fn own_part(
 /// Updates an existing object. `next` computes a candidate from the stored object, and is called again after a write conflict.
 pub(crate) async fn change(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &WriteOptions,
-    part: Part,
-    source: Source,
-    mut next: impl FnMut(&Value) -> Result<Candidate, Failure>,
-) -> Result<Answer, Failure> {
-    let key = call.key(&call.name);
-    for _ in 0..write::ATTEMPTS {
+    part: WriteTarget,
+    source: UpdateSource,
+    mut next: impl FnMut(&Value) -> Result<Candidate, StatusError>,
+) -> Result<ObjectResponse, StatusError> {
+    let key = request.key(&request.name);
+    for _ in 0..write::MAX_ATTEMPTS {
         let Some(current) = server.store().get(&key) else {
-            return Err(call.not_found(&call.name));
+            return Err(request.not_found(&request.name));
         };
-        let old = encode::decode(&current, &call.kind);
+        let old = encode::decode(&current, &request.kind);
         let mut candidate = next(&old)?;
-        precondition(
-            call,
+        check_preconditions(
+            request,
             part,
             source,
             &candidate.object,
             &old,
             current.revision,
         )?;
-        let warnings = match prepare(server, call, options, part, &mut candidate, &old) {
+        let warnings = match prepare(server, request, options, part, &mut candidate, &old) {
             Ok(warnings) => warnings,
-            Err(failure) => return Err(failure.with_warnings(candidate.warnings)),
+            Err(status_error) => return Err(status_error.with_warnings(candidate.warnings)),
         };
-        let states = States {
+        let states = ObjectUpdate {
             old,
             new: candidate.object,
             verbatim: Vec::new(),
         };
-        if let Attempt::Done(mut answer) =
-            write::store(server, call, options, &current, states).await?
+        if let AttemptResult::Done(mut response) =
+            write::store(server, request, options, &current, states).await?
         {
-            answer.warnings = candidate.warnings;
-            answer.warnings.extend(warnings);
-            return Ok(answer);
+            response.warnings = candidate.warnings;
+            response.warnings.extend(warnings);
+            return Ok(response);
         }
     }
-    Err(call.modified(&call.name))
+    Err(request.conflict_error(&request.name))
 }
 
 /// Checks the candidate's resourceVersion and UID against the stored object.
-pub(super) fn precondition(
-    call: &Call,
-    part: Part,
-    source: Source,
+pub(super) fn check_preconditions(
+    request: &ResourceRequest,
+    part: WriteTarget,
+    source: UpdateSource,
     new: &Value,
     old: &Value,
     revision: evenkeel_store::Revision,
-) -> Result<(), Failure> {
-    let kind = &call.kind;
-    match write::condition(new)? {
-        Some(condition) if condition != revision => return Err(call.modified(&call.name)),
-        None if !kind.unconditional_update && !matches!(part, Part::Scale | Part::Own) => {
-            return Err(Failure::invalid(
+) -> Result<(), StatusError> {
+    let kind = &request.kind;
+    match write::expected_revision(new)? {
+        Some(condition) if condition != revision => {
+            return Err(request.conflict_error(&request.name));
+        }
+        None if !kind.unconditional_update
+            && !matches!(part, WriteTarget::Scale | WriteTarget::Custom) =>
+        {
+            return Err(StatusError::invalid(
                 kind.group,
                 kind.plural,
-                &call.name,
+                &request.name,
                 &[FieldError::invalid(
                     "metadata.resourceVersion",
                     &json!(0),
@@ -210,17 +215,17 @@ pub(super) fn precondition(
         _ => {}
     }
     let (uid, stored) = (meta::uid(new), meta::uid(old));
-    if source == Source::Put && !uid.is_empty() && uid != stored {
+    if source == UpdateSource::Put && !uid.is_empty() && uid != stored {
         let group = if kind.builtin || kind.group.is_empty() {
             String::new()
         } else {
             format!("{}/", kind.group)
         };
-        let path = call.key(&call.name).path;
-        return Err(Failure::conflict(
+        let path = request.key(&request.name).path;
+        return Err(StatusError::conflict(
             kind.group,
             kind.plural,
-            &call.name,
+            &request.name,
             &format!(
                 "StorageError: invalid object, Code: 4, Key: /registry/{group}{}/{path}, ResourceVersion: 0, AdditionalErrorMsg: Precondition failed: UID in precondition: {uid}, UID in object meta: {stored}",
                 kind.plural
@@ -233,47 +238,47 @@ pub(super) fn precondition(
 /// Prepares a candidate for storage: resets the fields that may not change, then runs admission and validation.
 pub(super) fn prepare(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &WriteOptions,
-    part: Part,
+    part: WriteTarget,
     candidate: &mut Candidate,
     old: &Value,
-) -> Result<Vec<String>, Failure> {
-    let kind = &call.kind;
+) -> Result<Vec<String>, StatusError> {
+    let kind = &request.kind;
     let new = &mut candidate.object;
     keep_metadata(new, old);
     let mut warnings = Vec::from_iter(validate::dedup_owners(new));
     // The manager owns the fields that it sent and their defaults, but not those that the strategy sets below.
     match part {
-        Part::Main if kind.has_status() => keep_field(new, old, "status"),
-        Part::Status => {
+        WriteTarget::Main if kind.has_status() => keep_field(new, old, "status"),
+        WriteTarget::Status => {
             let kept = kind.builtin.then(|| kind.strategy.kept_by_status());
-            status_alone(new, old, kept);
+            reset_all_but_status(new, old, kept);
         }
-        Part::Main | Part::Own | Part::Scale => {}
+        WriteTarget::Main | WriteTarget::Custom | WriteTarget::Scale => {}
     }
     meta::drop_empty(new);
-    match super::scale::replicas_of(kind).filter(|_| part == Part::Scale) {
+    match super::scale::replicas_pointer(kind).filter(|_| part == WriteTarget::Scale) {
         _ if candidate.tracked => {}
-        Some(path) => managed::track_scale(call, options, path, old, new),
-        None => managed::track(call, options, Some(old), new),
+        Some(path) => managed::track_scale(request, options, path, old, new),
+        None => managed::track(request, options, Some(old), new),
     }
-    let context = call.context(options.dry_run);
+    let context = request.context(options.dry_run);
     match part {
-        Part::Main => kind.strategy.prepare_update(&context, new, old)?,
-        Part::Status => kind.strategy.prepare_status(&context, new, old),
-        Part::Own | Part::Scale => {}
+        WriteTarget::Main => kind.strategy.prepare_update(&context, new, old)?,
+        WriteTarget::Status => kind.strategy.prepare_status(&context, new, old),
+        WriteTarget::Custom | WriteTarget::Scale => {}
     }
     write::complete(new, kind);
-    write::admit(server, call, "update", Some(old), Some(new))?;
-    write::check(call, new, Some(old))?;
-    if kind.generation && part != Part::Status && kind.strategy.bumps_generation(new, old) {
+    write::admit(server, request, "update", Some(old), Some(new))?;
+    write::check(request, new, Some(old))?;
+    if kind.generation && part != WriteTarget::Status && kind.strategy.bumps_generation(new, old) {
         let generation = generation(old) + 1;
         meta::set(new, "generation", generation);
     }
     // A write to the scale updates the parent object, so that object's warnings apply.
-    if matches!(part, Part::Main | Part::Scale) {
-        warnings.extend(write::warnings(server, call, new, Some(old)));
+    if matches!(part, WriteTarget::Main | WriteTarget::Scale) {
+        warnings.extend(write::warnings(server, request, new, Some(old)));
     }
     meta::drop_empty(new);
     Ok(warnings)
@@ -312,7 +317,7 @@ fn keep_field(new: &mut Value, old: &Value, field: &str) {
 
 /// Keeps the candidate's status and resets all else to the old object. For built-in kinds `kept` is `Some`: the client may
 /// then also change labels, annotations, finalizers and owner references, except those that `kept` lists.
-fn status_alone(new: &mut Value, old: &Value, kept: Option<&[&str]>) {
+fn reset_all_but_status(new: &mut Value, old: &Value, kept: Option<&[&str]>) {
     let (Some(fields), Some(before)) = (new.as_object_mut(), old.as_object()) else {
         return;
     };
@@ -334,24 +339,24 @@ fn status_alone(new: &mut Value, old: &Value, kept: Option<&[&str]>) {
         return;
     };
     let sent = sent.as_object();
-    let mut pass = |name: &str| match sent.and_then(|sent| sent.get(name)) {
+    let mut take_from_request = |name: &str| match sent.and_then(|sent| sent.get(name)) {
         Some(value) => meta::set(new, name, value.clone()),
         None => meta::remove(new, name),
     };
-    pass("managedFields");
+    take_from_request("managedFields");
     if sent.is_some_and(|sent| {
         sent.get("uid")
             .and_then(Value::as_str)
             .is_some_and(|uid| !uid.is_empty())
     }) {
-        pass("uid");
+        take_from_request("uid");
     }
     let Some(kept) = kept else {
         return;
     };
     for field in ["annotations", "labels", "finalizers", "ownerReferences"] {
         if !kept.contains(&field) {
-            pass(field);
+            take_from_request(field);
         }
     }
 }

@@ -17,18 +17,18 @@ use tokio::{
 
 use super::virtual_read;
 use crate::{
-    kind::{Derivation, Kind, Surroundings},
+    kind::{ChangeTracker, Kind, VirtualResource},
     object::{encode, meta},
 };
 
 /// The cooldown after a recomputation, as a multiple of the time that it took.
-const SHARE: u32 = 9;
-const LONGEST_REST: Duration = Duration::from_secs(10);
+const COOLDOWN_FACTOR: u32 = 9;
+const MAX_COOLDOWN: Duration = Duration::from_secs(10);
 /// The number of sources that are recomputed before other tasks may run.
-const AT_ONCE: usize = 16;
+const BATCH_SIZE: usize = 16;
 
 /// The state of an object that was last sent to the client.
-struct Told {
+struct SentObject {
     /// The hash of the content. `None` if the client got it before this watch resumed, so only revisions can be compared.
     hash: Option<u64>,
     /// The object with only its metadata, which suffices to match selectors and to send a DELETED event.
@@ -36,155 +36,190 @@ struct Told {
 }
 
 /// The state of one watch of a virtual resource: its dirty sources, and the objects that it has sent.
-pub(super) struct Looks {
+pub(super) struct VirtualWatch {
     scope: Scope,
     /// The revision from which the watch resumed. Only objects that changed after it are sent.
     since: Option<Revision>,
-    told: HashMap<Key, Vec<Told>>,
-    due: BTreeSet<Key>,
+    sent: HashMap<Key, Vec<SentObject>>,
+    dirty: BTreeSet<Key>,
     /// Whether all sources are dirty.
-    all: bool,
+    all_dirty: bool,
     /// Notifications of changes to inputs other than the sources. `None` if there are no such inputs or the channel has closed.
-    ring: Option<Receiver<Option<Key>>>,
-    rests_until: Instant,
+    changes: Option<Receiver<Option<Key>>>,
+    cooldown_until: Instant,
 }
 
-impl Looks {
+impl VirtualWatch {
     /// Creates the state for the sources in `scope`. With `since`, the client already has the state at that revision.
-    pub fn new(derivation: &dyn Derivation, scope: Scope, since: Option<Revision>) -> Self {
-        let surroundings = derivation.surroundings();
+    pub fn new(
+        virtual_resource: &dyn VirtualResource,
+        scope: Scope,
+        since: Option<Revision>,
+    ) -> Self {
+        let tracker = virtual_resource.surroundings();
         Self {
             scope,
             since,
-            told: HashMap::new(),
-            due: BTreeSet::new(),
+            sent: HashMap::new(),
+            dirty: BTreeSet::new(),
             // The store's events do not cover changes to other inputs since that revision.
-            all: since.is_some() && surroundings.is_some(),
-            ring: surroundings.map(Surroundings::subscribe),
-            rests_until: Instant::now(),
+            all_dirty: since.is_some() && tracker.is_some(),
+            changes: tracker.map(ChangeTracker::subscribe),
+            cooldown_until: Instant::now(),
         }
     }
 
     /// Returns whether no source is waiting to be recomputed.
-    pub fn is_done(&self) -> bool {
-        !self.all && self.due.is_empty() && self.ring.as_ref().is_none_or(Receiver::is_empty)
+    pub fn is_idle(&self) -> bool {
+        !self.all_dirty
+            && self.dirty.is_empty()
+            && self.changes.as_ref().is_none_or(Receiver::is_empty)
     }
 
     /// Waits until a source is dirty and the cooldown has passed. This method is cancel safe.
     pub async fn wait(&mut self) {
-        while !self.all && self.due.is_empty() {
-            let Some(ring) = &mut self.ring else {
+        while !self.all_dirty && self.dirty.is_empty() {
+            let Some(changes) = &mut self.changes else {
                 return std::future::pending().await;
             };
-            match ring.recv().await {
-                Ok(Some(source)) => self.mark(source),
-                Ok(None) | Err(RecvError::Lagged(_)) => self.all = true,
-                Err(RecvError::Closed) => self.ring = None,
+            match changes.recv().await {
+                Ok(Some(source)) => self.mark_dirty(source),
+                Ok(None) | Err(RecvError::Lagged(_)) => self.all_dirty = true,
+                Err(RecvError::Closed) => self.changes = None,
             }
         }
-        tokio::time::sleep_until(self.rests_until).await;
+        tokio::time::sleep_until(self.cooldown_until).await;
     }
 
-    fn mark(&mut self, source: Key) {
+    fn mark_dirty(&mut self, source: Key) {
         let namespace = self.scope.namespace.as_deref();
         let name = self.scope.name.as_deref();
         if source.resource == self.scope.resource
             && namespace.is_none_or(|namespace| source.namespace() == Some(namespace))
             && name.is_none_or(|name| source.name() == name)
         {
-            self.due.insert(source);
+            self.dirty.insert(source);
         }
     }
 
     /// Handles a store event of a source. If the source was deleted, returns the DELETED events of its virtual objects.
-    pub fn note(&mut self, derivation: &dyn Derivation, kind: &Kind, event: &Event) -> Vec<Event> {
+    pub fn handle_source_event(
+        &mut self,
+        virtual_resource: &dyn VirtualResource,
+        kind: &Kind,
+        event: &Event,
+    ) -> Vec<Event> {
         let source = &event.object.key;
         if event.kind != EventKind::Deleted {
             if let Some(previous) = &event.previous
-                && !self.told.contains_key(source)
+                && !self.sent.contains_key(source)
             {
                 // The client has the objects of the previous state, and the new state may no longer yield some of them.
-                let known = virtual_read::objects(derivation, kind, previous, None);
-                let is_settled = derivation.surroundings().is_none();
+                let known = virtual_read::compute_objects(virtual_resource, kind, previous, None);
+                let depends_only_on_source = virtual_resource.surroundings().is_none();
                 let known = known.iter().map(|object| {
-                    let told = told(object, kind);
-                    let hash = told.hash.filter(|_| is_settled);
-                    Told { hash, ..told }
+                    let sent_object = sent(object, kind);
+                    let hash = sent_object.hash.filter(|_| depends_only_on_source);
+                    SentObject {
+                        hash,
+                        ..sent_object
+                    }
                 });
-                self.told.insert(source.clone(), known.collect());
+                self.sent.insert(source.clone(), known.collect());
             }
-            self.due.insert(source.clone());
+            self.dirty.insert(source.clone());
             return Vec::new();
         }
-        self.due.remove(source);
-        let heads = match self.told.remove(source) {
-            Some(told) => told.into_iter().map(|told| told.head).collect(),
-            None => virtual_read::objects(derivation, kind, &event.object, None),
+        self.dirty.remove(source);
+        let heads = match self.sent.remove(source) {
+            Some(sent_object) => sent_object
+                .into_iter()
+                .map(|sent_object| sent_object.head)
+                .collect(),
+            None => virtual_read::compute_objects(virtual_resource, kind, &event.object, None),
         };
-        if let Some(surroundings) = derivation.surroundings() {
+        if let Some(tracker) = virtual_resource.surroundings() {
             for head in &heads {
-                surroundings.forget(&head.key);
+                tracker.forget(&head.key);
             }
         }
         let heads = heads.into_iter();
-        heads.map(|head| gone(&head, event.revision)).collect()
+        heads
+            .map(|head| deleted_event(&head, event.revision))
+            .collect()
     }
 
     /// Records the objects that are sent as initial events.
-    pub fn begin(&mut self, source: &Key, objects: &[Arc<Object>], kind: &Kind) {
-        let known = objects.iter().map(|object| told(object, kind)).collect();
-        self.told.insert(source.clone(), known);
+    pub fn record_initial(&mut self, source: &Key, objects: &[Arc<Object>], kind: &Kind) {
+        let known = objects.iter().map(|object| sent(object, kind)).collect();
+        self.sent.insert(source.clone(), known);
     }
 
     /// Recomputes a batch of dirty sources, and returns events for the objects that differ from what was sent.
-    pub fn look(&mut self, store: &Store, derivation: &dyn Derivation, kind: &Kind) -> Vec<Event> {
-        let begun = Instant::now();
-        if std::mem::take(&mut self.all) {
+    pub fn recompute(
+        &mut self,
+        store: &Store,
+        virtual_resource: &dyn VirtualResource,
+        kind: &Kind,
+    ) -> Vec<Event> {
+        let started = Instant::now();
+        if std::mem::take(&mut self.all_dirty) {
             // Only existing sources are marked. Deletions arrive as store events.
             if let Ok(listing) = store.list(&self.scope, &ListQuery::default(), &|_| true) {
                 let keys = listing.objects.iter().map(|object| object.key.clone());
-                self.due.extend(keys);
+                self.dirty.extend(keys);
             }
         }
         let mut events = Vec::new();
-        for _ in 0..AT_ONCE {
-            let Some(source) = self.due.pop_first() else {
+        for _ in 0..BATCH_SIZE {
+            let Some(source) = self.dirty.pop_first() else {
                 break;
             };
             if let Some(object) = store.get(&source) {
-                self.compare(store.revision(), derivation, kind, &object, &mut events);
+                self.compare(
+                    store.revision(),
+                    virtual_resource,
+                    kind,
+                    &object,
+                    &mut events,
+                );
             }
         }
-        let rest = begun.elapsed().saturating_mul(SHARE).min(LONGEST_REST);
-        self.rests_until = Instant::now() + rest;
+        let cooldown = started
+            .elapsed()
+            .saturating_mul(COOLDOWN_FACTOR)
+            .min(MAX_COOLDOWN);
+        self.cooldown_until = Instant::now() + cooldown;
         events
     }
 
     fn compare(
         &mut self,
         now: Revision,
-        derivation: &dyn Derivation,
+        virtual_resource: &dyn VirtualResource,
         kind: &Kind,
         source: &Object,
         events: &mut Vec<Event>,
     ) {
-        let known = self.told.remove(&source.key);
+        let known = self.sent.remove(&source.key);
         // If this source's objects were sent before, any object that was not among them is new.
         let is_new = known.is_some();
         let mut known = known.unwrap_or_default();
-        let mut now_told = Vec::new();
-        for object in virtual_read::objects(derivation, kind, source, Some(now)) {
-            let place = known.iter().position(|told| told.head.key == object.key);
-            let before = place.map(|place| known.swap_remove(place));
-            let told = told(&object, kind);
+        let mut now_sent = Vec::new();
+        for object in virtual_read::compute_objects(virtual_resource, kind, source, Some(now)) {
+            let index = known
+                .iter()
+                .position(|sent_object| sent_object.head.key == object.key);
+            let before = index.map(|index| known.swap_remove(index));
+            let sent_object = sent(&object, kind);
             // The client of a resumed watch already has the objects that have not changed since then.
             let is_old = self.since.is_some_and(|since| object.revision <= since);
             let is_known = match &before {
-                Some(known) if known.hash.is_some() => known.hash == told.hash,
+                Some(known) if known.hash.is_some() => known.hash == sent_object.hash,
                 Some(_) => is_old,
                 None => is_old && !is_new,
             };
-            now_told.push(told);
+            now_sent.push(sent_object);
             if is_known {
                 continue;
             }
@@ -197,20 +232,20 @@ impl Looks {
                 kind: change,
                 revision: object.revision,
                 object,
-                previous: before.map(|told| told.head),
+                previous: before.map(|sent_object| sent_object.head),
             });
         }
-        for told in known {
-            if let Some(surroundings) = derivation.surroundings() {
-                surroundings.forget(&told.head.key);
+        for sent_object in known {
+            if let Some(tracker) = virtual_resource.surroundings() {
+                tracker.forget(&sent_object.head.key);
             }
-            events.push(gone(&told.head, source.revision));
+            events.push(deleted_event(&sent_object.head, source.revision));
         }
-        self.told.insert(source.key.clone(), now_told);
+        self.sent.insert(source.key.clone(), now_sent);
     }
 }
 
-fn gone(head: &Object, revision: Revision) -> Event {
+fn deleted_event(head: &Object, revision: Revision) -> Event {
     Event {
         kind: EventKind::Deleted,
         object: Arc::new(head.at(revision)),
@@ -219,14 +254,14 @@ fn gone(head: &Object, revision: Revision) -> Event {
     }
 }
 
-fn told(object: &Object, kind: &Kind) -> Told {
+fn sent(object: &Object, kind: &Kind) -> SentObject {
     let mut hasher = DefaultHasher::new();
     object.body().hash(&mut hasher);
     let metadata = encode::decode(object, kind)["metadata"].take();
     let mut head = json!({ "metadata": metadata });
     meta::remove(&mut head, "managedFields");
     let body = encode::encode(&head, kind);
-    Told {
+    SentObject {
         hash: Some(hasher.finish()),
         head: Arc::new(Object::assemble(
             object.key.clone(),

@@ -10,38 +10,38 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, error::Elapsed};
 use tokio_util::sync::CancellationToken;
 
-use super::{Call, read, select::Selection, virtual_read, virtual_watch::Looks};
+use super::{ResourceRequest, read, select::Selectors, virtual_read, virtual_watch::VirtualWatch};
 use crate::{
-    PIECE, clock,
+    CHUNK_SIZE, clock,
     kind::Kind,
     object::{encode, meta},
     render,
-    render::{View, partial, table},
+    render::{OutputFormat, partial, table},
     request::{
-        accept::{Encoding, Shape},
+        accept::{Encoding, Representation},
         query::ListOptions,
     },
     server::Server,
-    status::Failure,
+    status::StatusError,
 };
 
 /// The interval of bookmarks on a watch that requested them.
-const BOOKMARKS: Duration = Duration::from_mins(1);
+const BOOKMARK_INTERVAL: Duration = Duration::from_mins(1);
 /// How long before its end a watch gets its last bookmark.
-const BEFORE_END: Duration = Duration::from_secs(2);
+const LAST_BOOKMARK_LEAD: Duration = Duration::from_secs(2);
 /// The minimum duration in seconds of a watch without `timeoutSeconds`. The actual one is random, up to twice as long.
-const LONGEST: u64 = 1800;
+const MIN_DEFAULT_TIMEOUT_SECONDS: u64 = 1800;
 /// The cap on `timeoutSeconds`: one year, which can be added to any `Instant` without overflow.
-const MOST: u64 = 366 * 24 * 60 * 60;
+const MAX_TIMEOUT_SECONDS: u64 = 366 * 24 * 60 * 60;
 /// How long a watch waits for the store to reach its start revision. A revision that is not reached by then belongs to another
 /// store: one that was lost, and was restored or migrated from an older state.
-const COMES: Duration = Duration::from_secs(10);
+const START_REVISION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The bytes that a watch event adds to its object.
-const AROUND: usize = 40;
+const EVENT_OVERHEAD_BYTES: usize = 40;
 
 /// The starting point of a watch.
 #[derive(Clone, Copy)]
-enum Begin {
+enum WatchStart {
     /// The watch starts with an ADDED event for every existing object.
     All,
     /// The watch starts with the changes after this revision.
@@ -51,96 +51,118 @@ enum Begin {
 /// Opens a watch. Its events are lines of JSON.
 pub(crate) async fn watch(
     server: &Arc<Server>,
-    call: &Call,
+    request: &ResourceRequest,
     options: &ListOptions,
-    view: View,
-) -> Result<impl Stream<Item = Bytes> + Send + use<>, Failure> {
-    let selection = Selection::parse(options, &call.kind)?;
-    let mut scope = selection.scope(call);
-    if let Some(derivation) = virtual_read::derivation(&call.kind) {
-        scope = virtual_read::source(derivation, &scope);
+    view: OutputFormat,
+) -> Result<impl Stream<Item = Bytes> + Send + use<>, StatusError> {
+    let selection = Selectors::parse(options, &request.kind)?;
+    let mut scope = selection.scope(request);
+    if let Some(virtual_resource) = virtual_read::virtual_resource(&request.kind) {
+        scope = virtual_read::source(virtual_resource, &scope);
     }
     let revision = read::revision(&options.resource_version)?;
     let begin = match (options.send_initial_events, revision) {
         (Some(true), revision) => {
             if let Some(revision) = revision {
-                read::reach(server, revision).await?;
+                read::wait_for_revision(server, revision).await?;
             }
-            Begin::All
+            WatchStart::All
         }
-        (_, Some(revision)) => Begin::After(revision),
-        (Some(false), None) => Begin::After(server.store().revision()),
-        (None, None) => Begin::All,
+        (_, Some(revision)) => WatchStart::After(revision),
+        (Some(false), None) => WatchStart::After(server.store().revision()),
+        (None, None) => WatchStart::All,
     };
-    let lasts = options.timeout_seconds.map_or_else(
+    let duration = options.timeout_seconds.map_or_else(
         || {
             use rand::RngExt;
-            Duration::from_secs(rand::rng().random_range(LONGEST..2 * LONGEST))
+            Duration::from_secs(
+                rand::rng()
+                    .random_range(MIN_DEFAULT_TIMEOUT_SECONDS..2 * MIN_DEFAULT_TIMEOUT_SECONDS),
+            )
         },
-        |seconds| Duration::from_secs(seconds.min(MOST)),
+        |seconds| Duration::from_secs(seconds.min(MAX_TIMEOUT_SECONDS)),
     );
-    let lines = Lines::new(Arc::clone(&call.kind), view);
-    let ends = Instant::now() + lasts;
-    let next_bookmark = options
-        .bookmarks
-        .then(|| (Instant::now() + BOOKMARKS).min(ends - BEFORE_END.min(lasts)));
-    let beyond = match begin {
-        Begin::After(revision) if revision > server.store().revision() => {
+    let encoder = EventEncoder::new(Arc::clone(&request.kind), view);
+    let deadline = Instant::now() + duration;
+    let next_bookmark = options.bookmarks.then(|| {
+        (Instant::now() + BOOKMARK_INTERVAL).min(deadline - LAST_BOOKMARK_LEAD.min(duration))
+    });
+    let future_revision = match begin {
+        WatchStart::After(revision) if revision > server.store().revision() => {
             let store = server.store().clone();
-            let comes = async move { tokio::time::timeout(COMES, store.reached(revision)).await };
-            Some((revision, comes.boxed()))
+            let reached = async move {
+                tokio::time::timeout(START_REVISION_TIMEOUT, store.reached(revision)).await
+            };
+            Some((revision, reached.boxed()))
         }
         _ => None,
     };
-    let feed = open(server, &scope, &selection, begin, options, lines).await;
-    let state = State {
+    let phase = open(server, &scope, &selection, begin, options, encoder).await;
+    let state = WatchStream {
         store: server.store().clone(),
-        feed,
+        phase,
         selection,
-        ends,
+        deadline,
         next_bookmark,
-        shutdown: server.season(),
-        replaced: call.kind.replaced.clone(),
-        beyond,
+        shutdown: server.drain_token(),
+        replaced: request.kind.replaced.clone(),
+        future_revision,
     };
-    Ok(stream::unfold(state, State::step))
+    Ok(stream::unfold(state, WatchStream::next_chunk))
 }
 
 /// Subscribes to the store, and collects the objects for the initial events.
 async fn open(
     server: &Server,
     scope: &Scope,
-    selection: &Selection,
-    begin: Begin,
+    selection: &Selectors,
+    begin: WatchStart,
     options: &ListOptions,
-    lines: Lines,
-) -> Feed {
+    encoder: EventEncoder,
+) -> Phase {
     match begin {
-        Begin::After(revision) => match server.store().watch(scope, revision) {
-            Ok(watch) => Feed::Live(Box::new(Live {
+        WatchStart::After(revision) => match server.store().watch(scope, revision) {
+            Ok(watch) => Phase::LiveWatch(Box::new(LiveWatch {
                 watch,
-                looks: virtual_read::derivation(&lines.kind).map(|derivation| {
-                    Box::new(Looks::new(derivation, scope.clone(), Some(revision)))
-                }),
-                lines,
+                virtual_state: virtual_read::virtual_resource(&encoder.kind).map(
+                    |virtual_resource| {
+                        Box::new(VirtualWatch::new(
+                            virtual_resource,
+                            scope.clone(),
+                            Some(revision),
+                        ))
+                    },
+                ),
+                encoder,
                 initial: Vec::new().into_iter(),
                 initial_end: None,
             })),
-            Err(Expired { requested, oldest }) => Feed::Last(Lines::too_old(requested, oldest)),
+            Err(Expired { requested, oldest }) => {
+                Phase::Last(EventEncoder::too_old(requested, oldest))
+            }
         },
-        Begin::All => {
+        WatchStart::All => {
             let (listing, watch) = server.store().list_and_watch(scope);
-            let mut looks = None;
-            let objects = match virtual_read::derivation(&lines.kind) {
+            let mut virtual_state = None;
+            let objects = match virtual_read::virtual_resource(&encoder.kind) {
                 None => listing.objects,
-                Some(derivation) => {
-                    let looks = looks.insert(Box::new(Looks::new(derivation, scope.clone(), None)));
+                Some(virtual_resource) => {
+                    let virtual_state = virtual_state.insert(Box::new(VirtualWatch::new(
+                        virtual_resource,
+                        scope.clone(),
+                        None,
+                    )));
                     let mut all = Vec::new();
                     for source in listing.objects {
                         let now = Some(listing.revision);
-                        let made = virtual_read::objects(derivation, &lines.kind, &source, now);
-                        looks.begin(&source.key, &made, &lines.kind);
-                        all.extend(made);
+                        let computed = virtual_read::compute_objects(
+                            virtual_resource,
+                            &encoder.kind,
+                            &source,
+                            now,
+                        );
+                        virtual_state.record_initial(&source.key, &computed, &encoder.kind);
+                        all.extend(computed);
                         // Computing virtual objects can be slow, so let other tasks run.
                         tokio::task::yield_now().await;
                     }
@@ -153,10 +175,10 @@ async fn open(
                 .collect::<Vec<_>>()
                 .into_iter();
             let marked = options.send_initial_events == Some(true) && options.bookmarks;
-            Feed::Live(Box::new(Live {
+            Phase::LiveWatch(Box::new(LiveWatch {
                 watch,
-                looks,
-                lines,
+                virtual_state,
+                encoder,
                 initial,
                 initial_end: marked.then_some(listing.revision),
             }))
@@ -164,73 +186,76 @@ async fn open(
     }
 }
 
-enum Feed {
-    Live(Box<Live>),
+enum Phase {
+    LiveWatch(Box<LiveWatch>),
     /// One final line, after which the stream ends.
     Last(Bytes),
     End,
 }
 
-struct Live {
+struct LiveWatch {
     watch: Watch,
     /// The state for a virtual resource, in which case `watch` is on its sources.
-    looks: Option<Box<Looks>>,
-    lines: Lines,
+    virtual_state: Option<Box<VirtualWatch>>,
+    encoder: EventEncoder,
     initial: std::vec::IntoIter<Arc<Object>>,
     /// The revision of the bookmark that follows the initial events.
     initial_end: Option<Revision>,
 }
 
-struct State {
+struct WatchStream {
     store: Store,
-    feed: Feed,
-    selection: Selection,
-    ends: Instant,
+    phase: Phase,
+    selection: Selectors,
+    deadline: Instant,
     next_bookmark: Option<Instant>,
     shutdown: CancellationToken,
     /// See [`Kind::replaced`].
     replaced: Option<CancellationToken>,
     /// The start revision and a future that waits for it, while the store has not reached it.
-    beyond: Option<(Revision, BoxFuture<'static, Result<(), Elapsed>>)>,
+    future_revision: Option<(Revision, BoxFuture<'static, Result<(), Elapsed>>)>,
 }
 
-impl State {
+impl WatchStream {
     /// Returns the next chunk of events, or `None` when the watch ends.
-    async fn step(mut self) -> Option<(Bytes, Self)> {
-        let mut live = match std::mem::replace(&mut self.feed, Feed::End) {
-            Feed::Live(live) => live,
-            Feed::Last(line) => return Some((line, self)),
-            Feed::End => return None,
+    async fn next_chunk(mut self) -> Option<(Bytes, Self)> {
+        let mut live = match std::mem::replace(&mut self.phase, Phase::End) {
+            Phase::LiveWatch(live) => live,
+            Phase::Last(line) => return Some((line, self)),
+            Phase::End => return None,
         };
         let mut out = BytesMut::new();
-        while out.len() < PIECE / 2 {
+        while out.len() < CHUNK_SIZE / 2 {
             let Some(object) = live.initial.next() else {
                 break;
             };
-            live.lines.event(&mut out, "ADDED", &object);
+            live.encoder.event(&mut out, "ADDED", &object);
         }
         if live.initial.as_slice().is_empty()
             && let Some(revision) = live.initial_end.take()
         {
-            live.lines.bookmark(&mut out, revision, true);
+            live.encoder.bookmark(&mut out, revision, true);
         }
         while out.is_empty() {
-            let wakes = self.next_bookmark.unwrap_or(self.ends).min(self.ends);
+            let wake_at = self
+                .next_bookmark
+                .unwrap_or(self.deadline)
+                .min(self.deadline);
             let replaced = async {
                 match &self.replaced {
                     Some(replaced) => replaced.cancelled().await,
                     None => std::future::pending().await,
                 }
             };
-            let beyond = async {
-                match &mut self.beyond {
-                    Some((revision, comes)) => (*revision, comes.await),
+            let future_revision = async {
+                match &mut self.future_revision {
+                    Some((revision, reached)) => (*revision, reached.await),
                     None => std::future::pending().await,
                 }
             };
-            let looks = async {
-                match &mut live.looks {
-                    Some(looks) => looks.wait().await,
+            let virtual_state = async {
+                match &mut live.virtual_state {
+                    Some(virtual_state) => virtual_state.wait().await,
                     None => std::future::pending().await,
                 }
             };
@@ -241,112 +266,123 @@ impl State {
                 event = live.watch.next() => Some(event),
                 // Pending events are sent before the watch of a replaced kind ends.
                 () = replaced => return None,
-                (revision, came) = beyond => {
-                    self.beyond = None;
+                (revision, came) = future_revision => {
+                    self.future_revision = None;
                     if came.is_err() {
-                        return Some((Lines::beyond(revision), self));
+                        return Some((EventEncoder::too_large(revision), self));
                     }
                     continue;
                 }
-                () = looks => {
-                    self.look(&mut live, &mut out);
+                () = virtual_state => {
+                    self.recompute_virtual(&mut live, &mut out);
                     tokio::task::yield_now().await;
                     continue;
                 }
-                () = tokio::time::sleep_until(wakes) => None,
+                () = tokio::time::sleep_until(wake_at) => None,
             };
             match event {
                 Some(None) => return None,
                 Some(Some(first)) => {
-                    let (events, bytes) = gather(first, &mut live.watch);
+                    let (events, bytes) = batch_ready_events(first, &mut live.watch);
                     if self.selection.is_empty() {
                         out.reserve(bytes);
                     }
                     for event in events {
                         let Ok(event) = event else {
                             // The client was too slow and missed events, so it must relist.
-                            Lines::lagged(&mut out);
+                            EventEncoder::lagged(&mut out);
                             return Some((out.freeze(), self));
                         };
-                        self.take(&mut live, &mut out, &event);
+                        self.handle_store_event(&mut live, &mut out, &event);
                     }
                 }
-                None if Instant::now() >= self.ends => return None,
+                None if Instant::now() >= self.deadline => return None,
                 None => {
-                    let last = self.ends - BEFORE_END;
+                    let last = self.deadline - LAST_BOOKMARK_LEAD;
                     self.next_bookmark = match self.next_bookmark {
-                        Some(at) if at < last => Some((at + BOOKMARKS).min(last)),
+                        Some(at) if at < last => Some((at + BOOKMARK_INTERVAL).min(last)),
                         _ => None,
                     };
                     let progress = live.watch.progress();
-                    let is_done = live.looks.as_ref().is_none_or(|looks| looks.is_done());
+                    let is_done = live
+                        .virtual_state
+                        .as_ref()
+                        .is_none_or(|virtual_state| virtual_state.is_idle());
                     if let Some(revision) = progress.filter(|_| is_done) {
-                        live.lines.bookmark(&mut out, revision, false);
+                        live.encoder.bookmark(&mut out, revision, false);
                     }
                 }
             }
         }
-        self.feed = Feed::Live(live);
+        self.phase = Phase::LiveWatch(live);
         Some((out.freeze(), self))
     }
 }
 
 /// Batches an event with those that are already ready, up to about one response chunk. Also returns their size in bytes.
-fn gather(first: Result<Event, Lagged>, watch: &mut Watch) -> (Vec<Result<Event, Lagged>>, usize) {
+fn batch_ready_events(
+    first: Result<Event, Lagged>,
+    watch: &mut Watch,
+) -> (Vec<Result<Event, Lagged>>, usize) {
     let (mut events, mut bytes, mut next) = (Vec::new(), 0, Some(first));
     while let Some(event) = next {
-        let size = event.as_ref().map_or(0, |event| event.object.json.len()) + AROUND;
+        let size = event.as_ref().map_or(0, |event| event.object.json.len()) + EVENT_OVERHEAD_BYTES;
         bytes += size;
         events.push(event);
-        next = (bytes + size <= PIECE)
+        next = (bytes + size <= CHUNK_SIZE)
             .then(|| watch.next().now_or_never().flatten())
             .flatten();
     }
     (events, bytes)
 }
 
-impl State {
+impl WatchStream {
     /// Translates a store event into watch events.
-    fn take(&self, live: &mut Live, out: &mut BytesMut, event: &Event) {
-        let kind = &live.lines.kind;
-        match (virtual_read::derivation(kind), &mut live.looks) {
-            (Some(derivation), Some(looks)) => {
-                for event in looks.note(derivation, kind, event) {
-                    self.put(&mut live.lines, out, &event);
+    fn handle_store_event(&self, live: &mut LiveWatch, out: &mut BytesMut, event: &Event) {
+        let kind = &live.encoder.kind;
+        match (
+            virtual_read::virtual_resource(kind),
+            &mut live.virtual_state,
+        ) {
+            (Some(virtual_resource), Some(virtual_state)) => {
+                for event in virtual_state.handle_source_event(virtual_resource, kind, event) {
+                    self.encode_event(&mut live.encoder, out, &event);
                 }
             }
-            _ => self.put(&mut live.lines, out, event),
+            _ => self.encode_event(&mut live.encoder, out, event),
         }
     }
 
     /// Recomputes the dirty objects of a virtual resource, and encodes their events.
-    fn look(&self, live: &mut Live, out: &mut BytesMut) {
-        let kind = Arc::clone(&live.lines.kind);
-        if let (Some(derivation), Some(looks)) = (virtual_read::derivation(&kind), &mut live.looks)
-        {
-            for event in looks.look(&self.store, derivation, &kind) {
-                self.put(&mut live.lines, out, &event);
+    fn recompute_virtual(&self, live: &mut LiveWatch, out: &mut BytesMut) {
+        let kind = Arc::clone(&live.encoder.kind);
+        if let (Some(virtual_resource), Some(virtual_state)) = (
+            virtual_read::virtual_resource(&kind),
+            &mut live.virtual_state,
+        ) {
+            for event in virtual_state.recompute(&self.store, virtual_resource, &kind) {
+                self.encode_event(&mut live.encoder, out, &event);
             }
         }
     }
 
     /// Encodes an event as the selectors make it appear: an object that starts to match is ADDED, and one that stops matching
     /// is DELETED, in its last matching state.
-    fn put(&self, lines: &mut Lines, out: &mut BytesMut, event: &Event) {
+    fn encode_event(&self, encoder: &mut EventEncoder, out: &mut BytesMut, event: &Event) {
         let matches = self.selection.matches(&event.object);
         match event.kind {
-            EventKind::Added if matches => lines.event(out, "ADDED", &event.object),
-            EventKind::Deleted if matches => lines.event(out, "DELETED", &event.object),
+            EventKind::Added if matches => encoder.event(out, "ADDED", &event.object),
+            EventKind::Deleted if matches => encoder.event(out, "DELETED", &event.object),
             EventKind::Added | EventKind::Deleted => {}
             EventKind::Modified => {
                 let before = event.previous.as_deref();
                 let matched = before.map_or(matches, |before| self.selection.matches(before));
                 match (matched, matches, before) {
-                    (true, true, _) => lines.event(out, "MODIFIED", &event.object),
-                    (false, true, _) => lines.event(out, "ADDED", &event.object),
+                    (true, true, _) => encoder.event(out, "MODIFIED", &event.object),
+                    (false, true, _) => encoder.event(out, "ADDED", &event.object),
                     (true, false, Some(before)) => {
                         let gone = Arc::new(before.at(event.revision));
-                        lines.event(out, "DELETED", &gone);
+                        encoder.event(out, "DELETED", &gone);
                     }
                     _ => {}
                 }
@@ -356,30 +392,30 @@ impl State {
 }
 
 /// Encodes watch events in the negotiated representation.
-struct Lines {
+struct EventEncoder {
     kind: Arc<Kind>,
     head: String,
-    view: View,
+    view: OutputFormat,
     /// Whether nothing has been sent yet, so that a Table must include its column definitions.
-    fresh: bool,
+    is_first_event: bool,
 }
 
-impl Lines {
-    fn new(kind: Arc<Kind>, view: View) -> Self {
+impl EventEncoder {
+    fn new(kind: Arc<Kind>, view: OutputFormat) -> Self {
         Self {
             head: encode::head(&kind),
             kind,
             view,
-            fresh: true,
+            is_first_event: true,
         }
     }
 
     fn event(&mut self, out: &mut BytesMut, type_: &str, object: &Arc<Object>) {
         match self.view.accept.shape {
-            Shape::Whole => {
+            Representation::Whole => {
                 let object = &encode::served(object, &self.kind);
                 let same = object.json.starts_with(self.head.as_bytes());
-                out.reserve(object.json.len() + AROUND);
+                out.reserve(object.json.len() + EVENT_OVERHEAD_BYTES);
                 begin(out, type_);
                 if same {
                     out.put_slice(&object.json);
@@ -389,8 +425,10 @@ impl Lines {
                 }
                 out.put_slice(b"}\n");
             }
-            Shape::Partial(version) => line(out, type_, &partial::stored(object, version)),
-            Shape::Table(version) => {
+            Representation::Partial(version) => {
+                line(out, type_, &partial::from_stored(object, version));
+            }
+            Representation::Table(version) => {
                 let object = encode::decode(object, &self.kind);
                 self.row(out, type_, &object, version);
             }
@@ -398,13 +436,13 @@ impl Lines {
     }
 
     fn row(&mut self, out: &mut BytesMut, type_: &str, object: &Value, version: &str) {
-        let fresh = std::mem::take(&mut self.fresh);
-        let table = table::event(
+        let is_first_event = std::mem::take(&mut self.is_first_event);
+        let table = table::for_watch_event(
             object,
             &self.kind,
             version,
             self.view.include,
-            fresh,
+            is_first_event,
             clock::now(),
         );
         line(out, type_, &table);
@@ -425,20 +463,22 @@ impl Lines {
             );
         }
         match self.view.accept.shape {
-            Shape::Whole => line(out, "BOOKMARK", &object),
-            Shape::Partial(version) => line(out, "BOOKMARK", &partial::value(&object, version)),
-            Shape::Table(version) => self.row(out, "BOOKMARK", &object, version),
+            Representation::Whole => line(out, "BOOKMARK", &object),
+            Representation::Partial(version) => {
+                line(out, "BOOKMARK", &partial::from_value(&object, version));
+            }
+            Representation::Table(version) => self.row(out, "BOOKMARK", &object, version),
         }
     }
 
     /// Encodes the ERROR event that ends a watch that has missed events.
     fn lagged(out: &mut BytesMut) {
-        let failure = Failure::new(
+        let status_error = StatusError::new(
             StatusCode::GONE,
             "Expired",
             "The resourceVersion for the provided watch is too old.",
         );
-        line(out, "ERROR", &failure.body());
+        line(out, "ERROR", &status_error.body());
     }
 
     fn too_old(requested: Revision, oldest: Revision) -> Bytes {
@@ -446,14 +486,14 @@ impl Lines {
     }
 
     /// Returns the ERROR event for a revision that this store never reached, which the client must have from another store.
-    fn beyond(requested: Revision) -> Bytes {
+    fn too_large(requested: Revision) -> Bytes {
         Self::expired(format!("too large resource version: {requested}"))
     }
 
     fn expired(message: String) -> Bytes {
-        let failure = Failure::new(StatusCode::GONE, "Expired", message);
+        let status_error = StatusError::new(StatusCode::GONE, "Expired", message);
         let mut out = BytesMut::new();
-        line(&mut out, "ERROR", &failure.body());
+        line(&mut out, "ERROR", &status_error.body());
         out.freeze()
     }
 }
@@ -466,7 +506,7 @@ fn begin(out: &mut BytesMut, type_: &str) {
 
 fn line(out: &mut BytesMut, type_: &str, object: &Value) {
     begin(out, type_);
-    if let Ok(text) = render::encoded(object, Encoding::Json, false) {
+    if let Ok(text) = render::serialize(object, Encoding::Json, false) {
         out.put_slice(&text);
     }
     out.put_slice(b"}\n");

@@ -7,10 +7,10 @@ use evenkeel_store::{Change, CommitError, Key, Object, Precondition, Revision, W
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::{Answer, Call, Shown, read};
+use super::{ObjectResponse, Payload, ResourceRequest, read};
 use crate::{
     builtin,
-    builtin::Mismatch,
+    builtin::TypeMismatch,
     kind::Kind,
     object::{encode, limits, meta, typed, validate},
     patch,
@@ -20,28 +20,31 @@ use crate::{
     },
     schema::unknown,
     server::Server,
-    status::Failure,
+    status::StatusError,
 };
 
 /// The maximum number of attempts of an unconditional write that meets write conflicts.
-pub(crate) const ATTEMPTS: usize = 16;
+pub(crate) const MAX_ATTEMPTS: usize = 16;
 
 /// Checks the types of known fields and prunes unknown ones. Returns the paths of the pruned fields.
-pub(crate) fn drop_unknown(object: &mut Value, kind: &Kind) -> Result<Vec<String>, Mismatch> {
-    let mut unknown = typed::check_metadata(object).map_err(Mismatch::new)?;
-    if let Some(message) = kind.native() {
+pub(crate) fn prune_unknown_fields(
+    object: &mut Value,
+    kind: &Kind,
+) -> Result<Vec<String>, TypeMismatch> {
+    let mut unknown = typed::check_metadata(object).map_err(TypeMismatch::new)?;
+    if let Some(message) = kind.builtin_message() {
         unknown.extend(builtin::read(message, object)?);
     } else if let Some(schema) = kind.schema.as_ref().filter(|_| kind.builtin) {
         unknown.extend(unknown::drop(schema, object));
-        patch::fits(schema, object).map_err(Mismatch::new)?;
+        patch::check_types(schema, object).map_err(TypeMismatch::new)?;
     }
     unknown.extend(kind.strategy.prune(object));
     Ok(unknown)
 }
 
 /// Returns the error for a body that does not decode as its kind.
-pub(crate) fn cannot_handle(kind: &Kind, why: &str) -> Failure {
-    Failure::bad_request(format!(
+pub(crate) fn decode_error(kind: &Kind, why: &str) -> StatusError {
+    StatusError::bad_request(format!(
         "{} in version \"{}\" cannot be handled as a {}: {why}",
         kind.kind, kind.version, kind.kind
     ))
@@ -49,69 +52,76 @@ pub(crate) fn cannot_handle(kind: &Kind, why: &str) -> Failure {
 
 /// Applies `fieldValidation` to strict decoding errors: ignores them, returns them as warnings, or with `Strict` fails with the
 /// error that `reject` builds from their text.
-pub(crate) fn judge(
-    complaints: &[String],
+pub(crate) fn apply_field_validation(
+    strict_errors: &[String],
     validation: FieldValidation,
-    refuse: impl FnOnce(&str) -> Failure,
-) -> Result<Vec<String>, Failure> {
+    reject: impl FnOnce(&str) -> StatusError,
+) -> Result<Vec<String>, StatusError> {
     match validation {
         FieldValidation::Ignore => Ok(Vec::new()),
-        FieldValidation::Strict if !complaints.is_empty() => Err(refuse(&format!(
+        FieldValidation::Strict if !strict_errors.is_empty() => Err(reject(&format!(
             "strict decoding error: {}",
-            complaints.join(", ")
+            strict_errors.join(", ")
         ))),
         FieldValidation::Warn | FieldValidation::Strict => {
-            Ok(complaints.iter().flat_map(|text| lines(text)).collect())
+            Ok(strict_errors.iter().flat_map(|text| lines(text)).collect())
         }
     }
 }
 
 /// Splits a strict decoding error into warnings. YAML errors arrive as one multi-line text.
-fn lines(complaint: &str) -> Vec<String> {
-    match complaint.strip_prefix("yaml: unmarshal errors:\n") {
+fn lines(strict_error: &str) -> Vec<String> {
+    match strict_error.strip_prefix("yaml: unmarshal errors:\n") {
         Some(lines) => lines.lines().map(|line| line.trim().to_owned()).collect(),
-        None => vec![complaint.to_owned()],
+        None => vec![strict_error.to_owned()],
     }
 }
 
 /// Prunes a body and applies `fieldValidation` to it. Returns the warnings for the response.
-pub(crate) fn take_in(
-    body: &mut body::Read,
+pub(crate) fn prune_and_check_fields(
+    body: &mut body::DecodedBody,
     kind: &Kind,
     validation: FieldValidation,
-) -> Result<Vec<String>, Failure> {
-    let unknown = drop_unknown(&mut body.object, kind)
-        .map_err(|mismatch| cannot_handle(kind, &mismatch.to_string()))?;
-    let complaints = body.complaints(unknown);
-    judge(&complaints, validation, |why| cannot_handle(kind, why))
+) -> Result<Vec<String>, StatusError> {
+    let unknown = prune_unknown_fields(&mut body.object, kind)
+        .map_err(|mismatch| decode_error(kind, &mismatch.to_string()))?;
+    let strict_errors = body.complaints(unknown);
+    apply_field_validation(&strict_errors, validation, |why| decode_error(kind, why))
 }
 
 /// Sets the kind's defaults, and the fields that a built-in kind's Go type always serializes.
-pub(crate) fn fill_in(object: &mut Value, kind: &Kind) {
+pub(crate) fn set_defaults(object: &mut Value, kind: &Kind) {
     kind.strategy.default(object);
-    if let Some(message) = kind.native() {
+    if let Some(message) = kind.builtin_message() {
         builtin::complete(message, object, false);
     }
 }
 
 /// Like [`set_defaults`], for the result of a server-side apply.
-pub(crate) fn fill_in_applied(object: &mut Value, kind: &Kind) {
+pub(crate) fn set_defaults_after_apply(object: &mut Value, kind: &Kind) {
     kind.strategy.default_applied(object);
-    if let Some(message) = kind.native() {
+    if let Some(message) = kind.builtin_message() {
         builtin::complete(message, object, false);
     }
 }
 
 /// Adds the fields that a built-in kind's Go type always serializes to an object that is about to be stored.
 pub(crate) fn complete(object: &mut Value, kind: &Kind) {
-    if let Some(message) = kind.native() {
+    if let Some(message) = kind.builtin_message() {
         builtin::complete(message, object, true);
     }
 }
 
 /// Sets the object's namespace to that of the URL. The body may omit the namespace, but must not name another one.
-pub(crate) fn settle_namespace(call: &Call, object: &mut Value) -> Result<(), Failure> {
-    let Some(namespace) = call.namespace.as_deref().filter(|_| call.is_namespaced()) else {
+pub(crate) fn set_namespace_from_url(
+    request: &ResourceRequest,
+    object: &mut Value,
+) -> Result<(), StatusError> {
+    let Some(namespace) = request
+        .namespace
+        .as_deref()
+        .filter(|_| request.is_namespaced())
+    else {
         meta::remove(object, "namespace");
         return Ok(());
     };
@@ -121,10 +131,10 @@ pub(crate) fn settle_namespace(call: &Call, object: &mut Value) -> Result<(), Fa
 }
 
 /// Checks that a body does not name another namespace than its URL.
-pub(crate) fn check_body_namespace(object: &Value, namespace: &str) -> Result<(), Failure> {
+pub(crate) fn check_body_namespace(object: &Value, namespace: &str) -> Result<(), StatusError> {
     let found = meta::namespace(object);
     if !found.is_empty() && found != namespace {
-        return Err(Failure::bad_request(
+        return Err(StatusError::bad_request(
             "the namespace of the provided object does not match the namespace sent on the request",
         ));
     }
@@ -132,35 +142,42 @@ pub(crate) fn check_body_namespace(object: &Value, namespace: &str) -> Result<()
 }
 
 /// Checks that the name in a body matches the URL.
-pub(crate) fn settle_name(call: &Call, object: &Value) -> Result<(), Failure> {
+pub(crate) fn check_body_name(
+    request: &ResourceRequest,
+    object: &Value,
+) -> Result<(), StatusError> {
     let found = meta::name(object);
     if found.is_empty() {
-        return Err(Failure::bad_request(format!(
+        return Err(StatusError::bad_request(format!(
             "the name of the object ({} based on URL) was undeterminable: name must be provided",
-            call.name
+            request.name
         )));
     }
-    if found != call.name {
-        return Err(Failure::bad_request(format!(
+    if found != request.name {
+        return Err(StatusError::bad_request(format!(
             "the name of the object ({found}) does not match the name on the URL ({})",
-            call.name
+            request.name
         )));
     }
     Ok(())
 }
 
 /// Checks that the namespace of a new object exists and is not terminating.
-pub(crate) fn check_namespace(server: &Server, call: &Call, name: &str) -> Result<(), Failure> {
-    let (Some(namespaces), Some(namespace)) = (server.namespaces(), call.namespace.as_deref())
+pub(crate) fn check_namespace(
+    server: &Server,
+    request: &ResourceRequest,
+    name: &str,
+) -> Result<(), StatusError> {
+    let (Some(namespaces), Some(namespace)) = (server.namespaces(), request.namespace.as_deref())
     else {
         return Ok(());
     };
-    if !call.is_namespaced() {
+    if !request.is_namespaced() {
         return Ok(());
     }
     let key = Key::new(namespaces.clone(), None, namespace);
     let Some(object) = server.store().get(&key) else {
-        return Err(Failure::not_found(
+        return Err(StatusError::not_found(
             namespaces.group(),
             namespaces.plural(),
             namespace,
@@ -169,20 +186,20 @@ pub(crate) fn check_namespace(server: &Server, call: &Call, name: &str) -> Resul
     if !is_terminating(&object) {
         return Ok(());
     }
-    let mut failure = Failure::forbidden(
-        call.kind.group,
-        call.kind.plural,
+    let mut status_error = StatusError::forbidden(
+        request.kind.group,
+        request.kind.plural,
         name,
         &format!(
             "unable to create new content in namespace {namespace} because it is being terminated"
         ),
     );
-    failure.details["causes"] = json!([{
+    status_error.details["causes"] = json!([{
         "reason": "NamespaceTerminating",
         "message": format!("namespace {namespace} is being terminated"),
         "field": "metadata.namespace",
     }]);
-    Err(failure)
+    Err(status_error)
 }
 
 /// Returns whether an encoded object has a deletionTimestamp.
@@ -193,7 +210,7 @@ pub(crate) fn is_terminating(object: &Object) -> bool {
         deletion: Option<&'a str>,
     }
     #[derive(serde::Deserialize)]
-    struct Seen<'a> {
+    struct MetadataOnly<'a> {
         #[serde(borrow)]
         metadata: Metadata<'a>,
     }
@@ -203,22 +220,26 @@ pub(crate) fn is_terminating(object: &Object) -> bool {
         .json
         .windows(FIELD.len())
         .any(|window| window == FIELD)
-        && serde_json::from_slice::<Seen<'_>>(&object.json)
-            .is_ok_and(|seen| seen.metadata.deletion.is_some())
+        && serde_json::from_slice::<MetadataOnly<'_>>(&object.json)
+            .is_ok_and(|decoded| decoded.metadata.deletion.is_some())
 }
 
 /// Validates a whole object, and the update if `old` is given.
-pub(crate) fn check(call: &Call, new: &Value, old: Option<&Value>) -> Result<(), Failure> {
-    let kind = &call.kind;
-    limits::check(new, old, call.restricted)?;
+pub(crate) fn check(
+    request: &ResourceRequest,
+    new: &Value,
+    old: Option<&Value>,
+) -> Result<(), StatusError> {
+    let kind = &request.kind;
+    limits::check(new, old, request.is_external)?;
     let mut errors = validate::metadata(new, kind);
     if let Some(old) = old {
         errors.extend(validate::metadata_update(new, old, kind));
     }
-    match (call.subresource.as_deref(), old) {
+    match (request.subresource.as_deref(), old) {
         (Some(part), Some(old)) => {
             kind.strategy.check_part(part, new, old, &mut errors);
-            if part == "status" && call.restricted {
+            if part == "status" && request.is_external {
                 kind.strategy.check_reported(new, old, &mut errors);
             }
         }
@@ -229,27 +250,32 @@ pub(crate) fn check(call: &Call, new: &Value, old: Option<&Value>) -> Result<(),
     }
     // A kind that serves another group's objects reports errors under that group.
     let group = kind.home.map_or(kind.group, |(group, _)| group);
-    Err(Failure::invalid(group, kind.kind, meta::name(new), &errors))
+    Err(StatusError::invalid(
+        group,
+        kind.kind,
+        meta::name(new),
+        &errors,
+    ))
 }
 
 /// Runs the admission chain. `new` is `None` for a deletion.
 pub(crate) fn admit(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     verb: &str,
     old: Option<&Value>,
     mut new: Option<&mut Value>,
-) -> Result<(), Failure> {
+) -> Result<(), StatusError> {
     if server.admissions().is_empty() {
         return Ok(());
     }
-    let mut attributes = call.attributes.clone();
+    let mut attributes = request.attributes.clone();
     verb.clone_into(&mut attributes.verb);
     if let Some(new) = new.as_deref() {
         meta::name(new).clone_into(&mut attributes.name);
     }
     for admission in server.admissions() {
-        admission.admit(&call.user, &attributes, old, new.as_deref_mut())?;
+        admission.admit(&request.user, &attributes, old, new.as_deref_mut())?;
     }
     Ok(())
 }
@@ -257,42 +283,44 @@ pub(crate) fn admit(
 /// Returns the warnings of the kind and of the admission chain about an object that is written.
 pub(crate) fn warnings(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     new: &Value,
     old: Option<&Value>,
 ) -> Vec<String> {
-    let mut warnings = call.kind.strategy.warnings(new, old);
+    let mut warnings = request.kind.strategy.warnings(new, old);
     for admission in server.admissions() {
-        warnings.extend(admission.warnings(&call.attributes, new));
+        warnings.extend(admission.warnings(&request.attributes, new));
     }
     warnings
 }
 
 /// Returns the resourceVersion on which a write is conditional, or `None` for an unconditional write.
-pub(crate) fn condition(object: &Value) -> Result<Option<Revision>, Failure> {
+pub(crate) fn expected_revision(object: &Value) -> Result<Option<Revision>, StatusError> {
     match meta::resource_version(object) {
         "" | "0" => Ok(None),
         text => text
             .parse()
             .map(|revision| Some(Revision(revision)))
-            .map_err(|_| Failure::bare_internal(read::unparsable(text))),
+            .map_err(|_| StatusError::bare_internal(read::parse_error_message(text))),
     }
 }
 
 /// Converts a store error to an API error.
-pub(crate) fn not_committed(error: CommitError) -> Failure {
+pub(crate) fn commit_error(error: CommitError) -> StatusError {
     match error {
         // A 503 would make the client retry forever.
-        error @ CommitError::TooLarge(_) => Failure::new(
+        error @ CommitError::TooLarge(_) => StatusError::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             "RequestEntityTooLarge",
             error.to_string(),
         ),
-        CommitError::Busy => Failure::busy("too many writes are waiting, please try again later"),
-        CommitError::Unavailable(why) => {
-            Failure::unavailable(format!("the store is not available: {why}"))
+        CommitError::Busy => {
+            StatusError::busy("too many writes are waiting, please try again later")
         }
-        CommitError::Conflict { key, .. } => Failure::conflict(
+        CommitError::Unavailable(why) => {
+            StatusError::unavailable(format!("the store is not available: {why}"))
+        }
+        CommitError::Conflict { key, .. } => StatusError::conflict(
             key.resource.group(),
             key.resource.plural(),
             key.name(),
@@ -304,7 +332,7 @@ pub(crate) fn not_committed(error: CommitError) -> Failure {
 /// Commits one change.
 pub(crate) async fn commit(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     key: Key,
     precondition: Precondition,
     change: Change,
@@ -314,7 +342,7 @@ pub(crate) async fn commit(
         precondition,
         change,
     };
-    let leader = call.leader.as_ref();
+    let leader = request.leader.as_ref();
     let mut objects = server.store().commit_as(leader, vec![write]).await?;
     objects
         .pop()
@@ -322,14 +350,14 @@ pub(crate) async fn commit(
 }
 
 /// The result of one attempt to update an object.
-pub(crate) enum Attempt {
-    Done(Answer),
+pub(crate) enum AttemptResult {
+    Done(ObjectResponse),
     /// The write conflicted with another one and must be retried.
-    Again,
+    Conflict,
 }
 
 /// Returns whether two objects differ at most in the timestamps of their managedFields.
-fn is_same(new: &Value, old: &Value) -> bool {
+fn is_no_op(new: &Value, old: &Value) -> bool {
     let [owners, before] = [new, old].map(|object| meta::list(object, "managedFields"));
     meta::same_but(new, old, &["metadata"])
         && meta::same_but(&new["metadata"], &old["metadata"], &["managedFields"])
@@ -338,15 +366,15 @@ fn is_same(new: &Value, old: &Value) -> bool {
 }
 
 /// Catches up with other replicas, and returns whether `object` is still the latest version.
-async fn is_newest(server: &Server, object: &Object) -> Result<bool, Failure> {
+async fn is_latest(server: &Server, object: &Object) -> Result<bool, StatusError> {
     let store = server.store();
-    store.catch_up().await.map_err(not_committed)?;
-    let standing = store.get(&object.key);
-    Ok(standing.is_some_and(|standing| standing.revision == object.revision))
+    store.catch_up().await.map_err(commit_error)?;
+    let current = store.get(&object.key);
+    Ok(current.is_some_and(|current| current.revision == object.revision))
 }
 
 /// An object before and after a change.
-pub(crate) struct States {
+pub(crate) struct ObjectUpdate {
     pub old: Value,
     pub new: Value,
     /// The paths at which both objects hold raw JSON strings. See [`encode::decode_sparse`].
@@ -359,40 +387,42 @@ pub(crate) struct States {
 /// requests wait here when the disk stalls.
 pub(crate) async fn store(
     server: &Server,
-    call: &Call,
+    request: &ResourceRequest,
     options: &WriteOptions,
     current: &Arc<Object>,
-    States { old, new, verbatim }: States,
-) -> Result<Attempt, Failure> {
-    let kind = &call.kind;
-    let gone = meta::is_terminating(&new)
+    ObjectUpdate { old, new, verbatim }: ObjectUpdate,
+) -> Result<AttemptResult, StatusError> {
+    let kind = &request.kind;
+    let should_delete = meta::is_terminating(&new)
         && meta::finalizers(&new).is_empty()
         && !kind.strategy.holds_deletion(&new);
     if options.dry_run {
-        return Ok(Attempt::Done(Answer::value(new)));
+        return Ok(AttemptResult::Done(ObjectResponse::value(new)));
     }
     let precondition = Precondition::At(current.revision);
-    if gone {
+    if should_delete {
         drop(old);
         return match commit(
             server,
-            call,
+            request,
             current.key.clone(),
             precondition,
             Change::Delete,
         )
         .await
         {
-            Ok(_) => Ok(Attempt::Done(Answer::value(new))),
-            Err(CommitError::Conflict { .. }) => Ok(Attempt::Again),
-            Err(error) => Err(not_committed(error)),
+            Ok(_) => Ok(AttemptResult::Done(ObjectResponse::value(new))),
+            Err(CommitError::Conflict { .. }) => Ok(AttemptResult::Conflict),
+            Err(error) => Err(commit_error(error)),
         };
     }
-    if is_same(&new, &old) {
-        if server.store().is_shared() && !is_newest(server, current).await? {
-            return Ok(Attempt::Again);
+    if is_no_op(&new, &old) {
+        if server.store().is_shared() && !is_latest(server, current).await? {
+            return Ok(AttemptResult::Conflict);
         }
-        return Ok(Attempt::Done(Answer::stored(Arc::clone(current))));
+        return Ok(AttemptResult::Done(ObjectResponse::stored(Arc::clone(
+            current,
+        ))));
     }
     let volatile = kind.strategy.is_volatile(&new, &old);
     let body = encode::encode_sparse(&new, kind, &verbatim);
@@ -402,7 +432,7 @@ pub(crate) async fn store(
     } else {
         commit(
             server,
-            call,
+            request,
             current.key.clone(),
             precondition,
             Change::Put(body),
@@ -410,12 +440,12 @@ pub(crate) async fn store(
         .await
     };
     match outcome {
-        Ok(object) => Ok(Attempt::Done(Answer {
-            shown: Shown::Stored(object),
-            ..Answer::value(Value::Null)
+        Ok(object) => Ok(AttemptResult::Done(ObjectResponse {
+            payload: Payload::Stored(object),
+            ..ObjectResponse::value(Value::Null)
         })),
-        Err(CommitError::Conflict { .. }) => Ok(Attempt::Again),
-        Err(error) => Err(not_committed(error)),
+        Err(CommitError::Conflict { .. }) => Ok(AttemptResult::Conflict),
+        Err(error) => Err(commit_error(error)),
     }
 }
 
@@ -424,7 +454,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_passes_is_worth_another_try() {
+    fn only_transient_errors_set_retry_after() {
         let table = [
             (CommitError::Busy, 429, Some(1)),
             (CommitError::TooLarge("etcd: so it is".into()), 413, None),
@@ -432,9 +462,9 @@ mod tests {
         ];
         for (error, code, retry_after) in table {
             let shown = error.to_string();
-            let failure = not_committed(error);
-            assert_eq!(failure.code.as_u16(), code, "{shown}");
-            assert_eq!(failure.retry_after, retry_after, "{shown}");
+            let status_error = commit_error(error);
+            assert_eq!(status_error.code.as_u16(), code, "{shown}");
+            assert_eq!(status_error.retry_after, retry_after, "{shown}");
         }
     }
 }

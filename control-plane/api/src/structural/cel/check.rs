@@ -5,7 +5,7 @@ use kube_cel::cel::{
     common::ast::{CallExpr, ComprehensionExpr, EntryExpr, Expr, LiteralValue, SelectExpr},
 };
 
-use super::{expand::KEYS, functions, position, position::Mention, types::Type};
+use super::{expand::KEYS, functions, position, position::Token, types::Type};
 
 /// The maximum number of errors that are reported for one expression.
 pub(super) const MAX_ERRORS: usize = 10;
@@ -39,14 +39,14 @@ pub(super) fn check<'p>(
     if checker.errors.is_empty() {
         return Ok(type_);
     }
-    let mentions = position::mentions(text);
+    let tokens = position::tokens(text);
     let mut errors = checker
         .errors
         .iter()
-        .map(|(mention, count, why)| {
-            let column = mentions
+        .map(|(token, count, why)| {
+            let column = tokens
                 .iter()
-                .filter(|(other, _)| other == mention)
+                .filter(|(other, _)| other == token)
                 .nth(*count)
                 .map_or(1, |(_, column)| *column);
             (column, position::error(text, column, why))
@@ -60,20 +60,20 @@ pub(super) fn check<'p>(
 struct Checker<'p> {
     names: Vec<(String, Type<'p>)>,
     /// The tokens visited so far, in source order.
-    seen: Vec<Mention>,
-    errors: Vec<(Mention, usize, String)>,
+    seen: Vec<Token>,
+    errors: Vec<(Token, usize, String)>,
 }
 
 impl<'p> Checker<'p> {
-    fn mention(&mut self, mention: Mention) -> (Mention, usize) {
+    fn record_token(&mut self, mention: Token) -> (Token, usize) {
         let count = self.seen.iter().filter(|seen| **seen == mention).count();
         self.seen.push(mention.clone());
         (mention, count)
     }
 
-    fn fail(&mut self, (mention, count): (Mention, usize), why: String) -> Type<'p> {
+    fn fail(&mut self, (token, count): (Token, usize), why: String) -> Type<'p> {
         if self.errors.len() < MAX_ERRORS {
-            self.errors.push((mention, count, why));
+            self.errors.push((token, count, why));
         }
         Type::Dyn
     }
@@ -86,7 +86,7 @@ impl<'p> Checker<'p> {
                 LiteralValue::Double(_) => Type::Double,
                 LiteralValue::Int(_) => Type::Int,
                 LiteralValue::Null => Type::Null,
-                LiteralValue::String(_) => Type::Text,
+                LiteralValue::String(_) => Type::String,
                 LiteralValue::UInt(_) => Type::Uint,
             },
             Expr::Ident(name) => self.name(name),
@@ -95,7 +95,7 @@ impl<'p> Checker<'p> {
             Expr::List(list) => {
                 let types = list.elements.iter().map(|element| self.expr(element));
                 let types = types.collect::<Vec<_>>();
-                Type::List(Box::new(joined(types)))
+                Type::List(Box::new(common_type(types)))
             }
             Expr::Map(map) => {
                 let mut values = Vec::new();
@@ -105,13 +105,13 @@ impl<'p> Checker<'p> {
                         values.push(self.expr(&entry.value));
                     }
                 }
-                Type::Map(Box::new(joined(values)))
+                Type::Map(Box::new(common_type(values)))
             }
             Expr::Comprehension(part) => self.comprehension(part),
             Expr::Struct(part) => {
-                let mention = self.mention(Mention::Name(part.type_name.clone()));
+                let token = self.record_token(Token::Name(part.type_name.clone()));
                 let why = undeclared(&part.type_name);
-                self.fail(mention, why)
+                self.fail(token, why)
             }
             Expr::Unspecified => Type::Dyn,
         }
@@ -123,54 +123,54 @@ impl<'p> Checker<'p> {
         if name.starts_with('@') {
             return known.unwrap_or(Type::Dyn);
         }
-        let mention = self.mention(Mention::Name(name.to_owned()));
+        let token = self.record_token(Token::Name(name.to_owned()));
         match known {
             Some(type_) => type_,
             None if TYPE_NAMES.contains(&name) => Type::Name,
-            None => self.fail(mention, undeclared(name)),
+            None => self.fail(token, undeclared(name)),
         }
     }
 
     fn select(&mut self, select: &SelectExpr) -> Type<'p> {
         let operand = self.expr(&select.operand);
-        let mention = self.mention(Mention::Field(select.field.clone()));
-        let found = self.field(&operand, &select.field, mention);
+        let token = self.record_token(Token::Field(select.field.clone()));
+        let found = self.field(&operand, &select.field, token);
         if select.test { Type::Bool } else { found }
     }
 
-    fn field(&mut self, operand: &Type<'p>, name: &str, mention: (Mention, usize)) -> Type<'p> {
+    fn field(&mut self, operand: &Type<'p>, name: &str, token: (Token, usize)) -> Type<'p> {
         match operand {
             Type::Dyn => Type::Dyn,
             Type::Optional(of) => {
-                let field = self.field(of, name, mention);
+                let field = self.field(of, name, token);
                 Type::Optional(Box::new(field))
             }
             Type::Map(_) | Type::Object(..) => match operand.field(name) {
                 Some(type_) => type_,
-                None => self.fail(mention, format!("undefined field '{name}'")),
+                None => self.fail(token, format!("undefined field '{name}'")),
             },
             other => {
                 let why = format!("type '{other}' does not support field selection");
-                self.fail(mention, why)
+                self.fail(token, why)
             }
         }
     }
 
     fn comprehension(&mut self, part: &ComprehensionExpr) -> Type<'p> {
         let range = self.expr(&part.iter_range);
-        self.mention(Mention::Name(part.iter_var.clone()));
+        self.record_token(Token::Name(part.iter_var.clone()));
         let element = match range {
             Type::List(of) => *of,
-            Type::Map(_) | Type::Object(..) => Type::Text,
+            Type::Map(_) | Type::Object(..) => Type::String,
             Type::Dyn => Type::Dyn,
             other => {
-                let (mention, why) = (
-                    (Mention::Name(part.iter_var.clone()), 0),
+                let (token, why) = (
+                    (Token::Name(part.iter_var.clone()), 0),
                     format!(
                         "expression of type '{other}' cannot be range of a comprehension (must be list, map, or dynamic)"
                     ),
                 );
-                self.fail(mention, why)
+                self.fail(token, why)
             }
         };
         let init = self.expr(&part.accu_init);
@@ -210,7 +210,7 @@ impl<'p> Checker<'p> {
                 let range = call.args.first().map(|arg| self.expr(arg));
                 return match range {
                     Some(Type::List(_)) => Type::List(Box::new(Type::Int)),
-                    Some(Type::Map(_) | Type::Object(..)) => Type::List(Box::new(Type::Text)),
+                    Some(Type::Map(_) | Type::Object(..)) => Type::List(Box::new(Type::String)),
                     _ => Type::Dyn,
                 };
             }
@@ -232,56 +232,58 @@ impl<'p> Checker<'p> {
             _ => {}
         }
         // In `sets.contains` the target is a namespace, and part of the function's name.
-        let space = call
+        let namespace = call
             .target
             .as_deref()
             .and_then(|target| match &target.expr {
-                Expr::Ident(space) if functions::SPACES.contains(&space.as_str()) => Some(space),
+                Expr::Ident(namespace) if functions::NAMESPACES.contains(&namespace.as_str()) => {
+                    Some(namespace)
+                }
                 _ => None,
             });
-        let (full, target) = match (space, &call.target) {
-            (Some(space), _) => (format!("{space}.{name}"), None),
+        let (full, target) = match (namespace, &call.target) {
+            (Some(namespace), _) => (format!("{namespace}.{name}"), None),
             (None, Some(target)) => (name.to_owned(), Some(self.expr(target))),
             (None, None) => (name.to_owned(), None),
         };
-        let mention = self.mention(Mention::Call(name.to_owned()));
+        let token = self.record_token(Token::Call(name.to_owned()));
         let args = call.args.iter().map(|arg| self.expr(arg));
         let args = args.collect::<Vec<_>>();
         if matches!(target, Some(Type::Dyn)) || args.iter().any(|arg| matches!(arg, Type::Dyn)) {
             // The overload is chosen at run time, so only the function's existence can be checked now.
-            if let Ok(result) = functions::result(&full, target.as_ref(), &args) {
+            if let Ok(result) = functions::result_type(&full, target.as_ref(), &args) {
                 return result.unwrap_or(Type::Dyn);
             }
         }
-        match functions::result(&full, target.as_ref(), &args) {
+        match functions::result_type(&full, target.as_ref(), &args) {
             Ok(Some(type_)) => type_,
             Ok(None) => {
                 let why = no_overload(&full, target.as_ref(), &args);
-                self.fail(mention, why)
+                self.fail(token, why)
             }
-            Err(()) => self.fail(mention, undeclared(&full)),
+            Err(()) => self.fail(token, undeclared(&full)),
         }
     }
 
-    fn operator(&mut self, sign: &'static str, call: &CallExpr) -> Type<'p> {
+    fn operator(&mut self, symbol: &'static str, call: &CallExpr) -> Type<'p> {
         let synthetic = call
             .args
             .iter()
             .any(|arg| matches!(&arg.expr, Expr::Ident(name) if name.starts_with('@')));
         let is_prefix = call.args.len() == 1;
         let mut types = Vec::new();
-        let mut mention = None;
-        for (place, arg) in call.args.iter().enumerate() {
+        let mut token = None;
+        for (index, arg) in call.args.iter().enumerate() {
             // The operator precedes the only operand, or the second of several.
-            if (is_prefix || place == 1) && !synthetic {
-                mention = Some(self.mention(Mention::Operator(sign)));
+            if (is_prefix || index == 1) && !synthetic {
+                token = Some(self.record_token(Token::Operator(symbol)));
             }
             types.push(self.expr(arg));
         }
-        combined(&call.func_name, &types).unwrap_or_else(|| {
-            let mention = mention.unwrap_or((Mention::Operator(sign), 0));
+        operator_result(&call.func_name, &types).unwrap_or_else(|| {
+            let token = token.unwrap_or((Token::Operator(symbol), 0));
             let why = no_overload(&call.func_name, None, &types);
-            self.fail(mention, why)
+            self.fail(token, why)
         })
     }
 }
@@ -322,12 +324,12 @@ fn operator(function: &str) -> Option<&'static str> {
 }
 
 /// Returns the common type of the elements, or `dyn` if they have none.
-fn joined(types: Vec<Type<'_>>) -> Type<'_> {
+fn common_type(types: Vec<Type<'_>>) -> Type<'_> {
     let mut types = types.into_iter();
     let Some(first) = types.next() else {
         return Type::Dyn;
     };
-    if types.all(|type_| first.meets(&type_)) {
+    if types.all(|type_| first.is_compatible(&type_)) {
         first
     } else {
         Type::Dyn
@@ -335,43 +337,43 @@ fn joined(types: Vec<Type<'_>>) -> Type<'_> {
 }
 
 /// Returns the result type of an operator, or `None` if it does not accept these operands.
-fn combined<'p>(function: &str, types: &[Type<'p>]) -> Option<Type<'p>> {
+fn operator_result<'p>(function: &str, types: &[Type<'p>]) -> Option<Type<'p>> {
     let is_bool = |type_: &Type<'_>| matches!(type_, Type::Bool | Type::Dyn);
     match (function, types) {
         ("_&&_" | "_||_", [a, b]) => (is_bool(a) && is_bool(b)).then_some(Type::Bool),
         ("!_", [a]) => is_bool(a).then_some(Type::Bool),
         ("-_", [a]) => matches!(a, Type::Int | Type::Double | Type::Dyn).then(|| a.clone()),
-        ("_?_:_", [condition, a, b]) => (is_bool(condition) && a.meets(b))
+        ("_?_:_", [condition, a, b]) => (is_bool(condition) && a.is_compatible(b))
             .then(|| if matches!(a, Type::Dyn) { b } else { a }.clone()),
-        ("_==_" | "_!=_", [a, b]) => a.meets(b).then_some(Type::Bool),
+        ("_==_" | "_!=_", [a, b]) => a.is_compatible(b).then_some(Type::Bool),
         ("_<_" | "_<=_" | "_>_" | "_>=_", [a, b]) => {
             let ordered = |type_: &Type<'_>| {
                 matches!(
                     type_,
                     Type::Dyn
                         | Type::Bool
-                        | Type::Text
+                        | Type::String
                         | Type::Bytes
                         | Type::Timestamp
                         | Type::Duration
                 ) || type_.is_number()
             };
             let numbers = a.is_number() && b.is_number();
-            (ordered(a) && ordered(b) && (numbers || a.meets(b))).then_some(Type::Bool)
+            (ordered(a) && ordered(b) && (numbers || a.is_compatible(b))).then_some(Type::Bool)
         }
         ("_+_" | "_-_" | "_*_" | "_/_" | "_%_", [a, b]) => arithmetic(function, a, b),
         ("_[_]", [container, index]) => match container {
             Type::Dyn => Some(Type::Dyn),
-            Type::List(of) => index.meets(&Type::Int).then(|| (**of).clone()),
-            Type::Map(of) => index.meets(&Type::Text).then(|| (**of).clone()),
-            Type::Object(..) => index.meets(&Type::Text).then_some(Type::Dyn),
+            Type::List(of) => index.is_compatible(&Type::Int).then(|| (**of).clone()),
+            Type::Map(of) => index.is_compatible(&Type::String).then(|| (**of).clone()),
+            Type::Object(..) => index.is_compatible(&Type::String).then_some(Type::Dyn),
             Type::Optional(of) => Some(Type::Optional(of.clone())),
             _ => None,
         },
         ("@in", [element, container]) => match container {
             Type::Dyn | Type::Object(..) => Some(Type::Bool),
-            Type::List(of) => element.meets(of).then_some(Type::Bool),
-            Type::Map(_) => element.meets(&Type::Text).then_some(Type::Bool),
+            Type::List(of) => element.is_compatible(of).then_some(Type::Bool),
+            Type::Map(_) => element.is_compatible(&Type::String).then_some(Type::Bool),
             _ => None,
         },
         _ => None,
@@ -385,10 +387,10 @@ fn arithmetic<'p>(function: &str, a: &Type<'p>, b: &Type<'p>) -> Option<Type<'p>
             other => other.clone(),
         }),
         ("_%_", Type::Double, _) => None,
-        (_, a, b) if a.is_number() => a.meets(b).then(|| a.clone()),
-        ("_+_", Type::Text, Type::Text) => Some(Type::Text),
+        (_, a, b) if a.is_number() => a.is_compatible(b).then(|| a.clone()),
+        ("_+_", Type::String, Type::String) => Some(Type::String),
         ("_+_", Type::Bytes, Type::Bytes) => Some(Type::Bytes),
-        ("_+_", Type::List(of), Type::List(_)) => Some(if a.meets(b) {
+        ("_+_", Type::List(of), Type::List(_)) => Some(if a.is_compatible(b) {
             a.clone()
         } else {
             Type::List(of.clone())

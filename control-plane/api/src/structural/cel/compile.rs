@@ -8,7 +8,7 @@ use super::{
     check,
     expand::{children, expand},
     meter, position, precheck,
-    precheck::{Flaw, MAX_DEPTH},
+    precheck::{MAX_DEPTH, PrecheckError},
     types::{Root, Type},
 };
 use crate::structural::Props;
@@ -17,7 +17,7 @@ use crate::structural::Props;
 const MAX_LENGTH: usize = 16 << 10;
 /// The parser gives kube-apiserver's message for a syntax error, but its error recovery gets expensive quickly. It is run on
 /// invalid input only if at most this many bytes, and this many opening brackets and conditionals, follow the error.
-const AFTER_ERROR: (usize, usize) = (200, 12);
+const ERROR_RECOVERY_LIMITS: (usize, usize) = (200, 12);
 
 /// A compiled validation rule.
 #[derive(Clone, Debug)]
@@ -37,13 +37,13 @@ pub(crate) struct Rule {
 
 /// A compilation error, by the field of the rule that has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Problem {
+pub(crate) enum CompileError {
     Rule(String),
     MessageExpression(String),
 }
 
 /// Compiles a rule of the schema node `props`. `root` says whether that node is the root of the resource.
-pub(crate) fn rule(rule: &Json, props: &Props, root: bool) -> Result<Rule, Problem> {
+pub(crate) fn rule(rule: &Json, props: &Props, root: bool) -> Result<Rule, CompileError> {
     let text = |field: &str| rule[field].as_str().unwrap_or_default().trim().to_owned();
     let optional_old = rule["optionalOldSelf"] == true;
     let type_ = Type::of(props, if root { Root::Yes } else { Root::No });
@@ -57,21 +57,23 @@ pub(crate) fn rule(rule: &Json, props: &Props, root: bool) -> Result<Rule, Probl
         names.push(("oldSelf".to_owned(), old));
         names
     };
-    let (expr, result) = expression(&text("rule"), names())
-        .map_err(|why| Problem::Rule(format!("compilation failed: {why}")))?;
+    let (expr, result) = compile_expression(&text("rule"), names())
+        .map_err(|why| CompileError::Rule(format!("compilation failed: {why}")))?;
     if !matches!(result, Type::Bool | Type::Dyn) {
-        return Err(Problem::Rule(
+        return Err(CompileError::Rule(
             "cel expression must evaluate to a bool".into(),
         ));
     }
     let message_expression = match text("messageExpression") {
         text if text.is_empty() => None,
         text => {
-            let (expr, result) = expression(&text, names()).map_err(|why| {
-                Problem::MessageExpression(format!("messageExpression compilation failed: {why}"))
+            let (expr, result) = compile_expression(&text, names()).map_err(|why| {
+                CompileError::MessageExpression(format!(
+                    "messageExpression compilation failed: {why}"
+                ))
             })?;
-            if !matches!(result, Type::Text | Type::Dyn) {
-                return Err(Problem::MessageExpression(
+            if !matches!(result, Type::String | Type::Dyn) {
+                return Err(CompileError::MessageExpression(
                     "messageExpression must evaluate to a string".into(),
                 ));
             }
@@ -79,7 +81,7 @@ pub(crate) fn rule(rule: &Json, props: &Props, root: bool) -> Result<Rule, Probl
         }
     };
     Ok(Rule {
-        uses_old: mentions(&expr, "oldSelf"),
+        uses_old: references_variable(&expr, "oldSelf"),
         text: text("rule"),
         expr,
         message: text("message"),
@@ -96,7 +98,7 @@ pub(crate) fn rule(rule: &Json, props: &Props, root: bool) -> Result<Rule, Probl
 }
 
 /// Returns kube-apiserver's message for a cost that exceeds its budget.
-pub(crate) fn too_dear(what: &str, cost: u64, budget: u64) -> String {
+pub(crate) fn over_budget_message(what: &str, cost: u64, budget: u64) -> String {
     let factor = cost as f64 / budget as f64;
     let factor = if factor > 100.0 {
         "more than 100x".to_owned()
@@ -111,7 +113,7 @@ pub(crate) fn too_dear(what: &str, cost: u64, budget: u64) -> String {
 }
 
 /// Parses an expression and checks its types.
-fn expression<'p>(
+fn compile_expression<'p>(
     text: &str,
     names: Vec<(String, Type<'p>)>,
 ) -> Result<(IdedExpr, Type<'p>), String> {
@@ -127,9 +129,11 @@ fn parse(text: &str) -> Result<IdedExpr, String> {
     }
     match precheck::check(text) {
         Ok(()) => {}
-        Err(Flaw::TooDeep) => return Err(format!("may not be nested deeper than {MAX_DEPTH}")),
-        Err(Flaw::Syntax(at)) => {
-            let ((before, rest), (bytes, brackets)) = (text.split_at(at), AFTER_ERROR);
+        Err(PrecheckError::TooDeep) => {
+            return Err(format!("may not be nested deeper than {MAX_DEPTH}"));
+        }
+        Err(PrecheckError::Syntax(at)) => {
+            let ((before, rest), (bytes, brackets)) = (text.split_at(at), ERROR_RECOVERY_LIMITS);
             if rest.len() > bytes || rest.matches(['(', '[', '{', '?']).count() > brackets {
                 let found = rest.chars().next().unwrap_or_default();
                 let why = format!("Syntax error: mismatched input '{found}'");
@@ -148,16 +152,16 @@ fn parse(text: &str) -> Result<IdedExpr, String> {
         })
 }
 
-fn mentions(expr: &IdedExpr, name: &str) -> bool {
+fn references_variable(expr: &IdedExpr, name: &str) -> bool {
     let mut found = matches!(&expr.expr, Expr::Ident(other) if other == name);
-    children(expr, &mut |child| found |= mentions(child, name));
+    children(expr, &mut |child| found |= references_variable(child, name));
     found
 }
 
 /// Formats a rule for error messages, with all fields of kube-apiserver's internal type in their order.
-pub(crate) fn shown(rule: &Json) -> String {
+pub(crate) fn format_rule(rule: &Json) -> String {
     let text = |field: &str| Json::from(rule[field].as_str().unwrap_or_default());
-    evenkeel_shared::field::without_html(&format!(
+    evenkeel_shared::field::escape_html(&format!(
         "{{\"Rule\":{},\"Message\":{},\"MessageExpression\":{},\"Reason\":{},\"FieldPath\":{},\"OptionalOldSelf\":{}}}",
         text("rule"),
         text("message"),
@@ -182,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_nested_too_deep_does_not_reach_the_parser() {
+    fn deep_nesting_is_rejected_before_parsing() {
         for text in [
             "true ? 1 : ".repeat(101) + "1",
             "(')' + ".repeat(2000),
@@ -198,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn of_thousands_of_syntax_errors_the_first_is_told() {
+    fn only_the_first_of_many_syntax_errors_is_reported() {
         let unclosed = format!("has(self{}?{}.a)", "(".repeat(78), "(".repeat(21));
         for (text, want) in [
             (
@@ -217,15 +221,15 @@ mod tests {
     }
 
     #[test]
-    fn names_are_not_put_in_place_beyond_the_size_of_an_expression() {
+    fn macro_expansion_is_bounded() {
         let bound = format!("cel.bind(x, [{}], ", "x,".repeat(1000));
         let text = format!("{}x))))", bound.repeat(4));
-        let why = expression(&text, Vec::new()).err();
+        let why = compile_expression(&text, Vec::new()).err();
         assert_eq!(why.as_deref(), Some("the expression is too large"));
     }
 
     #[test]
-    fn problems_are_told_with_their_place() {
+    fn errors_include_their_position() {
         let table = [
             (
                 "self.n +",
@@ -264,19 +268,19 @@ mod tests {
             let problem = rule(&json!({"rule": text}), &props(), false).unwrap_err();
             assert_eq!(
                 problem,
-                Problem::Rule(format!("compilation failed: {want}")),
+                CompileError::Rule(format!("compilation failed: {want}")),
                 "{text}"
             );
         }
         let problem = rule(&json!({"rule": "self.n"}), &props(), false).unwrap_err();
         assert_eq!(
             problem,
-            Problem::Rule("cel expression must evaluate to a bool".into())
+            CompileError::Rule("cel expression must evaluate to a bool".into())
         );
     }
 
     #[test]
-    fn sound_rules_compile() {
+    fn valid_rules_compile() {
         for text in [
             "self.n in [1, 2] && !(self.s in self.l)",
             "self.l.map(x, x.size()).sum() > 1",

@@ -17,37 +17,37 @@ pub(super) const REQUEST_LIMIT: u64 = 10_000_000;
 
 /// Returns the cost of an expression if every comprehension range, other than a list literal, has this many elements.
 pub(super) fn estimate(expr: &IdedExpr, elements: u64) -> u64 {
-    Costs {
+    CostCalculator {
         count: &|_, _| elements,
     }
     .of(expr, &mut Vec::new())
 }
 
 /// Returns the maximum cost of an expression for these variable values.
-pub(super) fn actual(expr: &IdedExpr, names: &[(&str, &Json)]) -> u64 {
-    let most = names
+pub(super) fn upper_bound(expr: &IdedExpr, names: &[(&str, &Json)]) -> u64 {
+    let max_size = names
         .iter()
-        .map(|(_, value)| largest(value))
+        .map(|(_, value)| largest_size(value))
         .fold(1, u64::max);
     let count = |range: &IdedExpr, scope: &[Binding<'_>]| {
-        values(range, names, scope).map_or(most, |values| {
+        possible_values(range, names, scope).map_or(max_size, |values| {
             values.into_iter().map(length).fold(0, u64::max)
         })
     };
-    Costs { count: &count }.of(expr, &mut Vec::new())
+    CostCalculator { count: &count }.of(expr, &mut Vec::new())
 }
 
 /// The variable of a comprehension, and its range.
 type Binding<'e> = (&'e str, &'e IdedExpr);
 
-struct Costs<'c> {
+struct CostCalculator<'c> {
     /// Returns the maximum number of elements of a range, given the enclosing comprehensions.
     count: &'c dyn Fn(&IdedExpr, &[Binding<'_>]) -> u64,
 }
 
-impl Costs<'_> {
+impl CostCalculator<'_> {
     fn of<'e>(&self, expr: &'e IdedExpr, scope: &mut Vec<Binding<'e>>) -> u64 {
-        let expr = meter::within(expr).unwrap_or(expr);
+        let expr = meter::unwrap_charge(expr).unwrap_or(expr);
         let Expr::Comprehension(part) = &expr.expr else {
             let mut sum: u64 = 1;
             children(expr, &mut |child| {
@@ -80,18 +80,18 @@ impl Costs<'_> {
 }
 
 /// The maximum number of values that are inspected to find the size of a range.
-const FOLLOWED: usize = 10_000;
+const MAX_INSPECTED_VALUES: usize = 10_000;
 
 /// Returns the values that a field path can evaluate to, or `None` if the expression is no such path or there are too many.
-fn values<'v>(
+fn possible_values<'v>(
     expr: &IdedExpr,
     names: &[(&str, &'v Json)],
     scope: &[Binding<'_>],
 ) -> Option<Vec<&'v Json>> {
     let found = match &expr.expr {
         Expr::Ident(name) => {
-            if let Some(place) = scope.iter().rposition(|(variable, _)| variable == name) {
-                let ranges = values(scope[place].1, names, &scope[..place])?;
+            if let Some(index) = scope.iter().rposition(|(variable, _)| variable == name) {
+                let ranges = possible_values(scope[index].1, names, &scope[..index])?;
                 ranges
                     .into_iter()
                     .flat_map(|range| range.as_array().into_iter().flatten())
@@ -101,7 +101,7 @@ fn values<'v>(
                 vec![*value]
             }
         }
-        Expr::Select(select) => values(&select.operand, names, scope)?
+        Expr::Select(select) => possible_values(&select.operand, names, scope)?
             .into_iter()
             .filter_map(|value| {
                 let fields = value.as_object()?;
@@ -111,10 +111,12 @@ fn values<'v>(
                 fields.get(&select.field).or(named.map(|(_, value)| value))
             })
             .collect(),
-        Expr::Call(call) if call.func_name == KEYS => values(call.args.first()?, names, scope)?,
+        Expr::Call(call) if call.func_name == KEYS => {
+            possible_values(call.args.first()?, names, scope)?
+        }
         _ => return None,
     };
-    (found.len() <= FOLLOWED).then_some(found)
+    (found.len() <= MAX_INSPECTED_VALUES).then_some(found)
 }
 
 fn length(value: &Json) -> u64 {
@@ -126,10 +128,13 @@ fn length(value: &Json) -> u64 {
 }
 
 /// Returns the largest element count or string length anywhere in a value.
-fn largest(value: &Json) -> u64 {
+fn largest_size(value: &Json) -> u64 {
     match value {
-        Json::Array(items) => items.iter().map(largest).fold(length(value), u64::max),
-        Json::Object(fields) => fields.values().map(largest).fold(length(value), u64::max),
+        Json::Array(items) => items.iter().map(largest_size).fold(length(value), u64::max),
+        Json::Object(fields) => fields
+            .values()
+            .map(largest_size)
+            .fold(length(value), u64::max),
         Json::String(text) => text.len() as u64,
         _ => 1,
     }

@@ -40,7 +40,7 @@ fn smallest_json(props: &Props) -> u64 {
         _ if props.int_or_string => 1,
         None | Some(JsonType::Integer | JsonType::Number) => 1,
         Some(JsonType::Boolean) => 4,
-        Some(JsonType::Text) => match checks.and_then(|checks| checks.format.as_deref()) {
+        Some(JsonType::String) => match checks.and_then(|checks| checks.format.as_deref()) {
             Some("duration") => 3,
             Some("date") => 12,
             Some("date-time") => 21,
@@ -89,10 +89,10 @@ impl<'p> Shape<'p> {
                 Self::Map(count, Box::new(Self::of(values)))
             }
             (Some(JsonType::Object), ..) => Self::Object(props),
-            (type_, ..) if type_ == Some(JsonType::Text) || props.int_or_string => {
+            (type_, ..) if type_ == Some(JsonType::String) || props.int_or_string => {
                 let bound = checks.and_then(|checks| checks.max_length);
                 let values = checks
-                    .and_then(|checks| checks.values.as_ref())
+                    .and_then(|checks| checks.enum_values.as_ref())
                     .into_iter()
                     .flatten();
                 let longest = values
@@ -158,7 +158,7 @@ struct Estimator<'e, 'p> {
 impl<'e, 'p> Estimator<'e, 'p> {
     /// Returns the cost of an expression and the shape of its value.
     fn expr(&mut self, expr: &'e IdedExpr) -> (u64, Shape<'p>) {
-        if let Some(inner) = meter::within(expr) {
+        if let Some(inner) = meter::unwrap_charge(expr) {
             return self.expr(inner);
         }
         match &expr.expr {
@@ -233,11 +233,11 @@ impl<'e, 'p> Estimator<'e, 'p> {
 
     fn call(&mut self, call: &'e CallExpr) -> (u64, Shape<'p>) {
         // In `sets.contains(a, b)` the target is part of the function's name.
-        let space = call
+        let namespace = call
             .target
             .as_deref()
             .and_then(|target| match &target.expr {
-                Expr::Ident(name) if super::functions::SPACES.contains(&name.as_str()) => {
+                Expr::Ident(name) if super::functions::NAMESPACES.contains(&name.as_str()) => {
                     Some(name.as_str())
                 }
                 _ => None,
@@ -245,7 +245,7 @@ impl<'e, 'p> Estimator<'e, 'p> {
         let operands = call
             .target
             .as_deref()
-            .filter(|_| space.is_none())
+            .filter(|_| namespace.is_none())
             .into_iter();
         let (costs, shapes): (Vec<u64>, Vec<_>) =
             operands.chain(&call.args).map(|one| self.expr(one)).unzip();
@@ -258,7 +258,7 @@ impl<'e, 'p> Estimator<'e, 'p> {
             );
         }
         let (own, shape) = match (
-            space,
+            namespace,
             name,
             &shapes[..],
             call.args.get(1).map(|arg| &arg.expr),

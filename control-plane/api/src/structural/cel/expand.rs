@@ -21,34 +21,34 @@ const MAX_NODES: usize = 10_000;
 
 /// Expands all macros. Returns `None` if the expression becomes too large or too deep.
 pub(super) fn expand(mut expr: IdedExpr) -> Option<IdedExpr> {
-    let mut room = MAX_NODES.checked_sub(nodes(&expr));
-    walk(&mut expr, &mut room);
-    (room.is_some() && depth(&expr) <= MAX_DEPTH).then_some(expr)
+    let mut budget = MAX_NODES.checked_sub(node_count(&expr));
+    expand_macros(&mut expr, &mut budget);
+    (budget.is_some() && depth(&expr) <= MAX_DEPTH).then_some(expr)
 }
 
 /// The number of nodes that may still be added, or `None` once the limit is exceeded.
-type Room = Option<usize>;
+type NodeBudget = Option<usize>;
 
 fn depth(expr: &IdedExpr) -> usize {
-    let mut most = 0;
-    children(expr, &mut |child| most = most.max(depth(child)));
-    most + 1
+    let mut max_depth = 0;
+    children(expr, &mut |child| max_depth = max_depth.max(depth(child)));
+    max_depth + 1
 }
 
-fn nodes(expr: &IdedExpr) -> usize {
+fn node_count(expr: &IdedExpr) -> usize {
     let mut sum = 1;
-    children(expr, &mut |child| sum += nodes(child));
+    children(expr, &mut |child| sum += node_count(child));
     sum
 }
 
 /// Visits the direct children of an expression in source order.
-pub(super) fn children<'e>(expr: &'e IdedExpr, look: &mut dyn FnMut(&'e IdedExpr)) {
+pub(super) fn children<'e>(expr: &'e IdedExpr, visit: &mut dyn FnMut(&'e IdedExpr)) {
     match &expr.expr {
         Expr::Call(call) => {
             if let Some(target) = &call.target {
-                look(target);
+                visit(target);
             }
-            call.args.iter().for_each(look);
+            call.args.iter().for_each(visit);
         }
         Expr::Comprehension(part) => {
             for part in [
@@ -58,19 +58,19 @@ pub(super) fn children<'e>(expr: &'e IdedExpr, look: &mut dyn FnMut(&'e IdedExpr
                 &part.loop_step,
                 &part.result,
             ] {
-                look(part);
+                visit(part);
             }
         }
-        Expr::List(list) => list.elements.iter().for_each(look),
+        Expr::List(list) => list.elements.iter().for_each(visit),
         Expr::Map(map) => {
             for entry in &map.entries {
                 if let EntryExpr::MapEntry(entry) = &entry.expr {
-                    look(&entry.key);
-                    look(&entry.value);
+                    visit(&entry.key);
+                    visit(&entry.value);
                 }
             }
         }
-        Expr::Select(select) => look(&select.operand),
+        Expr::Select(select) => visit(&select.operand),
         Expr::Struct(_) | Expr::Ident(_) | Expr::Literal(_) | Expr::Unspecified => {}
     }
 }
@@ -109,14 +109,15 @@ pub(super) fn children_mut(expr: &mut IdedExpr, change: &mut dyn FnMut(&mut Ided
     }
 }
 
-fn walk(expr: &mut IdedExpr, room: &mut Room) {
-    children_mut(expr, &mut |child| walk(child, room));
-    let (Expr::Call(call), Some(_)) = (&expr.expr, *room) else {
+fn expand_macros(expr: &mut IdedExpr, budget: &mut NodeBudget) {
+    children_mut(expr, &mut |child| expand_macros(child, budget));
+    let (Expr::Call(call), Some(_)) = (&expr.expr, *budget) else {
         return;
     };
-    if let Some(expanded) = bind(call, room).or_else(|| over_pairs(call, room)) {
+    if let Some(expanded) = expand_bind(call, budget).or_else(|| expand_two_variable(call, budget))
+    {
         expr.expr = expanded;
-        *room = room.filter(|_| depth(expr) <= MAX_DEPTH);
+        *budget = budget.filter(|_| depth(expr) <= MAX_DEPTH);
     }
 }
 
@@ -128,7 +129,7 @@ fn name(expr: &IdedExpr) -> Option<&str> {
 }
 
 /// Expands `cel.bind(x, value, body)`.
-fn bind(call: &CallExpr, room: &mut Room) -> Option<Expr> {
+fn expand_bind(call: &CallExpr, budget: &mut NodeBudget) -> Option<Expr> {
     let [variable, value, body] = call.args.as_slice() else {
         return None;
     };
@@ -137,38 +138,38 @@ fn bind(call: &CallExpr, room: &mut Room) -> Option<Expr> {
         return None;
     }
     let mut body = body.clone();
-    put(&mut body, name(variable)?, value, room);
+    substitute(&mut body, name(variable)?, value, budget);
     Some(body.expr)
 }
 
 /// Expands a two-variable comprehension, such as `map.all(key, value, body)`.
-fn over_pairs(call: &CallExpr, room: &mut Room) -> Option<Expr> {
+fn expand_two_variable(call: &CallExpr, budget: &mut NodeBudget) -> Option<Expr> {
     let target = call.target.as_deref()?;
     let [key, value, rest @ ..] = call.args.as_slice() else {
         return None;
     };
     let (key, value) = (name(key)?, name(value)?);
     let element = make_call("_[_]", vec![target.clone(), ident(key)]);
-    let mut placed = |expr: &IdedExpr| {
+    let mut substituted = |expr: &IdedExpr| {
         let mut expr = expr.clone();
-        put(&mut expr, value, &element, room);
+        substitute(&mut expr, value, &element, budget);
         expr
     };
     let accumulated = || ident(ACCUMULATOR);
     let (init, condition, step, result) = match (call.func_name.as_str(), rest) {
         ("all", [body]) => (
-            truth(true),
+            bool_literal(true),
             make_call("@not_strictly_false", vec![accumulated()]),
-            make_call("_&&_", vec![accumulated(), placed(body)]),
+            make_call("_&&_", vec![accumulated(), substituted(body)]),
             accumulated(),
         ),
         ("exists", [body]) => (
-            truth(false),
+            bool_literal(false),
             make_call(
                 "@not_strictly_false",
                 vec![make_call("!_", vec![accumulated()])],
             ),
-            make_call("_||_", vec![accumulated(), placed(body)]),
+            make_call("_||_", vec![accumulated(), substituted(body)]),
             accumulated(),
         ),
         ("existsOne" | "exists_one", [body]) => {
@@ -176,21 +177,21 @@ fn over_pairs(call: &CallExpr, room: &mut Room) -> Option<Expr> {
             let next = make_call("_+_", vec![accumulated(), one()]);
             (
                 literal(LiteralValue::Int(0.into())),
-                truth(true),
-                make_call("_?_:_", vec![placed(body), next, accumulated()]),
+                bool_literal(true),
+                make_call("_?_:_", vec![substituted(body), next, accumulated()]),
                 make_call("_==_", vec![accumulated(), one()]),
             )
         }
         ("transformList", [.., body]) if rest.len() <= 2 => {
-            let item = make(Expr::List(ListExpr::new(vec![placed(body)])));
+            let item = make_expr(Expr::List(ListExpr::new(vec![substituted(body)])));
             let next = make_call("_+_", vec![accumulated(), item]);
             let step = match rest {
-                [filter, _] => make_call("_?_:_", vec![placed(filter), next, accumulated()]),
+                [filter, _] => make_call("_?_:_", vec![substituted(filter), next, accumulated()]),
                 _ => next,
             };
             (
-                make(Expr::List(ListExpr::new(Vec::new()))),
-                truth(true),
+                make_expr(Expr::List(ListExpr::new(Vec::new()))),
+                bool_literal(true),
                 step,
                 accumulated(),
             )
@@ -209,24 +210,24 @@ fn over_pairs(call: &CallExpr, room: &mut Room) -> Option<Expr> {
     })))
 }
 
-fn make(expr: Expr) -> IdedExpr {
+fn make_expr(expr: Expr) -> IdedExpr {
     IdedExpr { id: 0, expr }
 }
 
 fn ident(name: &str) -> IdedExpr {
-    make(Expr::Ident(name.to_owned()))
+    make_expr(Expr::Ident(name.to_owned()))
 }
 
 pub(super) fn literal(value: LiteralValue) -> IdedExpr {
-    make(Expr::Literal(value))
+    make_expr(Expr::Literal(value))
 }
 
-fn truth(set: bool) -> IdedExpr {
+fn bool_literal(set: bool) -> IdedExpr {
     literal(LiteralValue::Boolean(set.into()))
 }
 
 pub(super) fn make_call(function: &str, args: Vec<IdedExpr>) -> IdedExpr {
-    make(Expr::Call(CallExpr {
+    make_expr(Expr::Call(CallExpr {
         func_name: function.to_owned(),
         target: None,
         args,
@@ -234,10 +235,10 @@ pub(super) fn make_call(function: &str, args: Vec<IdedExpr>) -> IdedExpr {
 }
 
 /// Replaces a variable with a value, except where a comprehension shadows it.
-fn put(expr: &mut IdedExpr, variable: &str, value: &IdedExpr, room: &mut Room) {
+fn substitute(expr: &mut IdedExpr, variable: &str, value: &IdedExpr, budget: &mut NodeBudget) {
     if name(expr) == Some(variable) {
-        *room = room.and_then(|room| room.checked_sub(nodes(value) - 1));
-        if room.is_some() {
+        *budget = budget.and_then(|budget| budget.checked_sub(node_count(value) - 1));
+        if budget.is_some() {
             *expr = value.clone();
         }
         return;
@@ -245,8 +246,10 @@ fn put(expr: &mut IdedExpr, variable: &str, value: &IdedExpr, room: &mut Room) {
     if let Expr::Comprehension(part) = &mut expr.expr
         && part.iter_var == variable
     {
-        put(&mut part.iter_range, variable, value, room);
+        substitute(&mut part.iter_range, variable, value, budget);
         return;
     }
-    children_mut(expr, &mut |child| put(child, variable, value, room));
+    children_mut(expr, &mut |child| {
+        substitute(child, variable, value, budget);
+    });
 }

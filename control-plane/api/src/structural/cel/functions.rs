@@ -7,9 +7,9 @@ use super::types::Type;
 /// Each type is a letter: `a` any, `b` bool, `i` int, `u` uint, `d` double, `s` string, `y` bytes, `t` timestamp, `r` duration,
 /// `l` list, `L` list of strings, `m` map, `o` optional, `O` optional of the argument, `e` and `E` the receiver's element or
 /// value, `T` type, `q` quantity, `v` semantic version, `U` URL, `p` IP address, `c` CIDR, `n` named format.
-type Form = (&'static str, &'static str, &'static str, char);
+type Overload = (&'static str, &'static str, &'static str, char);
 
-const FORMS: &[Form] = &[
+const OVERLOADS: &[Overload] = &[
     ("size", "", "s", 'i'),
     ("size", "", "y", 'i'),
     ("size", "", "l", 'i'),
@@ -172,36 +172,36 @@ const FORMS: &[Form] = &[
 ];
 
 /// The namespaces of qualified function names, such as `sets` in `sets.contains`.
-pub(super) const SPACES: [&str; 5] = ["sets", "strings", "ip", "format", "optional"];
+pub(super) const NAMESPACES: [&str; 5] = ["sets", "strings", "ip", "format", "optional"];
 
 /// Returns the result type of a call, `None` if no overload matches, or `Err` if the function does not exist.
-pub(super) fn result<'p>(
+pub(super) fn result_type<'p>(
     name: &str,
     target: Option<&Type<'p>>,
     args: &[Type<'p>],
 ) -> Result<Option<Type<'p>>, ()> {
-    if !FORMS.iter().any(|form| form.0 == name) {
+    if !OVERLOADS.iter().any(|overload| overload.0 == name) {
         return Err(());
     }
-    let fits = |form: &&Form| {
-        let target_fits = match (form.1.chars().next(), target) {
+    let fits = |overload: &&Overload| {
+        let target_fits = match (overload.1.chars().next(), target) {
             (None, None) => true,
-            (Some(letter), Some(target)) => is(letter, target),
+            (Some(letter), Some(target)) => accepts(letter, target),
             _ => false,
         };
-        form.0 == name
+        overload.0 == name
             && target_fits
-            && form.2.len() == args.len()
-            && form
+            && overload.2.len() == args.len()
+            && overload
                 .2
                 .chars()
                 .zip(args)
-                .all(|(letter, arg)| is(letter, arg))
+                .all(|(letter, arg)| accepts(letter, arg))
     };
-    let Some(form) = FORMS.iter().find(fits) else {
+    let Some(overload) = OVERLOADS.iter().find(fits) else {
         return Ok(None);
     };
-    Ok(Some(match form.3 {
+    Ok(Some(match overload.3 {
         'e' | 'E' => match target {
             Some(Type::List(of) | Type::Optional(of)) => (**of).clone(),
             _ => Type::Dyn,
@@ -210,23 +210,23 @@ pub(super) fn result<'p>(
             .cloned()
             .unwrap_or(Type::Optional(Box::new(Type::Dyn))),
         'O' => Type::Optional(Box::new(args.first().cloned().unwrap_or(Type::Dyn))),
-        letter => named(letter),
+        letter => letter_type(letter),
     }))
 }
 
 /// Returns the type that a letter of [`Overload`] stands for.
-fn named<'p>(letter: char) -> Type<'p> {
+fn letter_type<'p>(letter: char) -> Type<'p> {
     match letter {
         'b' => Type::Bool,
         'i' => Type::Int,
         'u' => Type::Uint,
         'd' => Type::Double,
-        's' => Type::Text,
+        's' => Type::String,
         'y' => Type::Bytes,
         't' => Type::Timestamp,
         'r' => Type::Duration,
         'l' => Type::List(Box::new(Type::Dyn)),
-        'L' => Type::List(Box::new(Type::Text)),
+        'L' => Type::List(Box::new(Type::String)),
         'm' => Type::Map(Box::new(Type::Dyn)),
         'o' => Type::Optional(Box::new(Type::Dyn)),
         'T' => Type::Name,
@@ -240,9 +240,9 @@ fn named<'p>(letter: char) -> Type<'p> {
     }
 }
 
-fn is(letter: char, type_: &Type<'_>) -> bool {
+fn accepts(letter: char, type_: &Type<'_>) -> bool {
     match (letter, type_) {
         ('a', _) | ('m', Type::Object(..)) => true,
-        (letter, type_) => named(letter).meets(type_),
+        (letter, type_) => letter_type(letter).is_compatible(type_),
     }
 }

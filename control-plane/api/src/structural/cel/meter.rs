@@ -20,10 +20,10 @@ use super::{
 /// The internal function that charges for the size of its argument and returns it.
 const SIZE: &str = "@size";
 /// The internal function that charges its second argument for a loop iteration and returns the first.
-const ROUND: &str = "@round";
+const ITERATION: &str = "@round";
 
 /// The number of string bytes that cost as much as one element.
-const BYTES: usize = 4;
+const BYTES_PER_UNIT: usize = 4;
 
 thread_local! {
     /// The remaining budget of the expression that runs on this thread, or `None` once it is exceeded. It is thread-local
@@ -32,10 +32,14 @@ thread_local! {
 }
 
 /// Evaluates an [instrumented](instrument) expression. Returns `None` if it exceeds the `remaining` budget.
-pub(super) fn run(expr: &IdedExpr, context: &Context<'_>, left: &mut u64) -> Option<ResolveResult> {
-    LEFT.set(Some(std::mem::take(left)));
+pub(super) fn run(
+    expr: &IdedExpr,
+    context: &Context<'_>,
+    remaining: &mut u64,
+) -> Option<ResolveResult> {
+    LEFT.set(Some(std::mem::take(remaining)));
     let result = Value::resolve(expr, context);
-    *left = LEFT.take()?;
+    *remaining = LEFT.take()?;
     Some(result)
 }
 
@@ -47,60 +51,67 @@ pub(super) fn instrument(expr: &mut IdedExpr) {
             let price = literal(LiteralValue::UInt(
                 cost::estimate(&part.loop_step, 0).into(),
             ));
-            part.loop_cond = make_call(ROUND, vec![std::mem::take(&mut part.loop_cond), price]);
+            part.loop_cond = make_call(ITERATION, vec![std::mem::take(&mut part.loop_cond), price]);
         }
         Expr::Call(call) if matches!(call.func_name.as_str(), "_+_" | "quote") => {
-            call.args.iter_mut().for_each(pay_for);
+            call.args.iter_mut().for_each(charge_for_size);
         }
-        Expr::List(_) | Expr::Map(_) => children_mut(expr, &mut pay_for),
+        Expr::List(_) | Expr::Map(_) => children_mut(expr, &mut charge_for_size),
         _ => {}
     }
 }
 
-fn pay_for(part: &mut IdedExpr) {
-    let is_paid = match &part.expr {
+fn charge_for_size(part: &mut IdedExpr) {
+    let is_charged = match &part.expr {
         Expr::Call(call) => call.func_name == "_+_",
         Expr::Ident(name) => name == ACCUMULATOR,
         Expr::Literal(value) => !matches!(value, LiteralValue::String(_) | LiteralValue::Bytes(_)),
         Expr::List(_) | Expr::Map(_) => true,
         _ => false,
     };
-    if !is_paid {
+    if !is_charged {
         *part = make_call(SIZE, vec![std::mem::take(part)]);
     }
 }
 
 /// Returns the original expression, if this one is a call that [`instrument`] wrapped around it.
-pub(super) fn within(expr: &IdedExpr) -> Option<&IdedExpr> {
+pub(super) fn unwrap_charge(expr: &IdedExpr) -> Option<&IdedExpr> {
     match &expr.expr {
-        Expr::Call(call) if matches!(call.func_name.as_str(), SIZE | ROUND) => call.args.first(),
+        Expr::Call(call) if matches!(call.func_name.as_str(), SIZE | ITERATION) => {
+            call.args.first()
+        }
         _ => None,
     }
 }
 
 /// Registers the charging functions, and metered versions of `replace` and `join`, whose output can be quadratic in their input.
 pub(super) fn register(context: &mut Context<'_>) {
-    context.add_function(SIZE, |value: Value| pay(size(&value)).map(|()| value));
-    context.add_function(ROUND, |value: Value, price: u64| pay(price).map(|()| value));
+    context.add_function(SIZE, |value: Value| charge(size(&value)).map(|()| value));
+    context.add_function(ITERATION, |value: Value, price: u64| {
+        charge(price).map(|()| value)
+    });
     context.add_function("replace", replace);
     context.add_function("join", join);
 }
 
-fn pay(price: u64) -> Result<(), ExecutionError> {
-    let left = LEFT.get().and_then(|left| left.checked_sub(price));
-    LEFT.set(left);
-    left.map(drop)
+fn charge(price: u64) -> Result<(), ExecutionError> {
+    let remaining = LEFT
+        .get()
+        .and_then(|remaining| remaining.checked_sub(price));
+    LEFT.set(remaining);
+    remaining
+        .map(drop)
         .ok_or_else(|| ExecutionError::function_error(SIZE, "out of cost budget"))
 }
 
-fn of_text(bytes: usize) -> u64 {
-    (bytes / BYTES) as u64
+fn string_cost(bytes: usize) -> u64 {
+    (bytes / BYTES_PER_UNIT) as u64
 }
 
 fn size(value: &Value) -> u64 {
     1 + match value {
-        Value::String(text) => of_text(text.len()),
-        Value::Bytes(bytes) => of_text(bytes.len()),
+        Value::String(text) => string_cost(text.len()),
+        Value::Bytes(bytes) => string_cost(bytes.len()),
         Value::List(items) => items.iter().map(size).sum(),
         Value::Map(map) => {
             let entries = map.map.iter();
@@ -118,14 +129,14 @@ fn size(value: &Value) -> u64 {
 
 /// Implements `replace`. A negative count replaces all occurrences.
 fn replace(This(text): This<Arc<String>>, Arguments(args): Arguments) -> ResolveResult {
-    let (old, new, most) = match args.as_slice() {
+    let (old, new, limit) = match args.as_slice() {
         [Value::String(old), Value::String(new)] => (old, new, -1),
-        [Value::String(old), Value::String(new), Value::Int(most)] => (old, new, *most),
+        [Value::String(old), Value::String(new), Value::Int(limit)] => (old, new, *limit),
         _ => return Err(ExecutionError::NoSuchOverload),
     };
-    let most = usize::try_from(most).unwrap_or(usize::MAX);
-    let count = text.matches(old.as_str()).take(most).count();
-    pay(of_text(count.saturating_mul(new.len())))?;
+    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+    let count = text.matches(old.as_str()).take(limit).count();
+    charge(string_cost(count.saturating_mul(new.len())))?;
     Ok(text.replacen(old.as_str(), new, count).into())
 }
 
@@ -136,8 +147,8 @@ fn join(This(items): This<Arc<Vec<Value>>>, Arguments(args): Arguments) -> Resol
             _ => Err(ExecutionError::NoSuchOverload),
         }
     }
-    let between = args.first().map_or(Ok(""), text)?;
-    pay(of_text(items.len().saturating_mul(between.len())))?;
+    let separator = args.first().map_or(Ok(""), text)?;
+    charge(string_cost(items.len().saturating_mul(separator.len())))?;
     let texts = items.iter().map(text).collect::<Result<Vec<_>, _>>()?;
-    Ok(texts.join(between).into())
+    Ok(texts.join(separator).into())
 }

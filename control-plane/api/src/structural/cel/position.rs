@@ -3,7 +3,7 @@
 
 /// A token that an error can point to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Mention {
+pub(super) enum Token {
     /// An operator: `==`, `in`, `?`, `[`.
     Operator(&'static str),
     /// `.name`
@@ -15,56 +15,54 @@ pub(super) enum Mention {
 }
 
 /// Returns the tokens of an expression with their columns, counted from 1.
-pub(super) fn mentions(text: &str) -> Vec<(Mention, usize)> {
+pub(super) fn tokens(text: &str) -> Vec<(Token, usize)> {
     const OPERATORS: [&str; 17] = [
         "==", "!=", "<=", ">=", "&&", "||", "<", ">", "+", "-", "*", "/", "%", "!", "?", "[", "in",
     ];
-    let letters = text.chars().collect::<Vec<_>>();
+    let chars = text.chars().collect::<Vec<_>>();
     let mut found = Vec::new();
     let mut at = 0;
     // The column of the dot before a name.
     let mut dot = None;
-    while at < letters.len() {
-        let letter = letters[at];
-        if letter == '"' || letter == '\'' {
-            at = end_of_text(&letters, at);
+    while at < chars.len() {
+        let character = chars[at];
+        if character == '"' || character == '\'' {
+            at = end_of_string(&chars, at);
             dot = None;
-        } else if letter.is_ascii_alphabetic() || letter == '_' {
+        } else if character.is_ascii_alphabetic() || character == '_' {
             let start = at;
-            while at < letters.len() && (letters[at].is_ascii_alphanumeric() || letters[at] == '_')
-            {
+            while at < chars.len() && (chars[at].is_ascii_alphanumeric() || chars[at] == '_') {
                 at += 1;
             }
-            let name = letters[start..at].iter().collect::<String>();
-            let is_call = letters[at..]
+            let name = chars[start..at].iter().collect::<String>();
+            let is_call = chars[at..]
                 .iter()
-                .position(|letter| !letter.is_whitespace())
-                .filter(|space| letters[at + space] == '(');
+                .position(|character| !character.is_whitespace())
+                .filter(|space| chars[at + space] == '(');
             match (is_call, dot.take()) {
-                (Some(space), _) => found.push((Mention::Call(name), at + space + 1)),
-                (None, Some(dot)) => found.push((Mention::Field(name), dot)),
-                (None, None) if name == "in" => found.push((Mention::Operator("in"), start + 1)),
-                (None, None) => found.push((Mention::Name(name), start + 1)),
+                (Some(space), _) => found.push((Token::Call(name), at + space + 1)),
+                (None, Some(dot)) => found.push((Token::Field(name), dot)),
+                (None, None) if name == "in" => found.push((Token::Operator("in"), start + 1)),
+                (None, None) => found.push((Token::Name(name), start + 1)),
             }
-        } else if letter.is_ascii_digit() {
-            while at < letters.len() && (letters[at].is_ascii_alphanumeric() || letters[at] == '.')
-            {
+        } else if character.is_ascii_digit() {
+            while at < chars.len() && (chars[at].is_ascii_alphanumeric() || chars[at] == '.') {
                 at += 1;
             }
-        } else if letter == '.' {
+        } else if character == '.' {
             dot = Some(at + 1);
             at += 1;
-            if letters.get(at) == Some(&'?') {
+            if chars.get(at) == Some(&'?') {
                 at += 1;
             }
         } else {
-            let rest = letters[at..].iter().take(2).collect::<String>();
+            let rest = chars[at..].iter().take(2).collect::<String>();
             match OPERATORS
                 .iter()
                 .find(|operator| rest.starts_with(**operator))
             {
                 Some(operator) => {
-                    found.push((Mention::Operator(operator), at + 1));
+                    found.push((Token::Operator(operator), at + 1));
                     at += operator.len();
                 }
                 None => at += 1,
@@ -75,21 +73,21 @@ pub(super) fn mentions(text: &str) -> Vec<(Mention, usize)> {
 }
 
 /// Returns the index after the string literal that begins at `start`.
-fn end_of_text(letters: &[char], start: usize) -> usize {
-    let quote = letters[start];
-    let long = letters[start..].starts_with(&[quote; 3]);
+fn end_of_string(chars: &[char], start: usize) -> usize {
+    let quote = chars[start];
+    let long = chars[start..].starts_with(&[quote; 3]);
     let end = if long { vec![quote; 3] } else { vec![quote] };
     let mut at = start + end.len();
-    while at < letters.len() {
-        if letters[at] == '\\' {
+    while at < chars.len() {
+        if chars[at] == '\\' {
             at += 2;
-        } else if letters[at..].starts_with(&end) {
+        } else if chars[at..].starts_with(&end) {
             return at + end.len();
         } else {
             at += 1;
         }
     }
-    letters.len()
+    chars.len()
 }
 
 /// Formats an error as cel-go does, with the source line and a caret.
@@ -115,20 +113,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mentions_have_their_columns() {
+    fn tokens_have_their_columns() {
         let text = "self.a == 'x == y' && b.c( 1 ) in d[0]";
         let want = [
-            (Mention::Name("self".into()), 1),
-            (Mention::Field("a".into()), 5),
-            (Mention::Operator("=="), 8),
-            (Mention::Operator("&&"), 20),
-            (Mention::Name("b".into()), 23),
-            (Mention::Call("c".into()), 26),
-            (Mention::Operator("in"), 32),
-            (Mention::Name("d".into()), 35),
-            (Mention::Operator("["), 36),
+            (Token::Name("self".into()), 1),
+            (Token::Field("a".into()), 5),
+            (Token::Operator("=="), 8),
+            (Token::Operator("&&"), 20),
+            (Token::Name("b".into()), 23),
+            (Token::Call("c".into()), 26),
+            (Token::Operator("in"), 32),
+            (Token::Name("d".into()), 35),
+            (Token::Operator("["), 36),
         ];
-        assert_eq!(mentions(text), want);
+        assert_eq!(tokens(text), want);
         assert_eq!(
             error("a\nbc d", 6, "no"),
             "ERROR: <input>:2:4: no\n | bc d\n | ...^"

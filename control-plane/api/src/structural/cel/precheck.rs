@@ -9,14 +9,14 @@ pub(super) const MAX_DEPTH: usize = 100;
 
 /// The reason why an expression was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Flaw {
+pub(super) enum PrecheckError {
     TooDeep,
     /// A syntax error at this byte offset.
     Syntax(usize),
 }
 
 /// Checks an expression and returns the first error.
-pub(super) fn check(text: &str) -> Result<(), Flaw> {
+pub(super) fn check(text: &str) -> Result<(), PrecheckError> {
     let mut reader = Reader {
         length: text.len(),
         rest: text,
@@ -24,16 +24,16 @@ pub(super) fn check(text: &str) -> Result<(), Flaw> {
     };
     reader.skip(0);
     reader.expression()?;
-    reader.must(reader.rest.is_empty())
+    reader.require(reader.rest.is_empty())
 }
 
 /// The depth of the subexpression that was read.
-type Depth = Result<usize, Flaw>;
+type Depth = Result<usize, PrecheckError>;
 
 fn deeper(depth: usize) -> Depth {
     (depth < MAX_DEPTH)
         .then_some(depth + 1)
-        .ok_or(Flaw::TooDeep)
+        .ok_or(PrecheckError::TooDeep)
 }
 
 struct Reader<'t> {
@@ -102,7 +102,7 @@ impl<'t> Reader<'t> {
     fn primary(&mut self) -> Depth {
         let signed = self.take("-");
         let number = number(self.rest.as_bytes(), signed);
-        self.must(number.is_some() || !signed)?;
+        self.require(number.is_some() || !signed)?;
         let constant = Some(self.word()).filter(|word| CONSTANTS.contains(word));
         let literal = number.or(constant.map(str::len));
         if let Some(length) = literal.or_else(|| string(self.rest.as_bytes())) {
@@ -153,21 +153,21 @@ impl<'t> Reader<'t> {
     }
 
     /// Reads a field name, which may be in backquotes.
-    fn field(&mut self) -> Result<(), Flaw> {
+    fn field(&mut self) -> Result<(), PrecheckError> {
         let Some(quoted) = self.rest.strip_prefix('`') else {
             return self.name();
         };
         let fits = |byte: &u8| byte.is_ascii_alphanumeric() || b"_.-/ ".contains(byte);
         let length = quoted.bytes().take_while(fits).count();
-        self.must(length > 0 && quoted[length..].starts_with('`'))?;
+        self.require(length > 0 && quoted[length..].starts_with('`'))?;
         self.skip(length + 2);
         Ok(())
     }
 
-    fn name(&mut self) -> Result<(), Flaw> {
+    fn name(&mut self) -> Result<(), PrecheckError> {
         let word = self.word();
         let is_name = word.starts_with(|first: char| !first.is_ascii_digit());
-        self.must(is_name && word != "in" && !CONSTANTS.contains(&word))?;
+        self.require(is_name && word != "in" && !CONSTANTS.contains(&word))?;
         self.skip(word.len());
         Ok(())
     }
@@ -185,14 +185,14 @@ impl<'t> Reader<'t> {
         is_next
     }
 
-    fn expect(&mut self, token: &str) -> Result<(), Flaw> {
+    fn expect(&mut self, token: &str) -> Result<(), PrecheckError> {
         let taken = self.take(token);
-        self.must(taken)
+        self.require(taken)
     }
 
-    fn must(&self, holds: bool) -> Result<(), Flaw> {
+    fn require(&self, holds: bool) -> Result<(), PrecheckError> {
         let here = self.length - self.rest.len();
-        holds.then_some(()).ok_or(Flaw::Syntax(here))
+        holds.then_some(()).ok_or(PrecheckError::Syntax(here))
     }
 
     /// Skips a token and the whitespace and comments after it.
@@ -264,7 +264,7 @@ mod tests {
 
     use super::*;
 
-    fn sound() -> impl Strategy<Value = String> {
+    fn valid_expression() -> impl Strategy<Value = String> {
         let leaves = r#"a .a true null 1 1u 0xfU .5 1.5e-3 2E4 ')' "\"é" r'\' b'\377' '''a'b''' '\u00e9' [] [,] {} f() !!a --a !-1"#;
         let forms = "X+Y|X<=Y|X in Y|X&&Y|(X)?(Y):1|X[Y]|X[?Y]|(X).f(Y,1)|(X).?b|(X).`b-c`|[X,?Y,]|{X:Y}|X //)\n*Y";
         let leaf = select(leaves.split(' ').map(String::from).collect::<Vec<_>>());
@@ -280,7 +280,7 @@ mod tests {
 
         #[test]
         fn it_finds_a_syntax_error_where_the_parser_finds_one(
-            text in sound(),
+            text in valid_expression(),
             at in any::<prop::sample::Index>(),
             typo in "[-!?:,.()\\]}'\\\\ 1au`]{0,2}",
         ) {
@@ -293,7 +293,7 @@ mod tests {
             let is_broken = parsed.is_err_and(|errors| errors.to_string().contains("Syntax error"));
             match check(&text) {
                 Ok(()) => prop_assert!(!is_broken, "{text}"),
-                Err(Flaw::Syntax(at)) if text[at..].starts_with('{') => {}
+                Err(PrecheckError::Syntax(at)) if text[at..].starts_with('{') => {}
                 Err(_) => prop_assert!(is_broken, "{text}"),
             }
         }

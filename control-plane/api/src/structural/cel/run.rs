@@ -17,7 +17,7 @@ use super::{
     types::{Root, Type},
     value,
 };
-use crate::structural::{Props, check::with_counterparts, push_field, push_index};
+use crate::structural::{Props, check::with_old_items, push_field, push_index};
 
 /// The maximum length in bytes of a `messageExpression` result. A longer one is replaced by the rule's static message.
 const MAX_MESSAGE: usize = 5 << 10;
@@ -25,12 +25,12 @@ const MAX_MESSAGE: usize = 5 << 10;
 /// Returns the rule violations of an object. `old` is the stored object in an update.
 pub(crate) fn object(props: &Props, value: &Json, old: Option<&Json>) -> Vec<FieldError> {
     static CONTEXT: OnceLock<Context<'static>> = OnceLock::new();
-    let mut run = Run {
+    let mut run = RuleEvaluator {
         context: CONTEXT.get_or_init(value::context),
         path: String::new(),
         errors: Vec::new(),
-        left: cost::REQUEST_LIMIT,
-        metered: cost::REQUEST_LIMIT,
+        static_budget: cost::REQUEST_LIMIT,
+        runtime_budget: cost::REQUEST_LIMIT,
         stopped: false,
     };
     run.node(props, Root::Yes, value, old);
@@ -42,29 +42,29 @@ pub(crate) fn object(props: &Props, value: &Json, old: Option<&Json>) -> Vec<Fie
     run.errors
 }
 
-struct Run {
+struct RuleEvaluator {
     context: &'static Context<'static>,
     path: String,
     errors: Vec<FieldError>,
     /// The remaining budget for the upper bounds that are computed before each rule runs.
-    left: u64,
+    static_budget: u64,
     /// The remaining budget for the costs that are metered at run time.
-    metered: u64,
+    runtime_budget: u64,
     stopped: bool,
 }
 
-impl Run {
+impl RuleEvaluator {
     fn node(&mut self, props: &Props, root: Root, value: &Json, old: Option<&Json>) {
         if !props.has_rules || self.stopped || value.is_null() {
             return;
         }
-        let mark = self.errors.len();
+        let errors_before = self.errors.len();
         if !props.rules.is_empty() {
             self.rules(props, root, value, old);
         }
         // Ratcheting (rule 3).
         if old == Some(value) && !self.stopped {
-            self.errors.truncate(mark);
+            self.errors.truncate(errors_before);
         }
         match value {
             Json::Object(fields) => {
@@ -79,7 +79,7 @@ impl Run {
             }
             Json::Array(items) => {
                 if let Some(below) = props.items.as_deref().filter(|props| props.has_rules) {
-                    for (index, (item, old)) in with_counterparts(props, items, old).enumerate() {
+                    for (index, (item, old)) in with_old_items(props, items, old).enumerate() {
                         let length = push_index(&mut self.path, index);
                         self.node(below, Root::No, item, old);
                         self.path.truncate(length);
@@ -117,13 +117,13 @@ impl Run {
             };
             match outcome {
                 Ok(Value::Bool(true)) => {}
-                Ok(Value::Bool(false)) => self.broken(rule, value, &context),
-                Ok(_) => self.failed(
+                Ok(Value::Bool(false)) => self.report_violation(rule, value, &context),
+                Ok(_) => self.report_evaluation_error(
                     rule,
                     props,
                     "internal error: the rule did not return a bool",
                 ),
-                Err(error) => self.failed(rule, props, &explain(&error)),
+                Err(error) => self.report_evaluation_error(rule, props, &error_message(&error)),
             }
         }
     }
@@ -135,22 +135,24 @@ impl Run {
         names: &[(&str, &Json)],
         context: &Context<'_>,
     ) -> Option<Result<Value, ExecutionError>> {
-        self.left = self.left.checked_sub(cost::actual(expr, names))?;
-        meter::run(expr, context, &mut self.metered)
+        self.static_budget = self
+            .static_budget
+            .checked_sub(cost::upper_bound(expr, names))?;
+        meter::run(expr, context, &mut self.runtime_budget)
     }
 
     /// Reports a rule that evaluated to false.
-    fn broken(&mut self, rule: &Rule, value: &Json, context: &Context<'_>) {
-        let made = rule
+    fn report_violation(&mut self, rule: &Rule, value: &Json, context: &Context<'_>) {
+        let message = rule
             .message_expression
             .as_ref()
             .and_then(|expr| self.evaluate(expr, &[("self", value)], context)?.ok())
-            .and_then(|made| match made {
+            .and_then(|message| match message {
                 Value::String(text) => Some(text.trim().to_owned()),
                 _ => None,
             })
             .filter(|text| !text.is_empty() && !text.contains('\n') && text.len() <= MAX_MESSAGE);
-        let detail = made.unwrap_or_else(|| {
+        let detail = message.unwrap_or_else(|| {
             if rule.message.is_empty() {
                 format!("failed rule: {}", rule.text)
             } else {
@@ -162,7 +164,7 @@ impl Run {
     }
 
     /// Reports a rule that could not be evaluated.
-    fn failed(&mut self, rule: &Rule, props: &Props, error: &str) {
+    fn report_evaluation_error(&mut self, rule: &Rule, props: &Props, error: &str) {
         let shown = if rule.message.is_empty() {
             &rule.text
         } else {
@@ -184,12 +186,12 @@ impl Run {
     }
 
     /// Reports an error at the current path with `field_path` appended. Only scalar values are printed.
-    fn report(&mut self, kind: FieldErrorKind, below: &str, value: &Json, detail: &str) {
+    fn report(&mut self, kind: FieldErrorKind, field_path: &str, value: &Json, detail: &str) {
         let mut path = self.path.clone();
         path.push_str(if path.is_empty() {
-            below.trim_start_matches('.')
+            field_path.trim_start_matches('.')
         } else {
-            below
+            field_path
         });
         let value = (!value.is_object() && !value.is_array()).then_some(value);
         let message = match (kind, value) {
@@ -209,7 +211,7 @@ impl Run {
 }
 
 /// Returns cel-go's message for an evaluation error.
-fn explain(error: &ExecutionError) -> String {
+fn error_message(error: &ExecutionError) -> String {
     match error {
         ExecutionError::NoSuchKey(key) => format!("no such key: {key}"),
         ExecutionError::IndexOutOfBounds(Value::Int(index)) => {
@@ -234,7 +236,7 @@ mod tests {
     use super::*;
     use crate::structural::read::read;
 
-    fn texts(schema: &Json, value: &Json, old: Option<&Json>) -> Vec<String> {
+    fn error_messages(schema: &Json, value: &Json, old: Option<&Json>) -> Vec<String> {
         let errors = object(&read(schema), value, old);
         errors.iter().map(ToString::to_string).collect()
     }
@@ -245,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_rules_are_told_in_the_reference_servers_words() {
+    fn violations_have_kube_apiserver_messages() {
         let schema = spec(
             &json!({
                 "min": {"type": "integer"}, "max": {"type": "integer"}, "size": {"type": "string"},
@@ -297,7 +299,7 @@ mod tests {
         ];
         for (value, want) in table {
             assert_eq!(
-                texts(&schema, &json!({"spec": value}), None),
+                error_messages(&schema, &json!({"spec": value}), None),
                 want,
                 "{value}"
             );
@@ -305,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_of_change_need_an_older_value() {
+    fn transition_rules_need_an_old_value() {
         let schema = spec(
             &json!({"fixed": {"type": "string", "x-kubernetes-validations": [{"rule": "self == oldSelf", "message": "fixed"}]},
                 "once": {"type": "string", "x-kubernetes-validations": [
@@ -350,18 +352,22 @@ mod tests {
         ];
         for (value, old, want) in table {
             // The rule on `spec` does not compile and is skipped. CRD validation rejects such a rule.
-            assert_eq!(texts(&schema, &value, old.as_ref()), want, "{value}");
+            assert_eq!(
+                error_messages(&schema, &value, old.as_ref()),
+                want,
+                "{value}"
+            );
         }
     }
 
     #[test]
-    fn what_cannot_be_evaluated_breaks_the_rule_and_costs_are_bounded() {
+    fn evaluation_errors_fail_the_rule_and_costs_are_bounded() {
         let schema = spec(
             &json!({"n": {"type": "integer"}, "list": {"type": "array", "maxItems": 100, "items": {"type": "integer"}}}),
             &json!([{"rule": "self.n <= 50", "message": "few"}, {"rule": "self.list[3] == 1"}]),
         );
         assert_eq!(
-            texts(&schema, &json!({"spec": {"list": [1]}}), None),
+            error_messages(&schema, &json!({"spec": {"list": [1]}}), None),
             [
                 "spec: Invalid value: \"object\": no such key: n evaluating rule: few",
                 "spec: Invalid value: \"object\": index out of bounds: 3 evaluating rule: self.list[3] == 1",
@@ -372,8 +378,11 @@ mod tests {
             &json!([{"rule": "self.list.all(a, self.list.all(b, a + b >= 0))"}]),
         );
         let long = |length: usize| json!({"spec": {"list": vec![1; length]}});
-        assert_eq!(texts(&nested, &long(100), None), Vec::<String>::new());
-        let stopped = texts(&nested, &long(2_000), None);
+        assert_eq!(
+            error_messages(&nested, &long(100), None),
+            Vec::<String>::new()
+        );
+        let stopped = error_messages(&nested, &long(2_000), None);
         assert_eq!(
             stopped,
             [
@@ -382,13 +391,13 @@ mod tests {
         );
     }
 
-    fn of_rule(rule: &str) -> Vec<String> {
+    fn rule_errors(rule: &str) -> Vec<String> {
         let schema = spec(&json!({"s": {"type": "string"}}), &json!([{"rule": rule}]));
-        texts(&schema, &json!({"spec": {"s": "ab".repeat(50_000)}}), None)
+        error_messages(&schema, &json!({"spec": {"s": "ab".repeat(50_000)}}), None)
     }
 
     #[test]
-    fn what_a_rule_makes_is_paid_for_before_it_is_made() {
+    fn large_values_are_charged_before_they_are_built() {
         for large in [
             "self.s.replace('', self.s)".to_owned(),
             "self.s.split('').join(self.s)".to_owned(),
@@ -398,16 +407,16 @@ mod tests {
                 ".map(x, optional.of([x, x, x, x, {1: x}]))".repeat(4)
             ),
         ] {
-            let told = of_rule(&format!("{large}.size() > 0 || true"));
+            let errors = rule_errors(&format!("{large}.size() > 0 || true"));
             assert!(
-                told.concat().contains("out of cost budget"),
-                "{large}: {told:?}"
+                errors.concat().contains("out of cost budget"),
+                "{large}: {errors:?}"
             );
         }
     }
 
     #[test]
-    fn paying_changes_no_result() {
+    fn metering_changes_no_result() {
         for holds in [
             "'aaa'.replace('a', 'b', 2) + 'aa'.replace('a', 'c', -1) == 'bbacc'",
             "['a', 'b'].join('-') + ['c', 'd'].join() == 'a-bcd'",
@@ -416,7 +425,7 @@ mod tests {
             "(self.s + self.s).size() == 200000",
         ] {
             assert_eq!(
-                of_rule(&format!("!({holds})")),
+                rule_errors(&format!("!({holds})")),
                 [format!("spec: Invalid value: failed rule: !({holds})")]
             );
         }

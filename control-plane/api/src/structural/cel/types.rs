@@ -13,7 +13,7 @@ pub(super) enum Type<'p> {
     Int,
     Uint,
     Double,
-    Text,
+    String,
     Bytes,
     Null,
     Timestamp,
@@ -51,11 +51,11 @@ impl<'p> Type<'p> {
             Some(JsonType::Boolean) => Self::Bool,
             Some(JsonType::Integer) => Self::Int,
             Some(JsonType::Number) => Self::Double,
-            Some(JsonType::Text) => match format {
+            Some(JsonType::String) => match format {
                 Some("date" | "date-time" | "datetime") => Self::Timestamp,
                 Some("duration") => Self::Duration,
                 Some("byte") => Self::Bytes,
-                _ => Self::Text,
+                _ => Self::String,
             },
             Some(JsonType::Array) => match &props.items {
                 Some(items) => Self::List(Box::new(Self::of(items, Root::No))),
@@ -64,7 +64,7 @@ impl<'p> Type<'p> {
             Some(JsonType::Object) => match &props.additional {
                 Additional::Schema(values) => Self::Map(Box::new(Self::of(values, Root::No))),
                 Additional::Any => Self::Map(Box::new(Self::Dyn)),
-                Additional::Unsaid => {
+                Additional::Unspecified => {
                     let root = if props.embedded { Root::Yes } else { root };
                     Self::Object(props, root)
                 }
@@ -82,13 +82,13 @@ impl<'p> Type<'p> {
                     .properties
                     .iter()
                     .find(|(property, _)| escape(property).as_deref() == Some(name));
-                let plain = || match name {
-                    "apiVersion" | "kind" if *root == Root::Yes => Some(Self::Text),
-                    "metadata" if *root == Root::Yes => Some(Self::Map(Box::new(Self::Text))),
+                let implicit = || match name {
+                    "apiVersion" | "kind" if *root == Root::Yes => Some(Self::String),
+                    "metadata" if *root == Root::Yes => Some(Self::Map(Box::new(Self::String))),
                     _ => None,
                 };
-                match (plain(), found) {
-                    (Some(plain), _) => Some(plain),
+                match (implicit(), found) {
+                    (Some(implicit), _) => Some(implicit),
                     (None, found) => found.map(|(_, props)| Self::of(props, Root::No)),
                 }
             }
@@ -97,7 +97,7 @@ impl<'p> Type<'p> {
     }
 
     /// Returns whether one value can have both types.
-    pub fn meets(&self, other: &Self) -> bool {
+    pub fn is_compatible(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Dyn, _)
             | (_, Self::Dyn)
@@ -105,7 +105,7 @@ impl<'p> Type<'p> {
             | (Self::Map(_) | Self::Null, Self::Object(..)) => true,
             (Self::List(a), Self::List(b))
             | (Self::Map(a), Self::Map(b))
-            | (Self::Optional(a), Self::Optional(b)) => a.meets(b),
+            | (Self::Optional(a), Self::Optional(b)) => a.is_compatible(b),
             (Self::Named(a), Self::Named(b)) => a == b,
             (a, b) => std::mem::discriminant(a) == std::mem::discriminant(b),
         }
@@ -124,7 +124,7 @@ impl fmt::Display for Type<'_> {
             Self::Int => "int",
             Self::Uint => "uint",
             Self::Double => "double",
-            Self::Text => "string",
+            Self::String => "string",
             Self::Bytes => "bytes",
             Self::Null => "null",
             Self::Timestamp => "google.protobuf.Timestamp",
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn properties_have_names_in_expressions() {
+    fn property_names_are_escaped() {
         let table = [
             ("size", Some("size")),
             ("a-b.c/d", Some("a__dash__b__dot__c__slash__d")),

@@ -101,7 +101,7 @@ pub(super) fn of(value: &Json, type_: &Type<'_>, context: &Context<'_>) -> Value
                 Type::Timestamp => "timestamp",
                 _ => "duration",
             };
-            parsed(function, &text, context).unwrap_or_else(|| text.into())
+            parse_with(function, &text, context).unwrap_or_else(|| text.into())
         }
         (Type::Bytes, Json::String(text)) => match STANDARD.decode(text) {
             Ok(bytes) => Value::Bytes(Arc::new(bytes)),
@@ -146,7 +146,7 @@ fn member<'p>(name: &str, type_: &Type<'p>) -> Option<(String, Type<'p>)> {
 }
 
 /// Parses a timestamp or a duration by calling the CEL function of that name.
-fn parsed(function: &str, text: &str, context: &Context<'_>) -> Option<Value> {
+fn parse_with(function: &str, text: &str, context: &Context<'_>) -> Option<Value> {
     let literal = Expr::Literal(LiteralValue::String(text.to_owned().into()));
     let call = Expr::Call(CallExpr {
         func_name: function.to_owned(),

@@ -2,17 +2,17 @@ use serde_json::json;
 
 use super::{super::read::read, *};
 
-fn texts(schema: &Value, value: &Value, old: Option<&Value>) -> Vec<String> {
-    let mut texts = object(&read(schema), value, old)
+fn error_messages(schema: &Value, value: &Value, old: Option<&Value>) -> Vec<String> {
+    let mut error_messages = object(&read(schema), value, old)
         .iter()
         .map(ToString::to_string)
         .collect::<Vec<_>>();
-    texts.sort();
-    texts
+    error_messages.sort();
+    error_messages
 }
 
 #[test]
-fn errors_have_the_reference_servers_words() {
+fn errors_have_kube_apiserver_messages() {
     let schema = json!({"type": "object", "required": ["size"], "properties": {
         "size": {"type": "string", "enum": ["small", "large"]},
         "count": {"type": "integer", "minimum": 0, "maximum": 10, "multipleOf": 2},
@@ -99,22 +99,25 @@ fn errors_have_the_reference_servers_words() {
         ),
     ];
     for (value, want) in table {
-        assert_eq!(texts(&schema, &value, None), want, "{value}");
+        assert_eq!(error_messages(&schema, &value, None), want, "{value}");
     }
 }
 
 #[test]
-fn what_did_not_change_is_let_through() {
+fn errors_in_unchanged_values_are_ratcheted() {
     let schema = json!({"type": "object", "properties": {
         "x": {"type": "integer", "maximum": 10},
         "parts": {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"],
             "items": {"type": "object", "properties": {"name": {"type": "string"}, "n": {"type": "integer", "maximum": 1}}}}}});
     let old = json!({"x": 50, "parts": [{"name": "a", "n": 5}, {"name": "b", "n": 1}]});
     let same = json!({"x": 50, "y": 1, "parts": [{"name": "b", "n": 1}, {"name": "a", "n": 5}]});
-    assert_eq!(texts(&schema, &same, Some(&old)), Vec::<String>::new());
+    assert_eq!(
+        error_messages(&schema, &same, Some(&old)),
+        Vec::<String>::new()
+    );
     let worse = json!({"x": 60, "parts": [{"name": "a", "n": 6}]});
     assert_eq!(
-        texts(&schema, &worse, Some(&old)),
+        error_messages(&schema, &worse, Some(&old)),
         [
             "parts[0].n: Invalid value: 6: parts[0].n in body should be less than or equal to 1",
             "x: Invalid value: 60: x in body should be less than or equal to 10",

@@ -1,27 +1,27 @@
 //! Credentials for the API server of an AKS cluster.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use evenkeel_hosted::provider::{Access, Class, CloudError};
+use evenkeel_hosted::provider::{Class, CloudError, ClusterAccess};
 use http::Method;
 use serde::Deserialize;
 
-use super::{Aks, request::VERSION};
-use crate::{azure::Condition, transport::Call, unreadable};
+use super::{Aks, request::API_VERSION};
+use crate::{azure::Precondition, invalid_response, transport::ApiCall};
 
 /// The id of the Microsoft Entra application that AKS API servers accept tokens for. It is the same in every Azure cloud.
-const SERVER: &str = "6dae42f8-4368-4678-94ff-3960e28e3630";
+const AKS_SERVER_APP_ID: &str = "6dae42f8-4368-4678-94ff-3960e28e3630";
 
 /// The fields of a kubeconfig that this client uses.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
 struct Kubeconfig {
-    clusters: Vec<Named>,
+    clusters: Vec<NamedCluster>,
     #[serde(default)]
     users: Vec<User>,
 }
 
 #[derive(Deserialize)]
-struct Named {
+struct NamedCluster {
     cluster: Cluster,
 }
 
@@ -34,11 +34,11 @@ struct Cluster {
 
 #[derive(Deserialize)]
 struct User {
-    user: Login,
+    user: AuthInfo,
 }
 
 #[derive(Deserialize)]
-struct Login {
+struct AuthInfo {
     #[serde(default)]
     token: String,
 }
@@ -46,16 +46,19 @@ struct Login {
 impl Aks {
     /// Returns the API server's address, its CA and a token. The token is the cluster admin's if local accounts are enabled,
     /// and otherwise a Microsoft Entra token for this client's own identity.
-    pub(super) async fn way_in(&self) -> Result<Access, CloudError> {
+    pub(super) async fn cluster_credentials(&self) -> Result<ClusterAccess, CloudError> {
         let not_yet = |what: &str| CloudError {
             class: Class::NotFound,
             code: "NoEndpoint".into(),
             message: format!("the cluster has no {what} yet"),
             retry_after: None,
         };
-        let cluster = self.raw().await?.ok_or_else(|| not_yet("cloud resource"))?;
-        let is_remote = cluster["properties"]["disableLocalAccounts"] == true;
-        let (action, list) = if is_remote {
+        let cluster = self
+            .get_cluster()
+            .await?
+            .ok_or_else(|| not_yet("cloud resource"))?;
+        let uses_entra = cluster["properties"]["disableLocalAccounts"] == true;
+        let (action, list) = if uses_entra {
             (
                 "Microsoft.ContainerService/managedClusters/listClusterUserCredential/action",
                 "listClusterUserCredential",
@@ -66,14 +69,14 @@ impl Aks {
                 "listClusterAdminCredential",
             )
         };
-        let call = Call {
+        let call = ApiCall {
             action,
             method: Method::POST,
-            path: format!("{}/{list}?{VERSION}", self.cluster),
+            path: format!("{}/{list}?{API_VERSION}", self.cluster),
             body: None,
         };
-        let answer = self.azure.send(&call, &Condition::None).await?.document;
-        let text = answer.pointer("/kubeconfigs/0/value");
+        let response = self.azure.send(&call, &Precondition::None).await?.document;
+        let text = response.pointer("/kubeconfigs/0/value");
         let text = text
             .and_then(|value| value.as_str())
             .ok_or_else(|| not_yet("kubeconfig"))?;
@@ -82,25 +85,25 @@ impl Aks {
         // Discard the parser's error, because it may quote a token.
         let kubeconfig = text.and_then(|text| serde_saphyr::from_str::<Kubeconfig>(&text).ok());
         let kubeconfig = kubeconfig
-            .ok_or_else(|| unreadable("the kubeconfig is not valid base64-encoded YAML"))?;
-        let place = kubeconfig.clusters.into_iter().next();
-        let place = place.ok_or_else(|| not_yet("API server endpoint"))?.cluster;
+            .ok_or_else(|| invalid_response("the kubeconfig is not valid base64-encoded YAML"))?;
+        let entry = kubeconfig.clusters.into_iter().next();
+        let entry = entry.ok_or_else(|| not_yet("API server endpoint"))?.cluster;
         let ca = BASE64_STANDARD
-            .decode(&place.certificate_authority_data)
+            .decode(&entry.certificate_authority_data)
             .ok();
-        let token = if is_remote {
-            self.azure.token(SERVER).await?
+        let token = if uses_entra {
+            self.azure.token(AKS_SERVER_APP_ID).await?
         } else {
             let user = kubeconfig.users.into_iter().next();
             let token = user.map(|user| user.user.token).unwrap_or_default();
             if token.is_empty() {
-                return Err(unreadable("the admin kubeconfig has no token"));
+                return Err(invalid_response("the admin kubeconfig has no token"));
             }
             self.azure.learn(&token);
             token
         };
-        Ok(Access {
-            server: place.server,
+        Ok(ClusterAccess {
+            server: entry.server,
             ca: ca.ok_or_else(|| not_yet("CA certificate"))?,
             token,
         })

@@ -4,34 +4,37 @@ use evenkeel_hosted::provider::CloudError;
 use serde_json::{Map, Value, json};
 
 use super::{
-    decode::{MONITORING, ROUTING},
-    request::{monitoring, scaler},
+    decode::{MONITORING_ADDON, ROUTING_ADDON},
+    request::{autoscaler_profile, monitoring},
 };
-use crate::{document::without_nulls, invalid};
+use crate::{document::without_nulls, invalid_config};
 
 /// The maximum length of an Azure resource name.
-const LONGEST: usize = 90;
+const MAX_NAME_LEN: usize = 90;
 /// The maximum length of an agent pool name.
-const LONGEST_POOL: usize = 12;
+const MAX_POOL_NAME_LEN: usize = 12;
 
 /// Returns whether `name` is a valid Azure resource name, and so is safe to use in a URL path.
-pub(super) fn is_name(name: &str) -> bool {
-    let good = |c: char| c.is_ascii_alphanumeric() || "-_.()".contains(c);
-    !name.is_empty() && name.len() <= LONGEST && !name.ends_with('.') && name.chars().all(good)
+pub(super) fn is_valid_name(name: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.()".contains(c);
+    !name.is_empty()
+        && name.len() <= MAX_NAME_LEN
+        && !name.ends_with('.')
+        && name.chars().all(is_allowed)
 }
 
 /// Validates an agent pool name against the AKS naming rules.
-pub(super) fn check_pool(name: &str) -> Result<(), CloudError> {
-    let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+pub(super) fn validate_pool_name(name: &str) -> Result<(), CloudError> {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let begins = name.starts_with(|c: char| c.is_ascii_lowercase());
-    if begins && name.len() <= LONGEST_POOL && name.chars().all(good) {
+    if begins && name.len() <= MAX_POOL_NAME_LEN && name.chars().all(is_allowed) {
         return Ok(());
     }
     let field = format!("nodePools[{name}]");
     let why = format!(
-        "the pool name must be 1 to {LONGEST_POOL} lowercase letters or digits and start with a letter"
+        "the pool name must be 1 to {MAX_POOL_NAME_LEN} lowercase letters or digits and start with a letter"
     );
-    Err(invalid(&field, &why))
+    Err(invalid_config(&field, &why))
 }
 
 /// Builds the body for a new cluster, without the service principal's secret. `subscription` has the form `/subscriptions/s`.
@@ -42,46 +45,49 @@ pub(super) fn cluster(subscription: &str, config: &Value) -> Result<Value, Cloud
             properties.insert(name.to_owned(), value);
         }
     };
-    set("kubernetesVersion", filled(config, "kubernetesVersion"));
-    let prefix = match filled(config, "dnsPrefix") {
+    set("kubernetesVersion", non_empty(config, "kubernetesVersion"));
+    let prefix = match non_empty(config, "dnsPrefix") {
         Value::Null => config["clusterName"].clone(),
         prefix => prefix,
     };
     set("dnsPrefix", prefix);
-    set("nodeResourceGroup", filled(config, "nodeResourceGroup"));
+    set("nodeResourceGroup", non_empty(config, "nodeResourceGroup"));
     // `dockerBridgeCidr` is not sent, because the AKS API has dropped that field.
     let network = json!({
-        "networkPlugin": filled(config, "networkPlugin"),
-        "networkPolicy": filled(config, "networkPolicy"),
-        "outboundType": filled(config, "outboundType"),
-        "loadBalancerSku": filled(config, "loadBalancerSku"),
-        "dnsServiceIP": filled(config, "dnsServiceIp"),
-        "serviceCidr": filled(config, "serviceCidr"),
-        "podCidr": filled(config, "podCidr"),
+        "networkPlugin": non_empty(config, "networkPlugin"),
+        "networkPolicy": non_empty(config, "networkPolicy"),
+        "outboundType": non_empty(config, "outboundType"),
+        "loadBalancerSku": non_empty(config, "loadBalancerSku"),
+        "dnsServiceIP": non_empty(config, "dnsServiceIp"),
+        "serviceCidr": non_empty(config, "serviceCidr"),
+        "podCidr": non_empty(config, "podCidr"),
     });
     set("networkProfile", without_nulls(network));
-    set("linuxProfile", linux(config)?);
+    set("linuxProfile", linux_profile(config)?);
     let access = json!({
         "enablePrivateCluster": config["privateCluster"],
-        "privateDNSZone": filled(config, "privateDnsZone"),
-        "authorizedIPRanges": filled(config, "authorizedIpRanges"),
+        "privateDNSZone": non_empty(config, "privateDnsZone"),
+        "authorizedIPRanges": non_empty(config, "authorizedIpRanges"),
     });
     set("apiServerAccessProfile", without_nulls(access));
     let mut addons = Map::new();
     if !config["httpApplicationRouting"].is_null() {
         let on = json!({"enabled": config["httpApplicationRouting"]});
-        addons.insert(ROUTING.into(), on);
+        addons.insert(ROUTING_ADDON.into(), on);
     }
     if !config["monitoring"].is_null() {
-        addons.insert(MONITORING.into(), monitoring(subscription, config)?);
+        addons.insert(MONITORING_ADDON.into(), monitoring(subscription, config)?);
     }
     set("addonProfiles", addons.into());
     let upgrades = json!({
-        "upgradeChannel": filled(config, "upgradeChannel"),
-        "nodeOSUpgradeChannel": filled(config, "nodeOSUpgradeChannel"),
+        "upgradeChannel": non_empty(config, "upgradeChannel"),
+        "nodeOSUpgradeChannel": non_empty(config, "nodeOSUpgradeChannel"),
     });
     set("autoUpgradeProfile", without_nulls(upgrades));
-    set("autoScalerProfile", scaler(&config["autoScalerProfile"])?);
+    set(
+        "autoScalerProfile",
+        autoscaler_profile(&config["autoScalerProfile"])?,
+    );
     set("agentPoolProfiles", pools(subscription, config)?);
     let mut body = json!({
         "location": config["resourceLocation"],
@@ -91,7 +97,7 @@ pub(super) fn cluster(subscription: &str, config: &Value) -> Result<Value, Cloud
         body["tags"] = config["tags"].clone();
     }
     if config["managedIdentity"] != false {
-        body["identity"] = match filled(config, "userAssignedIdentity").as_str() {
+        body["identity"] = match non_empty(config, "userAssignedIdentity").as_str() {
             Some(id) => json!({"type": "UserAssigned", "userAssignedIdentities": {id: {}}}),
             None => json!({"type": "SystemAssigned"}),
         };
@@ -99,12 +105,12 @@ pub(super) fn cluster(subscription: &str, config: &Value) -> Result<Value, Cloud
     Ok(body)
 }
 
-fn linux(config: &Value) -> Result<Value, CloudError> {
-    let key = filled(config, "sshPublicKey");
-    let user = filled(config, "linuxAdminUsername");
+fn linux_profile(config: &Value) -> Result<Value, CloudError> {
+    let key = non_empty(config, "sshPublicKey");
+    let user = non_empty(config, "linuxAdminUsername");
     match (user.is_null(), key.is_null()) {
         (true, true) => Ok(Value::Null),
-        (false, true) => Err(invalid(
+        (false, true) => Err(invalid_config(
             "sshPublicKey",
             "is required when linuxAdminUsername is set",
         )),
@@ -134,14 +140,14 @@ fn pools(subscription: &str, config: &Value) -> Result<Value, CloudError> {
     let mut pools = pools.collect::<Result<Vec<_>, CloudError>>()?;
     match &mut pools[..] {
         [] => {
-            return Err(invalid(
+            return Err(invalid_config(
                 "nodePools",
                 "a new cluster needs at least one node pool",
             ));
         }
         [only] if only["mode"].is_null() => only["mode"] = "System".into(),
         pools if pools.iter().all(|pool| pool["mode"] != "System") => {
-            return Err(invalid(
+            return Err(invalid_config(
                 "nodePools",
                 "at least one node pool needs mode System",
             ));
@@ -153,13 +159,19 @@ fn pools(subscription: &str, config: &Value) -> Result<Value, CloudError> {
 
 /// Returns the resource id of the subnet that the config names, or null if it names none.
 fn subnet(subscription: &str, config: &Value) -> Result<Value, CloudError> {
-    let part = |field: &str| filled(config, field).as_str().map(str::to_owned);
+    let part = |field: &str| non_empty(config, field).as_str().map(str::to_owned);
     let (network, subnet) = (part("virtualNetwork"), part("subnet"));
     let (Some(network), Some(subnet)) = (&network, &subnet) else {
         return match (network, subnet) {
             (None, None) => Ok(Value::Null),
-            (None, _) => Err(invalid("virtualNetwork", "is required when subnet is set")),
-            (_, _) => Err(invalid("subnet", "is required when virtualNetwork is set")),
+            (None, _) => Err(invalid_config(
+                "virtualNetwork",
+                "is required when subnet is set",
+            )),
+            (_, _) => Err(invalid_config(
+                "subnet",
+                "is required when virtualNetwork is set",
+            )),
         };
     };
     let group = part("virtualNetworkResourceGroup").or_else(|| part("resourceGroup"));
@@ -169,8 +181,8 @@ fn subnet(subscription: &str, config: &Value) -> Result<Value, CloudError> {
         ("virtualNetwork", network),
         ("subnet", subnet),
     ] {
-        if !is_name(name) {
-            return Err(invalid(field, "is not a valid Azure resource name"));
+        if !is_valid_name(name) {
+            return Err(invalid_config(field, "is not a valid Azure resource name"));
         }
     }
     Ok(json!(format!(
@@ -180,10 +192,10 @@ fn subnet(subscription: &str, config: &Value) -> Result<Value, CloudError> {
 
 /// Builds the properties of an agent pool from its config. Fields of the result may be null.
 pub(super) fn pool(name: &str, config: &Value) -> Result<Value, CloudError> {
-    check_pool(name)?;
+    validate_pool_name(name)?;
     let scales = config["enableAutoScaling"] == true;
     let upgrades = json!({
-        "maxSurge": filled(config, "maxSurge"),
+        "maxSurge": non_empty(config, "maxSurge"),
         "drainTimeoutInMinutes": config["drainTimeoutInMinutes"],
         "nodeSoakDurationInMinutes": config["nodeSoakDurationInMinutes"],
     });
@@ -204,7 +216,7 @@ pub(super) fn pool(name: &str, config: &Value) -> Result<Value, CloudError> {
         "nodeTaints",
         "tags",
     ] {
-        pool[field] = filled(config, field);
+        pool[field] = non_empty(config, field);
     }
     for field in ["minCount", "maxCount"] {
         if scales {
@@ -219,13 +231,17 @@ pub(super) fn pool(name: &str, config: &Value) -> Result<Value, CloudError> {
 }
 
 /// Returns the value of a field, or null if it is an empty string, list or map.
-fn filled(config: &Value, field: &str) -> Value {
+fn non_empty(config: &Value, field: &str) -> Value {
     let value = &config[field];
-    let says = match value {
+    let has_value = match value {
         Value::String(text) => !text.is_empty(),
         Value::Array(list) => !list.is_empty(),
         Value::Object(map) => !map.is_empty(),
         _ => true,
     };
-    if says { value.clone() } else { Value::Null }
+    if has_value {
+        value.clone()
+    } else {
+        Value::Null
+    }
 }

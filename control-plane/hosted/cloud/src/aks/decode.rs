@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::document::{or, put, unmarked};
+use crate::document::{put, value_or, without_creator_tag};
 
 /// Converts a managed cluster to the config's shape. `config` supplies the fields that AKS does not report, and the user's
 /// spelling of equivalent values.
@@ -36,8 +36,8 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
         ("privateDnsZone", "/apiServerAccessProfile/privateDNSZone"),
     ];
     for (field, at) in texts {
-        let shown = or(properties.pointer(at).unwrap_or(&Value::Null), json!(""));
-        put(&mut out, field, as_written(&config[field], shown));
+        let actual = value_or(properties.pointer(at).unwrap_or(&Value::Null), json!(""));
+        put(&mut out, field, keep_config_case(&config[field], actual));
     }
     let version = version(
         &config["kubernetesVersion"],
@@ -45,15 +45,15 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
         &properties["currentKubernetesVersion"],
     );
     put(&mut out, "kubernetesVersion", version);
-    let policy = or(&properties["networkProfile"]["networkPolicy"], json!(""));
+    let policy = value_or(&properties["networkProfile"]["networkPolicy"], json!(""));
     let is_none = policy == "none" && config["networkPolicy"] == "";
     let policy = if is_none { json!("") } else { policy };
     put(
         &mut out,
         "networkPolicy",
-        as_written(&config["networkPolicy"], policy),
+        keep_config_case(&config["networkPolicy"], policy),
     );
-    for (field, member) in [
+    for (field, key) in [
         ("upgradeChannel", "upgradeChannel"),
         ("nodeOSUpgradeChannel", "nodeOSUpgradeChannel"),
     ] {
@@ -62,10 +62,10 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
         } else {
             "None"
         };
-        let shown = or(&properties["autoUpgradeProfile"][member], json!(none));
-        put(&mut out, field, as_written(&config[field], shown));
+        let actual = value_or(&properties["autoUpgradeProfile"][key], json!(none));
+        put(&mut out, field, keep_config_case(&config[field], actual));
     }
-    put(&mut out, "tags", unmarked(&cluster["tags"]));
+    put(&mut out, "tags", without_creator_tag(&cluster["tags"]));
     let access = &properties["apiServerAccessProfile"];
     put(
         &mut out,
@@ -75,9 +75,9 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
     put(
         &mut out,
         "authorizedIpRanges",
-        or(&access["authorizedIPRanges"], json!([])),
+        value_or(&access["authorizedIPRanges"], json!([])),
     );
-    let routing = addon(properties, ROUTING).map(|(_, addon)| &addon["enabled"]);
+    let routing = addon(properties, ROUTING_ADDON).map(|(_, addon)| &addon["enabled"]);
     put(
         &mut out,
         "httpApplicationRouting",
@@ -89,7 +89,7 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
         .as_object()
         .into_iter()
         .flatten();
-    let scaler = scaler.filter_map(|(name, value)| Some((name.clone(), as_text(value)?)));
+    let scaler = scaler.filter_map(|(name, value)| Some((name.clone(), to_string_value(value)?)));
     put(
         &mut out,
         "autoScalerProfile",
@@ -99,34 +99,38 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
         .as_array()
         .into_iter()
         .flatten();
-    let pools = pools.map(|shown| {
-        let wanted = config["nodePools"].as_array().into_iter().flatten();
-        let mut wanted = wanted.filter(|wanted| wanted["name"] == shown["name"]);
-        pool(wanted.next().unwrap_or(&Value::Null), shown)
+    let pools = pools.map(|actual| {
+        let desired = config["nodePools"].as_array().into_iter().flatten();
+        let mut desired = desired.filter(|desired| desired["name"] == actual["name"]);
+        pool(desired.next().unwrap_or(&Value::Null), actual)
     });
     put(&mut out, "nodePools", pools.collect());
     Value::Object(out)
 }
 
 /// The AKS names of the add-ons that the config models.
-pub(super) const ROUTING: &str = "httpApplicationRouting";
-pub(super) const MONITORING: &str = "omsAgent";
+pub(super) const ROUTING_ADDON: &str = "httpApplicationRouting";
+pub(super) const MONITORING_ADDON: &str = "omsAgent";
 /// The key in the monitoring add-on's config that holds the Log Analytics workspace id.
-pub(super) const WORKSPACE: &str = "logAnalyticsWorkspaceResourceID";
+pub(super) const WORKSPACE_KEY: &str = "logAnalyticsWorkspaceResourceID";
 
 /// Looks up a key case-insensitively, because Azure does not preserve case (`omsagent`, `azurepolicy`).
-pub(super) fn member<'a>(object: &'a Value, name: &str) -> Option<(&'a String, &'a Value)> {
+pub(super) fn get_ignore_case<'a>(
+    object: &'a Value,
+    name: &str,
+) -> Option<(&'a String, &'a Value)> {
     let mut members = object.as_object()?.iter();
     members.find(|(key, _)| key.eq_ignore_ascii_case(name))
 }
 
 pub(super) fn addon<'a>(properties: &'a Value, name: &str) -> Option<(&'a String, &'a Value)> {
-    member(&properties["addonProfiles"], name)
+    get_ignore_case(&properties["addonProfiles"], name)
 }
 
 fn monitoring(out: &mut Map<String, Value>, config: &Value, properties: &Value) {
-    let agent = addon(properties, MONITORING).map_or(&Value::Null, |(_, addon)| addon);
-    let workspace = member(&agent["config"], WORKSPACE).and_then(|(_, id)| id.as_str());
+    let agent = addon(properties, MONITORING_ADDON).map_or(&Value::Null, |(_, addon)| addon);
+    let workspace =
+        get_ignore_case(&agent["config"], WORKSPACE_KEY).and_then(|(_, id)| id.as_str());
     let part = |after: &str| {
         let mut parts = workspace.unwrap_or_default().split('/');
         parts.find(|part| part.eq_ignore_ascii_case(after));
@@ -137,7 +141,7 @@ fn monitoring(out: &mut Map<String, Value>, config: &Value, properties: &Value) 
         ("logAnalyticsWorkspaceGroup", "resourceGroups"),
         ("logAnalyticsWorkspaceName", "workspaces"),
     ] {
-        put(out, field, as_written(&config[field], part(after)));
+        put(out, field, keep_config_case(&config[field], part(after)));
     }
 }
 
@@ -146,40 +150,40 @@ fn identity(out: &mut Map<String, Value>, config: &Value, identity: &Value) {
     put(out, "managedIdentity", json!(kind != "None"));
     let given = identity["userAssignedIdentities"].as_object();
     let given = given.into_iter().flatten().map(|(id, _)| id);
-    let wanted = config["userAssignedIdentity"].as_str().unwrap_or_default();
+    let desired = config["userAssignedIdentity"].as_str().unwrap_or_default();
     let id = given
         .clone()
-        .find(|id| id.eq_ignore_ascii_case(wanted))
+        .find(|id| id.eq_ignore_ascii_case(desired))
         .or_else(|| given.min());
     let id = json!(id.map(String::as_str).unwrap_or_default());
     put(
         out,
         "userAssignedIdentity",
-        as_written(&config["userAssignedIdentity"], id),
+        keep_config_case(&config["userAssignedIdentity"], id),
     );
 }
 
 /// Returns the version with the same precision as the config's. AKS reports both the requested version, which may omit the
 /// patch number, and the version that is running.
-fn version(wanted: &Value, asked: &Value, runs: &Value) -> Value {
+fn version(desired: &Value, requested: &Value, running: &Value) -> Value {
     let parts = |version: &Value| version.as_str().unwrap_or_default().matches('.').count();
     let is_exact = || {
-        let rest = runs.as_str()?.strip_prefix(asked.as_str()?)?;
+        let rest = running.as_str()?.strip_prefix(requested.as_str()?)?;
         Some(rest.starts_with('.'))
     };
-    if parts(wanted) > parts(asked) && is_exact() == Some(true) {
-        runs.clone()
+    if parts(desired) > parts(requested) && is_exact() == Some(true) {
+        running.clone()
     } else {
-        asked.clone()
+        requested.clone()
     }
 }
 
 /// Converts an agent pool to the config's shape. `pool` is its profile in the cluster object, or its own `properties`.
-pub fn pool(wanted: &Value, pool: &Value) -> Value {
+pub fn pool(desired: &Value, pool: &Value) -> Value {
     let mut out = Map::new();
     let settings = &pool["upgradeSettings"];
     let version = version(
-        &wanted["orchestratorVersion"],
+        &desired["orchestratorVersion"],
         &pool["orchestratorVersion"],
         &pool["currentOrchestratorVersion"],
     );
@@ -200,42 +204,50 @@ pub fn pool(wanted: &Value, pool: &Value) -> Value {
         ),
     ];
     for (field, value) in copied {
-        put(&mut out, field, as_written(&wanted[field], value.clone()));
+        put(
+            &mut out,
+            field,
+            keep_config_case(&desired[field], value.clone()),
+        );
     }
-    put(&mut out, "maxSurge", or(&settings["maxSurge"], json!("")));
-    let subnet = or(&pool["vnetSubnetID"], json!(""));
+    put(
+        &mut out,
+        "maxSurge",
+        value_or(&settings["maxSurge"], json!("")),
+    );
+    let subnet = value_or(&pool["vnetSubnetID"], json!(""));
     put(
         &mut out,
         "vnetSubnetID",
-        as_written(&wanted["vnetSubnetID"], subnet),
+        keep_config_case(&desired["vnetSubnetID"], subnet),
     );
     for field in ["availabilityZones", "nodeTaints"] {
-        put(&mut out, field, or(&pool[field], json!([])));
+        put(&mut out, field, value_or(&pool[field], json!([])));
     }
     for field in ["nodeLabels", "tags"] {
-        put(&mut out, field, or(&pool[field], json!({})));
+        put(&mut out, field, value_or(&pool[field], json!({})));
     }
     let scales = pool["enableAutoScaling"] == true;
     put(&mut out, "enableAutoScaling", json!(scales));
     for field in ["minCount", "maxCount"] {
         // AKS does not store the bounds while autoscaling is off, so report the config's values.
-        let idle = !scales && wanted["enableAutoScaling"] != true;
-        let value = if idle { &wanted[field] } else { &pool[field] };
+        let idle = !scales && desired["enableAutoScaling"] != true;
+        let value = if idle { &desired[field] } else { &pool[field] };
         put(&mut out, field, value.clone());
     }
     Value::Object(out)
 }
 
 /// Returns the config's spelling of a value if AKS reports the same value in another case.
-fn as_written(wanted: &Value, shown: Value) -> Value {
-    match (wanted.as_str(), shown.as_str()) {
-        (Some(wanted), Some(text)) if wanted.eq_ignore_ascii_case(text) => wanted.into(),
-        _ => shown,
+fn keep_config_case(desired: &Value, actual: Value) -> Value {
+    match (desired.as_str(), actual.as_str()) {
+        (Some(desired), Some(text)) if desired.eq_ignore_ascii_case(text) => desired.into(),
+        _ => actual,
     }
 }
 
 /// Converts a cluster autoscaler setting to a string, which is how the config holds it.
-pub(super) fn as_text(value: &Value) -> Option<Value> {
+pub(super) fn to_string_value(value: &Value) -> Option<Value> {
     match value {
         Value::Null => None,
         Value::String(text) => Some(text.clone().into()),
@@ -252,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_means_the_same_stays_as_written() {
+    fn equivalent_values_keep_the_config_spelling() {
         let id = "/subscriptions/s/resourcegroups/G/providers/Microsoft.OperationalInsights/workspaces/W";
         let raw = json!({
             "identity": {"type": "UserAssigned", "userAssignedIdentities": {"/a": {}, "/B": {}}},
@@ -310,24 +322,29 @@ mod tests {
 
     /// A user must be able to request a higher patch version than the one that AKS chose.
     #[test]
-    fn versions_are_as_exact_as_the_configs() {
-        let shown =
-            |wanted: &str, asked: &str, runs: Value| version(&json!(wanted), &json!(asked), &runs);
-        let runs = json!("1.35.7");
-        assert_eq!(shown("1.35.9", "1.35", runs.clone()), "1.35.7");
-        assert_eq!(shown("1.35", "1.35", runs.clone()), "1.35");
-        assert_eq!(shown("", "1.35", runs.clone()), "1.35");
+    fn versions_have_the_precision_of_the_config() {
+        let actual = |desired: &str, requested: &str, running: Value| {
+            version(&json!(desired), &json!(requested), &running)
+        };
+        let running = json!("1.35.7");
+        assert_eq!(actual("1.35.9", "1.35", running.clone()), "1.35.7");
+        assert_eq!(actual("1.35", "1.35", running.clone()), "1.35");
+        assert_eq!(actual("", "1.35", running.clone()), "1.35");
         assert_eq!(
-            shown("1.35.9", "1.35.9", runs.clone()),
+            actual("1.35.9", "1.35.9", running.clone()),
             "1.35.9",
             "upgrade in progress"
         );
-        assert_eq!(shown("1.36.1", "1.36", runs), "1.36", "upgrade in progress");
-        assert_eq!(shown("1.35.9", "1.35", json!(null)), "1.35");
+        assert_eq!(
+            actual("1.36.1", "1.36", running),
+            "1.36",
+            "upgrade in progress"
+        );
+        assert_eq!(actual("1.35.9", "1.35", json!(null)), "1.35");
     }
 
     #[test]
-    fn a_pool_that_does_not_scale_has_no_bounds() {
+    fn bounds_come_from_the_config_while_autoscaling_is_off() {
         let fixed = json!({"name": "p", "enableAutoScaling": false});
         let scaling = json!({"name": "p", "enableAutoScaling": true, "minCount": 1, "maxCount": 3});
         let table = [
@@ -348,8 +365,8 @@ mod tests {
                 json!(3),
             ),
         ];
-        for (wanted, raw, want) in table {
-            assert_eq!(pool(&wanted, raw)["maxCount"], want, "{wanted} {raw}");
+        for (desired, raw, want) in table {
+            assert_eq!(pool(&desired, raw)["maxCount"], want, "{desired} {raw}");
         }
     }
 }

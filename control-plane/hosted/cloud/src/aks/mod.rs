@@ -10,24 +10,26 @@ pub mod request;
 
 use evenkeel_hosted::{
     operation::Operation,
-    provider::{Access, Class, Cloud, CloudError, Found, Observation, Progress, Started},
+    provider::{
+        Class, Cloud, CloudError, ClusterAccess, Observation, OperationLookup, Progress, Started,
+    },
 };
 use futures::future::BoxFuture;
 use http::Method;
 use serde_json::{Value, json};
 
-use self::request::VERSION;
+use self::request::API_VERSION;
 use crate::{
-    azure::{Azure, Condition},
-    document::{MARK, made_by},
-    invalid,
-    transport::Call,
+    azure::{Azure, Precondition},
+    document::{CREATOR_TAG, creator_token},
+    invalid_config,
+    transport::ApiCall,
 };
 
 /// The maximum length of a cluster name.
-const LONGEST: usize = 63;
+const MAX_CLUSTER_NAME_LEN: usize = 63;
 /// The Azure permission that is needed to read a cluster.
-const READ: &str = "Microsoft.ContainerService/managedClusters/read";
+const READ_PERMISSION: &str = "Microsoft.ContainerService/managedClusters/read";
 
 /// The client for one AKS cluster.
 #[derive(Debug)]
@@ -42,12 +44,15 @@ impl Aks {
     /// Creates a client for the cluster in `config`. Validates the resource group and cluster names, which go into URL paths.
     pub fn new(azure: Azure, config: Value) -> Result<Self, CloudError> {
         let name = |field: &str| match config[field].as_str().unwrap_or_default() {
-            name if create::is_name(name) => Ok(name.to_owned()),
-            _ => Err(invalid(field, "is not a valid Azure resource name")),
+            name if create::is_valid_name(name) => Ok(name.to_owned()),
+            _ => Err(invalid_config(field, "is not a valid Azure resource name")),
         };
         let (group, cluster) = (name("resourceGroup")?, name("clusterName")?);
-        if cluster.len() > LONGEST {
-            return Err(invalid("clusterName", "must be at most 63 characters"));
+        if cluster.len() > MAX_CLUSTER_NAME_LEN {
+            return Err(invalid_config(
+                "clusterName",
+                "must be at most 63 characters",
+            ));
         }
         let subscription = azure.subscription();
         let cluster = format!(
@@ -60,9 +65,13 @@ impl Aks {
         })
     }
 
-    async fn look(&self, action: &'static str, path: String) -> Result<Option<Value>, CloudError> {
-        let call = Call::get(action, path);
-        match self.azure.send(&call, &Condition::None).await {
+    async fn get_optional(
+        &self,
+        action: &'static str,
+        path: String,
+    ) -> Result<Option<Value>, CloudError> {
+        let call = ApiCall::get(action, path);
+        match self.azure.send(&call, &Precondition::None).await {
             Ok(reply) => Ok(Some(reply.document)),
             Err(error) if error.class == Class::NotFound => Ok(None),
             Err(error) => Err(error),
@@ -70,28 +79,29 @@ impl Aks {
     }
 
     /// Fetches the managed cluster object, or `None` if the cluster does not exist.
-    async fn raw(&self) -> Result<Option<Value>, CloudError> {
-        self.look(READ, format!("{}?{VERSION}", self.cluster)).await
+    async fn get_cluster(&self) -> Result<Option<Value>, CloudError> {
+        self.get_optional(READ_PERMISSION, format!("{}?{API_VERSION}", self.cluster))
+            .await
     }
 
-    async fn seen(&self) -> Result<Option<Observation>, CloudError> {
-        let Some(cluster) = self.raw().await? else {
+    async fn observe_cluster(&self) -> Result<Option<Observation>, CloudError> {
+        let Some(cluster) = self.get_cluster().await? else {
             return Ok(None);
         };
-        let place = |text: &Value| {
+        let normalize = |text: &Value| {
             let text = text.as_str().unwrap_or_default().replace(' ', "");
             text.to_ascii_lowercase()
         };
-        let (is, wanted) = (
-            place(&cluster["location"]),
-            place(&self.config["resourceLocation"]),
+        let (actual, desired) = (
+            normalize(&cluster["location"]),
+            normalize(&self.config["resourceLocation"]),
         );
-        if is != wanted {
+        if actual != desired {
             let why = format!(
                 "a cluster with this name exists in another location: {}",
-                self.azure.clean(&is)
+                self.azure.clean(&actual)
             );
-            return Err(invalid("resourceLocation", &why));
+            return Err(invalid_config("resourceLocation", &why));
         }
         let properties = &cluster["properties"];
         let host = ["fqdn", "privateFQDN"].into_iter().find_map(|field| {
@@ -102,7 +112,7 @@ impl Aks {
         Ok(Some(Observation {
             account: self.azure.subscription().to_owned(),
             instance: instance.to_owned(),
-            made_by: made_by(&cluster["tags"]),
+            made_by: creator_token(&cluster["tags"]),
             upstream: decode::cluster(&self.config, &cluster),
             activity: poll::activity(properties),
             problems: poll::problems(properties),
@@ -113,35 +123,35 @@ impl Aks {
         }))
     }
 
-    async fn begun(
+    async fn start_operation(
         &self,
         operation: &Operation,
-        seen: Option<&Observation>,
+        observed: Option<&Observation>,
         token: &str,
     ) -> Result<Started, CloudError> {
         let null = Value::Null;
         let subscription = format!("/subscriptions/{}", self.azure.subscription());
-        let from = request::From {
+        let from = request::RequestContext {
             subscription: &subscription,
             cluster: &self.cluster,
-            upstream: seen.map_or(&null, |seen| &seen.upstream),
-            raw: seen.map_or(&null, |seen| &seen.preconditions),
+            upstream: observed.map_or(&null, |observed| &observed.upstream),
+            raw: observed.map_or(&null, |observed| &observed.preconditions),
         };
         let (mut call, condition) = request::call(from, operation)?;
         if let Operation::CreateCluster { config } = operation {
-            self.principal(config, &mut call)?;
+            self.set_service_principal(config, &mut call)?;
             if let Some(body) = &mut call.body {
-                body["tags"][MARK] = token.into();
+                body["tags"][CREATOR_TAG] = token.into();
             }
         }
         let sent = self.azure.send(&call, &condition).await;
-        let is_homeless = |error: &CloudError| {
+        let is_group_missing = |error: &CloudError| {
             matches!(operation, Operation::CreateCluster { .. })
                 && error.code == "ResourceGroupNotFound"
         };
         let reply = match sent {
-            Err(error) if is_homeless(&error) => {
-                self.home(&subscription).await?;
+            Err(error) if is_group_missing(&error) => {
+                self.create_resource_group(&subscription).await?;
                 self.azure.send(&call, &condition).await
             }
             sent => sent,
@@ -156,18 +166,18 @@ impl Aks {
         };
         Ok(match reply.operation {
             Some(path) => Started::Running(path),
-            None if poll::is_over(operation, &reply) => Started::Done,
-            None => Started::Running(poll::STATE.to_owned()),
+            None if poll::is_complete(operation, &reply) => Started::Done,
+            None => Started::Running(poll::POLL_BY_STATE.to_owned()),
         })
     }
 
     /// Sets the credential's application as the service principal of a new cluster that has no managed identity.
-    fn principal(&self, config: &Value, call: &mut Call) -> Result<(), CloudError> {
+    fn set_service_principal(&self, config: &Value, call: &mut ApiCall) -> Result<(), CloudError> {
         if config["managedIdentity"] != false {
             return Ok(());
         }
         let (client, secret) = self.azure.application().ok_or_else(|| {
-            invalid(
+            invalid_config(
                 "managedIdentity",
                 "when false, the credential must be a service principal with a client secret",
             )
@@ -180,21 +190,21 @@ impl Aks {
     }
 
     /// Creates the resource group. It is not deleted with the cluster, because it may hold other resources by then.
-    async fn home(&self, subscription: &str) -> Result<(), CloudError> {
+    async fn create_resource_group(&self, subscription: &str) -> Result<(), CloudError> {
         let group = self.config["resourceGroup"].as_str().unwrap_or_default();
-        let call = Call {
+        let call = ApiCall {
             action: "Microsoft.Resources/subscriptions/resourceGroups/write",
             method: Method::PUT,
             path: format!("{subscription}/resourcegroups/{group}?api-version=2021-04-01"),
             body: Some(json!({"location": self.config["resourceLocation"]})),
         };
-        self.azure.send(&call, &Condition::None).await.map(drop)
+        self.azure.send(&call, &Precondition::None).await.map(drop)
     }
 }
 
 impl Cloud for Aks {
     fn observe(&self) -> BoxFuture<'_, Result<Option<Observation>, CloudError>> {
-        Box::pin(self.seen())
+        Box::pin(self.observe_cluster())
     }
 
     fn start<'a>(
@@ -203,7 +213,7 @@ impl Cloud for Aks {
         seen: Option<&'a Observation>,
         token: &'a str,
     ) -> BoxFuture<'a, Result<Started, CloudError>> {
-        Box::pin(self.begun(operation, seen, token))
+        Box::pin(self.start_operation(operation, seen, token))
     }
 
     fn poll<'a>(
@@ -211,15 +221,15 @@ impl Cloud for Aks {
         operation: &'a Operation,
         id: &'a str,
     ) -> BoxFuture<'a, Result<Progress, CloudError>> {
-        Box::pin(self.progress(operation, id))
+        Box::pin(self.poll_operation(operation, id))
     }
 
     fn find<'a>(
         &'a self,
         operation: &'a Operation,
         _token: &'a str,
-    ) -> BoxFuture<'a, Result<Found, CloudError>> {
-        Box::pin(self.found(operation))
+    ) -> BoxFuture<'a, Result<OperationLookup, CloudError>> {
+        Box::pin(self.find_operation(operation))
     }
 
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>> {
@@ -227,7 +237,7 @@ impl Cloud for Aks {
         Box::pin(async { Ok(account) })
     }
 
-    fn access(&self) -> BoxFuture<'_, Result<Access, CloudError>> {
-        Box::pin(self.way_in())
+    fn access(&self) -> BoxFuture<'_, Result<ClusterAccess, CloudError>> {
+        Box::pin(self.cluster_credentials())
     }
 }

@@ -3,7 +3,7 @@
 use evenkeel_hosted::{
     merge,
     operation::Operation,
-    provider::{Activity, CloudError, Found, Progress},
+    provider::{Activity, CloudError, OperationLookup, Progress},
 };
 use evenkeel_shared::hosted::Provider;
 use http::StatusCode;
@@ -11,15 +11,15 @@ use serde_json::Value;
 
 use super::{Aks, request};
 use crate::{
-    azure::{self, Condition, Reply},
-    transport::Call,
+    azure::{self, ArmResponse, Precondition},
+    transport::ApiCall,
 };
 
 /// The placeholder id of an operation that is tracked through the `provisioningState` of the resource that it changes.
-pub(super) const STATE: &str = "provisioningState";
+pub(super) const POLL_BY_STATE: &str = "provisioningState";
 
 impl Aks {
-    pub(super) async fn progress(
+    pub(super) async fn poll_operation(
         &self,
         operation: &Operation,
         id: &str,
@@ -30,55 +30,56 @@ impl Aks {
             .get(..ours.len())
             .is_some_and(|head| head.eq_ignore_ascii_case(&ours));
         if is_ours {
-            let call = Call::get(
+            let call = ApiCall::get(
                 "Microsoft.ContainerService/locations/operations/read",
                 id.into(),
             );
-            match self.azure.send(&call, &Condition::None).await {
-                Ok(reply) => return Ok(self.of_operation(&reply)),
+            match self.azure.send(&call, &Precondition::None).await {
+                Ok(reply) => return Ok(self.progress_from_operation(&reply)),
                 // Azure expires old operations, so fall back to the state of the resource.
                 Err(error) if error.class == evenkeel_hosted::provider::Class::NotFound => {}
                 Err(error) => return Err(error),
             }
         }
-        let thing = self.thing(operation).await?;
-        Ok(self.of_state(operation, thing.as_ref()))
+        let target = self.get_target(operation).await?;
+        Ok(self.progress_from_state(operation, target.as_ref()))
     }
 
     /// Fetches the `properties` of the agent pool or cluster that an operation changes.
-    async fn thing(&self, operation: &Operation) -> Result<Option<Value>, CloudError> {
+    async fn get_target(&self, operation: &Operation) -> Result<Option<Value>, CloudError> {
         let document = match operation.pool() {
-            None => self.raw().await?,
+            None => self.get_cluster().await?,
             Some(name) => {
-                let from = request::From {
+                let from = request::RequestContext {
                     subscription: "",
                     cluster: &self.cluster,
                     upstream: &Value::Null,
                     raw: &Value::Null,
                 };
                 let action = "Microsoft.ContainerService/managedClusters/agentPools/read";
-                self.look(action, request::of_pool(from, name)?).await?
+                self.get_optional(action, request::pool_path(from, name)?)
+                    .await?
             }
         };
         Ok(document.map(|mut document| document["properties"].take()))
     }
 
-    fn of_operation(&self, reply: &Reply) -> Progress {
+    fn progress_from_operation(&self, reply: &ArmResponse) -> Progress {
         let document = &reply.document;
         match document["status"].as_str().unwrap_or_default() {
             "Succeeded" => Progress::Succeeded,
             status @ ("Failed" | "Canceled") => {
-                let words = said(&document["error"]);
-                let words = words.unwrap_or_else(|| format!("the operation is {status}"));
-                Progress::Failed(self.azure.clean(&words))
+                let message = format_error(&document["error"]);
+                let message = message.unwrap_or_else(|| format!("the operation is {status}"));
+                Progress::Failed(self.azure.clean(&message))
             }
             _ => Progress::Running(reply.after),
         }
     }
 
-    fn of_state(&self, operation: &Operation, thing: Option<&Value>) -> Progress {
+    fn progress_from_state(&self, operation: &Operation, target: Option<&Value>) -> Progress {
         let is_deletion = is_deletion(operation);
-        let Some(properties) = thing else {
+        let Some(properties) = target else {
             return if is_deletion {
                 Progress::Succeeded
             } else {
@@ -91,34 +92,45 @@ impl Aks {
             ),
             "Succeeded" => Progress::Succeeded,
             state @ ("Failed" | "Canceled") => {
-                let words = said(&properties["status"]["provisioningError"]);
-                let words = words.unwrap_or_else(|| format!("the provisioning state is {state}"));
-                Progress::Failed(self.azure.clean(&words))
+                let message = format_error(&properties["status"]["provisioningError"]);
+                let message =
+                    message.unwrap_or_else(|| format!("the provisioning state is {state}"));
+                Progress::Failed(self.azure.clean(&message))
             }
             _ => Progress::Running(None),
         }
     }
 
-    pub(super) async fn found(&self, operation: &Operation) -> Result<Found, CloudError> {
-        let thing = self.thing(operation).await?;
-        let running = || Found::Running(STATE.to_owned());
-        Ok(match (operation, &thing) {
-            (Operation::DeleteCluster | Operation::DeletePool { .. }, None) => Found::Done,
-            (Operation::DeleteCluster | Operation::DeletePool { .. }, Some(thing)) => {
-                if state(thing) == "Deleting" {
+    pub(super) async fn find_operation(
+        &self,
+        operation: &Operation,
+    ) -> Result<OperationLookup, CloudError> {
+        let target = self.get_target(operation).await?;
+        let running = || OperationLookup::Running(POLL_BY_STATE.to_owned());
+        Ok(match (operation, &target) {
+            (Operation::DeleteCluster | Operation::DeletePool { .. }, None) => {
+                OperationLookup::Done
+            }
+            (Operation::DeleteCluster | Operation::DeletePool { .. }, Some(target)) => {
+                if state(target) == "Deleting" {
                     running()
                 } else {
-                    Found::Nothing
+                    OperationLookup::Nothing
                 }
             }
-            (_, None) => Found::Nothing,
+            (_, None) => OperationLookup::Nothing,
             (Operation::CreateCluster { .. } | Operation::CreatePool { .. }, Some(_)) => running(),
             // AKS shows the new values as soon as it accepts a request. The provisioning state tells when it has finished.
             (_, Some(_)) => {
-                let seen = self.seen().await?;
-                let is_so = seen
-                    .is_some_and(|seen| merge::is_shown(Provider::Aks, operation, &seen.upstream));
-                if is_so { running() } else { Found::Nothing }
+                let seen = self.observe_cluster().await?;
+                let is_applied = seen.is_some_and(|seen| {
+                    merge::is_visible_upstream(Provider::Aks, operation, &seen.upstream)
+                });
+                if is_applied {
+                    running()
+                } else {
+                    OperationLookup::Nothing
+                }
             }
         })
     }
@@ -132,7 +144,7 @@ fn is_deletion(operation: &Operation) -> bool {
 }
 
 /// Returns whether a response without an async operation URL means that the operation is already complete.
-pub(super) fn is_over(operation: &Operation, reply: &Reply) -> bool {
+pub(super) fn is_complete(operation: &Operation, reply: &ArmResponse) -> bool {
     let is_gone = is_deletion(operation) && reply.status == StatusCode::NO_CONTENT;
     is_gone || (!is_deletion(operation) && state(&reply.document["properties"]) == "Succeeded")
 }
@@ -145,12 +157,12 @@ fn state(properties: &Value) -> &str {
 }
 
 /// Formats an Azure error as `code: message`. Returns `None` if it has neither.
-fn said(error: &Value) -> Option<String> {
+fn format_error(error: &Value) -> Option<String> {
     let code = error["code"].as_str().unwrap_or_default();
-    match (code, azure::words(error)) {
-        ("", words) => words,
+    match (code, azure::error_message(error)) {
+        ("", message) => message,
         (code, None) => Some(code.to_owned()),
-        (code, Some(words)) => Some(format!("{code}: {words}")),
+        (code, Some(message)) => Some(format!("{code}: {message}")),
     }
 }
 
@@ -174,9 +186,11 @@ pub(super) fn activity(properties: &Value) -> Activity {
         return Activity::Busy(format!("node pool {name} is {}", state(pool)));
     }
     if is != "Succeeded" {
-        let words = said(&properties["status"]["provisioningError"]);
-        let words = words.map(|words| format!(": {words}")).unwrap_or_default();
-        return Activity::Failed(format!("the cluster is {is}{words}"));
+        let message = format_error(&properties["status"]["provisioningError"]);
+        let message = message
+            .map(|message| format!(": {message}"))
+            .unwrap_or_default();
+        return Activity::Failed(format!("the cluster is {is}{message}"));
     }
     match properties["powerState"]["code"].as_str() {
         Some("Stopped") => Activity::Failed("the cluster is stopped".into()),
@@ -184,23 +198,27 @@ pub(super) fn activity(properties: &Value) -> Activity {
     }
 }
 
-fn ill(properties: &Value) -> impl Iterator<Item = (&str, &Value)> {
+fn failed_pools(properties: &Value) -> impl Iterator<Item = (&str, &Value)> {
     pools(properties).filter(|(_, pool)| matches!(state(pool), "Failed" | "Canceled"))
 }
 
 /// Returns the names of the pools whose provisioning failed or was canceled.
 pub(super) fn failed(properties: &Value) -> Vec<String> {
-    ill(properties).map(|(name, _)| name.to_owned()).collect()
+    failed_pools(properties)
+        .map(|(name, _)| name.to_owned())
+        .collect()
 }
 
 /// Returns a message, with the AKS error, for each pool whose provisioning failed or was canceled.
 pub(super) fn problems(properties: &Value) -> Vec<String> {
-    let told = ill(properties).map(|(name, pool)| {
-        let words = said(&pool["status"]["provisioningError"]);
-        let words = words.map(|words| format!(": {words}")).unwrap_or_default();
-        format!("node pool {name} is {}{words}", state(pool))
+    let messages = failed_pools(properties).map(|(name, pool)| {
+        let message = format_error(&pool["status"]["provisioningError"]);
+        let message = message
+            .map(|message| format!(": {message}"))
+            .unwrap_or_default();
+        format!("node pool {name} is {}{message}", state(pool))
     });
-    told.collect()
+    messages.collect()
 }
 
 #[cfg(test)]
@@ -210,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states() {
+    fn activity_follows_provisioning_states() {
         let busy = |text: &str| Activity::Busy(text.into());
         let failed = |text: &str| Activity::Failed(text.into());
         let table = [
@@ -243,9 +261,9 @@ mod tests {
         for (properties, want) in table {
             assert_eq!(activity(&properties), want, "{properties}");
         }
-        let ill = json!({"agentPoolProfiles": [{"name": "p", "provisioningState": "Failed", "status": {"provisioningError": {"message": "no room"}}},
+        let failed_pools = json!({"agentPoolProfiles": [{"name": "p", "provisioningState": "Failed", "status": {"provisioningError": {"message": "no room"}}},
             {"name": "q", "provisioningState": "Succeeded"}]});
-        assert_eq!(problems(&ill), ["node pool p is Failed: no room"]);
-        assert_eq!(super::failed(&ill), ["p"]);
+        assert_eq!(problems(&failed_pools), ["node pool p is Failed: no room"]);
+        assert_eq!(super::failed(&failed_pools), ["p"]);
     }
 }

@@ -1,34 +1,35 @@
 //! Builds the AKS request for each operation. A PUT replaces the whole object, so its body is the observed object with the
 //! changes applied. This preserves the fields that the config does not model.
 
-use evenkeel_hosted::{change::Step, merge, operation::Operation, provider::CloudError};
+use evenkeel_hosted::{change::PathSegment, merge, operation::Operation, provider::CloudError};
 use evenkeel_shared::hosted::Provider;
 use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::{
     create,
-    decode::{MONITORING, ROUTING, WORKSPACE, addon, as_text},
+    decode::{MONITORING_ADDON, ROUTING_ADDON, WORKSPACE_KEY, addon, to_string_value},
 };
+pub use crate::compat::aks_request::*;
 use crate::{
-    azure::Condition,
-    document::{marked, or, without_nulls},
-    invalid,
-    transport::Call,
+    azure::Precondition,
+    document::{value_or, with_creator_tag, without_nulls},
+    invalid_config,
+    transport::ApiCall,
 };
 
 /// An API version whose objects have etags.
-pub(super) const VERSION: &str = "api-version=2026-05-01";
+pub(super) const API_VERSION: &str = "api-version=2026-05-01";
 /// The Azure permission that is needed to create or update a cluster.
-pub(super) const WRITE: &str = "Microsoft.ContainerService/managedClusters/write";
+pub(super) const WRITE_PERMISSION: &str = "Microsoft.ContainerService/managedClusters/write";
 /// The cluster autoscaler settings that are booleans in AKS. The others are strings.
-const FLAGS: [&str; 3] = [
+const BOOLEAN_SETTINGS: [&str; 3] = [
     "daemonset-eviction-for-empty-nodes",
     "daemonset-eviction-for-occupied-nodes",
     "ignore-daemonsets-utilization",
 ];
 /// The read-only fields of an agent pool, which are removed from a PUT.
-const TOLD: [&str; 5] = [
+const READ_ONLY_POOL_FIELDS: [&str; 5] = [
     "eTag",
     "provisioningState",
     "currentOrchestratorVersion",
@@ -38,7 +39,7 @@ const TOLD: [&str; 5] = [
 
 /// The cluster's identity and observed state, from which requests are built.
 #[derive(Clone, Copy, Debug)]
-pub struct From<'a> {
+pub struct RequestContext<'a> {
     /// The subscription's path: `/subscriptions/s`.
     pub subscription: &'a str,
     /// The cluster's path: `/subscriptions/s/resourceGroups/g/providers/Microsoft.ContainerService/managedClusters/n`.
@@ -50,34 +51,37 @@ pub struct From<'a> {
 }
 
 /// Builds the request for an operation, together with its precondition.
-pub fn call(from: From<'_>, operation: &Operation) -> Result<(Call, Condition), CloudError> {
+pub fn call(
+    from: RequestContext<'_>,
+    operation: &Operation,
+) -> Result<(ApiCall, Precondition), CloudError> {
     // The expected state after the operation, in the shape of the config.
-    let after = merge::settle(Provider::Aks, from.upstream, operation);
-    let path = format!("{}?{VERSION}", from.cluster);
+    let after = merge::apply_to_base(Provider::Aks, from.upstream, operation);
+    let path = format!("{}?{API_VERSION}", from.cluster);
     let whole = |body: Value| {
         Ok((
-            put(WRITE, path.clone(), body),
+            put(WRITE_PERMISSION, path.clone(), body),
             etag(&from.raw["properties"]),
         ))
     };
     match operation {
         Operation::CreateCluster { config } => {
             let body = create::cluster(from.subscription, config)?;
-            Ok((put(WRITE, path, body), Condition::Absent))
+            Ok((put(WRITE_PERMISSION, path, body), Precondition::Absent))
         }
         Operation::DeleteCluster => {
             let action = "Microsoft.ContainerService/managedClusters/delete";
             Ok((delete(action, path), etag(&from.raw["properties"])))
         }
         Operation::Upgrade { version } => {
-            let mut body = standing(from.raw);
+            let mut body = writable_cluster(from.raw);
             body["properties"]["kubernetesVersion"] = version.clone().into();
             whole(body)
         }
         Operation::UpdateCluster { call, .. } if call == "tags" => {
-            let body = json!({"tags": marked(after["tags"].clone(), &from.raw["tags"])});
-            let call = Call {
-                action: WRITE,
+            let body = json!({"tags": with_creator_tag(after["tags"].clone(), &from.raw["tags"])});
+            let call = ApiCall {
+                action: WRITE_PERMISSION,
                 method: Method::PATCH,
                 path,
                 body: Some(body),
@@ -85,13 +89,15 @@ pub fn call(from: From<'_>, operation: &Operation) -> Result<(Call, Condition), 
             Ok((call, etag(&from.raw["properties"])))
         }
         Operation::UpdateCluster { call, .. } if call == "cluster" => {
-            let mut body = standing(from.raw);
-            for field in changed(operation, 0) {
-                over(from.subscription, &mut body["properties"], field, &after)?;
+            let mut body = writable_cluster(from.raw);
+            for field in changed_fields(operation, 0) {
+                apply_cluster_field(from.subscription, &mut body["properties"], field, &after)?;
             }
             whole(body)
         }
-        Operation::UpdateCluster { call, .. } => Err(invalid(call, "cannot be changed in AKS")),
+        Operation::UpdateCluster { call, .. } => {
+            Err(invalid_config(call, "cannot be changed in AKS"))
+        }
         Operation::CreatePool { name, config } => {
             let mut pool = create::pool(name, config)?;
             if pool["vnetSubnetID"].is_null() {
@@ -103,53 +109,56 @@ pub fn call(from: From<'_>, operation: &Operation) -> Result<(Call, Condition), 
             let pool = without_nulls(pool);
             let body = json!({"properties": pool});
             Ok((
-                put(POOL_WRITE, of_pool(from, name)?, body),
-                Condition::Absent,
+                put(POOL_WRITE_PERMISSION, pool_path(from, name)?, body),
+                Precondition::Absent,
             ))
         }
         Operation::DeletePool { name } => {
             let action = "Microsoft.ContainerService/managedClusters/agentPools/delete";
-            let condition = etag(find(from.raw, name).unwrap_or(&Value::Null));
-            Ok((delete(action, of_pool(from, name)?), condition))
+            let condition = etag(find_pool(from.raw, name).unwrap_or(&Value::Null));
+            Ok((delete(action, pool_path(from, name)?), condition))
         }
         Operation::UpdatePool { name, .. } => {
             let none = || {
-                invalid(
+                invalid_config(
                     &format!("nodePools[{name}]"),
                     "the node pool does not exist",
                 )
             };
-            let raw = find(from.raw, name).ok_or_else(none)?;
+            let raw = find_pool(from.raw, name).ok_or_else(none)?;
             let pools = after["nodePools"].as_array().into_iter().flatten();
             let after = pools.clone().find(|pool| pool["name"] == **name);
             let after = after.ok_or_else(none)?;
-            let mut pool = told(raw);
+            let mut pool = writable_pool(raw);
             if let Some(members) = pool.as_object_mut() {
                 members.remove("name");
             }
-            for field in changed(operation, 2) {
-                over_pool(&mut pool, name, field, after)?;
+            for field in changed_fields(operation, 2) {
+                apply_pool_field(&mut pool, name, field, after)?;
             }
-            let not_ours: &[&str] = if pool["enableAutoScaling"] == true {
+            let omitted: &[&str] = if pool["enableAutoScaling"] == true {
                 // The autoscaler owns the node count, and the observed value may already be stale.
                 &["count"]
             } else {
                 // AKS rejects bounds while autoscaling is off, even if it was turned off outside this config.
                 &["minCount", "maxCount"]
             };
-            for field in not_ours {
+            for field in omitted {
                 pool[field] = Value::Null;
             }
             let body = json!({"properties": without_nulls(pool)});
-            Ok((put(POOL_WRITE, of_pool(from, name)?, body), etag(raw)))
+            Ok((
+                put(POOL_WRITE_PERMISSION, pool_path(from, name)?, body),
+                etag(raw),
+            ))
         }
     }
 }
 
-const POOL_WRITE: &str = "Microsoft.ContainerService/managedClusters/agentPools/write";
+const POOL_WRITE_PERMISSION: &str = "Microsoft.ContainerService/managedClusters/agentPools/write";
 
-fn put(action: &'static str, path: String, body: Value) -> Call {
-    Call {
+fn put(action: &'static str, path: String, body: Value) -> ApiCall {
+    ApiCall {
         action,
         method: Method::PUT,
         path,
@@ -157,8 +166,8 @@ fn put(action: &'static str, path: String, body: Value) -> Call {
     }
 }
 
-fn delete(action: &'static str, path: String) -> Call {
-    Call {
+fn delete(action: &'static str, path: String) -> ApiCall {
+    ApiCall {
         action,
         method: Method::DELETE,
         path,
@@ -167,54 +176,54 @@ fn delete(action: &'static str, path: String) -> Call {
 }
 
 /// Returns an `If-Match` precondition for the object's etag. Objects that predate etags in AKS get no precondition.
-fn etag(document: &Value) -> Condition {
+fn etag(document: &Value) -> Precondition {
     match document["eTag"].as_str().filter(|etag| !etag.is_empty()) {
-        Some(etag) => Condition::Match(etag.to_owned()),
-        None => Condition::None,
+        Some(etag) => Precondition::Match(etag.to_owned()),
+        None => Precondition::None,
     }
 }
 
-fn find<'a>(raw: &'a Value, name: &str) -> Option<&'a Value> {
+fn find_pool<'a>(raw: &'a Value, name: &str) -> Option<&'a Value> {
     let pools = raw["properties"]["agentPoolProfiles"].as_array()?;
     pools.iter().find(|pool| pool["name"] == *name)
 }
 
 /// Validates an agent pool's name and returns the pool's URL path.
-pub(super) fn of_pool(from: From<'_>, name: &str) -> Result<String, CloudError> {
-    create::check_pool(name)?;
-    Ok(format!("{}/agentPools/{name}?{VERSION}", from.cluster))
+pub(super) fn pool_path(from: RequestContext<'_>, name: &str) -> Result<String, CloudError> {
+    create::validate_pool_name(name)?;
+    Ok(format!("{}/agentPools/{name}?{API_VERSION}", from.cluster))
 }
 
 /// Returns the names of the fields that an operation changes, taken from segment `at` of each field path.
-fn changed(operation: &Operation, at: usize) -> impl Iterator<Item = &str> {
+fn changed_fields(operation: &Operation, at: usize) -> impl Iterator<Item = &str> {
     let steps = operation
         .changes()
         .iter()
         .map(move |change| change.path.0.get(at));
     steps
         .filter_map(|step| match step {
-            Some(Step::Field(names)) => Some(names.split('+')),
+            Some(PathSegment::Field(names)) => Some(names.split('+')),
             _ => None,
         })
         .flatten()
 }
 
 /// Returns the observed cluster object without its read-only fields, ready to be the body of a PUT.
-fn standing(raw: &Value) -> Value {
+fn writable_cluster(raw: &Value) -> Value {
     let mut body = raw.clone();
     if let Some(members) = body.as_object_mut() {
-        for told in ["id", "name", "type", "systemData"] {
-            members.remove(told);
+        for read_only in ["id", "name", "type", "systemData"] {
+            members.remove(read_only);
         }
     }
     if let Some(properties) = body["properties"].as_object_mut() {
-        for told in [
+        for read_only in [
             "eTag",
             "provisioningState",
             "currentKubernetesVersion",
             "status",
         ] {
-            properties.remove(told);
+            properties.remove(read_only);
         }
     }
     let given = body.pointer_mut("/identity/userAssignedIdentities");
@@ -224,7 +233,7 @@ fn standing(raw: &Value) -> Value {
     }
     let pools = body.pointer_mut("/properties/agentPoolProfiles");
     for pool in pools.and_then(Value::as_array_mut).into_iter().flatten() {
-        *pool = told(pool);
+        *pool = writable_pool(pool);
         if pool["enableAutoScaling"] == true
             && let Some(members) = pool.as_object_mut()
         {
@@ -235,16 +244,16 @@ fn standing(raw: &Value) -> Value {
 }
 
 /// Returns an agent pool without its read-only fields.
-fn told(pool: &Value) -> Value {
+fn writable_pool(pool: &Value) -> Value {
     let mut pool = pool.clone();
     if let Some(members) = pool.as_object_mut() {
-        members.retain(|name, _| !TOLD.contains(&name.as_str()));
+        members.retain(|name, _| !READ_ONLY_POOL_FIELDS.contains(&name.as_str()));
     }
     pool
 }
 
 /// Applies one config field to the `properties` of a cluster.
-fn over(
+fn apply_cluster_field(
     subscription: &str,
     properties: &mut Value,
     field: &str,
@@ -256,46 +265,53 @@ fn over(
             section(properties, "apiServerAccessProfile")["authorizedIPRanges"] = value;
         }
         "httpApplicationRouting" => {
-            let name = addon(properties, ROUTING)
-                .map_or(ROUTING, |(name, _)| name)
+            let name = addon(properties, ROUTING_ADDON)
+                .map_or(ROUTING_ADDON, |(name, _)| name)
                 .to_owned();
             let addons = section(properties, "addonProfiles");
             section(addons, &name)["enabled"] = value;
         }
         "monitoring" | "logAnalyticsWorkspaceGroup" | "logAnalyticsWorkspaceName" => {
-            let name = addon(properties, MONITORING).map_or(MONITORING, |(name, _)| name);
+            let name =
+                addon(properties, MONITORING_ADDON).map_or(MONITORING_ADDON, |(name, _)| name);
             let name = name.to_owned();
-            let wanted = monitoring(subscription, after)?;
+            let desired = monitoring(subscription, after)?;
             let addons = section(properties, "addonProfiles");
             let agent = section(addons, &name);
-            agent["enabled"] = wanted["enabled"].clone();
-            if let Some(id) = wanted["config"].get(WORKSPACE) {
+            agent["enabled"] = desired["enabled"].clone();
+            if let Some(id) = desired["config"].get(WORKSPACE_KEY) {
                 let config = section(agent, "config");
-                let known = super::decode::member(config, WORKSPACE).map(|(name, _)| name.clone());
-                config[known.unwrap_or_else(|| WORKSPACE.to_owned())] = id.clone();
+                let known = super::decode::get_ignore_case(config, WORKSPACE_KEY)
+                    .map(|(name, _)| name.clone());
+                config[known.unwrap_or_else(|| WORKSPACE_KEY.to_owned())] = id.clone();
             }
         }
         "upgradeChannel" | "nodeOSUpgradeChannel" => {
             section(properties, "autoUpgradeProfile")[field] = value;
         }
         "autoScalerProfile" => {
-            let mut settings = scaler(&value)?;
+            let mut settings = autoscaler_profile(&value)?;
             for (name, setting) in settings.as_object_mut().into_iter().flatten() {
                 // An unchanged setting keeps the JSON type that AKS returned.
-                let standing = &properties[field][name.as_str()];
-                if as_text(standing).as_ref() == value.get(name) {
-                    *setting = standing.clone();
+                let current = &properties[field][name.as_str()];
+                if to_string_value(current).as_ref() == value.get(name) {
+                    *setting = current.clone();
                 }
             }
             properties[field] = settings;
         }
-        other => return Err(invalid(other, "cannot be changed in AKS")),
+        other => return Err(invalid_config(other, "cannot be changed in AKS")),
     }
     Ok(())
 }
 
 /// Applies one config field to the `properties` of an agent pool.
-fn over_pool(pool: &mut Value, name: &str, field: &str, after: &Value) -> Result<(), CloudError> {
+fn apply_pool_field(
+    pool: &mut Value,
+    name: &str,
+    field: &str,
+    after: &Value,
+) -> Result<(), CloudError> {
     let value = after[field].clone();
     match field {
         "count"
@@ -312,7 +328,7 @@ fn over_pool(pool: &mut Value, name: &str, field: &str, after: &Value) -> Result
         }
         other => {
             let field = format!("nodePools[{name}].{other}");
-            return Err(invalid(&field, "cannot be changed in AKS"));
+            return Err(invalid_config(&field, "cannot be changed in AKS"));
         }
     }
     Ok(())
@@ -320,7 +336,7 @@ fn over_pool(pool: &mut Value, name: &str, field: &str, after: &Value) -> Result
 
 /// Returns the nested object `name`, and creates it if it is missing.
 fn section<'a>(value: &'a mut Value, name: &str) -> &'a mut Value {
-    value[name] = or(&value[name], json!({}));
+    value[name] = value_or(&value[name], json!({}));
     &mut value[name]
 }
 
@@ -330,8 +346,8 @@ pub(super) fn monitoring(subscription: &str, config: &Value) -> Result<Value, Cl
         return Ok(json!({"enabled": false}));
     }
     let part = |field: &str| match config[field].as_str().unwrap_or_default() {
-        part if create::is_name(part) => Ok(part.to_owned()),
-        _ => Err(invalid(
+        part if create::is_valid_name(part) => Ok(part.to_owned()),
+        _ => Err(invalid_config(
             field,
             "must be a valid Azure resource name when monitoring is enabled",
         )),
@@ -341,20 +357,20 @@ pub(super) fn monitoring(subscription: &str, config: &Value) -> Result<Value, Cl
         part("logAnalyticsWorkspaceGroup")?,
         part("logAnalyticsWorkspaceName")?
     );
-    Ok(json!({"enabled": true, "config": {WORKSPACE: id}}))
+    Ok(json!({"enabled": true, "config": {WORKSPACE_KEY: id}}))
 }
 
 /// Converts the cluster autoscaler settings from strings to the types that AKS expects.
-pub(super) fn scaler(settings: &Value) -> Result<Value, CloudError> {
+pub(super) fn autoscaler_profile(settings: &Value) -> Result<Value, CloudError> {
     let settings = settings.as_object().into_iter().flatten();
     let settings = settings.map(|(name, value)| {
-        if !FLAGS.contains(&name.as_str()) {
+        if !BOOLEAN_SETTINGS.contains(&name.as_str()) {
             return Ok((name.clone(), value.clone()));
         }
         let on = value.as_str().and_then(|text| text.parse::<bool>().ok());
         let field = format!("autoScalerProfile[{name}]");
         on.map(|on| (name.clone(), json!(on)))
-            .ok_or_else(|| invalid(&field, "must be true or false"))
+            .ok_or_else(|| invalid_config(&field, "must be true or false"))
     });
     Ok(settings.collect::<Result<Map<_, _>, _>>()?.into())
 }

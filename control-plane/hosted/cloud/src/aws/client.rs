@@ -8,17 +8,18 @@ use http::{Request, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
-use super::{Credential, Endpoints, Keys, Service, error::error, sign, xml};
+use super::{AccessKeys, Credential, Endpoints, Service, error::error, sign, xml};
 use crate::{
-    Clock,
-    transport::{self, Answer, Budget, Call, Http, Kind, Pace, Redactor},
-    unmade, unreadable,
+    Clock, invalid_request, invalid_response,
+    transport::{
+        self, ApiCall, HttpClient, HttpResponse, RateLimiter, Redactor, RequestKind, RetryBudget,
+    },
 };
 
 /// The timeout of one request, including all retries.
-const DEADLINE: Duration = Duration::from_mins(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// The rate limit for one account in one region: requests per second, and burst size. Both are well below the AWS limits.
-const PER_SECOND: u32 = 8;
+const REQUESTS_PER_SECOND: u32 = 8;
 const BURST: u32 = 20;
 /// Every character except the unreserved ones of RFC 3986.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
@@ -34,33 +35,33 @@ pub fn encode(part: &str) -> String {
 
 /// The HTTP client, endpoints, redactor and retry budget of one credential. Clones share this state.
 #[derive(Clone, Debug)]
-pub struct Shared {
-    pub(super) http: Http,
+pub struct AwsTransport {
+    pub(super) http: HttpClient,
     pub(super) endpoints: Endpoints,
     pub(super) redactor: Redactor,
-    pub(super) budget: Budget,
-    pub(super) clock: ClockOf,
+    pub(super) budget: RetryBudget,
+    pub(super) clock: DebugClock,
 }
 
 /// A wrapper that implements `Debug` for a clock.
 #[derive(Clone)]
-pub(super) struct ClockOf(pub(super) Clock);
+pub(super) struct DebugClock(pub(super) Clock);
 
-impl std::fmt::Debug for ClockOf {
+impl std::fmt::Debug for DebugClock {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Clock")
     }
 }
 
-impl Shared {
+impl AwsTransport {
     /// Creates the shared state for one credential in one region.
-    pub fn new(http: Http, endpoints: Endpoints, clock: Clock) -> Self {
+    pub fn new(http: HttpClient, endpoints: Endpoints, clock: Clock) -> Self {
         Self {
             http,
             endpoints,
             redactor: Redactor::default(),
-            budget: Budget::default(),
-            clock: ClockOf(clock),
+            budget: RetryBudget::default(),
+            clock: DebugClock(clock),
         }
     }
 
@@ -68,7 +69,7 @@ impl Shared {
     /// used here is safe to retry, because it reads, deletes or carries an idempotency token.
     pub(super) async fn query(
         &self,
-        keys: Option<&Keys>,
+        keys: Option<&AccessKeys>,
         service: Service,
         action: &'static str,
         parameters: &[(String, String)],
@@ -81,67 +82,67 @@ impl Shared {
         let request = Request::post(&url)
             .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(Bytes::from(form));
-        let answer = self
-            .send(keys, service, action, Kind::Read, request)
+        let response = self
+            .send(keys, service, action, RequestKind::Read, request)
             .await?;
-        xml::read(&answer.body).ok_or_else(|| unreadable("the body is not valid XML"))
+        xml::read(&response.body).ok_or_else(|| invalid_response("the body is not valid XML"))
     }
 
     /// Signs and sends a request, and retries it until it succeeds or the retry policy gives up.
     pub(super) async fn send(
         &self,
-        keys: Option<&Keys>,
+        keys: Option<&AccessKeys>,
         service: Service,
         action: &'static str,
-        kind: Kind,
+        kind: RequestKind,
         request: http::Result<Request<Bytes>>,
-    ) -> Result<Answer, CloudError> {
-        let request = &request.map_err(|error| unmade(&error))?;
-        transport::call(&self.budget, kind, DEADLINE, || {
-            Box::pin(self.once(keys, service, action, kind, request))
+    ) -> Result<HttpResponse, CloudError> {
+        let request = &request.map_err(|error| invalid_request(&error))?;
+        transport::with_retries(&self.budget, kind, REQUEST_TIMEOUT, || {
+            Box::pin(self.send_once(keys, service, action, kind, request))
         })
         .await
     }
 
     /// Makes one attempt. Each attempt is signed with the current time.
-    async fn once(
+    async fn send_once(
         &self,
-        keys: Option<&Keys>,
+        keys: Option<&AccessKeys>,
         service: Service,
         action: &'static str,
-        kind: Kind,
+        kind: RequestKind,
         request: &Request<Bytes>,
-    ) -> Result<Answer, CloudError> {
+    ) -> Result<HttpResponse, CloudError> {
         let mut request = request.clone();
         if let Some(keys) = keys {
             let now = (self.clock.0)();
-            request = sign::signed(request, keys, service, self.endpoints.region(), now)?;
+            request = sign::sign_request(request, keys, service, self.endpoints.region(), now)?;
         }
-        let answer = self.http.send(request).await;
-        let answer = answer.map_err(|failure| failure.told(kind))?;
-        if answer.status.is_success() {
-            return Ok(answer);
+        let response = self.http.send(request).await;
+        let response = response.map_err(|failure| failure.told(kind))?;
+        if response.status.is_success() {
+            return Ok(response);
         }
         let action = format!("{}:{action}", service.name());
-        Err(error(&answer, kind, &action, &self.redactor))
+        Err(error(&response, kind, &action, &self.redactor))
     }
 }
 
 /// The AWS client for one credential in one region. Clones share the cached keys and the rate limit.
 #[derive(Clone, Debug)]
 pub struct Aws {
-    shared: Shared,
+    shared: AwsTransport,
     credential: Arc<Credential>,
-    pace: Pace,
+    rate_limiter: RateLimiter,
 }
 
 impl Aws {
     /// Creates a client that signs requests with the keys of `credential`.
-    pub fn new(shared: Shared, credential: Credential) -> Self {
+    pub fn new(shared: AwsTransport, credential: Credential) -> Self {
         Self {
             shared,
             credential: Arc::new(credential),
-            pace: Pace::new(PER_SECOND, BURST),
+            rate_limiter: RateLimiter::new(REQUESTS_PER_SECOND, BURST),
         }
     }
 
@@ -152,19 +153,25 @@ impl Aws {
 
     /// Calls the EKS API and returns the JSON response, or null if it is empty. If AWS rejects temporary keys, retries once with
     /// fresh keys before it reports a credential error.
-    pub async fn eks(&self, call: &Call) -> Result<Value, CloudError> {
+    pub async fn eks(&self, call: &ApiCall) -> Result<Value, CloudError> {
         let keys = self.keys().await?;
-        match self.signed(call, &keys).await {
-            Err(error) if error.class == Class::Credentials && self.credential.forget(&keys) => {
+        match self.call_eks_with_keys(call, &keys).await {
+            Err(error)
+                if error.class == Class::Credentials && self.credential.invalidate(&keys) =>
+            {
                 let keys = self.keys().await?;
-                self.signed(call, &keys).await
+                self.call_eks_with_keys(call, &keys).await
             }
-            answer => answer,
+            response => response,
         }
     }
 
-    async fn signed(&self, call: &Call, keys: &Keys) -> Result<Value, CloudError> {
-        self.pace.wait().await;
+    async fn call_eks_with_keys(
+        &self,
+        call: &ApiCall,
+        keys: &AccessKeys,
+    ) -> Result<Value, CloudError> {
+        self.rate_limiter.wait().await;
         let url = self.shared.endpoints.url(Service::Eks)? + &call.path;
         let body = call.body.as_ref().map(Value::to_string);
         let body = Bytes::from(body.unwrap_or_default());
@@ -173,11 +180,11 @@ impl Aws {
             request = request.header(header::CONTENT_TYPE, "application/json");
         }
         let request = request.body(body);
-        let answer = self
+        let response = self
             .shared
             .send(Some(keys), Service::Eks, call.action, call.kind(), request)
             .await?;
-        call.document(&answer)
+        call.document(&response)
     }
 
     /// Calls the EC2 API.
@@ -187,7 +194,7 @@ impl Aws {
         parameters: &[(String, String)],
     ) -> Result<Value, CloudError> {
         let keys = self.keys().await?;
-        self.pace.wait().await;
+        self.rate_limiter.wait().await;
         self.shared
             .query(Some(&keys), Service::Ec2, action, parameters)
             .await
@@ -198,8 +205,8 @@ impl Aws {
         let numbered = subnets.iter().enumerate();
         let parameters = numbered.map(|(i, id)| (format!("SubnetId.{}", i + 1), id.clone()));
         let parameters = parameters.collect::<Vec<_>>();
-        let answer = self.ec2("DescribeSubnets", &parameters).await?;
-        let items = xml::list(answer.pointer("/DescribeSubnetsResponse/subnetSet/item"));
+        let response = self.ec2("DescribeSubnets", &parameters).await?;
+        let items = xml::list(response.pointer("/DescribeSubnetsResponse/subnetSet/item"));
         let zones = items.into_iter().filter_map(|item| {
             let text = |field: &str| item[field].as_str().map(str::to_owned);
             Some((text("subnetId")?, text("availabilityZone")?))
@@ -210,36 +217,36 @@ impl Aws {
     /// Returns the id of the AWS account that the credential belongs to.
     pub async fn account(&self) -> Result<String, CloudError> {
         let keys = self.keys().await?;
-        let answer = self
+        let response = self
             .shared
             .query(Some(&keys), Service::Sts, "GetCallerIdentity", &[])
             .await?;
-        answer
+        response
             .pointer("/GetCallerIdentityResponse/GetCallerIdentityResult/Account")
             .and_then(Value::as_str)
             .map(str::to_owned)
-            .ok_or_else(|| unreadable("GetCallerIdentity returned no account id"))
+            .ok_or_else(|| invalid_response("GetCallerIdentity returned no account id"))
     }
 
     /// Returns a presigned STS `GetCallerIdentity` URL. The signature covers `header` and expires after the given duration.
     pub async fn identity_url(
         &self,
         header: (&'static str, &str),
-        lasts: Duration,
+        ttl: Duration,
     ) -> Result<String, CloudError> {
         let keys = self.keys().await?;
         let url = self.shared.endpoints.url(Service::Sts)?;
         let url = format!("{url}/?Action=GetCallerIdentity&Version=2011-06-15");
         let request = Request::get(url).header(header.0, header.1);
-        let request = request
-            .body(Bytes::new())
-            .map_err(|_| crate::invalid("displayName", "is not a valid HTTP header value"))?;
+        let request = request.body(Bytes::new()).map_err(|_| {
+            crate::invalid_config("displayName", "is not a valid HTTP header value")
+        })?;
         let now = (self.shared.clock.0)();
         let region = self.shared.endpoints.region();
-        sign::presigned(request, &keys, Service::Sts, region, now, lasts)
+        sign::presign_url(request, &keys, Service::Sts, region, now, ttl)
     }
 
-    async fn keys(&self) -> Result<Arc<Keys>, CloudError> {
+    async fn keys(&self) -> Result<Arc<AccessKeys>, CloudError> {
         self.credential.keys(&self.shared).await
     }
 }

@@ -3,10 +3,10 @@
 use evenkeel_hosted::provider::CloudError;
 use http::Uri;
 
-use crate::{env::Surroundings, invalid};
+use crate::{env::EnvVars, invalid_config};
 
 /// The maximum length of a region name.
-const LONGEST: usize = 32;
+const MAX_REGION_LEN: usize = 32;
 
 /// An AWS service that this crate calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Service {
         }
     }
 
-    const fn variable(self) -> &'static str {
+    const fn endpoint_variable(self) -> &'static str {
         match self {
             Self::Eks => "AWS_ENDPOINT_URL_EKS",
             Self::Sts => "AWS_ENDPOINT_URL_STS",
@@ -51,20 +51,20 @@ impl Service {
 #[derive(Clone, Debug)]
 pub struct Endpoints {
     region: String,
-    surroundings: Surroundings,
+    env: EnvVars,
 }
 
 impl Endpoints {
     /// Creates the endpoints of a region. The name goes into host names, so it may contain only lowercase letters, digits and
     /// dashes.
-    pub fn new(region: &str, surroundings: &Surroundings) -> Result<Self, CloudError> {
-        let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-        if region.is_empty() || region.len() > LONGEST || !region.chars().all(good) {
-            return Err(invalid("region", "is not a valid AWS region name"));
+    pub fn new(region: &str, env: &EnvVars) -> Result<Self, CloudError> {
+        let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+        if region.is_empty() || region.len() > MAX_REGION_LEN || !region.chars().all(is_allowed) {
+            return Err(invalid_config("region", "is not a valid AWS region name"));
         }
         Ok(Self {
             region: region.to_owned(),
-            surroundings: surroundings.clone(),
+            env: env.clone(),
         })
     }
 
@@ -84,12 +84,9 @@ impl Endpoints {
 
     /// Returns a service's URL without a trailing slash: `AWS_ENDPOINT_URL_<SERVICE>`, else `AWS_ENDPOINT_URL`, else the default.
     pub fn url(&self, service: Service) -> Result<String, CloudError> {
-        if !self
-            .surroundings
-            .is_on("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS")
-        {
-            for variable in [service.variable(), "AWS_ENDPOINT_URL"] {
-                let Some(url) = self.surroundings.get(variable) else {
+        if !self.env.is_on("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS") {
+            for endpoint_variable in [service.endpoint_variable(), "AWS_ENDPOINT_URL"] {
+                let Some(url) = self.env.get(endpoint_variable) else {
                     continue;
                 };
                 let url = url.trim_end_matches('/');
@@ -97,7 +94,9 @@ impl Endpoints {
                 return parsed
                     .filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
                     .map(|_| url.to_owned())
-                    .ok_or_else(|| invalid(variable, "must be a URL such as https://host"));
+                    .ok_or_else(|| {
+                        invalid_config(endpoint_variable, "must be a URL such as https://host")
+                    });
             }
         }
         let suffix = if self.partition() == "aws-cn" {
@@ -181,8 +180,8 @@ mod tests {
         ];
         for (region, service, variables, want) in table {
             let variables = variables.iter().map(|(k, v)| ((*k).into(), (*v).into()));
-            let surroundings = Surroundings::new(variables);
-            let got = Endpoints::new(region, &surroundings).and_then(|e| e.url(*service));
+            let env = EnvVars::new(variables);
+            let got = Endpoints::new(region, &env).and_then(|e| e.url(*service));
             assert_eq!(got.unwrap_or_else(|error| error.message), *want, "{region}");
         }
     }
@@ -196,7 +195,7 @@ mod tests {
             ("cn-north-1", "aws-cn"),
         ];
         for (region, want) in table {
-            let endpoints = Endpoints::new(region, &Surroundings::default()).unwrap();
+            let endpoints = Endpoints::new(region, &EnvVars::default()).unwrap();
             assert_eq!(endpoints.partition(), want);
         }
     }

@@ -4,25 +4,30 @@ use evenkeel_hosted::provider::{Class, CloudError};
 use serde_json::Value;
 
 use super::xml;
-use crate::transport::{Answer, Kind, Redactor};
+use crate::transport::{HttpResponse, Redactor, RequestKind};
 
 /// Converts an error response to a [`CloudError`]. `action` (such as `eks:DescribeCluster`) is reported as the missing
 /// permission if AWS denies access without naming one.
-pub(super) fn error(answer: &Answer, kind: Kind, action: &str, redactor: &Redactor) -> CloudError {
-    let document = serde_json::from_slice::<Value>(&answer.body)
+pub(super) fn error(
+    response: &HttpResponse,
+    kind: RequestKind,
+    action: &str,
+    redactor: &Redactor,
+) -> CloudError {
+    let document = serde_json::from_slice::<Value>(&response.body)
         .ok()
-        .or_else(|| xml::read(&answer.body))
+        .or_else(|| xml::read(&response.body))
         .unwrap_or_default();
-    let status = answer.status.as_u16();
-    let code = code(answer, &document);
+    let status = response.status.as_u16();
+    let code = code(response, &document);
     let message = message(&document);
     let class = match &code {
-        Some(code) => by_code(code, kind, action, &message),
+        Some(code) => classify_code(code, kind, action, &message),
         None => None,
     };
-    let class = class.unwrap_or_else(|| by_status(status, kind, action));
+    let class = class.unwrap_or_else(|| classify_status(status, kind, action));
     let message = if message.is_empty() {
-        answer.status.to_string()
+        response.status.to_string()
     } else {
         redactor.clean(&message)
     };
@@ -30,14 +35,14 @@ pub(super) fn error(answer: &Answer, kind: Kind, action: &str, redactor: &Redact
         class,
         code: code.map_or_else(|| format!("http-{status}"), |code| redactor.clean(&code)),
         message,
-        retry_after: answer.retry_after(),
+        retry_after: response.retry_after(),
     }
 }
 
 /// Extracts the error code from the header, or from the body of a REST, Query or EC2 response. Strips any suffix after `:` and
 /// any prefix before `#`.
-fn code(answer: &Answer, document: &Value) -> Option<String> {
-    let header = Some(answer.header("x-amzn-errortype")).filter(|code| !code.is_empty());
+fn code(response: &HttpResponse, document: &Value) -> Option<String> {
+    let header = Some(response.header("x-amzn-errortype")).filter(|code| !code.is_empty());
     let inside = [
         "/__type",
         "/code",
@@ -46,7 +51,7 @@ fn code(answer: &Answer, document: &Value) -> Option<String> {
         "/Response/Errors/Error/Code",
     ]
     .iter()
-    .find_map(|place| document.pointer(place)?.as_str());
+    .find_map(|pointer| document.pointer(pointer)?.as_str());
     let code = header.or(inside)?;
     let code = code.split(':').next().unwrap_or_default();
     let code = code.rsplit('#').next().unwrap_or_default().trim();
@@ -62,12 +67,12 @@ fn message(document: &Value) -> String {
         "/Response/Errors/Error/Message",
     ]
     .iter()
-    .find_map(|place| document.pointer(place)?.as_str())
+    .find_map(|pointer| document.pointer(pointer)?.as_str())
     .unwrap_or_default()
     .to_owned()
 }
 
-fn by_code(code: &str, kind: Kind, action: &str, message: &str) -> Option<Class> {
+fn classify_code(code: &str, kind: RequestKind, action: &str, message: &str) -> Option<Class> {
     let name = code.strip_suffix("Exception").unwrap_or(code);
     Some(match name {
         "UnrecognizedClient"
@@ -85,7 +90,9 @@ fn by_code(code: &str, kind: Kind, action: &str, message: &str) -> Option<Class>
         | "UnauthorizedOperation"
         | "Unauthorized"
         | "NotAuthorized"
-        | "OptInRequired" => Class::Forbidden(permission(message).unwrap_or(action).to_owned()),
+        | "OptInRequired" => {
+            Class::Forbidden(missing_permission(message).unwrap_or(action).to_owned())
+        }
         "Throttling"
         | "Throttled"
         | "TooManyRequests"
@@ -101,7 +108,9 @@ fn by_code(code: &str, kind: Kind, action: &str, message: &str) -> Option<Class>
         "ResourceNotFound" | "NotFound" => Class::NotFound,
         "ResourceLimitExceeded" | "LimitExceeded" | "ServiceQuotaExceeded" => Class::Quota,
         "ServiceUnavailable" | "RequestTimeTooSkewed" | "RequestExpired" => Class::Unavailable,
-        "Server" | "InternalFailure" | "InternalError" | "InternalServer" => lost(kind),
+        "Server" | "InternalFailure" | "InternalError" | "InternalServer" => {
+            classify_server_error(kind)
+        }
         "InvalidParameter"
         | "InvalidRequest"
         | "Client"
@@ -117,7 +126,7 @@ fn by_code(code: &str, kind: Kind, action: &str, message: &str) -> Option<Class>
     })
 }
 
-fn by_status(status: u16, kind: Kind, action: &str) -> Class {
+fn classify_status(status: u16, kind: RequestKind, action: &str) -> Class {
     match status {
         401 => Class::Credentials,
         403 => Class::Forbidden(action.to_owned()),
@@ -126,22 +135,22 @@ fn by_status(status: u16, kind: Kind, action: &str) -> Class {
         412 => Class::Stale,
         429 => Class::Throttled,
         503 => Class::Unavailable,
-        500..=599 => lost(kind),
+        500..=599 => classify_server_error(kind),
         _ => Class::Invalid,
     }
 }
 
 /// Classifies an internal server error. The server may have applied a write before it failed.
-const fn lost(kind: Kind) -> Class {
+const fn classify_server_error(kind: RequestKind) -> Class {
     match kind {
-        Kind::Read => Class::Unavailable,
-        Kind::Write => Class::Unanswered,
+        RequestKind::Read => Class::Unavailable,
+        RequestKind::Write => Class::Unanswered,
     }
 }
 
 /// Extracts the missing permission from an access-denied message. It may differ from the request's own (`iam:PassRole`).
 /// The message is used only for this; the error is classified by its code.
-fn permission(message: &str) -> Option<&str> {
+fn missing_permission(message: &str) -> Option<&str> {
     let (_, rest) = message.split_once("to perform: ")?;
     let end = rest.find(|c: char| !(c.is_ascii_alphanumeric() || c == ':' || c == '-'));
     let name = &rest[..end.unwrap_or(rest.len())];
@@ -155,12 +164,12 @@ mod tests {
 
     use super::*;
 
-    fn answer(status: u16, header: &str, body: &str) -> Answer {
+    fn response(status: u16, header: &str, body: &str) -> HttpResponse {
         let mut headers = HeaderMap::new();
         if !header.is_empty() {
             headers.insert("x-amzn-errortype", header.parse().unwrap());
         }
-        Answer {
+        HttpResponse {
             status: StatusCode::from_u16(status).unwrap(),
             headers,
             body: Bytes::copy_from_slice(body.as_bytes()),
@@ -168,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn codes() {
+    fn errors_are_classified_by_code() {
         let denied =
             r#"{"message": "User: u is not authorized to perform: iam:PassRole on resource: r"}"#;
         let sts = "<ErrorResponse xmlns=\"x\"><Error><Type>Sender</Type><Code>ExpiredTokenException</Code>\
@@ -268,8 +277,8 @@ mod tests {
             (302, "", "", Class::Invalid, "http-302"),
         ];
         for (status, header, body, class, code) in table {
-            let answer = answer(status, header, body);
-            let got = error(&answer, Kind::Write, "eks:X", &Redactor::default());
+            let answer = response(status, header, body);
+            let got = error(&answer, RequestKind::Write, "eks:X", &Redactor::default());
             assert_eq!(
                 (got.class, got.code.as_str()),
                 (class, code),
@@ -280,12 +289,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_repeated_is_redacted() {
+    fn echoed_secrets_are_redacted() {
         let redactor = Redactor::default();
         redactor.learn("FwoGZXIvYXdzEXAMPLE");
         let body = r#"{"message": "The Canonical String should have been x-amz-security-token:FwoGZXIvYXdzEXAMPLE"}"#;
-        let answer = answer(403, "SignatureDoesNotMatch", body);
-        let got = error(&answer, Kind::Read, "eks:X", &redactor);
+        let answer = response(403, "SignatureDoesNotMatch", body);
+        let got = error(&answer, RequestKind::Read, "eks:X", &redactor);
         assert_eq!(
             got.message,
             "The Canonical String should have been x-amz-security-token:[redacted]"

@@ -8,10 +8,11 @@ mod sign;
 pub mod template;
 mod xml;
 
-pub use client::{Aws, Shared, encode};
+pub use client::{Aws, AwsTransport, encode};
 
 pub use self::{
     credential::Credential,
     endpoint::{Endpoints, Service},
-    sign::Keys,
+    sign::AccessKeys,
 };
+pub use crate::compat::aws::*;

@@ -16,11 +16,11 @@ use http::Request;
 use jiff::Timestamp;
 
 use super::Service;
-use crate::{transport::Secret, unusable};
+use crate::{invalid_credential, transport::Secret};
 
 /// The AWS access keys that sign a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Keys {
+pub struct AccessKeys {
     /// The access key id (`AKIA…`).
     pub id: String,
     /// The secret access key.
@@ -32,9 +32,9 @@ pub struct Keys {
 }
 
 /// Signs a request by adding the signature headers.
-pub(super) fn signed(
+pub(super) fn sign_request(
     mut request: Request<Bytes>,
-    keys: &Keys,
+    keys: &AccessKeys,
     service: Service,
     region: &str,
     now: Timestamp,
@@ -48,17 +48,17 @@ pub(super) fn signed(
 }
 
 /// Returns a presigned URL that expires after the given duration.
-pub(super) fn presigned(
+pub(super) fn presign_url(
     mut request: Request<Bytes>,
-    keys: &Keys,
+    keys: &AccessKeys,
     service: Service,
     region: &str,
     now: Timestamp,
-    lasts: Duration,
+    ttl: Duration,
 ) -> Result<String, CloudError> {
     let mut settings = SigningSettings::default();
     settings.signature_location = SignatureLocation::QueryParams;
-    settings.expires_in = Some(lasts);
+    settings.expires_in = Some(ttl);
     let instructions = instructions(&request, b"", keys, service, region, now, settings)?;
     instructions.apply_to_request_http1x(&mut request);
     Ok(request.uri().to_string())
@@ -67,7 +67,7 @@ pub(super) fn presigned(
 fn instructions(
     request: &Request<Bytes>,
     body: &[u8],
-    keys: &Keys,
+    keys: &AccessKeys,
     service: Service,
     region: &str,
     now: Timestamp,
@@ -81,8 +81,8 @@ fn instructions(
         "evenkeel",
     )
     .into();
-    let refused = |_| {
-        unusable(
+    let signing_error = |_| {
+        invalid_credential(
             "signature",
             "failed to sign the request with this access key",
         )
@@ -95,7 +95,7 @@ fn instructions(
         .settings(settings)
         .build()
         .map_err(|_| {
-            unusable(
+            invalid_credential(
                 "signature",
                 "failed to sign the request with this access key",
             )
@@ -111,7 +111,7 @@ fn instructions(
         headers,
         SignableBody::Bytes(body),
     )
-    .map_err(refused)?;
-    let (instructions, _) = sign(signable, &params).map_err(refused)?.into_parts();
+    .map_err(signing_error)?;
+    let (instructions, _) = sign(signable, &params).map_err(signing_error)?.into_parts();
     Ok(instructions)
 }

@@ -4,12 +4,12 @@ use evenkeel_hosted::provider::CloudError;
 use serde_json::{Map, Value};
 
 use super::{Aws, xml};
-use crate::unreadable;
+use crate::invalid_response;
 
 /// The most versions that EC2 allows in one page or one delete request.
-const PAGE: usize = 200;
+const PAGE_SIZE: usize = 200;
 /// The maximum number of pages that are read.
-const PAGES: usize = 50;
+const MAX_PAGES: usize = 50;
 
 /// A version of a launch template. Versions are immutable, and EC2 never reuses their numbers.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,13 +25,13 @@ pub struct Version {
 }
 
 impl Version {
-    fn of(item: &Value) -> Self {
+    fn from_item(item: &Value) -> Self {
         let text = |field: &str| item[field].as_str().unwrap_or_default().to_owned();
         Self {
             number: text("versionNumber"),
             description: text("versionDescription"),
             is_default: item["defaultVersion"] == "true",
-            data: plain(&item["launchTemplateData"]),
+            data: unwrap_item_lists(&item["launchTemplateData"]),
         }
     }
 }
@@ -41,23 +41,23 @@ impl Aws {
     pub async fn template_versions(&self, id: &str) -> Result<Vec<Version>, CloudError> {
         let mut versions = Vec::new();
         let mut next = None::<String>;
-        for _ in 0..PAGES {
+        for _ in 0..MAX_PAGES {
             let mut parameters = vec![
                 pair("LaunchTemplateId", id),
-                pair("MaxResults", &PAGE.to_string()),
+                pair("MaxResults", &PAGE_SIZE.to_string()),
             ];
             parameters.extend(next.iter().map(|token| pair("NextToken", token)));
             let action = "DescribeLaunchTemplateVersions";
-            let answer = self.ec2(action, &parameters).await?;
-            let page = &answer["DescribeLaunchTemplateVersionsResponse"];
+            let response = self.ec2(action, &parameters).await?;
+            let page = &response["DescribeLaunchTemplateVersionsResponse"];
             let items = xml::list(page.pointer("/launchTemplateVersionSet/item"));
-            versions.extend(items.into_iter().map(Version::of));
+            versions.extend(items.into_iter().map(Version::from_item));
             next = page["nextToken"].as_str().map(str::to_owned);
             if next.as_ref().is_none_or(String::is_empty) {
                 return Ok(versions);
             }
         }
-        Err(unreadable(
+        Err(invalid_response(
             "the list of launch template versions has too many pages",
         ))
     }
@@ -77,7 +77,7 @@ impl Aws {
             pair("TagSpecification.1.Tag.1.Key", tag.0),
             pair("TagSpecification.1.Tag.1.Value", tag.1),
         ];
-        form("LaunchTemplateData", data, &mut parameters);
+        encode_parameters("LaunchTemplateData", data, &mut parameters);
         self.ec2("CreateLaunchTemplate", &parameters).await?;
         Ok(())
     }
@@ -101,12 +101,13 @@ impl Aws {
             pair("ClientToken", token),
             pair("VersionDescription", description),
         ];
-        form("LaunchTemplateData", data, &mut parameters);
-        let answer = self.ec2("CreateLaunchTemplateVersion", &parameters).await?;
-        let made = answer.pointer("/CreateLaunchTemplateVersionResponse/launchTemplateVersion");
-        let text = |field: &str| Some(made?[field].as_str()?.to_owned());
-        let made = text("launchTemplateId").zip(text("versionNumber"));
-        made.ok_or_else(|| unreadable("the new launch template version is missing"))
+        encode_parameters("LaunchTemplateData", data, &mut parameters);
+        let response = self.ec2("CreateLaunchTemplateVersion", &parameters).await?;
+        let created =
+            response.pointer("/CreateLaunchTemplateVersionResponse/launchTemplateVersion");
+        let text = |field: &str| Some(created?[field].as_str()?.to_owned());
+        let created = text("launchTemplateId").zip(text("versionNumber"));
+        created.ok_or_else(|| invalid_response("the new launch template version is missing"))
     }
 
     /// Deletes versions of a launch template.
@@ -115,7 +116,7 @@ impl Aws {
         id: &str,
         numbers: &[String],
     ) -> Result<(), CloudError> {
-        for numbers in numbers.chunks(PAGE) {
+        for numbers in numbers.chunks(PAGE_SIZE) {
             let numbered = numbers.iter().enumerate();
             let versions = numbered
                 .map(|(i, number)| (format!("LaunchTemplateVersion.{}", i + 1), number.clone()));
@@ -136,15 +137,15 @@ impl Aws {
 
     /// Returns the root device name of an AMI.
     pub async fn root_device(&self, image: &str) -> Result<String, CloudError> {
-        let answer = self
+        let response = self
             .ec2("DescribeImages", &[pair("ImageId.1", image)])
             .await?;
-        let items = xml::list(answer.pointer("/DescribeImagesResponse/imagesSet/item"));
+        let items = xml::list(response.pointer("/DescribeImagesResponse/imagesSet/item"));
         let name = items
             .first()
             .and_then(|item| item["rootDeviceName"].as_str());
         name.map(str::to_owned)
-            .ok_or_else(|| unreadable("the image or its root device name is missing"))
+            .ok_or_else(|| invalid_response("the image or its root device name is missing"))
     }
 }
 
@@ -153,18 +154,18 @@ fn pair(name: &str, value: &str) -> (String, String) {
 }
 
 /// Converts EC2's XML lists, which are elements with `item` children, to JSON arrays.
-fn plain(value: &Value) -> Value {
+fn unwrap_item_lists(value: &Value) -> Value {
     match value {
         Value::Object(members) if members.len() == 1 && members.contains_key("item") => {
             xml::list(members.get("item"))
                 .into_iter()
-                .map(plain)
+                .map(unwrap_item_lists)
                 .collect()
         }
         Value::Object(members) => {
             let members = members
                 .iter()
-                .map(|(name, value)| (name.clone(), plain(value)));
+                .map(|(name, value)| (name.clone(), unwrap_item_lists(value)));
             Value::Object(members.collect::<Map<_, _>>())
         }
         _ => value.clone(),
@@ -173,7 +174,7 @@ fn plain(value: &Value) -> Value {
 
 /// Encodes launch template data as request parameters. With few exceptions, a request name is the response name capitalized
 /// and without the `Set` suffix of lists. EC2 rejects a request with an unknown name, so no setting is lost silently.
-fn form(at: &str, value: &Value, parameters: &mut Vec<(String, String)>) {
+fn encode_parameters(at: &str, value: &Value, parameters: &mut Vec<(String, String)>) {
     match value {
         Value::Object(members) => {
             for (name, value) in members {
@@ -184,18 +185,18 @@ fn form(at: &str, value: &Value, parameters: &mut Vec<(String, String)>) {
                     ("groupSet", _) => {
                         let groups = xml::list(value.get("groupId")).into_iter().cloned();
                         let groups = groups.collect::<Value>();
-                        form(&format!("{at}.SecurityGroupId"), &groups, parameters);
+                        encode_parameters(&format!("{at}.SecurityGroupId"), &groups, parameters);
                         continue;
                     }
-                    (name, Value::Array(_)) => capital(name.strip_suffix("Set").unwrap_or(name)),
-                    (name, _) => capital(name),
+                    (name, Value::Array(_)) => capitalize(name.strip_suffix("Set").unwrap_or(name)),
+                    (name, _) => capitalize(name),
                 };
-                form(&format!("{at}.{name}"), value, parameters);
+                encode_parameters(&format!("{at}.{name}"), value, parameters);
             }
         }
         Value::Array(items) => {
             for (i, item) in items.iter().enumerate() {
-                form(&format!("{at}.{}", i + 1), item, parameters);
+                encode_parameters(&format!("{at}.{}", i + 1), item, parameters);
             }
         }
         // `NoDevice` is the only field for which an empty value has a meaning.
@@ -206,7 +207,7 @@ fn form(at: &str, value: &Value, parameters: &mut Vec<(String, String)>) {
     }
 }
 
-fn capital(name: &str) -> String {
+fn capitalize(name: &str) -> String {
     let mut letters = name.chars();
     let first = letters.next().map(|letter| letter.to_ascii_uppercase());
     first.into_iter().chain(letters).collect()
@@ -219,7 +220,7 @@ mod tests {
     use super::*;
 
     /// An EC2 response with every kind of field that a node group's launch template can have.
-    const TOLD: &str = "<item><launchTemplateId>lt-1</launchTemplateId><versionNumber>3</versionNumber>\
+    const RESPONSE: &str = "<item><launchTemplateId>lt-1</launchTemplateId><versionNumber>3</versionNumber>\
         <versionDescription>mine</versionDescription><defaultVersion>false</defaultVersion><launchTemplateData>\
         <imageId>ami-1</imageId><ebsOptimized>true</ebsOptimized><blockDeviceMappingSet>\
         <item><deviceName>/dev/xvda</deviceName><ebs><volumeSize>50</volumeSize><volumeType>gp3</volumeType></ebs></item>\
@@ -232,9 +233,9 @@ mod tests {
         <elasticGpuSpecificationSet/></launchTemplateData></item>";
 
     #[test]
-    fn a_version_goes_back_as_it_came() {
-        let read = xml::read(TOLD.as_bytes()).unwrap();
-        let version = Version::of(&read["item"]);
+    fn version_data_round_trips_to_request_parameters() {
+        let read = xml::read(RESPONSE.as_bytes()).unwrap();
+        let version = Version::from_item(&read["item"]);
         let known = (version.number.as_str(), version.description.as_str());
         assert_eq!((known, version.is_default), (("3", "mine"), false));
         let size = version
@@ -242,7 +243,7 @@ mod tests {
             .pointer("/blockDeviceMappingSet/0/ebs/volumeSize");
         assert_eq!(size, Some(&json!("50")));
         let mut parameters = Vec::new();
-        form("D", &version.data, &mut parameters);
+        encode_parameters("D", &version.data, &mut parameters);
         parameters.sort();
         let lines = parameters
             .iter()

@@ -4,7 +4,7 @@ use quick_xml::{Reader, events::Event};
 use serde_json::{Map, Value};
 
 /// The maximum nesting depth of elements.
-const DEEPEST: usize = 32;
+const MAX_DEPTH: usize = 32;
 
 /// Parses XML into JSON. An element becomes an object of its children, or its text if it has none. Children with the same name
 /// become an array, and attributes are ignored. Returns `None` if the input is not XML or is nested too deeply.
@@ -21,7 +21,7 @@ pub(super) fn read(bytes: &[u8]) -> Option<Value> {
                     name,
                     ..Element::default()
                 });
-                if open.len() > DEEPEST {
+                if open.len() > MAX_DEPTH {
                     return None;
                 }
             }
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn documents() {
+    fn parses_documents() {
         let table = [
             ("<a><b>x</b></a>", Some(json!({"a": {"b": "x"}}))),
             (
@@ -121,13 +121,13 @@ mod tests {
         for (text, want) in table {
             assert_eq!(read(text.as_bytes()), want, "{text}");
         }
-        let deep = "<a>".repeat(DEEPEST) + &"</a>".repeat(DEEPEST);
+        let deep = "<a>".repeat(MAX_DEPTH) + &"</a>".repeat(MAX_DEPTH);
         assert_eq!(read(deep.as_bytes()), None);
         assert_eq!(read(b"\xff\xfe"), None);
     }
 
     #[test]
-    fn one_is_a_list_too() {
+    fn a_single_element_counts_as_a_list() {
         let table = [(json!(["a", "b"]), 2), (json!({"a": 1}), 1), (json!(""), 0)];
         for (value, want) in table {
             assert_eq!(list(Some(&value)).len(), want, "{value}");

@@ -7,22 +7,24 @@ use evenkeel_hosted::provider::{Class, CloudError};
 use http::{Request, StatusCode, header};
 use serde_json::Value;
 
-use super::{Credential, Identity, Place, credential::Way, error::error};
+use super::{AzureEnvironment, Credential, Identity, credential::TokenContext, error::error};
 use crate::{
-    Clock,
-    transport::{self, Answer, Budget, Call, Http, Kind, Pace, Redactor, Secret},
-    unmade,
+    Clock, invalid_request,
+    transport::{
+        self, ApiCall, HttpClient, HttpResponse, RateLimiter, Redactor, RequestKind, RetryBudget,
+        Secret,
+    },
 };
 
 /// The timeout of one request, including all retries.
-const DEADLINE: Duration = Duration::from_mins(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// The rate limit for one account: requests per second, and burst size.
-const PER_SECOND: u32 = 8;
+const REQUESTS_PER_SECOND: u32 = 8;
 const BURST: u32 = 20;
 
 /// The HTTP precondition of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Condition {
+pub enum Precondition {
     /// The request is unconditional.
     None,
     /// The resource must have this etag (`If-Match`).
@@ -33,7 +35,7 @@ pub enum Condition {
 
 /// A successful response from Azure Resource Manager.
 #[derive(Clone, Debug)]
-pub struct Reply {
+pub struct ArmResponse {
     /// The HTTP status code.
     pub status: StatusCode,
     /// The JSON body, or null if the body is empty.
@@ -47,24 +49,29 @@ pub struct Reply {
 /// The Azure Resource Manager client for one credential. Clones share the cached tokens and the rate limit.
 #[derive(Clone, Debug)]
 pub struct Azure {
-    http: Http,
-    place: Place,
+    http: HttpClient,
+    environment: AzureEnvironment,
     credential: Arc<Credential>,
     redactor: Redactor,
-    budget: Budget,
-    pace: Pace,
+    budget: RetryBudget,
+    rate_limiter: RateLimiter,
 }
 
 impl Azure {
     /// Creates a client for one credential in one Azure environment.
-    pub fn new(http: Http, place: Place, identity: Identity, clock: Clock) -> Self {
+    pub fn new(
+        http: HttpClient,
+        environment: AzureEnvironment,
+        identity: Identity,
+        clock: Clock,
+    ) -> Self {
         Self {
             http,
-            place,
+            environment,
             credential: Arc::new(Credential::new(identity, clock)),
             redactor: Redactor::default(),
-            budget: Budget::default(),
-            pace: Pace::new(PER_SECOND, BURST),
+            budget: RetryBudget::default(),
+            rate_limiter: RateLimiter::new(REQUESTS_PER_SECOND, BURST),
         }
     }
 
@@ -80,13 +87,13 @@ impl Azure {
 
     /// Returns an access token for `audience`, which need not be Resource Manager.
     pub async fn token(&self, audience: &str) -> Result<String, CloudError> {
-        let way = Way {
+        let context = TokenContext {
             http: &self.http,
             budget: &self.budget,
             redactor: &self.redactor,
-            place: &self.place,
+            environment: &self.environment,
         };
-        self.credential.token(&way, audience).await
+        self.credential.token(&context, audience).await
     }
 
     /// Redacts known secrets from a text that Azure returned, so that it is safe to display.
@@ -100,65 +107,83 @@ impl Azure {
     }
 
     /// Sends a request. If Azure rejects a cached token, retries once with a fresh one before it reports a credential error.
-    pub async fn send(&self, call: &Call, condition: &Condition) -> Result<Reply, CloudError> {
-        let is_kept = self.credential.has_token(&self.place.audience);
-        match self.asked(call, condition).await {
-            Err(error) if is_kept && error.class == Class::Credentials => {
-                self.credential.forget_tokens();
-                self.asked(call, condition).await
+    pub async fn send(
+        &self,
+        call: &ApiCall,
+        condition: &Precondition,
+    ) -> Result<ArmResponse, CloudError> {
+        let was_cached = self.credential.has_token(&self.environment.audience);
+        match self.send_with_token(call, condition).await {
+            Err(error) if was_cached && error.class == Class::Credentials => {
+                self.credential.invalidate_tokens();
+                self.send_with_token(call, condition).await
             }
-            answer => answer,
+            response => response,
         }
     }
 
-    async fn asked(&self, call: &Call, condition: &Condition) -> Result<Reply, CloudError> {
-        let token = self.token(&self.place.audience).await?;
-        self.pace.wait().await;
+    async fn send_with_token(
+        &self,
+        call: &ApiCall,
+        condition: &Precondition,
+    ) -> Result<ArmResponse, CloudError> {
+        let token = self.token(&self.environment.audience).await?;
+        self.rate_limiter.wait().await;
         let body = call.body.as_ref().map(Value::to_string).unwrap_or_default();
-        let mut value = header::HeaderValue::from_str(&format!("Bearer {token}"))
-            .map_err(|_| crate::unusable("access token", "is not a valid HTTP header value"))?;
+        let mut value =
+            header::HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| {
+                crate::invalid_credential("access token", "is not a valid HTTP header value")
+            })?;
         value.set_sensitive(true);
         let mut request = Request::builder()
             .method(call.method.clone())
-            .uri(format!("{}{}", self.place.manager, call.path))
+            .uri(format!("{}{}", self.environment.manager, call.path))
             .header(header::AUTHORIZATION, value);
         if call.body.is_some() {
             request = request.header(header::CONTENT_TYPE, "application/json");
         }
         match condition {
-            Condition::None => {}
-            Condition::Match(etag) => request = request.header(header::IF_MATCH, etag),
-            Condition::Absent => request = request.header(header::IF_NONE_MATCH, "*"),
+            Precondition::None => {}
+            Precondition::Match(etag) => request = request.header(header::IF_MATCH, etag),
+            Precondition::Absent => request = request.header(header::IF_NONE_MATCH, "*"),
         }
         let request = request
             .body(Bytes::from(body))
-            .map_err(|error| unmade(&error))?;
+            .map_err(|error| invalid_request(&error))?;
         let (request, kind) = (&request, call.kind());
-        let answer = transport::call(&self.budget, kind, DEADLINE, || {
-            Box::pin(self.once(request, kind, call.action, condition))
+        let response = transport::with_retries(&self.budget, kind, REQUEST_TIMEOUT, || {
+            Box::pin(self.send_once(request, kind, call.action, condition))
         })
         .await?;
-        let operation = self.place.path(answer.header("azure-asyncoperation"));
-        Ok(Reply {
-            status: answer.status,
-            document: call.document(&answer)?,
+        let operation = self
+            .environment
+            .path(response.header("azure-asyncoperation"));
+        Ok(ArmResponse {
+            status: response.status,
+            document: call.document(&response)?,
             operation: operation.map(str::to_owned),
-            after: answer.retry_after(),
+            after: response.retry_after(),
         })
     }
 
-    async fn once(
+    async fn send_once(
         &self,
         request: &Request<Bytes>,
-        kind: Kind,
+        kind: RequestKind,
         permission: &str,
-        condition: &Condition,
-    ) -> Result<Answer, CloudError> {
-        let answer = self.http.send(request.clone()).await;
-        let answer = answer.map_err(|failure| failure.told(kind))?;
-        if answer.status.is_success() {
-            return Ok(answer);
+        condition: &Precondition,
+    ) -> Result<HttpResponse, CloudError> {
+        let response = self.http.send(request.clone()).await;
+        let response = response.map_err(|failure| failure.told(kind))?;
+        if response.status.is_success() {
+            return Ok(response);
         }
-        Err(error(&answer, kind, permission, condition, &self.redactor))
+        Err(error(
+            &response,
+            kind,
+            permission,
+            condition,
+            &self.redactor,
+        ))
     }
 }

@@ -7,23 +7,22 @@ use evenkeel_hosted::provider::CloudError;
 use http::{Request, header};
 use parking_lot::Mutex;
 
-use super::Place;
+use super::AzureEnvironment;
 use crate::{
     Clock,
     aws::encode,
-    env::Surroundings,
-    oauth,
+    env::EnvVars,
+    invalid_credential, invalid_response, oauth,
     oauth::Token,
-    transport::{Budget, Http, Kind, Redactor, Secret},
-    unreadable, unusable,
+    transport::{HttpClient, Redactor, RequestKind, RetryBudget, Secret},
 };
 
 /// The Azure instance metadata service.
 const IMDS: &str = "http://169.254.169.254";
 /// The maximum size of a federated token, in bytes.
-const LARGEST: usize = 64 << 10;
+const MAX_TOKEN_BYTES: usize = 64 << 10;
 /// The maximum length of a subscription, tenant or client id.
-const LONGEST: usize = 64;
+const MAX_ID_LEN: usize = 64;
 
 /// A source of Azure credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,29 +77,29 @@ impl Identity {
     /// | `azurecredentialConfig-environment`, `AZURE_ENVIRONMENT` | the Azure environment, such as `AzurePublicCloud` |
     pub fn new(
         secret: Option<&BTreeMap<String, Vec<u8>>>,
-        surroundings: &Surroundings,
+        env: &EnvVars,
     ) -> Result<Self, CloudError> {
         match secret {
-            Some(data) => Self::of_secret(data),
-            None => Self::ambient(surroundings),
+            Some(data) => Self::from_secret(data),
+            None => Self::ambient(env),
         }
     }
 
-    fn of_secret(data: &BTreeMap<String, Vec<u8>>) -> Result<Self, CloudError> {
+    fn from_secret(data: &BTreeMap<String, Vec<u8>>) -> Result<Self, CloudError> {
         let text = |names: [&str; 2]| {
             let mut given = names.iter().filter_map(|name| data.get(*name));
             let text = given.find_map(|value| std::str::from_utf8(value).ok());
             text.map(str::trim).unwrap_or_default().to_owned()
         };
-        let needed = |names: [&str; 2]| match text(names) {
-            value if value.is_empty() => Err(unusable(names[1], "is missing")),
+        let required = |names: [&str; 2]| match text(names) {
+            value if value.is_empty() => Err(invalid_credential(names[1], "is missing")),
             value => Ok(value),
         };
         let tenant = text(["azurecredentialConfig-tenantId", "AZURE_TENANT_ID"]);
         let tenant = (!tenant.is_empty()).then_some(tenant);
-        let client = needed(["azurecredentialConfig-clientId", "AZURE_CLIENT_ID"])?;
-        let secret = needed(["azurecredentialConfig-clientSecret", "AZURE_CLIENT_SECRET"])?;
-        let subscription = needed([
+        let client = required(["azurecredentialConfig-clientId", "AZURE_CLIENT_ID"])?;
+        let secret = required(["azurecredentialConfig-clientSecret", "AZURE_CLIENT_SECRET"])?;
+        let subscription = required([
             "azurecredentialConfig-subscriptionId",
             "AZURE_SUBSCRIPTION_ID",
         ])?;
@@ -113,45 +112,42 @@ impl Identity {
                 secret: Secret::new(secret),
             },
         }
-        .checked()
+        .validate()
     }
 
-    fn ambient(surroundings: &Surroundings) -> Result<Self, CloudError> {
-        let needed = |name: &str| {
-            let value = surroundings.get(name).map(str::to_owned);
-            value.ok_or_else(|| unusable(name, "is missing"))
+    fn ambient(env: &EnvVars) -> Result<Self, CloudError> {
+        let required = |name: &str| {
+            let value = env.get(name).map(str::to_owned);
+            value.ok_or_else(|| invalid_credential(name, "is missing"))
         };
-        let client = surroundings.get("AZURE_CLIENT_ID").map(str::to_owned);
-        let source = if let Some(secret) = surroundings.get("AZURE_CLIENT_SECRET") {
+        let client = env.get("AZURE_CLIENT_ID").map(str::to_owned);
+        let source = if let Some(secret) = env.get("AZURE_CLIENT_SECRET") {
             Source::Client {
-                tenant: surroundings.get("AZURE_TENANT_ID").map(str::to_owned),
-                client: needed("AZURE_CLIENT_ID")?,
+                tenant: env.get("AZURE_TENANT_ID").map(str::to_owned),
+                client: required("AZURE_CLIENT_ID")?,
                 secret: Secret::new(secret),
             }
-        } else if let Some(file) = surroundings.get("AZURE_FEDERATED_TOKEN_FILE") {
+        } else if let Some(file) = env.get("AZURE_FEDERATED_TOKEN_FILE") {
             Source::Federated {
-                tenant: needed("AZURE_TENANT_ID")?,
-                client: needed("AZURE_CLIENT_ID")?,
+                tenant: required("AZURE_TENANT_ID")?,
+                client: required("AZURE_CLIENT_ID")?,
                 file: file.into(),
             }
         } else {
-            let url = surroundings.get("AZURE_POD_IDENTITY_AUTHORITY_HOST");
+            let url = env.get("AZURE_POD_IDENTITY_AUTHORITY_HOST");
             let url = url.unwrap_or(IMDS).trim_end_matches('/').to_owned();
             Source::Machine { client, url }
         };
         Self {
-            subscription: needed("AZURE_SUBSCRIPTION_ID")?,
-            environment: surroundings
-                .get("AZURE_ENVIRONMENT")
-                .unwrap_or_default()
-                .to_owned(),
+            subscription: required("AZURE_SUBSCRIPTION_ID")?,
+            environment: env.get("AZURE_ENVIRONMENT").unwrap_or_default().to_owned(),
             source,
         }
-        .checked()
+        .validate()
     }
 
     /// Validates the ids, because they go into URLs.
-    fn checked(self) -> Result<Self, CloudError> {
+    fn validate(self) -> Result<Self, CloudError> {
         let (tenant, client) = match &self.source {
             Source::Client { tenant, client, .. } => (tenant.as_ref(), Some(client)),
             Source::Federated { tenant, client, .. } => (Some(tenant), Some(client)),
@@ -163,8 +159,8 @@ impl Identity {
             ("AZURE_CLIENT_ID", client),
         ];
         for (name, id) in ids {
-            if id.is_some_and(|id| !is_id(id)) {
-                return Err(unusable(name, "is not a valid Azure id"));
+            if id.is_some_and(|id| !is_valid_id(id)) {
+                return Err(invalid_credential(name, "is not a valid Azure id"));
             }
         }
         Ok(self)
@@ -172,9 +168,9 @@ impl Identity {
 }
 
 /// Returns whether `id` has the form of a GUID or of a tenant's domain name.
-fn is_id(id: &str) -> bool {
+fn is_valid_id(id: &str) -> bool {
     let good = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
-    id.len() <= LONGEST
+    id.len() <= MAX_ID_LEN
         && id.starts_with(|c: char| c.is_ascii_alphanumeric())
         && id.chars().all(good)
 }
@@ -196,11 +192,11 @@ impl std::fmt::Debug for Credential {
 }
 
 /// The parts of the client that a token request needs.
-pub(super) struct Way<'a> {
-    pub http: &'a Http,
-    pub budget: &'a Budget,
+pub(super) struct TokenContext<'a> {
+    pub http: &'a HttpClient,
+    pub budget: &'a RetryBudget,
     pub redactor: &'a Redactor,
-    pub place: &'a Place,
+    pub environment: &'a AzureEnvironment,
 }
 
 impl Credential {
@@ -233,19 +229,23 @@ impl Credential {
         let tokens = self.tokens.lock();
         tokens
             .get(audience)
-            .is_some_and(|token| token.good(now).is_some())
+            .is_some_and(|token| token.if_fresh(now).is_some())
     }
 
     /// Drops all cached tokens, because they may have been revoked.
-    pub(super) fn forget_tokens(&self) {
+    pub(super) fn invalidate_tokens(&self) {
         self.tokens.lock().clear();
     }
 
     /// Returns a valid token for `audience`, from the cache if possible. Concurrent callers may each fetch one.
-    pub(super) async fn token(&self, way: &Way<'_>, audience: &str) -> Result<String, CloudError> {
+    pub(super) async fn token(
+        &self,
+        context: &TokenContext<'_>,
+        audience: &str,
+    ) -> Result<String, CloudError> {
         let now = (self.clock)();
         let last = self.tokens.lock().get(audience).cloned();
-        if let Some(token) = last.as_ref().and_then(|last| last.good(now)) {
+        if let Some(token) = last.as_ref().and_then(|last| last.if_fresh(now)) {
             return Ok(token.to_owned());
         }
         let request = match &self.identity.source {
@@ -254,33 +254,33 @@ impl Credential {
                 client,
                 secret,
             } => {
-                way.redactor.learn(secret.expose());
+                context.redactor.learn(secret.expose());
                 let tenant = match tenant {
                     Some(tenant) => tenant.clone(),
-                    None => self.directory(way).await?,
+                    None => self.discover_tenant(context).await?,
                 };
                 let proof = format!("client_secret={}", encode(secret.expose()));
-                form(way.place, &tenant, client, audience, &proof)
+                token_request(context.environment, &tenant, client, audience, &proof)
             }
             Source::Federated {
                 tenant,
                 client,
                 file,
             } => {
-                let unread = |why: &str| unusable("AZURE_FEDERATED_TOKEN_FILE", why);
+                let file_error = |why: &str| invalid_credential("AZURE_FEDERATED_TOKEN_FILE", why);
                 let assertion = tokio::fs::read_to_string(file).await;
-                let assertion = assertion.map_err(|error| unread(&error.to_string()))?;
+                let assertion = assertion.map_err(|error| file_error(&error.to_string()))?;
                 let assertion = assertion.trim();
-                if assertion.is_empty() || assertion.len() > LARGEST {
-                    return Err(unread("the file is empty or too large to be a token"));
+                if assertion.is_empty() || assertion.len() > MAX_TOKEN_BYTES {
+                    return Err(file_error("the file is empty or too large to be a token"));
                 }
-                way.redactor.learn(assertion);
+                context.redactor.learn(assertion);
                 let kind = encode("urn:ietf:params:oauth:client-assertion-type:jwt-bearer");
                 let proof = format!(
                     "client_assertion_type={kind}&client_assertion={}",
                     encode(assertion)
                 );
-                form(way.place, tenant, client, audience, &proof)
+                token_request(context.environment, tenant, client, audience, &proof)
             }
             Source::Machine { client, url } => {
                 let which = client.as_ref().map(|client| format!("&client_id={client}"));
@@ -294,9 +294,16 @@ impl Credential {
                     .body(Bytes::new())
             }
         };
-        let request =
-            request.map_err(|_| unusable("access token", "failed to build the token request"))?;
-        let token = oauth::ask(way.http, way.budget, way.redactor, &request, now).await?;
+        let request = request
+            .map_err(|_| invalid_credential("access token", "failed to build the token request"))?;
+        let token = oauth::fetch_token(
+            context.http,
+            context.budget,
+            context.redactor,
+            &request,
+            now,
+        )
+        .await?;
         self.tokens
             .lock()
             .insert(audience.to_owned(), token.clone());
@@ -304,22 +311,22 @@ impl Credential {
     }
 
     /// Discovers the subscription's tenant from the challenge that Resource Manager returns to an unauthenticated request.
-    async fn directory(&self, way: &Way<'_>) -> Result<String, CloudError> {
+    async fn discover_tenant(&self, context: &TokenContext<'_>) -> Result<String, CloudError> {
         if let Some(known) = self.tenant.lock().clone() {
             return Ok(known);
         }
         let subscription = &self.identity.subscription;
         let url = format!(
             "{}/subscriptions/{subscription}?api-version=2022-12-01",
-            way.place.manager
+            context.environment.manager
         );
         let request = Request::get(url).body(Bytes::new());
-        let request = request.map_err(|_| unreadable("failed to discover the tenant id"))?;
-        let answer = way.http.send(request).await;
-        let answer = answer.map_err(|failure| failure.told(Kind::Read))?;
-        let said = of_challenge(answer.header("www-authenticate"));
-        let tenant = said.map(str::to_owned).ok_or_else(|| {
-            unusable(
+        let request = request.map_err(|_| invalid_response("failed to discover the tenant id"))?;
+        let response = context.http.send(request).await;
+        let response = response.map_err(|failure| failure.told(RequestKind::Read))?;
+        let discovered = tenant_from_challenge(response.header("www-authenticate"));
+        let tenant = discovered.map(str::to_owned).ok_or_else(|| {
+            invalid_credential(
                 "AZURE_TENANT_ID",
                 "is missing and could not be discovered from the subscription",
             )
@@ -330,15 +337,15 @@ impl Credential {
 }
 
 /// Extracts the tenant id from a `WWW-Authenticate` challenge. The rest of the URL in the challenge is never used.
-fn of_challenge(challenge: &str) -> Option<&str> {
+fn tenant_from_challenge(challenge: &str) -> Option<&str> {
     let (_, rest) = challenge.split_once("authorization_uri=\"")?;
     let (url, _) = rest.split_once('"')?;
     let tenant = url.trim_end_matches('/').rsplit('/').next()?;
-    is_id(tenant).then_some(tenant)
+    is_valid_id(tenant).then_some(tenant)
 }
 
-fn form(
-    place: &Place,
+fn token_request(
+    environment: &AzureEnvironment,
     tenant: &str,
     client: &str,
     audience: &str,
@@ -346,9 +353,12 @@ fn form(
 ) -> http::Result<Request<Bytes>> {
     let scope = encode(&format!("{audience}/.default"));
     let body = format!("grant_type=client_credentials&client_id={client}&scope={scope}&{proof}");
-    Request::post(format!("{}/{tenant}/oauth2/v2.0/token", place.authority))
-        .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
-        .body(Bytes::from(body))
+    Request::post(format!(
+        "{}/{tenant}/oauth2/v2.0/token",
+        environment.authority
+    ))
+    .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
+    .body(Bytes::from(body))
 }
 
 #[cfg(test)]
@@ -363,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn forms() {
+    fn selects_the_credential_source() {
         let rancher = "azurecredentialConfig-subscriptionId=s azurecredentialConfig-clientId=c azurecredentialConfig-clientSecret=x";
         let env = "AZURE_SUBSCRIPTION_ID=s AZURE_CLIENT_ID=c AZURE_TENANT_ID=t";
         let table = [
@@ -410,7 +420,7 @@ mod tests {
                 let pairs = pairs(&text).map(|(name, value)| (name, value.into_bytes()));
                 pairs.collect::<BTreeMap<_, _>>()
             });
-            let got = Identity::new(data.as_ref(), &Surroundings::new(pairs(variables)));
+            let got = Identity::new(data.as_ref(), &EnvVars::new(pairs(variables)));
             let got = match got {
                 Ok(Identity {
                     subscription,
@@ -430,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn the_directory_of_a_challenge() {
+    fn extracts_the_tenant_from_a_challenge() {
         let table = [
             (
                 r#"Bearer authorization_uri="https://login.windows.net/72f9-88bf", error="invalid_token""#,
@@ -443,7 +453,7 @@ mod tests {
             ("Bearer", None),
         ];
         for (challenge, want) in table {
-            assert_eq!(of_challenge(challenge), want, "{challenge}");
+            assert_eq!(tenant_from_challenge(challenge), want, "{challenge}");
         }
     }
 }

@@ -6,17 +6,17 @@
 use evenkeel_hosted::provider::CloudError;
 use serde_json::Value;
 
-use crate::{env::Surroundings, invalid, unusable};
+use crate::{env::EnvVars, invalid_config, invalid_credential};
 
 /// The variable that overrides the Resource Manager endpoint.
-const MANAGER: &str = "AZURE_RESOURCE_MANAGER_ENDPOINT";
+const MANAGER_VAR: &str = "AZURE_RESOURCE_MANAGER_ENDPOINT";
 /// The variable that overrides the token audience, for a Resource Manager outside the known environments.
-const AUDIENCE: &str = "AZURE_RESOURCE_MANAGER_AUDIENCE";
+const AUDIENCE_VAR: &str = "AZURE_RESOURCE_MANAGER_AUDIENCE";
 /// The variable that names the token authority. The workload identity webhook sets it.
-const AUTHORITY: &str = "AZURE_AUTHORITY_HOST";
+const AUTHORITY_VAR: &str = "AZURE_AUTHORITY_HOST";
 
 /// The known Azure environments: their names, Resource Manager endpoint and token authority.
-static CLOUDS: [(&[&str], &str, &str); 3] = [
+static KNOWN_ENVIRONMENTS: [(&[&str], &str, &str); 3] = [
     (
         &["AzurePublicCloud", "AzureCloud"],
         "https://management.azure.com",
@@ -36,7 +36,7 @@ static CLOUDS: [(&[&str], &str, &str); 3] = [
 
 /// The URLs of an Azure environment, without trailing slashes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct AzureEnvironment {
     /// The Resource Manager endpoint.
     pub manager: String,
     /// The authority that issues tokens.
@@ -45,25 +45,21 @@ pub struct Place {
     pub audience: String,
 }
 
-impl Place {
+impl AzureEnvironment {
     /// Resolves the URLs from the config (`baseUrl`, `authBaseUrl`), the credential's environment name (empty if it has none)
     /// and the environment variables.
-    pub fn new(
-        config: &Value,
-        environment: &str,
-        surroundings: &Surroundings,
-    ) -> Result<Self, CloudError> {
+    pub fn new(config: &Value, environment: &str, env: &EnvVars) -> Result<Self, CloudError> {
         let given = |name: &str| {
-            let url = surroundings.get(name).map(trimmed);
+            let url = env.get(name).map(normalize_url);
             match url {
-                Some(url) if is_base(&url) => Ok(Some(url)),
-                Some(_) => Err(invalid(name, "must be a URL such as https://host")),
+                Some(url) if is_base_url(&url) => Ok(Some(url)),
+                Some(_) => Err(invalid_config(name, "must be a URL such as https://host")),
                 None => Ok(None),
             }
         };
-        let (manager, authority) = (given(MANAGER)?, given(AUTHORITY)?);
-        let wanted = |field: &str, own: Option<&String>| {
-            let url = trimmed(config[field].as_str().unwrap_or_default());
+        let (manager, authority) = (given(MANAGER_VAR)?, given(AUTHORITY_VAR)?);
+        let configured = |field: &str, own: Option<&String>| {
+            let url = normalize_url(config[field].as_str().unwrap_or_default());
             // A URL that equals the environment variable's override applies anyway, so it needs no check.
             if Some(&url) == own {
                 String::new()
@@ -72,10 +68,10 @@ impl Place {
             }
         };
         let (base, login) = (
-            wanted("baseUrl", manager.as_ref()),
-            wanted("authBaseUrl", authority.as_ref()),
+            configured("baseUrl", manager.as_ref()),
+            configured("authBaseUrl", authority.as_ref()),
         );
-        let named = CLOUDS.iter().filter(|(names, ..)| {
+        let named = KNOWN_ENVIRONMENTS.iter().filter(|(names, ..)| {
             environment.is_empty()
                 || names
                     .iter()
@@ -83,7 +79,7 @@ impl Place {
         });
         let named = named.collect::<Vec<_>>();
         if named.is_empty() {
-            return Err(unusable(
+            return Err(invalid_credential(
                 "environment",
                 "must be AzurePublicCloud, AzureChinaCloud or AzureUSGovernmentCloud",
             ));
@@ -93,7 +89,7 @@ impl Place {
             .filter(|(_, url, _)| base.is_empty() || *url == base)
             .collect::<Vec<_>>();
         if based.is_empty() {
-            return Err(invalid(
+            return Err(invalid_config(
                 "baseUrl",
                 "is not the Resource Manager endpoint of the credential's Azure environment",
             ));
@@ -101,24 +97,27 @@ impl Place {
         let mut fitting = based
             .iter()
             .filter(|(.., url)| login.is_empty() || *url == login);
-        let is_open = environment.is_empty() && base.is_empty() && login.is_empty();
-        let ambient = CLOUDS
+        let is_unspecified = environment.is_empty() && base.is_empty() && login.is_empty();
+        let ambient = KNOWN_ENVIRONMENTS
             .iter()
-            .find(|(.., url)| is_open && authority.as_deref() == Some(url));
+            .find(|(.., url)| is_unspecified && authority.as_deref() == Some(url));
         let Some((_, url, login)) = ambient.or_else(|| fitting.next().map(|cloud| **cloud)) else {
-            return Err(invalid(
+            return Err(invalid_config(
                 "authBaseUrl",
                 "is not the token authority of the cluster's Azure environment",
             ));
         };
         // A known authority only identifies the environment that this process runs in. It does not override the others.
-        let elsewhere =
-            authority.filter(|authority| CLOUDS.iter().all(|(.., known)| known != authority));
-        let audience = surroundings.get(AUDIENCE).map(trimmed);
+        let custom_authority = authority.filter(|authority| {
+            KNOWN_ENVIRONMENTS
+                .iter()
+                .all(|(.., known)| known != authority)
+        });
+        let audience = env.get(AUDIENCE_VAR).map(normalize_url);
         Ok(Self {
             audience: audience.unwrap_or_else(|| (*url).to_owned()),
             manager: manager.unwrap_or_else(|| (*url).to_owned()),
-            authority: elsewhere.unwrap_or_else(|| (*login).to_owned()),
+            authority: custom_authority.unwrap_or_else(|| (*login).to_owned()),
         })
     }
 
@@ -130,11 +129,11 @@ impl Place {
     }
 }
 
-fn trimmed(url: &str) -> String {
+fn normalize_url(url: &str) -> String {
     url.trim_end_matches('/').to_ascii_lowercase()
 }
 
-fn is_base(url: &str) -> bool {
+fn is_base_url(url: &str) -> bool {
     url.parse::<http::Uri>().is_ok_and(|uri| {
         matches!(uri.scheme_str(), Some("http" | "https"))
             && uri.path() == "/"
@@ -149,11 +148,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_known_clouds_and_those_of_the_surroundings() {
-        let public = CLOUDS[0].1;
+    fn accepts_only_known_or_overridden_urls() {
+        let public = KNOWN_ENVIRONMENTS[0].1;
         let own = [
-            (MANAGER, "http://127.0.0.1:1"),
-            (AUTHORITY, "http://127.0.0.1:2/"),
+            (MANAGER_VAR, "http://127.0.0.1:1"),
+            (AUTHORITY_VAR, "http://127.0.0.1:2/"),
         ];
         let table = [
             (
@@ -161,21 +160,29 @@ mod tests {
                 json!({}),
                 "",
                 vec![],
-                Ok((public, CLOUDS[0].2, public)),
+                Ok((public, KNOWN_ENVIRONMENTS[0].2, public)),
             ),
             (
                 "by the credential",
                 json!({}),
                 "azurechinacloud",
                 vec![],
-                Ok((CLOUDS[1].1, CLOUDS[1].2, CLOUDS[1].1)),
+                Ok((
+                    KNOWN_ENVIRONMENTS[1].1,
+                    KNOWN_ENVIRONMENTS[1].2,
+                    KNOWN_ENVIRONMENTS[1].1,
+                )),
             ),
             (
                 "by the config",
                 json!({"baseUrl": "https://management.usgovcloudapi.net/", "authBaseUrl": "https://login.microsoftonline.us/"}),
                 "",
                 vec![],
-                Ok((CLOUDS[2].1, CLOUDS[2].2, CLOUDS[2].1)),
+                Ok((
+                    KNOWN_ENVIRONMENTS[2].1,
+                    KNOWN_ENVIRONMENTS[2].2,
+                    KNOWN_ENVIRONMENTS[2].1,
+                )),
             ),
             (
                 "unknown Resource Manager endpoint",
@@ -193,7 +200,7 @@ mod tests {
             ),
             (
                 "authority of another environment",
-                json!({"baseUrl": public, "authBaseUrl": CLOUDS[1].2}),
+                json!({"baseUrl": public, "authBaseUrl": KNOWN_ENVIRONMENTS[1].2}),
                 "",
                 vec![],
                 Err("authBaseUrl: "),
@@ -217,21 +224,29 @@ mod tests {
                 "the webhook's authority does not override a named environment",
                 json!({}),
                 "AzureChinaCloud",
-                vec![(AUTHORITY, "https://login.microsoftonline.com/")],
-                Ok((CLOUDS[1].1, CLOUDS[1].2, CLOUDS[1].1)),
+                vec![(AUTHORITY_VAR, "https://login.microsoftonline.com/")],
+                Ok((
+                    KNOWN_ENVIRONMENTS[1].1,
+                    KNOWN_ENVIRONMENTS[1].2,
+                    KNOWN_ENVIRONMENTS[1].1,
+                )),
             ),
             (
                 "the webhook's authority selects the default environment",
                 json!({}),
                 "",
-                vec![(AUTHORITY, "https://login.microsoftonline.us/")],
-                Ok((CLOUDS[2].1, CLOUDS[2].2, CLOUDS[2].1)),
+                vec![(AUTHORITY_VAR, "https://login.microsoftonline.us/")],
+                Ok((
+                    KNOWN_ENVIRONMENTS[2].1,
+                    KNOWN_ENVIRONMENTS[2].2,
+                    KNOWN_ENVIRONMENTS[2].1,
+                )),
             ),
             (
                 "no URL",
                 json!({}),
                 "",
-                vec![(MANAGER, "https://host/path")],
+                vec![(MANAGER_VAR, "https://host/path")],
                 Err("AZURE_RESOURCE_MANAGER_ENDPOINT: "),
             ),
         ];
@@ -239,7 +254,7 @@ mod tests {
             let variables = variables
                 .into_iter()
                 .map(|(name, value)| (name.to_owned(), value.to_owned()));
-            let got = Place::new(&config, environment, &Surroundings::new(variables));
+            let got = AzureEnvironment::new(&config, environment, &EnvVars::new(variables));
             match (got, want) {
                 (Ok(place), Ok((manager, authority, audience))) => assert_eq!(
                     (
@@ -259,8 +274,8 @@ mod tests {
     }
 
     #[test]
-    fn whose_url() {
-        let place = Place::new(&json!({}), "", &Surroundings::default()).unwrap();
+    fn path_accepts_only_resource_manager_urls() {
+        let environment = AzureEnvironment::new(&json!({}), "", &EnvVars::default()).unwrap();
         let table = [
             ("https://management.azure.com/a?b=c", Some("/a?b=c")),
             ("https://Management.Azure.com/a", Some("/a")),
@@ -269,7 +284,7 @@ mod tests {
             ("/a", None),
         ];
         for (url, want) in table {
-            assert_eq!(place.path(url), want, "{url}");
+            assert_eq!(environment.path(url), want, "{url}");
         }
     }
 }

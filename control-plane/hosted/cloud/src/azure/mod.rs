@@ -5,8 +5,9 @@ pub mod credential;
 pub mod environment;
 mod error;
 
-pub use client::{Azure, Condition, Reply};
-pub use environment::Place;
+pub use client::{ArmResponse, Azure, Precondition};
+pub use environment::AzureEnvironment;
 
 pub use self::credential::{Credential, Identity};
-pub(crate) use self::error::words;
+pub(crate) use self::error::error_message;
+pub use crate::compat::azure::*;

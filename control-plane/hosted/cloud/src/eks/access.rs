@@ -6,17 +6,17 @@ use base64::{
     Engine,
     prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD},
 };
-use evenkeel_hosted::provider::{Access, Class, CloudError};
+use evenkeel_hosted::provider::{Class, CloudError, ClusterAccess};
 
 use super::Eks;
 
 /// The expiry of the presigned URL in a token. The cluster nevertheless accepts the token for about 15 minutes.
-const LASTS: Duration = Duration::from_mins(1);
+const PRESIGNED_URL_TTL: Duration = Duration::from_mins(1);
 /// The prefix of an EKS bearer token.
-const PREFIX: &str = "k8s-aws-v1.";
+const TOKEN_PREFIX: &str = "k8s-aws-v1.";
 
 impl Eks {
-    pub(super) async fn way_in(&self) -> Result<Access, CloudError> {
+    pub(super) async fn cluster_credentials(&self) -> Result<ClusterAccess, CloudError> {
         let not_yet = |what: &str| CloudError {
             class: Class::NotFound,
             code: "NoEndpoint".into(),
@@ -24,7 +24,7 @@ impl Eks {
             retry_after: None,
         };
         let cluster = self
-            .cluster()
+            .get_cluster()
             .await?
             .ok_or_else(|| not_yet("cloud resource"))?;
         let server = cluster["endpoint"].as_str().unwrap_or_default();
@@ -36,12 +36,12 @@ impl Eks {
         let ca = ca.ok_or_else(|| not_yet("CA certificate"))?;
         let url = self
             .aws
-            .identity_url(("x-k8s-aws-id", &self.name), LASTS)
+            .identity_url(("x-k8s-aws-id", &self.name), PRESIGNED_URL_TTL)
             .await?;
-        Ok(Access {
+        Ok(ClusterAccess {
             server: server.to_owned(),
             ca,
-            token: format!("{PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(url)),
+            token: format!("{TOKEN_PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(url)),
         })
     }
 }

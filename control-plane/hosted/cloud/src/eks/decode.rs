@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::template;
-use crate::document::{or, put, unmarked};
+use crate::document::{put, value_or, without_creator_tag};
 
 /// Converts a cluster and its node groups to the config's shape. `ebs` is whether the EBS CSI driver is installed, and `config`
 /// supplies the fields that EKS does not hold. A setting that is unset in EKS is empty; one that is unknown is omitted.
@@ -24,7 +24,7 @@ pub fn cluster(config: &Value, cluster: &Value, groups: &[Value], ebs: bool) -> 
     put(
         &mut out,
         "tags",
-        tags(&config["tags"], &unmarked(&cluster["tags"])),
+        tags(&config["tags"], &without_creator_tag(&cluster["tags"])),
     );
     let arn = cluster.pointer("/encryptionConfig/0/provider/keyArn");
     put(&mut out, "secretsEncryption", json!(arn.is_some()));
@@ -33,25 +33,25 @@ pub fn cluster(config: &Value, cluster: &Value, groups: &[Value], ebs: bool) -> 
     put(
         &mut out,
         "publicAccess",
-        or(&vpc["endpointPublicAccess"], json!(false)),
+        value_or(&vpc["endpointPublicAccess"], json!(false)),
     );
     put(
         &mut out,
         "privateAccess",
-        or(&vpc["endpointPrivateAccess"], json!(false)),
+        value_or(&vpc["endpointPrivateAccess"], json!(false)),
     );
     put(
         &mut out,
         "publicAccessSources",
-        or(&vpc["publicAccessCidrs"], json!([])),
+        value_or(&vpc["publicAccessCidrs"], json!([])),
     );
     put(&mut out, "ebsCSIDriver", json!(ebs));
     put(&mut out, "loggingTypes", logging(&cluster["logging"]));
-    put(&mut out, "subnets", or(&vpc["subnetIds"], json!([])));
+    put(&mut out, "subnets", value_or(&vpc["subnetIds"], json!([])));
     put(
         &mut out,
         "securityGroups",
-        or(&vpc["securityGroupIds"], json!([])),
+        value_or(&vpc["securityGroupIds"], json!([])),
     );
     put(
         &mut out,
@@ -63,24 +63,25 @@ pub fn cluster(config: &Value, cluster: &Value, groups: &[Value], ebs: bool) -> 
         "supportType",
         cluster["upgradePolicy"]["supportType"].clone(),
     );
-    let groups = groups.iter().map(|shown| {
-        let wanted = config["nodeGroups"].as_array().into_iter().flatten();
-        let mut wanted = wanted.filter(|wanted| wanted["nodegroupName"] == shown["nodegroupName"]);
-        as_wanted(wanted.next().unwrap_or(&Value::Null), shown)
+    let groups = groups.iter().map(|actual| {
+        let desired = config["nodeGroups"].as_array().into_iter().flatten();
+        let mut desired =
+            desired.filter(|desired| desired["nodegroupName"] == actual["nodegroupName"]);
+        group_with_config_spelling(desired.next().unwrap_or(&Value::Null), actual)
     });
     put(&mut out, "nodeGroups", groups.collect());
     Value::Object(out)
 }
 
 /// Converts a node group to the config's shape, and keeps the user's spelling of equivalent values.
-fn as_wanted(wanted: &Value, shown: &Value) -> Value {
-    let mut out = group(shown);
-    out["tags"] = tags(&wanted["tags"], &shown["tags"]);
-    let template = &shown["launchTemplate"];
+fn group_with_config_spelling(desired: &Value, actual: &Value) -> Value {
+    let mut out = group(actual);
+    out["tags"] = tags(&desired["tags"], &actual["tags"]);
+    let template = &actual["launchTemplate"];
     if template.is_object() && template.get("data").is_none() {
         // EKS does not report the contents of a user's launch template. An empty string in the config requests nothing.
         for field in ["imageId", "ec2SshKey", "userData"] {
-            if wanted[field] == "" {
+            if desired[field] == "" {
                 out[field] = "".into();
             }
         }
@@ -90,16 +91,16 @@ fn as_wanted(wanted: &Value, shown: &Value) -> Value {
 
 /// Returns the tags that users can manage. Reserved `aws:` tags cannot be set or removed, so they are included only if the
 /// config lists them.
-fn tags(wanted: &Value, shown: &Value) -> Value {
-    let shown = shown.as_object().into_iter().flatten();
-    let shown = shown.filter(|(key, _)| !key.starts_with("aws:") || !wanted[key].is_null());
-    let shown = shown.map(|(key, value)| (key.clone(), value.clone()));
-    Value::Object(shown.collect())
+fn tags(desired: &Value, actual: &Value) -> Value {
+    let actual = actual.as_object().into_iter().flatten();
+    let actual = actual.filter(|(key, _)| !key.starts_with("aws:") || !desired[key].is_null());
+    let actual = actual.map(|(key, value)| (key.clone(), value.clone()));
+    Value::Object(actual.collect())
 }
 
 /// Returns the KMS key's ARN, or the alias or id that the config uses for it. The key cannot change after creation.
-fn key(wanted: &Value, arn: &str) -> Value {
-    let text = wanted.as_str().unwrap_or_default();
+fn key(desired: &Value, arn: &str) -> Value {
+    let text = desired.as_str().unwrap_or_default();
     let is_id = !text.is_empty() && arn.strip_suffix(text).is_some_and(|arn| arn.ends_with('/'));
     let is_alias = !arn.is_empty() && text.contains("alias/");
     if is_id || is_alias {
@@ -126,13 +127,13 @@ pub fn group(group: &Value) -> Value {
     for (field, value) in copied {
         put(&mut out, field, value.clone());
     }
-    put(&mut out, "labels", or(&group["labels"], json!({})));
-    put(&mut out, "tags", or(&group["tags"], json!({})));
-    put(&mut out, "taints", or(&group["taints"], json!([])));
-    let repair = or(&group["nodeRepairConfig"]["enabled"], json!(false));
+    put(&mut out, "labels", value_or(&group["labels"], json!({})));
+    put(&mut out, "tags", value_or(&group["tags"], json!({})));
+    put(&mut out, "taints", value_or(&group["taints"], json!([])));
+    let repair = value_or(&group["nodeRepairConfig"]["enabled"], json!(false));
     put(&mut out, "nodeRepair", repair);
-    machines(&mut out, group);
-    if let Some((gpu, arm)) = group["amiType"].as_str().and_then(ami) {
+    instance_settings(&mut out, group);
+    if let Some((gpu, arm)) = group["amiType"].as_str().and_then(parse_ami_type) {
         put(&mut out, "gpu", json!(gpu));
         put(&mut out, "arm", json!(arm));
     }
@@ -141,11 +142,11 @@ pub fn group(group: &Value) -> Value {
 
 /// Writes a node group's instance settings. EKS does not report those that come from a launch template. A managed template
 /// arrives with its `data`, and is shown as plain fields instead of as `launchTemplate`.
-fn machines(out: &mut Map<String, Value>, group: &Value) {
+fn instance_settings(out: &mut Map<String, Value>, group: &Value) {
     let own = &group["launchTemplate"];
-    let kept = own.get("data");
-    let types = or(&group["instanceTypes"], json!([]));
-    let first = types.get(0).or_else(|| kept?.get("instanceType"));
+    let managed_data = own.get("data");
+    let types = value_or(&group["instanceTypes"], json!([]));
+    let first = types.get(0).or_else(|| managed_data?.get("instanceType"));
     let first = first.cloned();
     let spot = group["capacityType"] == "SPOT";
     put(out, "requestSpotInstances", json!(spot));
@@ -157,10 +158,10 @@ fn machines(out: &mut Map<String, Value>, group: &Value) {
     if !spot {
         put(out, "instanceType", first.unwrap_or_default());
     }
-    if let Some(data) = kept {
+    if let Some(data) = managed_data {
         put(out, "launchTemplate", json!({}));
         if !data.is_null() {
-            template::show(out, data);
+            template::write_to_config(out, data);
         }
     } else if own.is_object() {
         let version = own["version"].as_str();
@@ -180,7 +181,7 @@ fn machines(out: &mut Map<String, Value>, group: &Value) {
         put(
             out,
             "ec2SshKey",
-            or(&group["remoteAccess"]["ec2SshKey"], json!("")),
+            value_or(&group["remoteAccess"]["ec2SshKey"], json!("")),
         );
         put(out, "imageId", json!(""));
         put(out, "userData", json!(""));
@@ -189,7 +190,7 @@ fn machines(out: &mut Map<String, Value>, group: &Value) {
 }
 
 /// Returns whether an AMI type is for GPUs and whether it is for ARM, or `None` for a custom AMI.
-fn ami(name: &str) -> Option<(bool, bool)> {
+fn parse_ami_type(name: &str) -> Option<(bool, bool)> {
     if name == "CUSTOM" {
         return None;
     }
@@ -209,8 +210,8 @@ fn logging(logging: &Value) -> Value {
 }
 
 /// Returns the role's name, or its ARN if the config uses the ARN.
-fn role(wanted: &Value, arn: &Value) -> Value {
-    if wanted == arn {
+fn role(desired: &Value, arn: &Value) -> Value {
+    if desired == arn {
         return arn.clone();
     }
     let name = arn.as_str().and_then(|arn| arn.rsplit('/').next());
@@ -238,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts() {
+    fn decodes_logging_roles_and_ami_types() {
         let logging = json!({"clusterLogging": [
             {"types": ["api"], "enabled": false}, {"types": ["audit"], "enabled": true}, {"types": ["scheduler"], "enabled": true}]});
         assert_eq!(super::logging(&logging), json!(["audit", "scheduler"]));
@@ -255,7 +256,7 @@ mod tests {
             ("CUSTOM", None),
         ];
         for (name, want) in table {
-            assert_eq!(ami(name), want, "{name}");
+            assert_eq!(parse_ami_type(name), want, "{name}");
         }
     }
 
@@ -281,7 +282,7 @@ mod tests {
     /// Reserved `aws:` tags must not be adopted into the config, where they could not be removed. The empty strings that Rancher
     /// writes next to a launch template must not count as a difference, or they would be pushed forever.
     #[test]
-    fn what_is_nobodys_to_change_is_no_difference() {
+    fn unmanageable_values_cause_no_drift() {
         let raw = json!({"name": "c", "tags": {"aws:cloudformation:stack-name": "s", "a": "1"},
             "encryptionConfig": [{"provider": {"keyArn": "arn:aws:kms:r:1:key/k-1"}}]});
         let groups = [
@@ -307,25 +308,25 @@ mod tests {
             ),
         ];
         for (config, tags, key) in table {
-            let shown = cluster(&config, &raw, &groups, false);
-            assert_eq!(shown["tags"], tags, "{config}");
-            assert_eq!(shown["kmsKey"], key, "{config}");
-            assert_eq!(shown["nodeGroups"][0]["tags"], json!({}), "{config}");
-            assert!(shown["nodeGroups"][0].get("imageId").is_none(), "{config}");
+            let actual = cluster(&config, &raw, &groups, false);
+            assert_eq!(actual["tags"], tags, "{config}");
+            assert_eq!(actual["kmsKey"], key, "{config}");
+            assert_eq!(actual["nodeGroups"][0]["tags"], json!({}), "{config}");
+            assert!(actual["nodeGroups"][0].get("imageId").is_none(), "{config}");
         }
         let config =
             json!({"nodeGroups": [{"nodegroupName": "g", "imageId": "", "userData": "x"}]});
-        let shown = cluster(&config, &raw, &groups, false);
-        assert_eq!(shown["nodeGroups"][0]["imageId"], "");
-        assert!(shown["nodeGroups"][0].get("userData").is_none());
+        let actual = cluster(&config, &raw, &groups, false);
+        assert_eq!(actual["nodeGroups"][0]["imageId"], "");
+        assert!(actual["nodeGroups"][0].get("userData").is_none());
     }
 
     #[test]
-    fn a_kept_template_is_shown_as_fields() {
+    fn a_managed_template_is_shown_as_fields() {
         let group = |data: Value| {
             let raw = json!({"launchTemplate": {"id": "lt-1", "name": "t", "version": "7", "data": data}});
-            let mut shown = super::group(&raw);
-            let machines = [
+            let mut actual = super::group(&raw);
+            let fields = [
                 "launchTemplate",
                 "diskSize",
                 "instanceType",
@@ -334,14 +335,14 @@ mod tests {
                 "userData",
                 "resourceTags",
             ];
-            let shown = shown
+            let actual = actual
                 .as_object_mut()
                 .map(std::mem::take)
                 .unwrap_or_default();
-            let shown = shown
+            let actual = actual
                 .into_iter()
-                .filter(|(name, _)| machines.contains(&name.as_str()));
-            Value::Object(shown.collect())
+                .filter(|(name, _)| fields.contains(&name.as_str()));
+            Value::Object(actual.collect())
         };
         let data = json!({
             "instanceType": "m5.large", "keyName": "k", "userData": "aGk=",
@@ -372,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong() {
+    fn reports_health_issues() {
         let raw = json!({"nodegroupName": "g", "status": "DEGRADED", "health": {"issues": [
             {"code": "InstanceLimitExceeded", "message": "too many", "resourceIds": ["i"]}]}});
         let want = [

@@ -4,94 +4,101 @@
 //! state is compared with the requested one. Only a launch template version records the token that created it.
 
 use evenkeel_hosted::{
-    change::Step,
+    change::PathSegment,
     merge,
     operation::Operation,
-    provider::{CloudError, Found},
+    provider::{CloudError, OperationLookup},
 };
 use evenkeel_shared::hosted::Provider;
 use serde_json::Value;
 
-use super::{Eks, start::BY_STATE, template_settings::with_template};
+use super::{Eks, start::POLL_BY_STATE, template_settings::with_template};
 
 impl Eks {
-    pub(super) async fn found(
+    pub(super) async fn find_operation(
         &self,
         operation: &Operation,
         token: &str,
-    ) -> Result<Found, CloudError> {
-        let by_state = Found::Running(BY_STATE.into());
+    ) -> Result<OperationLookup, CloudError> {
+        let by_state = OperationLookup::Running(POLL_BY_STATE.into());
         Ok(match operation {
-            Operation::CreateCluster { .. } => match self.cluster().await? {
+            Operation::CreateCluster { .. } => match self.get_cluster().await? {
                 Some(_) => by_state,
-                None => Found::Nothing,
+                None => OperationLookup::Nothing,
             },
-            Operation::CreatePool { name, .. } => match self.group(name).await? {
-                Some(group) => Found::Running(with_template(BY_STATE, self.kept(&group))),
-                None => Found::Nothing,
+            Operation::CreatePool { name, .. } => match self.get_node_group(name).await? {
+                Some(group) => OperationLookup::Running(with_template(
+                    POLL_BY_STATE,
+                    self.managed_template_id(&group),
+                )),
+                None => OperationLookup::Nothing,
             },
-            Operation::DeleteCluster => gone(self.cluster().await?.as_ref()),
+            Operation::DeleteCluster => deletion_outcome(self.get_cluster().await?.as_ref()),
             Operation::DeletePool { name } => {
-                let group = self.group(name).await?;
-                match gone(group.as_ref()) {
-                    Found::Running(id) => {
-                        let template = group.as_ref().and_then(|group| self.kept(group));
-                        Found::Running(with_template(&id, template))
+                let group = self.get_node_group(name).await?;
+                match deletion_outcome(group.as_ref()) {
+                    OperationLookup::Running(id) => {
+                        let template = group
+                            .as_ref()
+                            .and_then(|group| self.managed_template_id(group));
+                        OperationLookup::Running(with_template(&id, template))
                     }
                     found => found,
                 }
             }
             Operation::UpdatePool { name, call, .. } if call == "launchTemplate" => {
-                self.moved(name, token).await?
+                self.find_template_update(name, token).await?
             }
             Operation::UpdateCluster { call, changes } if call == "ebsCSIDriver" => {
-                let wanted = changes
+                let desired = changes
                     .iter()
                     .any(|change| change.to == Some(Value::Bool(true)));
-                match (self.ebs().await?.as_deref(), wanted) {
+                match (self.get_ebs_status().await?.as_deref(), desired) {
                     (Some("DELETING") | None, true) | (Some("ACTIVE" | "DEGRADED"), false) => {
-                        Found::Nothing
+                        OperationLookup::Nothing
                     }
-                    (None, false) => Found::Done,
+                    (None, false) => OperationLookup::Done,
                     _ => by_state,
                 }
             }
             Operation::Upgrade { .. }
             | Operation::UpdateCluster { .. }
-            | Operation::UpdatePool { .. } => self.update_of(operation).await?,
+            | Operation::UpdatePool { .. } => self.find_update(operation).await?,
         })
     }
 
-    async fn update_of(&self, operation: &Operation) -> Result<Found, CloudError> {
-        let running = self.updates(operation.pool()).await?;
-        let ours = running.iter().find(|update| asks_for(update, operation));
+    async fn find_update(&self, operation: &Operation) -> Result<OperationLookup, CloudError> {
+        let running = self.running_updates(operation.pool()).await?;
+        let ours = running
+            .iter()
+            .find(|update| matches_operation(update, operation));
         if let Some(id) = ours.and_then(|update| update["id"].as_str()) {
-            return Ok(Found::Running(id.to_owned()));
+            return Ok(OperationLookup::Running(id.to_owned()));
         }
-        let Some(seen) = self.seen().await? else {
-            return Ok(Found::Nothing);
+        let Some(seen) = self.observe_cluster().await? else {
+            return Ok(OperationLookup::Nothing);
         };
         Ok(
-            if merge::is_shown(Provider::Eks, operation, &seen.upstream) {
-                Found::Done
+            if merge::is_visible_upstream(Provider::Eks, operation, &seen.upstream) {
+                OperationLookup::Done
             } else {
-                Found::Nothing
+                OperationLookup::Nothing
             },
         )
     }
 }
 
-fn gone(it: Option<&Value>) -> Found {
-    match it.map(|it| it["status"].as_str().unwrap_or_default()) {
-        None => Found::Done,
-        Some("DELETING") => Found::Running(BY_STATE.into()),
-        Some(_) => Found::Nothing,
+fn deletion_outcome(resource: Option<&Value>) -> OperationLookup {
+    match resource.map(|resource| resource["status"].as_str().unwrap_or_default()) {
+        None => OperationLookup::Done,
+        Some("DELETING") => OperationLookup::Running(POLL_BY_STATE.into()),
+        Some(_) => OperationLookup::Nothing,
     }
 }
 
 /// Returns whether an EKS update matches an operation: it has the right type and contains the operation's values. An update
 /// of the same type with other values belongs to another client.
-fn asks_for(update: &Value, operation: &Operation) -> bool {
+fn matches_operation(update: &Value, operation: &Operation) -> bool {
     let kind = update["type"].as_str().unwrap_or_default();
     let is_of_kind = match operation {
         Operation::Upgrade { .. } => kind == "VersionUpdate",
@@ -111,19 +118,19 @@ fn asks_for(update: &Value, operation: &Operation) -> bool {
     let values = parameters.filter_map(|parameter| parameter["value"].as_str());
     let values = values.collect::<Vec<_>>();
     is_of_kind
-        && wanted(operation)
+        && expected_values(operation)
             .iter()
             .all(|text| values.iter().any(|value| value.contains(text.as_str())))
 }
 
 /// Returns the strings that the parameters of this operation's update must contain.
-fn wanted(operation: &Operation) -> Vec<String> {
+fn expected_values(operation: &Operation) -> Vec<String> {
     let mut texts = Vec::new();
     if let Operation::Upgrade { version } = operation {
         texts.push(version.clone());
     }
     for change in operation.changes() {
-        if let Some(Step::Key(key)) = change.path.0.last() {
+        if let Some(PathSegment::Key(key)) = change.path.0.last() {
             texts.push(key.clone());
         }
         collect(change.to.as_ref().unwrap_or(&Value::Null), &mut texts);
@@ -149,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whose_updates() {
+    fn matches_updates_to_operations() {
         let update = |kind: &str, value: &str| json!({"type": kind, "params": [{"type": "X", "value": value}]});
         let change = |path: Path, to: Value| Change { path, to: Some(to) };
         let field = |name: &str| Path::default().field(name);
@@ -201,15 +208,22 @@ mod tests {
             (update("ConfigUpdate", "5"), &sizes, false),
         ];
         for (update, operation, want) in table {
-            assert_eq!(asks_for(&update, operation), want, "{update} {operation:?}");
+            assert_eq!(
+                matches_operation(&update, operation),
+                want,
+                "{update} {operation:?}"
+            );
         }
     }
 
     #[test]
-    fn deletions() {
-        let state = |status: &str| gone(Some(&json!({"status": status})));
-        assert_eq!(gone(None), Found::Done);
-        assert_eq!(state("DELETING"), Found::Running(BY_STATE.into()));
-        assert_eq!(state("ACTIVE"), Found::Nothing);
+    fn finds_the_outcome_of_deletions() {
+        let state = |status: &str| deletion_outcome(Some(&json!({"status": status})));
+        assert_eq!(deletion_outcome(None), OperationLookup::Done);
+        assert_eq!(
+            state("DELETING"),
+            OperationLookup::Running(POLL_BY_STATE.into())
+        );
+        assert_eq!(state("ACTIVE"), OperationLookup::Nothing);
     }
 }

@@ -1,30 +1,35 @@
 //! Builds the EKS requests that create and update node groups.
 
 use evenkeel_hosted::{change::Change, merge, provider::CloudError};
-use evenkeel_shared::hosted::eks::AUTOSCALED;
+use evenkeel_shared::hosted::eks::AUTOSCALER_TAG;
 use serde_json::{Map, Value, json};
 
-use super::request::{From, filled, given, keys, member, tags};
+use super::request::{RequestContext, new_value, non_empty, non_null, split_map_changes, tags};
 use crate::{
     aws::encode,
-    document::{or, without_nulls},
-    invalid,
-    transport::Call,
+    document::{value_or, without_nulls},
+    invalid_config,
+    transport::ApiCall,
 };
 
 /// Builds the body for a new node group. EKS defaults the omitted fields, and the subnets default to the cluster's. Instance
 /// settings go into the cluster's managed launch template, unless the config names another template.
-pub(super) fn new(name: &str, config: &Value, upstream: &Value) -> Result<Value, CloudError> {
+pub(super) fn create_body(
+    name: &str,
+    config: &Value,
+    upstream: &Value,
+) -> Result<Value, CloudError> {
     let at = |field: &str| format!("nodeGroups[{name}].{field}");
-    let subnets = filled(config, "subnets").or(filled(upstream, "subnets"));
-    let subnets =
-        subnets.ok_or_else(|| invalid(&at("subnets"), "is required for a new node group"))?;
-    let role = filled(config, "nodeRole");
-    let role = role.ok_or_else(|| invalid(&at("nodeRole"), "is required for a new node group"))?;
+    let subnets = non_empty(config, "subnets").or(non_empty(upstream, "subnets"));
+    let subnets = subnets
+        .ok_or_else(|| invalid_config(&at("subnets"), "is required for a new node group"))?;
+    let role = non_empty(config, "nodeRole");
+    let role =
+        role.ok_or_else(|| invalid_config(&at("nodeRole"), "is required for a new node group"))?;
     let mut body = json!({"nodegroupName": name, "subnets": subnets, "nodeRole": role});
     let mut scaling = Map::new();
     for field in ["minSize", "maxSize", "desiredSize"] {
-        if let Some(size) = given(config, field) {
+        if let Some(size) = non_null(config, field) {
             scaling.insert(field.into(), size.clone());
         }
     }
@@ -32,10 +37,10 @@ pub(super) fn new(name: &str, config: &Value, upstream: &Value) -> Result<Value,
         body["scalingConfig"] = scaling.into();
     }
     // A custom AMI determines the Kubernetes version.
-    let version = filled(config, "imageId").is_none().then_some("version");
+    let version = non_empty(config, "imageId").is_none().then_some("version");
     let copied = ["labels", "taints", "tags", "updateConfig"];
     for field in copied.into_iter().chain(version) {
-        if let Some(value) = filled(config, field) {
+        if let Some(value) = non_empty(config, field) {
             body[field] = value.clone();
         }
     }
@@ -44,11 +49,11 @@ pub(super) fn new(name: &str, config: &Value, upstream: &Value) -> Result<Value,
     }
     if config["requestSpotInstances"] == true {
         body["capacityType"] = "SPOT".into();
-        if let Some(types) = filled(config, "spotInstanceTypes") {
+        if let Some(types) = non_empty(config, "spotInstanceTypes") {
             body["instanceTypes"] = types.clone();
         }
     }
-    if let Some(template) = filled(config, "launchTemplate") {
+    if let Some(template) = non_empty(config, "launchTemplate") {
         for field in [
             "diskSize",
             "imageId",
@@ -56,26 +61,26 @@ pub(super) fn new(name: &str, config: &Value, upstream: &Value) -> Result<Value,
             "userData",
             "resourceTags",
         ] {
-            if filled(config, field).is_some() {
+            if non_empty(config, field).is_some() {
                 let why =
                     "cannot be set together with launchTemplate; set it in that launch template";
-                return Err(invalid(&at(field), why));
+                return Err(invalid_config(&at(field), why));
             }
         }
         body["launchTemplate"] = self::template(template);
-        let kind = filled(config, "instanceType");
+        let kind = non_empty(config, "instanceType");
         if let Some(kind) = kind.filter(|_| body["capacityType"].is_null()) {
             body["instanceTypes"] = json!([kind]);
         }
-    } else if let (None, Some(image)) = (filled(config, "imageId"), ami(config)) {
+    } else if let (None, Some(image)) = (non_empty(config, "imageId"), ami_type(config)) {
         body["amiType"] = image.into();
     }
     Ok(body)
 }
 
 /// Returns the AMI type for the config's `gpu` and `arm` fields, or `None` if neither is set.
-fn ami(config: &Value) -> Option<&'static str> {
-    let flag = |field: &str| given(config, field).map(|value| value == true);
+fn ami_type(config: &Value) -> Option<&'static str> {
+    let flag = |field: &str| non_null(config, field).map(|value| value == true);
     Some(match (flag("gpu"), flag("arm")) {
         (None, None) => return None,
         (Some(true), Some(true)) => "AL2023_ARM_64_NVIDIA",
@@ -86,11 +91,11 @@ fn ami(config: &Value) -> Option<&'static str> {
 }
 
 pub(super) fn update(
-    from: From<'_>,
+    from: RequestContext<'_>,
     name: &str,
     call: &str,
     changes: &[Change],
-) -> Result<Vec<Call>, CloudError> {
+) -> Result<Vec<ApiCall>, CloudError> {
     let below = format!("/node-groups/{}", encode(name));
     let update = |body| {
         let rest = format!("{below}/update-config");
@@ -98,106 +103,112 @@ pub(super) fn update(
     };
     let groups = from.upstream["nodeGroups"].as_array();
     let mut groups = groups.into_iter().flatten();
-    let seen = groups.find(|group| group["nodegroupName"] == name);
-    let seen = seen.unwrap_or(&Value::Null);
+    let observed = groups.find(|group| group["nodegroupName"] == name);
+    let observed = observed.unwrap_or(&Value::Null);
     match call {
         "scaling" => {
             let mut scaling = Map::new();
             for field in ["minSize", "maxSize", "desiredSize"] {
-                if let Some(size) = member(changes, field) {
+                if let Some(size) = new_value(changes, field) {
                     scaling.insert(field.into(), size.clone());
                 }
             }
-            if let Some(size) = moved(&scaling, seen) {
+            if let Some(size) = clamped_size(&scaling, observed) {
                 scaling.insert("desiredSize".into(), size.into());
             }
             update(json!({"scalingConfig": scaling}))
         }
         "labels" => {
-            let (set, gone) = keys(changes);
+            let (set, removed) = split_map_changes(changes);
             let mut labels = Map::new();
             if !set.is_empty() {
                 labels.insert("addOrUpdateLabels".into(), set.into());
             }
-            if !gone.is_empty() {
-                labels.insert("removeLabels".into(), gone.into());
+            if !removed.is_empty() {
+                labels.insert("removeLabels".into(), removed.into());
             }
             update(json!({"labels": labels}))
         }
-        "taints" => update(json!({"taints": taints(member(changes, "taints"), &seen["taints"])})),
+        "taints" => {
+            update(json!({"taints": taints(new_value(changes, "taints"), &observed["taints"])}))
+        }
         "updateConfig" => {
-            let mut whole = or(&seen["updateConfig"], json!({}));
+            let mut whole = value_or(&observed["updateConfig"], json!({}));
             if let Some(members) = whole.as_object_mut() {
                 members.retain(|name, _| !name.starts_with("maxUnavailable"));
-                let wanted = member(changes, "updateConfig").and_then(Value::as_object);
-                members.extend(wanted.cloned().unwrap_or_default());
+                let desired = new_value(changes, "updateConfig").and_then(Value::as_object);
+                members.extend(desired.cloned().unwrap_or_default());
             }
             update(json!({"updateConfig": without_nulls(whole)}))
         }
         "nodeRepair" => {
-            let mut whole = or(&from.known["repairs"][name], json!({}));
-            whole["enabled"] = json!(member(changes, "nodeRepair"));
+            let mut whole = value_or(&from.known["repairs"][name], json!({}));
+            whole["enabled"] = json!(new_value(changes, "nodeRepair"));
             update(json!({"nodeRepairConfig": whole}))
         }
         "poolTags" => tags(&from.known["groups"][name], changes),
         "poolVersion" | "launchTemplate" => {
             if call == "launchTemplate" {
                 let has_template = from.known["templates"][name].is_object();
-                can_change(has_template, seen, changes)?;
+                check_template_is_managed(has_template, observed, changes)?;
             }
             let mut body = json!({});
-            let version = member(changes, "version");
-            if let Some(version) = version.or_else(|| standing(seen, from.upstream)) {
+            let version = new_value(changes, "version");
+            if let Some(version) = version.or_else(|| pinned_version(observed, from.upstream)) {
                 body["version"] = version.clone();
             }
-            if let Some(to) = member(changes, "launchTemplate") {
+            if let Some(to) = new_value(changes, "launchTemplate") {
                 body["launchTemplate"] = template(to);
             }
             let rest = format!("{below}/update-version");
             Ok(vec![from.post("UpdateNodegroupVersion", &rest, body)])
         }
-        other => Err(invalid(other, "cannot be changed in EKS")),
+        other => Err(invalid_config(other, "cannot be changed in EKS")),
     }
 }
 
 /// Returns the clamped size of an autoscaled group whose current size is outside the new bounds, which EKS would reject.
-fn moved(bounds: &Map<String, Value>, seen: &Value) -> Option<i64> {
-    seen["tags"]
-        .get(AUTOSCALED)
-        .filter(|tag| merge::is_on(tag))?;
-    let size = |field: &str| bounds.get(field).or_else(|| seen.get(field))?.as_i64();
-    let (standing, least, most) = (size("desiredSize")?, size("minSize")?, size("maxSize")?);
-    let within = standing.max(least).min(most);
-    (within != standing).then_some(within)
+fn clamped_size(bounds: &Map<String, Value>, observed: &Value) -> Option<i64> {
+    observed["tags"]
+        .get(AUTOSCALER_TAG)
+        .filter(|tag| merge::is_switch_on(tag))?;
+    let size = |field: &str| bounds.get(field).or_else(|| observed.get(field))?.as_i64();
+    let (current, min_size, max_size) = (size("desiredSize")?, size("minSize")?, size("maxSize")?);
+    let within = current.max(min_size).min(max_size);
+    (within != current).then_some(within)
 }
 
 /// Checks that instance settings can be changed, which is possible only in the cluster's managed launch template.
-fn can_change(has_template: bool, seen: &Value, changes: &[Change]) -> Result<(), CloudError> {
-    let is_spot = seen["requestSpotInstances"] == true;
-    let why = if is_spot && member(changes, "instanceType").is_some() {
+fn check_template_is_managed(
+    has_template: bool,
+    observed: &Value,
+    changes: &[Change],
+) -> Result<(), CloudError> {
+    let is_spot = observed["requestSpotInstances"] == true;
+    let why = if is_spot && new_value(changes, "instanceType").is_some() {
         "cannot be set for a Spot node group, which uses spotInstanceTypes"
     } else if has_template {
         return Ok(());
-    } else if filled(seen, "launchTemplate").is_some() {
+    } else if non_empty(observed, "launchTemplate").is_some() {
         "is set by a launch template that Evenkeel does not manage; change it in that template"
     } else {
         "the node group was created without a launch template, and EKS cannot add one; create a new node group"
     };
     let field = changes.first().map(|change| change.path.to_string());
-    Err(invalid(&field.unwrap_or_default(), why))
+    Err(invalid_config(&field.unwrap_or_default(), why))
 }
 
 /// Returns the version of a group that is behind its control plane, because EKS upgrades the group unless the request pins it.
 /// Returns `None` for a custom AMI, which has no AMI type and takes no version.
-fn standing<'a>(seen: &'a Value, upstream: &Value) -> Option<&'a Value> {
-    let version = filled(seen, "version").filter(|_| given(seen, "gpu").is_some());
+fn pinned_version<'a>(observed: &'a Value, upstream: &Value) -> Option<&'a Value> {
+    let version = non_empty(observed, "version").filter(|_| non_null(observed, "gpu").is_some());
     version.filter(|version| **version != upstream["kubernetesVersion"])
 }
 
 /// Builds a launch template reference. EKS accepts either the id or the name, and the version as a string.
 fn template(template: &Value) -> Value {
     let mut out = Map::new();
-    match (filled(template, "id"), filled(template, "name")) {
+    match (non_empty(template, "id"), non_empty(template, "name")) {
         (Some(id), _) => out.insert("id".into(), id.clone()),
         (None, Some(name)) => out.insert("name".into(), name.clone()),
         (None, None) => None,
@@ -210,7 +221,7 @@ fn template(template: &Value) -> Value {
 
 /// Returns the taints to add and to remove so that a group has exactly the desired ones. A taint is identified by its key and
 /// effect.
-fn taints(wanted: Option<&Value>, seen: &Value) -> Value {
+fn taints(desired: Option<&Value>, observed: &Value) -> Value {
     let id = |taint: &Value| (taint["key"].clone(), taint["effect"].clone());
     let list = |taints: Option<&Value>| {
         taints
@@ -218,13 +229,13 @@ fn taints(wanted: Option<&Value>, seen: &Value) -> Value {
             .cloned()
             .unwrap_or_default()
     };
-    let (wanted, seen) = (list(wanted), list(Some(seen)));
+    let (desired, observed) = (list(desired), list(Some(observed)));
     let mut out = Map::new();
-    let add = wanted.iter().filter(|taint| !seen.contains(taint));
+    let add = desired.iter().filter(|taint| !observed.contains(taint));
     let add = add.cloned().collect::<Vec<_>>();
-    let remove = seen
+    let remove = observed
         .iter()
-        .filter(|taint| !wanted.iter().any(|other| id(other) == id(taint)));
+        .filter(|taint| !desired.iter().any(|other| id(other) == id(taint)));
     let remove = remove.cloned().collect::<Vec<_>>();
     if !add.is_empty() {
         out.insert("addOrUpdateTaints".into(), add.into());

@@ -21,24 +21,27 @@ use std::{
 
 use evenkeel_hosted::{
     operation::Operation,
-    provider::{Access, Class, Cloud, CloudError, Found, Observation, Progress, Started},
+    provider::{
+        Class, Cloud, CloudError, ClusterAccess, Observation, OperationLookup, Progress, Started,
+    },
 };
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use crate::{aws::Aws, invalid, transport::Call};
+pub use crate::compat::eks::*;
+use crate::{aws::Aws, invalid_config, transport::ApiCall};
 
 /// The maximum length of a cluster name.
-const LONGEST_NAME: usize = 100;
+const MAX_CLUSTER_NAME_LEN: usize = 100;
 /// The add-on that the `ebsCSIDriver` field installs.
-const EBS: &str = "aws-ebs-csi-driver";
+const EBS_ADDON: &str = "aws-ebs-csi-driver";
 
 /// A cache of immutable AWS data, shared by the clusters with one credential in one region.
 #[derive(Debug, Default)]
-pub struct Memory {
+pub struct EksCache {
     /// The ids of finished updates, by cluster and node group. They are not described again.
-    over: Mutex<BTreeMap<String, BTreeSet<String>>>,
+    finished_updates: Mutex<BTreeMap<String, BTreeSet<String>>>,
     /// The availability zone of each subnet.
     zones: Mutex<BTreeMap<String, String>>,
     /// The data of launch template versions, by template id and version number.
@@ -49,35 +52,42 @@ pub struct Memory {
 #[derive(Debug)]
 pub struct Eks {
     aws: Aws,
-    memory: Arc<Memory>,
+    cache: Arc<EksCache>,
     config: Value,
     name: String,
 }
 
 impl Eks {
     /// Creates a client for the cluster in `config`.
-    pub fn new(aws: Aws, memory: Arc<Memory>, config: Value) -> Result<Self, CloudError> {
+    pub fn new(aws: Aws, cache: Arc<EksCache>, config: Value) -> Result<Self, CloudError> {
         let name = config["displayName"]
             .as_str()
             .unwrap_or_default()
             .to_owned();
-        if name.is_empty() || name.len() > LONGEST_NAME {
-            return Err(invalid("displayName", "must have 1 to 100 characters"));
+        if name.is_empty() || name.len() > MAX_CLUSTER_NAME_LEN {
+            return Err(invalid_config(
+                "displayName",
+                "must have 1 to 100 characters",
+            ));
         }
         Ok(Self {
             aws,
-            memory,
+            cache,
             config,
             name,
         })
     }
 
     async fn get(&self, action: &'static str, path: String) -> Result<Value, CloudError> {
-        self.aws.eks(&Call::get(action, path)).await
+        self.aws.eks(&ApiCall::get(action, path)).await
     }
 
     /// Fetches a resource, or returns `None` if it does not exist.
-    async fn look(&self, action: &'static str, path: String) -> Result<Option<Value>, CloudError> {
+    async fn get_optional(
+        &self,
+        action: &'static str,
+        path: String,
+    ) -> Result<Option<Value>, CloudError> {
         match self.get(action, path).await {
             Ok(document) => Ok(Some(document)),
             Err(error) if error.class == Class::NotFound => Ok(None),
@@ -88,7 +98,7 @@ impl Eks {
 
 impl Cloud for Eks {
     fn observe(&self) -> BoxFuture<'_, Result<Option<Observation>, CloudError>> {
-        Box::pin(self.seen())
+        Box::pin(self.observe_cluster())
     }
 
     fn start<'a>(
@@ -97,7 +107,7 @@ impl Cloud for Eks {
         seen: Option<&'a Observation>,
         token: &'a str,
     ) -> BoxFuture<'a, Result<Started, CloudError>> {
-        Box::pin(self.begun(operation, seen, token))
+        Box::pin(self.start_operation(operation, seen, token))
     }
 
     fn poll<'a>(
@@ -105,22 +115,22 @@ impl Cloud for Eks {
         operation: &'a Operation,
         id: &'a str,
     ) -> BoxFuture<'a, Result<Progress, CloudError>> {
-        Box::pin(self.progress(operation, id))
+        Box::pin(self.poll_operation(operation, id))
     }
 
     fn find<'a>(
         &'a self,
         operation: &'a Operation,
         token: &'a str,
-    ) -> BoxFuture<'a, Result<Found, CloudError>> {
-        Box::pin(self.found(operation, token))
+    ) -> BoxFuture<'a, Result<OperationLookup, CloudError>> {
+        Box::pin(self.find_operation(operation, token))
     }
 
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>> {
         Box::pin(self.aws.account())
     }
 
-    fn access(&self) -> BoxFuture<'_, Result<Access, CloudError>> {
-        Box::pin(self.way_in())
+    fn access(&self) -> BoxFuture<'_, Result<ClusterAccess, CloudError>> {
+        Box::pin(self.cluster_credentials())
     }
 }

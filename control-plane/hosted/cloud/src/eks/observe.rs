@@ -5,49 +5,49 @@ use std::collections::{BTreeMap, BTreeSet};
 use evenkeel_hosted::provider::{Activity, Class, CloudError, Observation};
 use serde_json::{Value, json};
 
-use super::{EBS, Eks, decode};
-use crate::{aws::encode, document::made_by};
+use super::{EBS_ADDON, Eks, decode};
+use crate::{aws::encode, document::creator_token};
 
 /// The maximum number of pages in a list. A longer list is an error and is never truncated.
-const PAGES: usize = 100;
+const MAX_PAGES: usize = 100;
 
 impl Eks {
     pub(super) fn path(&self, rest: &str) -> String {
         format!("/clusters/{}{rest}", encode(&self.name))
     }
 
-    pub(super) async fn cluster(&self) -> Result<Option<Value>, CloudError> {
-        let document = self.look("DescribeCluster", self.path("")).await?;
+    pub(super) async fn get_cluster(&self) -> Result<Option<Value>, CloudError> {
+        let document = self.get_optional("DescribeCluster", self.path("")).await?;
         Ok(document.map(|mut document| document["cluster"].take()))
     }
 
-    pub(super) async fn group(&self, name: &str) -> Result<Option<Value>, CloudError> {
+    pub(super) async fn get_node_group(&self, name: &str) -> Result<Option<Value>, CloudError> {
         let path = self.path(&format!("/node-groups/{}", encode(name)));
-        let document = self.look("DescribeNodegroup", path).await?;
+        let document = self.get_optional("DescribeNodegroup", path).await?;
         Ok(document.map(|mut document| document["nodegroup"].take()))
     }
 
     /// Fetches all node groups.
-    pub(super) async fn groups(&self) -> Result<Vec<Value>, CloudError> {
+    pub(super) async fn list_node_groups(&self) -> Result<Vec<Value>, CloudError> {
         let list = self.path("/node-groups");
         let mut groups = Vec::new();
         for name in self.list("ListNodegroups", &list, "nodegroups").await? {
             // Skip a group that was deleted after it was listed.
-            groups.extend(self.group(&name).await?);
+            groups.extend(self.get_node_group(&name).await?);
         }
         Ok(groups)
     }
 
     /// Fetches the EBS CSI driver add-on, or `None` if it is not installed.
-    pub(super) async fn addon(&self) -> Result<Option<Value>, CloudError> {
-        let path = self.path(&format!("/addons/{EBS}"));
-        let document = self.look("DescribeAddon", path).await?;
+    pub(super) async fn get_ebs_addon(&self) -> Result<Option<Value>, CloudError> {
+        let path = self.path(&format!("/addons/{EBS_ADDON}"));
+        let document = self.get_optional("DescribeAddon", path).await?;
         Ok(document.map(|mut document| document["addon"].take()))
     }
 
     /// Fetches the status of the EBS CSI driver add-on, or `None` if it is not installed.
-    pub(super) async fn ebs(&self) -> Result<Option<String>, CloudError> {
-        let addon = self.addon().await?;
+    pub(super) async fn get_ebs_status(&self) -> Result<Option<String>, CloudError> {
+        let addon = self.get_ebs_addon().await?;
         Ok(addon.map(|addon| addon["status"].as_str().unwrap_or_default().to_owned()))
     }
 
@@ -60,7 +60,7 @@ impl Eks {
     ) -> Result<Vec<String>, CloudError> {
         let mut names = Vec::new();
         let mut next = String::new();
-        for _ in 0..PAGES {
+        for _ in 0..MAX_PAGES {
             let page = if next.is_empty() {
                 path.to_owned()
             } else {
@@ -78,13 +78,16 @@ impl Eks {
         Err(CloudError {
             class: Class::Unavailable,
             code: "answer".into(),
-            message: format!("{action} returned more than {PAGES} pages"),
+            message: format!("{action} returned more than {MAX_PAGES} pages"),
             retry_after: None,
         })
     }
 
     /// Fetches the running updates of the cluster or of a node group. An endpoint without `ListUpdates` counts as having none.
-    pub(super) async fn updates(&self, group: Option<&str>) -> Result<Vec<Value>, CloudError> {
+    pub(super) async fn running_updates(
+        &self,
+        group: Option<&str>,
+    ) -> Result<Vec<Value>, CloudError> {
         let of = group.map(|group| format!("?nodegroupName={}", encode(group)));
         let of = of.unwrap_or_default();
         let list = self.path(&format!("/updates{of}"));
@@ -95,30 +98,30 @@ impl Eks {
             Err(error) => return Err(error),
         };
         let key = format!("{}/{}", self.name, group.unwrap_or_default());
-        let known = self.memory.over.lock().get(&key).cloned();
-        let known = known.unwrap_or_default();
-        let mut over = BTreeSet::new();
+        let cached = self.cache.finished_updates.lock().get(&key).cloned();
+        let cached = cached.unwrap_or_default();
+        let mut finished = BTreeSet::new();
         let mut running = Vec::new();
         for id in ids {
-            if known.contains(&id) {
-                over.insert(id);
+            if cached.contains(&id) {
+                finished.insert(id);
                 continue;
             }
-            let Some(update) = self.update(group, &id).await? else {
+            let Some(update) = self.get_update(group, &id).await? else {
                 continue;
             };
             if update["status"] == "InProgress" {
                 running.push(update);
             } else {
-                over.insert(id);
+                finished.insert(id);
             }
         }
         // Replacing the entry drops the ids that EKS has stopped listing.
-        self.memory.over.lock().insert(key, over);
+        self.cache.finished_updates.lock().insert(key, finished);
         Ok(running)
     }
 
-    pub(super) async fn update(
+    pub(super) async fn get_update(
         &self,
         group: Option<&str>,
         id: &str,
@@ -129,23 +132,23 @@ impl Eks {
             encode(id),
             of.unwrap_or_default()
         ));
-        let document = self.look("DescribeUpdate", path).await?;
+        let document = self.get_optional("DescribeUpdate", path).await?;
         Ok(document.map(|mut document| document["update"].take()))
     }
 
-    pub(super) async fn seen(&self) -> Result<Option<Observation>, CloudError> {
-        let Some(cluster) = self.cluster().await? else {
+    pub(super) async fn observe_cluster(&self) -> Result<Option<Observation>, CloudError> {
+        let Some(cluster) = self.get_cluster().await? else {
             return Ok(None);
         };
-        let mut groups = self.groups().await?;
-        self.read_machines(&mut groups).await;
-        let ebs = self.ebs().await?;
+        let mut groups = self.list_node_groups().await?;
+        self.load_template_data(&mut groups).await;
+        let ebs = self.get_ebs_status().await?;
         let installed = ebs
             .as_deref()
             .is_some_and(|status| !matches!(status, "CREATE_FAILED" | "DELETING"));
         let mut activity = activity(&cluster, &groups, ebs.as_deref());
         if activity == Activity::Idle
-            && let Some(update) = self.updates(None).await?.first()
+            && let Some(update) = self.running_updates(None).await?.first()
         {
             let kind = update["type"].as_str().unwrap_or("update");
             activity = Activity::Busy(format!("{kind} {}", update["id"].as_str().unwrap_or("")));
@@ -166,20 +169,20 @@ impl Eks {
             let name = group["nodegroupName"].as_str().unwrap_or_default();
             arns[name] = group["nodegroupArn"].clone();
             repairs[name] = group["nodeRepairConfig"].clone();
-            if let Some(id) = self.kept(group) {
+            if let Some(id) = self.managed_template_id(group) {
                 templates[name] = json!({"id": id, "version": group["launchTemplate"]["version"]});
             }
         }
         let arn = cluster["arn"].as_str().unwrap_or_default();
-        let made = &cluster["createdAt"];
+        let created_at = &cluster["createdAt"];
         Ok(Some(Observation {
             account: arn.split(':').nth(4).unwrap_or_default().to_owned(),
-            instance: if made.is_null() {
+            instance: if created_at.is_null() {
                 String::new()
             } else {
-                made.to_string()
+                created_at.to_string()
             },
-            made_by: made_by(&cluster["tags"]),
+            made_by: creator_token(&cluster["tags"]),
             upstream,
             activity,
             preconditions: json!({"arn": cluster["arn"], "groups": arns, "templates": templates, "repairs": repairs}),
@@ -202,24 +205,24 @@ impl Eks {
         };
         let mut unknown = groups.iter().flat_map(subnets).collect::<BTreeSet<_>>();
         {
-            let known = self.memory.zones.lock();
-            unknown.retain(|id| !known.contains_key(id));
+            let cached = self.cache.zones.lock();
+            unknown.retain(|id| !cached.contains_key(id));
         }
         if !unknown.is_empty() {
             let unknown = unknown.into_iter().collect::<Vec<_>>();
             match self.aws.zones(&unknown).await {
-                Ok(zones) => self.memory.zones.lock().extend(zones),
+                Ok(zones) => self.cache.zones.lock().extend(zones),
                 Err(error) => {
                     tracing::debug!(cluster = self.name, %error, "failed to look up the availability zones of subnets");
                 }
             }
         }
-        let known = self.memory.zones.lock();
+        let cached = self.cache.zones.lock();
         let zones = groups.iter().filter_map(|group| {
             let name = group["nodegroupName"].as_str()?.to_owned();
             let zones = subnets(group)
                 .into_iter()
-                .filter_map(|id| known.get(&id).cloned());
+                .filter_map(|id| cached.get(&id).cloned());
             let zones = zones.collect::<BTreeSet<_>>();
             (!zones.is_empty()).then(|| (name, zones.into_iter().collect()))
         });
@@ -244,7 +247,7 @@ pub(super) fn activity(cluster: &Value, groups: &[Value], ebs: Option<&str>) -> 
     }
     match ebs {
         Some(status @ ("CREATING" | "UPDATING" | "DELETING")) => {
-            Activity::Busy(format!("add-on {EBS} is {status}"))
+            Activity::Busy(format!("add-on {EBS_ADDON} is {status}"))
         }
         _ => Activity::Idle,
     }

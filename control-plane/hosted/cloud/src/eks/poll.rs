@@ -6,10 +6,10 @@ use evenkeel_hosted::{
 };
 use serde_json::Value;
 
-use super::{EBS, Eks, decode, start::BY_STATE};
+use super::{EBS_ADDON, Eks, decode, start::POLL_BY_STATE};
 
 impl Eks {
-    pub(super) async fn progress(
+    pub(super) async fn poll_operation(
         &self,
         operation: &Operation,
         id: &str,
@@ -18,46 +18,48 @@ impl Eks {
             Some((id, template)) => (id, Some(template)),
             None => (id, None),
         };
-        let progress = if id == BY_STATE {
-            self.by_state(operation).await?
+        let progress = if id == POLL_BY_STATE {
+            self.poll_by_state(operation).await?
         } else {
-            match self.update(operation.pool(), id).await? {
-                Some(update) => of_update(&update),
+            match self.get_update(operation.pool(), id).await? {
+                Some(update) => update_progress(&update),
                 None => Progress::Failed(format!("update {id} was not found in EKS")),
             }
         };
         if let Some(template) = template
             && !matches!(progress, Progress::Running(_))
         {
-            self.tidy(template).await;
+            self.clean_up_versions(template).await;
         }
         Ok(progress)
     }
 
-    async fn by_state(&self, operation: &Operation) -> Result<Progress, CloudError> {
+    async fn poll_by_state(&self, operation: &Operation) -> Result<Progress, CloudError> {
         Ok(match operation {
             Operation::CreateCluster { .. } => {
-                let cluster = self.cluster().await?;
-                of_making("the cluster", cluster.as_ref(), |_| Vec::new())
+                let cluster = self.get_cluster().await?;
+                creation_progress("the cluster", cluster.as_ref(), |_| Vec::new())
             }
-            Operation::DeleteCluster => of_deleting("the cluster", self.cluster().await?.as_ref()),
+            Operation::DeleteCluster => {
+                deletion_progress("the cluster", self.get_cluster().await?.as_ref())
+            }
             Operation::CreatePool { name, .. } => {
-                let group = self.group(name).await?;
-                of_making(
+                let group = self.get_node_group(name).await?;
+                creation_progress(
                     &format!("node group {name}"),
                     group.as_ref(),
                     decode::problems,
                 )
             }
             Operation::DeletePool { name } => {
-                let group = self.group(name).await?;
-                of_deleting(&format!("node group {name}"), group.as_ref())
+                let group = self.get_node_group(name).await?;
+                deletion_progress(&format!("node group {name}"), group.as_ref())
             }
             Operation::UpdateCluster { changes, .. } => {
-                let wanted = changes
+                let desired = changes
                     .iter()
                     .any(|change| change.to == Some(Value::Bool(true)));
-                of_addon(self.addon().await?.as_ref(), wanted)
+                addon_progress(self.get_ebs_addon().await?.as_ref(), desired)
             }
             Operation::Upgrade { .. } | Operation::UpdatePool { .. } => Progress::Succeeded,
         })
@@ -65,7 +67,7 @@ impl Eks {
 }
 
 /// Converts the status of an EKS update to the operation's progress.
-pub(super) fn of_update(update: &Value) -> Progress {
+pub(super) fn update_progress(update: &Value) -> Progress {
     match update["status"].as_str().unwrap_or_default() {
         "InProgress" => Progress::Running(None),
         "Successful" => Progress::Succeeded,
@@ -85,14 +87,18 @@ pub(super) fn of_update(update: &Value) -> Progress {
     }
 }
 
-fn of_making(what: &str, it: Option<&Value>, problems: impl Fn(&Value) -> Vec<String>) -> Progress {
-    let Some(it) = it else {
+fn creation_progress(
+    what: &str,
+    resource: Option<&Value>,
+    problems: impl Fn(&Value) -> Vec<String>,
+) -> Progress {
+    let Some(resource) = resource else {
         return Progress::Failed(format!("{what} was not found"));
     };
-    match it["status"].as_str().unwrap_or_default() {
+    match resource["status"].as_str().unwrap_or_default() {
         "CREATING" | "PENDING" => Progress::Running(None),
         "FAILED" | "CREATE_FAILED" => {
-            let problems = problems(it).join("; ");
+            let problems = problems(resource).join("; ");
             Progress::Failed(if problems.is_empty() {
                 format!("{what} could not be created")
             } else {
@@ -103,34 +109,34 @@ fn of_making(what: &str, it: Option<&Value>, problems: impl Fn(&Value) -> Vec<St
     }
 }
 
-fn of_deleting(what: &str, it: Option<&Value>) -> Progress {
-    let Some(it) = it else {
+fn deletion_progress(what: &str, resource: Option<&Value>) -> Progress {
+    let Some(resource) = resource else {
         return Progress::Succeeded;
     };
-    match it["status"].as_str().unwrap_or_default() {
+    match resource["status"].as_str().unwrap_or_default() {
         "DELETING" => Progress::Running(None),
         status => Progress::Failed(format!("failed to delete {what}: its status is {status}")),
     }
 }
 
-fn of_addon(addon: Option<&Value>, wanted: bool) -> Progress {
+fn addon_progress(addon: Option<&Value>, desired: bool) -> Progress {
     let status = addon.map(|addon| addon["status"].as_str().unwrap_or_default());
-    match (status, wanted) {
+    match (status, desired) {
         (Some("ACTIVE" | "DEGRADED"), true) | (None, false) => Progress::Succeeded,
         (Some("CREATING" | "UPDATING"), true) | (Some("DELETING"), false) => {
             Progress::Running(None)
         }
         (status, _) => {
-            let mut words = vec![format!(
-                "add-on {EBS} is {}",
+            let mut messages = vec![format!(
+                "add-on {EBS_ADDON} is {}",
                 status.unwrap_or("not installed")
             )];
             let issues = addon.and_then(|addon| addon["health"]["issues"].as_array());
-            words.extend(issues.into_iter().flatten().map(|issue| {
+            messages.extend(issues.into_iter().flatten().map(|issue| {
                 let text = |field: &str| issue[field].as_str().unwrap_or_default().to_owned();
                 format!("{}: {}", text("code"), text("message"))
             }));
-            Progress::Failed(words.join("; "))
+            Progress::Failed(messages.join("; "))
         }
     }
 }
@@ -143,39 +149,47 @@ mod tests {
 
     #[test]
     fn updates_and_states() {
-        let failed = |words: &str| Progress::Failed(words.into());
+        let failed = |messages: &str| Progress::Failed(messages.into());
         let running = Progress::Running(None);
         let none = |_: &Value| Vec::new();
-        let making = |status: &str| of_making("x", Some(&json!({"status": status})), none);
-        let deleting = |status: &str| of_deleting("x", Some(&json!({"status": status})));
-        let addon = |status: &str, wanted| of_addon(Some(&json!({"status": status})), wanted);
-        let ill = json!({"status": "CREATE_FAILED", "health": {"issues": [{"code": "C", "message": "m"}]}});
+        let creating =
+            |status: &str| creation_progress("x", Some(&json!({"status": status})), none);
+        let deleting = |status: &str| deletion_progress("x", Some(&json!({"status": status})));
+        let addon =
+            |status: &str, desired| addon_progress(Some(&json!({"status": status})), desired);
+        let unhealthy = json!({"status": "CREATE_FAILED", "health": {"issues": [{"code": "C", "message": "m"}]}});
         let table = [
-            (of_update(&json!({"status": "InProgress"})), running.clone()),
             (
-                of_update(&json!({"status": "Successful"})),
+                update_progress(&json!({"status": "InProgress"})),
+                running.clone(),
+            ),
+            (
+                update_progress(&json!({"status": "Successful"})),
                 Progress::Succeeded,
             ),
             (
-                of_update(&json!({"status": "Cancelled"})),
+                update_progress(&json!({"status": "Cancelled"})),
                 failed("the update is Cancelled"),
             ),
             (
-                of_update(
+                update_progress(
                     &json!({"status": "Failed", "errors": [{"errorCode": "AccessDenied", "errorMessage": "no"}]}),
                 ),
                 failed("AccessDenied: no"),
             ),
-            (making("CREATING"), running.clone()),
-            (making("ACTIVE"), Progress::Succeeded),
-            (making("FAILED"), failed("x could not be created")),
-            (of_making("x", None, none), failed("x was not found")),
+            (creating("CREATING"), running.clone()),
+            (creating("ACTIVE"), Progress::Succeeded),
+            (creating("FAILED"), failed("x could not be created")),
+            (
+                creation_progress("x", None, none),
+                failed("x was not found"),
+            ),
             (deleting("DELETING"), running.clone()),
             (
                 deleting("DELETE_FAILED"),
                 failed("failed to delete x: its status is DELETE_FAILED"),
             ),
-            (of_deleting("x", None), Progress::Succeeded),
+            (deletion_progress("x", None), Progress::Succeeded),
             (addon("CREATING", true), running.clone()),
             (addon("ACTIVE", true), Progress::Succeeded),
             (
@@ -183,13 +197,13 @@ mod tests {
                 failed("add-on aws-ebs-csi-driver is CREATE_FAILED"),
             ),
             (
-                of_addon(Some(&ill), true),
+                addon_progress(Some(&unhealthy), true),
                 failed("add-on aws-ebs-csi-driver is CREATE_FAILED; C: m"),
             ),
             (addon("DELETING", false), running),
-            (of_addon(None, false), Progress::Succeeded),
+            (addon_progress(None, false), Progress::Succeeded),
             (
-                of_addon(None, true),
+                addon_progress(None, true),
                 failed("add-on aws-ebs-csi-driver is not installed"),
             ),
         ];

@@ -3,19 +3,20 @@
 //! A request holds only the changed fields, because EKS keeps the value of every field that is omitted.
 
 use evenkeel_hosted::{
-    change::{Change, Step},
+    change::{Change, PathSegment},
     operation::Operation,
     provider::CloudError,
 };
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::{EBS, group};
-use crate::{aws::encode, invalid, transport::Call};
+use super::{EBS_ADDON, group};
+pub use crate::compat::eks_request::*;
+use crate::{aws::encode, invalid_config, transport::ApiCall};
 
 /// The cluster's identity and observed state, from which requests are built.
 #[derive(Clone, Copy, Debug)]
-pub struct From<'a> {
+pub struct RequestContext<'a> {
     /// The cluster's name.
     pub name: &'a str,
     /// The observed cluster in the shape of the config, or null if the cluster does not exist.
@@ -29,7 +30,7 @@ pub struct From<'a> {
 
 /// Builds the requests for an operation, in the order to send them. A tag update is synchronous and may need several
 /// requests. Every other operation needs one.
-pub fn calls(from: From<'_>, operation: &Operation) -> Result<Vec<Call>, CloudError> {
+pub fn calls(from: RequestContext<'_>, operation: &Operation) -> Result<Vec<ApiCall>, CloudError> {
     match operation {
         Operation::CreateCluster { config } => create(from, config),
         Operation::Upgrade { version } => Ok(vec![from.post(
@@ -39,7 +40,7 @@ pub fn calls(from: From<'_>, operation: &Operation) -> Result<Vec<Call>, CloudEr
         )]),
         Operation::UpdateCluster { call, changes } => cluster(from, call, changes),
         Operation::CreatePool { name, config } => {
-            let body = group::new(name, config, from.upstream)?;
+            let body = group::create_body(name, config, from.upstream)?;
             Ok(vec![from.post("CreateNodegroup", "/node-groups", body)])
         }
         Operation::UpdatePool {
@@ -57,15 +58,15 @@ pub fn calls(from: From<'_>, operation: &Operation) -> Result<Vec<Call>, CloudEr
     }
 }
 
-impl From<'_> {
+impl RequestContext<'_> {
     fn path(&self, rest: &str) -> String {
         format!("/clusters/{}{rest}", encode(self.name))
     }
 
     /// Builds a POST to a path under the cluster, with the idempotency token.
-    pub(super) fn post(&self, action: &'static str, rest: &str, mut body: Value) -> Call {
+    pub(super) fn post(&self, action: &'static str, rest: &str, mut body: Value) -> ApiCall {
         body["clientRequestToken"] = self.token.into();
-        Call {
+        ApiCall {
             action,
             method: Method::POST,
             path: self.path(rest),
@@ -73,8 +74,8 @@ impl From<'_> {
         }
     }
 
-    fn delete(&self, action: &'static str, rest: &str) -> Call {
-        Call {
+    fn delete(&self, action: &'static str, rest: &str) -> ApiCall {
+        ApiCall {
             action,
             method: Method::DELETE,
             path: self.path(rest),
@@ -83,66 +84,67 @@ impl From<'_> {
     }
 }
 
-fn create(from: From<'_>, config: &Value) -> Result<Vec<Call>, CloudError> {
+fn create(from: RequestContext<'_>, config: &Value) -> Result<Vec<ApiCall>, CloudError> {
     let mut vpc = Map::new();
-    let subnets = filled(config, "subnets");
-    let subnets =
-        subnets.ok_or_else(|| invalid("subnets", "a new cluster needs at least two subnets"))?;
+    let subnets = non_empty(config, "subnets");
+    let subnets = subnets
+        .ok_or_else(|| invalid_config("subnets", "a new cluster needs at least two subnets"))?;
     vpc.insert("subnetIds".into(), subnets.clone());
-    if let Some(groups) = filled(config, "securityGroups") {
+    if let Some(groups) = non_empty(config, "securityGroups") {
         vpc.insert("securityGroupIds".into(), groups.clone());
     }
     for (field, to) in [
         ("publicAccess", "endpointPublicAccess"),
         ("privateAccess", "endpointPrivateAccess"),
     ] {
-        if let Some(value) = given(config, field) {
+        if let Some(value) = non_null(config, field) {
             vpc.insert(to.into(), value.clone());
         }
     }
     if config["publicAccess"] == false && config["privateAccess"] == false {
-        return Err(invalid(
+        return Err(invalid_config(
             "publicAccess",
             "cannot be false while privateAccess is false: the API server would be unreachable",
         ));
     }
-    if let Some(sources) = filled(config, "publicAccessSources") {
+    if let Some(sources) = non_empty(config, "publicAccessSources") {
         vpc.insert("publicAccessCidrs".into(), sources.clone());
     }
-    let role = filled(config, "serviceRole");
-    let role = role.ok_or_else(|| invalid("serviceRole", "is required for a new cluster"))?;
+    let role = non_empty(config, "serviceRole");
+    let role =
+        role.ok_or_else(|| invalid_config("serviceRole", "is required for a new cluster"))?;
     let mut body = json!({"name": from.name, "roleArn": role, "resourcesVpcConfig": vpc});
-    if let Some(version) = filled(config, "kubernetesVersion") {
+    if let Some(version) = non_empty(config, "kubernetesVersion") {
         body["version"] = version.clone();
     }
-    if let Some(family) = filled(config, "ipFamily") {
+    if let Some(family) = non_empty(config, "ipFamily") {
         body["kubernetesNetworkConfig"] = json!({"ipFamily": family});
     }
-    if let Some(tags) = filled(config, "tags") {
+    if let Some(tags) = non_empty(config, "tags") {
         body["tags"] = tags.clone();
     }
-    if let Some(types) = filled(config, "loggingTypes") {
+    if let Some(types) = non_empty(config, "loggingTypes") {
         body["logging"] = json!({"clusterLogging": [{"types": types, "enabled": true}]});
     }
-    if let Some(support) = filled(config, "supportType") {
+    if let Some(support) = non_empty(config, "supportType") {
         body["upgradePolicy"] = json!({"supportType": support});
     }
     match (
         config["secretsEncryption"] == true,
-        filled(config, "kmsKey"),
+        non_empty(config, "kmsKey"),
     ) {
         (true, Some(key)) => {
             body["encryptionConfig"] =
                 json!([{"resources": ["secrets"], "provider": {"keyArn": key}}]);
         }
         (true, None) => {
-            return Err(invalid(
+            return Err(invalid_config(
                 "kmsKey",
                 "is required when secretsEncryption is true",
             ));
         }
         (false, Some(_)) => {
-            return Err(invalid(
+            return Err(invalid_config(
                 "secretsEncryption",
                 "must be true when kmsKey is set",
             ));
@@ -150,7 +152,7 @@ fn create(from: From<'_>, config: &Value) -> Result<Vec<Call>, CloudError> {
         (false, None) => {}
     }
     body["clientRequestToken"] = from.token.into();
-    Ok(vec![Call {
+    Ok(vec![ApiCall {
         action: "CreateCluster",
         method: Method::POST,
         path: "/clusters".into(),
@@ -158,7 +160,11 @@ fn create(from: From<'_>, config: &Value) -> Result<Vec<Call>, CloudError> {
     }])
 }
 
-fn cluster(from: From<'_>, call: &str, changes: &[Change]) -> Result<Vec<Call>, CloudError> {
+fn cluster(
+    from: RequestContext<'_>,
+    call: &str,
+    changes: &[Change],
+) -> Result<Vec<ApiCall>, CloudError> {
     let update = |body| {
         Ok(vec![from.post(
             "UpdateClusterConfig",
@@ -170,20 +176,20 @@ fn cluster(from: From<'_>, call: &str, changes: &[Change]) -> Result<Vec<Call>, 
         "endpointAccess" => {
             // Send both fields together. Separate updates could disable both for a moment, which EKS rejects.
             let to = |field: &str| {
-                let changed = member(changes, field);
+                let changed = new_value(changes, field);
                 let value = changed.unwrap_or(&from.upstream[field]);
                 json!(value == true)
             };
             let (public, private) = (to("publicAccess"), to("privateAccess"));
             if public == false && private == false {
                 let why = "cannot be false while privateAccess is false: the API server would be unreachable";
-                return Err(invalid("publicAccess", why));
+                return Err(invalid_config("publicAccess", why));
             }
             update(json!({"resourcesVpcConfig":
                 {"endpointPublicAccess": public, "endpointPrivateAccess": private}}))
         }
         "publicAccessSources" => {
-            let mut blocks = texts(member(changes, "publicAccessSources"));
+            let mut blocks = string_list(new_value(changes, "publicAccessSources"));
             if blocks.is_empty() {
                 blocks.push("0.0.0.0/0".into());
                 if from.upstream["ipFamily"] == "ipv6" {
@@ -193,8 +199,8 @@ fn cluster(from: From<'_>, call: &str, changes: &[Change]) -> Result<Vec<Call>, 
             update(json!({"resourcesVpcConfig": {"publicAccessCidrs": blocks}}))
         }
         "logging" => {
-            let on = texts(member(changes, "loggingTypes"));
-            let mut off = texts(Some(&from.upstream["loggingTypes"]));
+            let on = string_list(new_value(changes, "loggingTypes"));
+            let mut off = string_list(Some(&from.upstream["loggingTypes"]));
             off.retain(|kind| !on.contains(kind));
             let mut entries = Vec::new();
             if !on.is_empty() {
@@ -206,42 +212,44 @@ fn cluster(from: From<'_>, call: &str, changes: &[Change]) -> Result<Vec<Call>, 
             update(json!({"logging": {"clusterLogging": entries}}))
         }
         "upgradePolicy" => {
-            let support = member(changes, "supportType");
+            let support = new_value(changes, "supportType");
             update(json!({"upgradePolicy": {"supportType": support}}))
         }
         "tags" => tags(&from.known["arn"], changes),
-        "ebsCSIDriver" if member(changes, "ebsCSIDriver") == Some(&Value::Bool(true)) => {
-            let body = json!({"addonName": EBS});
+        "ebsCSIDriver" if new_value(changes, "ebsCSIDriver") == Some(&Value::Bool(true)) => {
+            let body = json!({"addonName": EBS_ADDON});
             Ok(vec![from.post("CreateAddon", "/addons", body)])
         }
-        "ebsCSIDriver" => Ok(vec![from.delete("DeleteAddon", &format!("/addons/{EBS}"))]),
-        other => Err(invalid(other, "cannot be changed in EKS")),
+        "ebsCSIDriver" => Ok(vec![
+            from.delete("DeleteAddon", &format!("/addons/{EBS_ADDON}")),
+        ]),
+        other => Err(invalid_config(other, "cannot be changed in EKS")),
     }
 }
 
-pub(super) fn tags(arn: &Value, changes: &[Change]) -> Result<Vec<Call>, CloudError> {
+pub(super) fn tags(arn: &Value, changes: &[Change]) -> Result<Vec<ApiCall>, CloudError> {
     let arn = arn.as_str().ok_or_else(|| {
-        invalid(
+        invalid_config(
             "tags",
             "cannot be changed because EKS reported no ARN for the resource",
         )
     })?;
     let path = format!("/tags/{}", encode(arn));
-    let (set, gone) = keys(changes);
+    let (set, removed) = split_map_changes(changes);
     let mut calls = Vec::new();
     if !set.is_empty() {
-        calls.push(Call {
+        calls.push(ApiCall {
             action: "TagResource",
             method: Method::POST,
             path: path.clone(),
             body: Some(json!({"tags": set})),
         });
     }
-    if !gone.is_empty() {
-        let query = gone.iter().filter_map(Value::as_str);
+    if !removed.is_empty() {
+        let query = removed.iter().filter_map(Value::as_str);
         let query = query.map(|key| format!("tagKeys={}", encode(key)));
         let query = query.collect::<Vec<_>>().join("&");
-        calls.push(Call {
+        calls.push(ApiCall {
             action: "UntagResource",
             method: Method::DELETE,
             path: format!("{path}?{query}"),
@@ -252,26 +260,26 @@ pub(super) fn tags(arn: &Value, changes: &[Change]) -> Result<Vec<Call>, CloudEr
 }
 
 /// Splits the changes to a map into the entries to set and the keys to remove.
-pub(super) fn keys(changes: &[Change]) -> (Map<String, Value>, Vec<Value>) {
-    let (mut set, mut gone) = (Map::new(), Vec::new());
+pub(super) fn split_map_changes(changes: &[Change]) -> (Map<String, Value>, Vec<Value>) {
+    let (mut set, mut removed) = (Map::new(), Vec::new());
     for change in changes {
         match (change.path.0.last(), &change.to) {
-            (Some(Step::Key(key)), Some(value)) => {
+            (Some(PathSegment::Key(key)), Some(value)) => {
                 set.insert(key.clone(), value.clone());
             }
-            (Some(Step::Key(key)), None) => gone.push(key.as_str().into()),
+            (Some(PathSegment::Key(key)), None) => removed.push(key.as_str().into()),
             // The change is to the whole map if one side does not have the map at all.
             (_, Some(Value::Object(map))) => set.extend(map.clone()),
             _ => {}
         }
     }
-    (set, gone)
+    (set, removed)
 }
 
 /// Returns the new value of the field whose path ends in `field`, even if it is part of an atomic group (`a+b`).
-pub(super) fn member<'a>(changes: &'a [Change], field: &str) -> Option<&'a Value> {
+pub(super) fn new_value<'a>(changes: &'a [Change], field: &str) -> Option<&'a Value> {
     changes.iter().find_map(|change| {
-        let Some(Step::Field(name)) = change.path.0.last() else {
+        let Some(PathSegment::Field(name)) = change.path.0.last() else {
             return None;
         };
         if name == field {
@@ -287,19 +295,19 @@ pub(super) fn member<'a>(changes: &'a [Change], field: &str) -> Option<&'a Value
     })
 }
 
-fn texts(value: Option<&Value>) -> Vec<String> {
+fn string_list(value: Option<&Value>) -> Vec<String> {
     let list = value.and_then(Value::as_array).into_iter().flatten();
     list.filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 /// Returns the value of a field unless it is missing or null.
-pub(super) fn given<'a>(config: &'a Value, field: &str) -> Option<&'a Value> {
+pub(super) fn non_null<'a>(config: &'a Value, field: &str) -> Option<&'a Value> {
     config.get(field).filter(|value| !value.is_null())
 }
 
 /// Returns the value of a field unless it is missing, null or empty.
-pub(super) fn filled<'a>(config: &'a Value, field: &str) -> Option<&'a Value> {
-    given(config, field).filter(|value| match value {
+pub(super) fn non_empty<'a>(config: &'a Value, field: &str) -> Option<&'a Value> {
+    non_null(config, field).filter(|value| match value {
         Value::String(text) => !text.is_empty(),
         Value::Array(list) => !list.is_empty(),
         Value::Object(map) => !map.is_empty(),

@@ -7,79 +7,81 @@ use evenkeel_hosted::{
 use http::Method;
 use serde_json::Value;
 
-use super::{EBS, Eks, request, template_settings::with_template};
-use crate::{document::MARK, transport::Call};
+use super::{EBS_ADDON, Eks, request, template_settings::with_template};
+use crate::{document::CREATOR_TAG, transport::ApiCall};
 
 /// The placeholder id of an operation that is tracked through the resource's status instead of through an EKS update.
-pub(super) const BY_STATE: &str = "state";
+pub(super) const POLL_BY_STATE: &str = "state";
 
 impl Eks {
-    pub(super) async fn begun(
+    pub(super) async fn start_operation(
         &self,
         operation: &Operation,
-        seen: Option<&Observation>,
+        observed: Option<&Observation>,
         token: &str,
     ) -> Result<Started, CloudError> {
         let null = Value::Null;
-        let from = request::From {
+        let from = request::RequestContext {
             name: &self.name,
-            upstream: seen.map_or(&null, |seen| &seen.upstream),
-            known: seen.map_or(&null, |seen| &seen.preconditions),
+            upstream: observed.map_or(&null, |observed| &observed.upstream),
+            known: observed.map_or(&null, |observed| &observed.preconditions),
             token,
         };
         let mut calls = request::calls(from, operation)?;
         if let Operation::CreateCluster { .. } = operation {
             for call in &mut calls {
-                self.name_role(call.body.as_mut()).await?;
+                self.expand_role_arn(call.body.as_mut()).await?;
                 if let Some(body) = &mut call.body {
-                    body["tags"][MARK] = token.into();
+                    body["tags"][CREATOR_TAG] = token.into();
                 }
             }
         }
         if let Operation::DeleteCluster = operation {
-            self.drop_template().await;
+            self.delete_managed_template().await;
         }
         if let Operation::UpdateCluster { call, .. } = operation
             && call == "ebsCSIDriver"
         {
-            self.clear_addon().await?;
+            self.delete_failed_addon().await?;
         }
-        let made = self.made(operation, seen, token).await?;
-        if let (Some(made), Some(call)) = (&made, calls.first_mut())
+        let created = self.create_version_for(operation, observed, token).await?;
+        if let (Some(created), Some(call)) = (&created, calls.first_mut())
             && let Some(body) = &mut call.body
         {
-            body["launchTemplate"] = made.named();
+            body["launchTemplate"] = created.to_reference();
         }
-        let mut answer = Value::Null;
+        let mut response = Value::Null;
         for (sent, call) in calls.iter().enumerate() {
-            answer = match self.aws.eks(call).await {
-                Ok(answer) => answer,
+            response = match self.aws.eks(call).await {
+                Ok(response) => response,
                 Err(error) => {
-                    let error = self.refusal(operation, error, sent).await;
-                    if let Some(made) = made.filter(|_| error.class != Class::Unanswered) {
-                        self.unmake(&made).await;
+                    let error = self.reclassify_error(operation, error, sent).await;
+                    if let Some(created) = created.filter(|_| error.class != Class::Unanswered) {
+                        self.delete_created_version(&created).await;
                     }
                     return Err(error);
                 }
             };
         }
-        let template = made.as_ref().map(|made| made.template.as_str());
+        let template = created.as_ref().map(|created| created.template.as_str());
         let running = |id: &str| Started::Running(with_template(id, template));
         Ok(match operation {
             Operation::UpdateCluster { call, .. } if call == "tags" => Started::Done,
             Operation::UpdatePool { call, .. } if call == "poolTags" => Started::Done,
-            Operation::UpdateCluster { call, .. } if call == "ebsCSIDriver" => running(BY_STATE),
+            Operation::UpdateCluster { call, .. } if call == "ebsCSIDriver" => {
+                running(POLL_BY_STATE)
+            }
             Operation::DeletePool { name } => {
                 let template = from.known["templates"][name]["id"].as_str();
-                Started::Running(with_template(BY_STATE, template))
+                Started::Running(with_template(POLL_BY_STATE, template))
             }
             Operation::CreateCluster { .. }
             | Operation::CreatePool { .. }
-            | Operation::DeleteCluster => running(BY_STATE),
+            | Operation::DeleteCluster => running(POLL_BY_STATE),
             Operation::Upgrade { .. }
             | Operation::UpdateCluster { .. }
             | Operation::UpdatePool { .. } => {
-                let update = &answer["update"];
+                let update = &response["update"];
                 match (update["status"].as_str(), update["id"].as_str()) {
                     (Some("Successful"), _) | (_, None) => Started::Done,
                     (_, Some(id)) => running(id),
@@ -89,15 +91,15 @@ impl Eks {
     }
 
     /// Deletes an add-on in `CREATE_FAILED`, which would block the next attempt. Its objects in the cluster are preserved.
-    async fn clear_addon(&self) -> Result<(), CloudError> {
+    async fn delete_failed_addon(&self) -> Result<(), CloudError> {
         const FAILED: &str = "CREATE_FAILED";
-        if self.ebs().await?.as_deref() != Some(FAILED) {
+        if self.get_ebs_status().await?.as_deref() != Some(FAILED) {
             return Ok(());
         }
-        let call = Call {
+        let call = ApiCall {
             action: "DeleteAddon",
             method: Method::DELETE,
-            path: self.path(&format!("/addons/{EBS}?preserve=true")),
+            path: self.path(&format!("/addons/{EBS_ADDON}?preserve=true")),
             body: None,
         };
         self.aws.eks(&call).await?;
@@ -105,14 +107,14 @@ impl Eks {
             class: Class::Busy,
             code: FAILED.into(),
             message: format!(
-                "add-on {EBS} failed to install and is being deleted before the next attempt"
+                "add-on {EBS_ADDON} failed to install and is being deleted before the next attempt"
             ),
             retry_after: None,
         })
     }
 
     /// Expands a role name in `roleArn` to an ARN in the credential's account.
-    async fn name_role(&self, body: Option<&mut Value>) -> Result<(), CloudError> {
+    async fn expand_role_arn(&self, body: Option<&mut Value>) -> Result<(), CloudError> {
         let Some(role) = body.map(|body| &mut body["roleArn"]) else {
             return Ok(());
         };
@@ -128,14 +130,20 @@ impl Eks {
 
     /// Refines the class of an error. EKS uses one code for both "already exists" and "busy". Also, an error after the first of
     /// several requests means that the operation may be partly applied.
-    async fn refusal(&self, operation: &Operation, error: CloudError, sent: usize) -> CloudError {
+    async fn reclassify_error(
+        &self,
+        operation: &Operation,
+        error: CloudError,
+        sent: usize,
+    ) -> CloudError {
         let exists = match operation {
             Operation::CreateCluster { .. } if error.class == Class::Busy => {
-                self.cluster().await.is_ok_and(|found| found.is_some())
+                self.get_cluster().await.is_ok_and(|found| found.is_some())
             }
-            Operation::CreatePool { name, .. } if error.class == Class::Busy => {
-                self.group(name).await.is_ok_and(|found| found.is_some())
-            }
+            Operation::CreatePool { name, .. } if error.class == Class::Busy => self
+                .get_node_group(name)
+                .await
+                .is_ok_and(|found| found.is_some()),
             _ => false,
         };
         if exists {

@@ -8,29 +8,30 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use evenkeel_hosted::change::{Change, Step};
+use evenkeel_hosted::change::{Change, PathSegment};
 use serde_json::{Map, Value, json};
 
-use super::request::{filled, keys};
+use super::request::{non_empty, split_map_changes};
+pub use crate::compat::eks_template::*;
 use crate::{aws::template::Version, document::put};
 
 /// The tag that warns users not to edit a managed template.
 pub const TAG: (&str, &str) = ("evenkeel.io/managed", "do-not-modify-or-delete");
 /// The description prefix of the versions that Evenkeel creates.
-const MARK: &str = "evenkeel: ";
+const DESCRIPTION_PREFIX: &str = "evenkeel: ";
 /// The default instance type of EKS. It is set explicitly, because the type can be changed later only if the template has it.
-const TYPE: &str = "t3.medium";
+const DEFAULT_INSTANCE_TYPE: &str = "t3.medium";
 /// The root device names that AMIs use. EKS-optimized AMIs use the first.
-const ROOTS: [&str; 2] = ["/dev/xvda", "/dev/sda1"];
+const ROOT_DEVICES: [&str; 2] = ["/dev/xvda", "/dev/sda1"];
 /// The resource types that `resourceTags` applies to.
-const TAGGED: [&str; 2] = ["instance", "volume"];
+const TAGGED_RESOURCES: [&str; 2] = ["instance", "volume"];
 /// Returns the name of a cluster's managed template.
 pub fn name(cluster: &str) -> String {
     format!("evenkeel-managed-lt-{cluster}")
 }
 
 /// Returns whether a node group uses the managed launch template of Evenkeel or Rancher for this cluster.
-pub fn is_kept(cluster: &str, group: &Value) -> bool {
+pub fn is_managed(cluster: &str, group: &Value) -> bool {
     let its = &group["launchTemplate"]["name"];
     *its == name(cluster) || *its == format!("rancher-managed-lt-{cluster}")
 }
@@ -48,20 +49,20 @@ pub fn is_needed(config: &Value) -> bool {
     let mut fields = fields
         .into_iter()
         .chain((!is_spot).then_some("instanceType"));
-    filled(config, "launchTemplate").is_none()
-        && fields.any(|field| filled(config, field).is_some())
+    non_empty(config, "launchTemplate").is_none()
+        && fields.any(|field| non_empty(config, field).is_some())
 }
 
 /// Returns the data of the placeholder first version. EC2 rejects a version with empty data.
-pub fn nobodys() -> Value {
+pub fn placeholder_data() -> Value {
     json!({"userData": BASE64_STANDARD.encode("nobody's")})
 }
 
 /// Builds the launch template data for a new node group.
-pub fn of(config: &Value) -> Value {
+pub fn data_for_group(config: &Value) -> Value {
     let mut data = json!({});
     for field in ["imageId", "ec2SshKey", "userData", "diskSize"] {
-        if let Some(value) = filled(config, field) {
+        if let Some(value) = non_empty(config, field) {
             set(&mut data, field, value);
         }
     }
@@ -75,22 +76,22 @@ pub fn of(config: &Value) -> Value {
 }
 
 /// Applies changes to the data of a version. All other settings are preserved, including those that the config does not model.
-pub fn changed(before: &Value, changes: &[Change]) -> Value {
+pub fn apply_changes(before: &Value, changes: &[Change]) -> Value {
     let mut data = before.clone();
     for change in changes {
-        if let (Some(Step::Field(field)), Some(value)) = (change.path.0.last(), &change.to) {
+        if let (Some(PathSegment::Field(field)), Some(value)) = (change.path.0.last(), &change.to) {
             set(&mut data, field, value);
         }
     }
-    let (tags, gone) = keys(changes);
-    tag(&mut data, &tags, &gone);
+    let (tags, removed) = split_map_changes(changes);
+    tag(&mut data, &tags, &removed);
     data
 }
 
 fn set(data: &mut Value, field: &str, value: &Value) {
     let text = value.as_str().unwrap_or_default();
     match field {
-        "instanceType" if text.is_empty() => data[field] = TYPE.into(),
+        "instanceType" if text.is_empty() => data[field] = DEFAULT_INSTANCE_TYPE.into(),
         "instanceType" | "imageId" => data[field] = text.into(),
         "ec2SshKey" => data["keyName"] = text.into(),
         "userData" => data[field] = BASE64_STANDARD.encode(text).into(),
@@ -100,7 +101,7 @@ fn set(data: &mut Value, field: &str, value: &Value) {
                 disk["ebs"]["volumeSize"] = size;
             } else {
                 let mut disks = items(data["blockDeviceMappingSet"].take());
-                disks.push(json!({"deviceName": ROOTS[0], "ebs": {"volumeSize": size}}));
+                disks.push(json!({"deviceName": ROOT_DEVICES[0], "ebs": {"volumeSize": size}}));
                 data["blockDeviceMappingSet"] = disks.into();
             }
         }
@@ -115,7 +116,7 @@ pub fn root(data: &mut Value) -> Option<&mut Value> {
 }
 
 fn is_root(disk: &Value) -> bool {
-    ROOTS.iter().any(|name| disk["deviceName"] == *name)
+    ROOT_DEVICES.iter().any(|name| disk["deviceName"] == *name)
 }
 
 fn items(list: Value) -> Vec<Value> {
@@ -126,25 +127,28 @@ fn items(list: Value) -> Vec<Value> {
 }
 
 /// Sets and removes the tags of instances and their volumes.
-fn tag(data: &mut Value, tags: &Map<String, Value>, gone: &[Value]) {
-    if tags.is_empty() && gone.is_empty() {
+fn tag(data: &mut Value, tags: &Map<String, Value>, removed: &[Value]) {
+    if tags.is_empty() && removed.is_empty() {
         return;
     }
     let (mut ours, mut others) = (BTreeMap::new(), Vec::new());
     for mut one in items(data["tagSpecificationSet"].take()) {
-        match TAGGED.iter().find(|kind| one["resourceType"] == **kind) {
+        match TAGGED_RESOURCES
+            .iter()
+            .find(|kind| one["resourceType"] == **kind)
+        {
             Some(kind) => drop(ours.insert(kind, items(one["tagSet"].take()))),
             None => others.push(one),
         }
     }
-    for kind in &TAGGED {
+    for kind in &TAGGED_RESOURCES {
         let mut its = ours.remove(kind).unwrap_or_default();
         its.retain(|tag| {
             let key = &tag["key"];
-            !gone.contains(key) && !tags.contains_key(key.as_str().unwrap_or_default())
+            !removed.contains(key) && !tags.contains_key(key.as_str().unwrap_or_default())
         });
-        let news = tags.iter();
-        its.extend(news.map(|(key, value)| json!({"key": key, "value": value})));
+        let added = tags.iter();
+        its.extend(added.map(|(key, value)| json!({"key": key, "value": value})));
         // EC2 rejects an empty tag list.
         if !its.is_empty() {
             others.push(json!({"resourceType": kind, "tagSet": its}));
@@ -154,7 +158,7 @@ fn tag(data: &mut Value, tags: &Map<String, Value>, gone: &[Value]) {
 }
 
 /// Writes the settings of a version into a node group's config.
-pub fn show(out: &mut Map<String, Value>, data: &Value) {
+pub fn write_to_config(out: &mut Map<String, Value>, data: &Value) {
     let text = |member: &str| Value::from(data[member].as_str().unwrap_or_default());
     put(out, "imageId", text("imageId"));
     put(out, "ec2SshKey", text("keyName"));
@@ -167,18 +171,18 @@ pub fn show(out: &mut Map<String, Value>, data: &Value) {
         size.parse::<i64>().ok()
     });
     put(out, "diskSize", size.map_or(Value::Null, Value::from));
-    let coded = data["userData"].as_str().unwrap_or_default();
-    let text = BASE64_STANDARD.decode(coded).ok();
+    let encoded = data["userData"].as_str().unwrap_or_default();
+    let text = BASE64_STANDARD.decode(encoded).ok();
     let text = text.and_then(|bytes| String::from_utf8(bytes).ok());
     // User data that is not UTF-8 stays base64-encoded.
     put(
         out,
         "userData",
-        text.unwrap_or_else(|| coded.to_owned()).into(),
+        text.unwrap_or_else(|| encoded.to_owned()).into(),
     );
     let specifications = data["tagSpecificationSet"].as_array().into_iter().flatten();
     let tags = specifications
-        .filter(|tags| tags["resourceType"] == TAGGED[0])
+        .filter(|tags| tags["resourceType"] == TAGGED_RESOURCES[0])
         .filter_map(|tags| tags["tagSet"].as_array())
         .flatten()
         .filter_map(|tag| Some((tag["key"].as_str()?.to_owned(), tag["value"].clone())));
@@ -187,32 +191,34 @@ pub fn show(out: &mut Map<String, Value>, data: &Value) {
 
 /// Returns the description of a new version, which records the node group and the operation's token.
 pub fn description(group: &str, token: &str) -> String {
-    format!("{MARK}node group {group}, {token}")
+    format!("{DESCRIPTION_PREFIX}node group {group}, {token}")
 }
 
 /// Returns the number of the version that the operation with this token created.
-pub fn made_by<'a>(versions: &'a [Version], token: &str) -> Option<&'a str> {
-    let marked = marked(versions).filter(|version| version.description.ends_with(token));
+pub fn version_for_token<'a>(versions: &'a [Version], token: &str) -> Option<&'a str> {
+    let marked = prefixed_versions(versions).filter(|version| version.description.ends_with(token));
     // Later versions with the same description are copies.
     let first = marked.min_by_key(|version| version.number.parse::<u64>().ok());
     first.map(|version| version.number.as_str())
 }
 
 /// Returns the numbers of the versions that Evenkeel created. Skips those that share a description, as a user has copied them.
-pub fn made_here(versions: &[Version]) -> Vec<String> {
+pub fn owned_versions(versions: &[Version]) -> Vec<String> {
     let is_copied = |version: &Version| {
         let same = versions
             .iter()
             .filter(|other| other.description == version.description);
         same.count() > 1
     };
-    let ours = marked(versions).filter(|version| !is_copied(version));
+    let ours = prefixed_versions(versions).filter(|version| !is_copied(version));
     ours.map(|version| version.number.clone()).collect()
 }
 
-fn marked(versions: &[Version]) -> impl Iterator<Item = &Version> {
-    let marked = versions.iter();
-    marked.filter(|version| version.description.starts_with(MARK) && !version.is_default)
+fn prefixed_versions(versions: &[Version]) -> impl Iterator<Item = &Version> {
+    let prefixed_versions = versions.iter();
+    prefixed_versions.filter(|version| {
+        version.description.starts_with(DESCRIPTION_PREFIX) && !version.is_default
+    })
 }
 
 #[cfg(test)]
@@ -222,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whose_templates() {
+    fn recognizes_managed_templates() {
         let table = [
             ("evenkeel-managed-lt-c", true),
             ("rancher-managed-lt-c", true),
@@ -232,13 +238,13 @@ mod tests {
         ];
         for (name, want) in table {
             let group = json!({"launchTemplate": {"id": "lt-1", "name": name}});
-            assert_eq!(is_kept("c", &group), want, "{name}");
+            assert_eq!(is_managed("c", &group), want, "{name}");
         }
-        assert!(!is_kept("c", &json!({"nodegroupName": "g"})));
+        assert!(!is_managed("c", &json!({"nodegroupName": "g"})));
     }
 
     #[test]
-    fn which_groups_need_one() {
+    fn groups_with_instance_settings_need_a_version() {
         let table = [
             (json!({"labels": {"a": "1"}}), false),
             (
@@ -293,12 +299,12 @@ mod tests {
             ),
         ];
         for (config, want) in table {
-            assert_eq!(of(&config), want, "{config}");
+            assert_eq!(data_for_group(&config), want, "{config}");
         }
     }
 
     #[test]
-    fn only_what_changes_is_changed() {
+    fn changes_preserve_all_other_settings() {
         let tags = |kind: &str, tags: Value| json!({"resourceType": kind, "tagSet": tags});
         let tag = |key: &str, value: &str| json!({"key": key, "value": value});
         let before = json!({
@@ -377,12 +383,12 @@ mod tests {
                     _ => *expected.pointer_mut(at).unwrap() = value,
                 }
             }
-            assert_eq!(changed(&before, &changes), expected, "{changes:?}");
+            assert_eq!(apply_changes(&before, &changes), expected, "{changes:?}");
         }
     }
 
     #[test]
-    fn which_versions_are_ours() {
+    fn recognizes_owned_versions() {
         let version = |number: u64, description: String, is_default: bool| Version {
             number: number.to_string(),
             description,
@@ -396,9 +402,9 @@ mod tests {
             version(3, "somebody's".into(), false),
             version(4, description("g", "t1"), false),
         ];
-        assert_eq!(made_here(&versions), ["10"]);
+        assert_eq!(owned_versions(&versions), ["10"]);
         for (token, want) in [("t1", Some("2")), ("t2", Some("10")), ("t3", None)] {
-            assert_eq!(made_by(&versions, token), want, "{token}");
+            assert_eq!(version_for_token(&versions, token), want, "{token}");
         }
     }
 }

@@ -5,7 +5,7 @@
 use evenkeel_shared::hosted::gke::{OWN_LOGS, OWN_METRICS};
 use serde_json::{Map, Value, json};
 
-use crate::document::{or, put, unmarked};
+use crate::document::{put, value_or, without_creator_tag};
 
 /// Converts a cluster to the config's shape. `config` supplies the fields that GKE does not report, and the user's spelling
 /// of equivalent values.
@@ -32,8 +32,12 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
         ),
     ];
     for (field, at) in texts {
-        let shown = text(cluster, at);
-        put(&mut out, field, as_asked(&config[field], shown));
+        let actual = text(cluster, at);
+        put(
+            &mut out,
+            field,
+            keep_config_spelling(&config[field], actual),
+        );
     }
     let channel = cluster.pointer("/releaseChannel/channel");
     let channel = channel.cloned().unwrap_or_else(|| "UNSPECIFIED".into());
@@ -46,7 +50,11 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
         let is_own = service == own && config[field] == "";
         put(&mut out, field, if is_own { "".into() } else { service });
     }
-    put(&mut out, "labels", unmarked(&cluster["resourceLabels"]));
+    put(
+        &mut out,
+        "labels",
+        without_creator_tag(&cluster["resourceLabels"]),
+    );
     put(
         &mut out,
         "enableKubernetesAlpha",
@@ -68,7 +76,7 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
     let private = json!({
         "enablePrivateEndpoint": flag(&private["enablePrivateEndpoint"]),
         "enablePrivateNodes": flag(&private["enablePrivateNodes"]),
-        "masterIpv4CidrBlock": or(&private["masterIpv4CidrBlock"], json!("")),
+        "masterIpv4CidrBlock": value_or(&private["masterIpv4CidrBlock"], json!("")),
     });
     put(&mut out, "privateClusterConfig", private);
     let mut allocation = Map::new();
@@ -79,9 +87,13 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
         "servicesIpv4CidrBlock",
         "servicesSecondaryRangeName",
     ] {
-        let shown = text(cluster, &format!("/ipAllocationPolicy/{field}"));
-        let asked = &config["ipAllocationPolicy"][field];
-        put(&mut allocation, field, as_asked(asked, shown));
+        let actual = text(cluster, &format!("/ipAllocationPolicy/{field}"));
+        let requested = &config["ipAllocationPolicy"][field];
+        put(
+            &mut allocation,
+            field,
+            keep_config_spelling(requested, actual),
+        );
     }
     let aliases = flag(&cluster["ipAllocationPolicy"]["useIpAliases"]);
     put(&mut allocation, "useIpAliases", aliases);
@@ -91,38 +103,42 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
         &cluster["masterAuthorizedNetworksConfig"],
     );
     put(&mut out, "masterAuthorizedNetworks", networks);
-    put(&mut out, "locations", or(&cluster["locations"], json!([])));
+    put(
+        &mut out,
+        "locations",
+        value_or(&cluster["locations"], json!([])),
+    );
     let autopilot = json!({"enabled": flag(&cluster["autopilot"]["enabled"])});
     put(&mut out, "autopilotConfig", autopilot);
     // GKE manages the node pools of an Autopilot cluster, so they never appear in a config.
     let is_autopilot = cluster["autopilot"]["enabled"] == true;
     let pools = cluster["nodePools"].as_array().into_iter().flatten();
-    let pools = pools.filter(|_| !is_autopilot).map(|shown| {
-        let wanted = config["nodePools"].as_array().into_iter().flatten();
-        let mut wanted = wanted.filter(|wanted| wanted["name"] == shown["name"]);
-        pool(wanted.next().unwrap_or(&Value::Null), shown)
+    let pools = pools.filter(|_| !is_autopilot).map(|actual| {
+        let desired = config["nodePools"].as_array().into_iter().flatten();
+        let mut desired = desired.filter(|desired| desired["name"] == actual["name"]);
+        pool(desired.next().unwrap_or(&Value::Null), actual)
     });
     put(&mut out, "nodePools", pools.collect());
     Value::Object(out)
 }
 
 /// Converts the authorized networks. GKE stores no list while they are disabled, so the config's list is kept for re-enabling.
-fn networks(wanted: &Value, shown: &Value) -> Value {
-    let is_on = shown["enabled"] == true;
-    let blocks = shown["cidrBlocks"].as_array().into_iter().flatten();
+fn networks(desired: &Value, actual: &Value) -> Value {
+    let is_on = actual["enabled"] == true;
+    let blocks = actual["cidrBlocks"].as_array().into_iter().flatten();
     let blocks = blocks.map(|block| {
-        json!({"cidrBlock": block["cidrBlock"], "displayName": or(&block["displayName"], json!(""))})
+        json!({"cidrBlock": block["cidrBlock"], "displayName": value_or(&block["displayName"], json!(""))})
     });
-    let blocks = if is_on || wanted["cidrBlocks"].is_null() {
+    let blocks = if is_on || desired["cidrBlocks"].is_null() {
         blocks.collect()
     } else {
-        wanted["cidrBlocks"].clone()
+        desired["cidrBlocks"].clone()
     };
     json!({"enabled": is_on, "cidrBlocks": blocks})
 }
 
 /// Converts a node pool to the config's shape.
-pub fn pool(wanted: &Value, pool: &Value) -> Value {
+pub fn pool(desired: &Value, pool: &Value) -> Value {
     let mut out = Map::new();
     put(&mut out, "name", pool["name"].clone());
     put(&mut out, "version", pool["version"].clone());
@@ -138,7 +154,7 @@ pub fn pool(wanted: &Value, pool: &Value) -> Value {
     put(
         &mut out,
         "autoscaling",
-        scaling(&wanted["autoscaling"], &pool["autoscaling"]),
+        scaling(&desired["autoscaling"], &pool["autoscaling"]),
     );
     let management = json!({
         "autoRepair": flag(&pool["management"]["autoRepair"]),
@@ -150,39 +166,43 @@ pub fn pool(wanted: &Value, pool: &Value) -> Value {
         "maxUnavailable": number(&pool["upgradeSettings"]["maxUnavailable"]),
     });
     put(&mut out, "upgradeSettings", settings);
-    put(&mut out, "locations", or(&pool["locations"], json!([])));
+    put(
+        &mut out,
+        "locations",
+        value_or(&pool["locations"], json!([])),
+    );
     let config = &pool["config"];
     let taints = config["taints"].as_array().into_iter().flatten();
     let taints = taints.map(|taint| {
-        json!({"key": taint["key"], "effect": taint["effect"], "value": or(&taint["value"], json!(""))})
+        json!({"key": taint["key"], "effect": taint["effect"], "value": value_or(&taint["value"], json!(""))})
     });
-    let machines = json!({
-        "bootDiskKmsKey": or(&config["bootDiskKmsKey"], json!("")),
+    let node_config = json!({
+        "bootDiskKmsKey": value_or(&config["bootDiskKmsKey"], json!("")),
         "diskSizeGb": number(&config["diskSizeGb"]),
-        "diskType": or(&config["diskType"], json!("")),
-        "imageType": or(&config["imageType"], json!("")),
-        "labels": or(&config["labels"], json!({})),
+        "diskType": value_or(&config["diskType"], json!("")),
+        "imageType": value_or(&config["imageType"], json!("")),
+        "labels": value_or(&config["labels"], json!({})),
         "localSsdCount": number(&config["localSsdCount"]),
-        "machineType": or(&config["machineType"], json!("")),
-        "oauthScopes": or(&config["oauthScopes"], json!([])),
+        "machineType": value_or(&config["machineType"], json!("")),
+        "oauthScopes": value_or(&config["oauthScopes"], json!([])),
         "preemptible": flag(&config["preemptible"]),
-        "tags": or(&config["tags"], json!([])),
+        "tags": value_or(&config["tags"], json!([])),
         "taints": taints.collect::<Value>(),
-        "serviceAccount": or(&config["serviceAccount"], json!("")),
+        "serviceAccount": value_or(&config["serviceAccount"], json!("")),
     });
-    put(&mut out, "config", machines);
+    put(&mut out, "config", node_config);
     Value::Object(out)
 }
 
 /// Converts a pool's autoscaling settings. GKE stores no bounds while autoscaling is off.
-fn scaling(wanted: &Value, shown: &Value) -> Value {
-    let scales = shown["enabled"] == true;
+fn scaling(desired: &Value, actual: &Value) -> Value {
+    let scales = actual["enabled"] == true;
     let mut out = Map::new();
     put(&mut out, "enabled", json!(scales));
     for field in ["minNodeCount", "maxNodeCount"] {
-        let bound = match (scales, wanted["enabled"] == true) {
-            (true, _) => number(&shown[field]),
-            (false, false) => wanted[field].clone(),
+        let bound = match (scales, desired["enabled"] == true) {
+            (true, _) => number(&actual[field]),
+            (false, false) => desired[field].clone(),
             (false, true) => Value::Null,
         };
         put(&mut out, field, bound);
@@ -192,15 +212,19 @@ fn scaling(wanted: &Value, shown: &Value) -> Value {
 
 /// Returns the config's spelling of a value if GKE reports an equivalent one: a CIDR block that was requested by size alone
 /// (`/14`), or a network that was requested by its full path.
-fn as_asked(asked: &Value, shown: Value) -> Value {
-    let is_so = match (asked.as_str(), shown.as_str()) {
+fn keep_config_spelling(requested: &Value, actual: Value) -> Value {
+    let is_equivalent = match (requested.as_str(), actual.as_str()) {
         (Some(size), Some(block)) if size.starts_with('/') => block.ends_with(size),
         (Some(path), Some(name)) if !name.is_empty() => path
             .strip_suffix(name)
             .is_some_and(|above| above.ends_with('/')),
         _ => false,
     };
-    if is_so { asked.clone() } else { shown }
+    if is_equivalent {
+        requested.clone()
+    } else {
+        actual
+    }
 }
 
 /// Parses a 64-bit integer that may be encoded as a string. A missing value is 0.
@@ -224,21 +248,21 @@ mod tests {
 
     /// Config Connector issue 11911: an empty object from GKE means zero values, not a setting that a user chose.
     #[test]
-    fn what_is_left_out_is_zero() {
+    fn omitted_fields_decode_as_zero() {
         let raw = json!({"name": "p", "maxPodsConstraint": {"maxPodsPerNode": "32"}, "management": {},
             "autoscaling": {"enabled": true, "maxNodeCount": 5}, "config": {"taints": [{"key": "k", "effect": "NO_EXECUTE"}]}});
-        let shown = pool(&Value::Null, &raw);
-        assert_eq!(shown["maxPodsConstraint"], 32);
+        let actual = pool(&Value::Null, &raw);
+        assert_eq!(actual["maxPodsConstraint"], 32);
         assert_eq!(
-            shown["autoscaling"],
+            actual["autoscaling"],
             json!({"enabled": true, "minNodeCount": 0, "maxNodeCount": 5})
         );
         assert_eq!(
-            shown["management"],
+            actual["management"],
             json!({"autoRepair": false, "autoUpgrade": false})
         );
         assert_eq!(
-            shown["config"]["taints"],
+            actual["config"]["taints"],
             json!([{"key": "k", "effect": "NO_EXECUTE", "value": ""}])
         );
         let bounds =
@@ -248,21 +272,20 @@ mod tests {
             (bounds(false), bounds(false)),
             (bounds(true), json!({"enabled": false})),
         ];
-        for (wanted, want) in table {
-            assert_eq!(scaling(&wanted, &json!({})), want, "{wanted}");
+        for (desired, want) in table {
+            assert_eq!(scaling(&desired, &json!({})), want, "{desired}");
         }
     }
 
     /// An equivalent value of a create-only field must not be reported as a conflict, which the user could never resolve.
     #[test]
-    fn what_creation_was_asked_for_stays_as_written() {
+    fn equivalent_values_keep_the_config_spelling() {
         let raw = json!({"network": "n", "subnetwork": "s", "ipAllocationPolicy": {"clusterIpv4CidrBlock": "10.4.0.0/14"}});
-        let shown = |asked: &str| {
-            let config =
-                json!({"network": asked, "ipAllocationPolicy": {"clusterIpv4CidrBlock": asked}});
-            let shown = cluster(&config, &raw);
-            let block = shown["ipAllocationPolicy"]["clusterIpv4CidrBlock"].clone();
-            (shown["network"].clone(), block)
+        let actual = |requested: &str| {
+            let config = json!({"network": requested, "ipAllocationPolicy": {"clusterIpv4CidrBlock": requested}});
+            let actual = cluster(&config, &raw);
+            let block = actual["ipAllocationPolicy"]["clusterIpv4CidrBlock"].clone();
+            (actual["network"].clone(), block)
         };
         let shared = "projects/host/global/networks/n";
         let table = [
@@ -272,24 +295,28 @@ mod tests {
             (shared, (shared, "10.4.0.0/14")),
             ("projects/host/global/networks/in", ("n", "10.4.0.0/14")),
         ];
-        for (asked, (network, block)) in table {
-            assert_eq!(shown(asked), (json!(network), json!(block)), "{asked}");
+        for (requested, (network, block)) in table {
+            assert_eq!(
+                actual(requested),
+                (json!(network), json!(block)),
+                "{requested}"
+            );
         }
     }
 
     /// The config of an Autopilot cluster may not list pools, so reporting them would make the cluster impossible to adopt.
     #[test]
-    fn pools_of_an_autopilot_are_its_own() {
+    fn autopilot_pools_are_hidden() {
         let raw = |on: bool| json!({"autopilot": {"enabled": on}, "nodePools": [{"name": "default-pool"}]});
         let count = |on: bool| {
-            let shown = cluster(&json!({}), &raw(on));
-            shown["nodePools"].as_array().map(Vec::len)
+            let actual = cluster(&json!({}), &raw(on));
+            actual["nodePools"].as_array().map(Vec::len)
         };
         assert_eq!((count(true), count(false)), (Some(0), Some(1)));
     }
 
     #[test]
-    fn own_services_may_be_written_as_nothing() {
+    fn an_empty_service_name_means_the_default() {
         let raw = json!({"loggingService": OWN_LOGS, "monitoringService": "none"});
         let empty = cluster(
             &json!({"loggingService": "", "monitoringService": ""}),

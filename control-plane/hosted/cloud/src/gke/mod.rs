@@ -8,20 +8,23 @@ pub mod request;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use evenkeel_hosted::{
     operation::Operation,
-    provider::{Access, Activity, Class, Cloud, CloudError, Found, Observation, Progress, Started},
+    provider::{
+        Activity, Class, Cloud, CloudError, ClusterAccess, Observation, OperationLookup, Progress,
+        Started,
+    },
 };
 use futures::future::BoxFuture;
 use serde_json::Value;
 
 use crate::{
-    document::{MARK, made_by},
+    document::{CREATOR_TAG, creator_token},
     google::Google,
-    invalid,
-    transport::Call,
+    invalid_config,
+    transport::ApiCall,
 };
 
 /// The maximum length of a project, location or cluster name.
-const LONGEST: usize = 63;
+const MAX_NAME_LEN: usize = 63;
 
 /// The client for one GKE cluster.
 #[derive(Debug)]
@@ -51,29 +54,36 @@ impl Gke {
                     || c == '-'
                     || (colon && ".:".contains(c))
             };
-            if value.is_empty() || value.len() > LONGEST || !value.chars().all(good) {
-                return Err(invalid(fields[0], "is not a valid Google Cloud name"));
+            if value.is_empty() || value.len() > MAX_NAME_LEN || !value.chars().all(good) {
+                return Err(invalid_config(
+                    fields[0],
+                    "is not a valid Google Cloud name",
+                ));
             }
             Ok(value.to_owned())
         };
         let project = name(&["projectID"], true)?;
-        let place = name(&["region", "zone"], false)?;
+        let location = name(&["region", "zone"], false)?;
         let cluster = name(&["clusterName"], false)?;
         Ok(Self {
             google,
-            parent: format!("/v1/projects/{project}/locations/{place}"),
+            parent: format!("/v1/projects/{project}/locations/{location}"),
             project,
             name: cluster,
             config,
         })
     }
 
-    fn target(&self) -> String {
+    fn cluster_path(&self) -> String {
         format!("{}/clusters/{}", self.parent, self.name)
     }
 
-    async fn look(&self, action: &'static str, path: String) -> Result<Option<Value>, CloudError> {
-        match self.google.send(&Call::get(action, path)).await {
+    async fn get_optional(
+        &self,
+        action: &'static str,
+        path: String,
+    ) -> Result<Option<Value>, CloudError> {
+        match self.google.send(&ApiCall::get(action, path)).await {
             Ok(document) => Ok(Some(document)),
             Err(error) if error.class == Class::NotFound => Ok(None),
             Err(error) => Err(error),
@@ -81,26 +91,31 @@ impl Gke {
     }
 
     /// Fetches the unfinished operations on this cluster. GKE does not paginate this list.
-    async fn operations(&self) -> Result<Vec<Value>, CloudError> {
+    async fn running_operations(&self) -> Result<Vec<Value>, CloudError> {
         let list = self
-            .look("operations.list", format!("{}/operations", self.parent))
+            .get_optional("operations.list", format!("{}/operations", self.parent))
             .await?;
         let list = list
             .map(|mut list| list["operations"].take())
             .unwrap_or_default();
         let ours = list.as_array().cloned().unwrap_or_default().into_iter();
         Ok(ours
-            .filter(|operation| operation["status"] != "DONE" && concerns(operation, &self.name))
+            .filter(|operation| {
+                operation["status"] != "DONE" && targets_cluster(operation, &self.name)
+            })
             .collect())
     }
 
-    async fn seen(&self) -> Result<Option<Observation>, CloudError> {
-        let Some(cluster) = self.look("clusters.get", self.target()).await? else {
+    async fn observe_cluster(&self) -> Result<Option<Observation>, CloudError> {
+        let Some(cluster) = self
+            .get_optional("clusters.get", self.cluster_path())
+            .await?
+        else {
             return Ok(None);
         };
         let mut activity = activity(&cluster);
         if activity == Activity::Idle
-            && let Some(running) = self.operations().await?.first()
+            && let Some(running) = self.running_operations().await?.first()
         {
             let text = |field: &str| running[field].as_str().unwrap_or_default().to_owned();
             activity = Activity::Busy(format!("{} {}", text("operationType"), text("name")));
@@ -108,7 +123,7 @@ impl Gke {
         Ok(Some(Observation {
             account: self.project.clone(),
             instance: cluster["id"].as_str().unwrap_or_default().to_owned(),
-            made_by: made_by(&cluster["resourceLabels"]),
+            made_by: creator_token(&cluster["resourceLabels"]),
             upstream: decode::cluster(&self.config, &cluster),
             activity,
             problems: problems(&cluster),
@@ -119,24 +134,24 @@ impl Gke {
         }))
     }
 
-    async fn begun(
+    async fn start_operation(
         &self,
         operation: &Operation,
-        seen: Option<&Observation>,
+        observed: Option<&Observation>,
         token: &str,
     ) -> Result<Started, CloudError> {
         let null = Value::Null;
-        let from = request::From {
+        let from = request::RequestContext {
             parent: &self.parent,
             name: &self.name,
-            upstream: seen.map_or(&null, |seen| &seen.upstream),
-            raw: seen.map_or(&null, |seen| &seen.preconditions),
+            upstream: observed.map_or(&null, |observed| &observed.upstream),
+            raw: observed.map_or(&null, |observed| &observed.preconditions),
         };
         let mut call = request::call(from, operation)?;
         if let (Operation::CreateCluster { .. }, Some(body)) = (operation, &mut call.body) {
-            body["cluster"]["resourceLabels"][MARK] = token.into();
+            body["cluster"]["resourceLabels"][CREATOR_TAG] = token.into();
         }
-        let answer = self.google.send(&call).await.map_err(|error| {
+        let response = self.google.send(&call).await.map_err(|error| {
             // A stale label fingerprint has the same code as a busy cluster. Only this call sends a fingerprint.
             let is_stale = error.class == Class::Busy && call.path.ends_with(":setResourceLabels");
             if is_stale {
@@ -148,59 +163,65 @@ impl Gke {
                 error
             }
         })?;
-        let name = answer["name"].as_str().unwrap_or_default();
-        if name.is_empty() || answer["status"] == "DONE" && answer["error"].is_null() {
+        let name = response["name"].as_str().unwrap_or_default();
+        if name.is_empty() || response["status"] == "DONE" && response["error"].is_null() {
             return Ok(Started::Done);
         }
         Ok(Started::Running(name.to_owned()))
     }
 
-    async fn progress(&self, id: &str) -> Result<Progress, CloudError> {
+    async fn poll_operation(&self, id: &str) -> Result<Progress, CloudError> {
         let path = format!("{}/operations/{}", self.parent, crate::aws::encode(id));
-        let Some(operation) = self.look("operations.get", path).await? else {
+        let Some(operation) = self.get_optional("operations.get", path).await? else {
             return Ok(Progress::Failed(format!(
                 "operation {id} was not found in GKE"
             )));
         };
-        Ok(of_operation(&operation))
+        Ok(operation_progress(&operation))
     }
 
-    async fn found(&self, operation: &Operation) -> Result<Found, CloudError> {
-        let running = self.operations().await?;
+    async fn find_operation(&self, operation: &Operation) -> Result<OperationLookup, CloudError> {
+        let running = self.running_operations().await?;
         let ours = running
             .iter()
-            .find(|running| is_of_kind(running, operation));
+            .find(|running| matches_operation(running, operation));
         if let Some(name) = ours.and_then(|running| running["name"].as_str()) {
-            return Ok(Found::Running(name.to_owned()));
+            return Ok(OperationLookup::Running(name.to_owned()));
         }
-        let seen = self.seen().await?;
-        let is_so = match (operation, &seen) {
-            (Operation::CreateCluster { .. }, seen) => seen.is_some(),
-            (Operation::DeleteCluster, seen) => seen.is_none(),
+        let observed = self.observe_cluster().await?;
+        let is_applied = match (operation, &observed) {
+            (Operation::CreateCluster { .. }, observed) => observed.is_some(),
+            (Operation::DeleteCluster, observed) => observed.is_none(),
             (_, None) => false,
-            (_, Some(seen)) => evenkeel_hosted::merge::is_shown(
+            (_, Some(observed)) => evenkeel_hosted::merge::is_visible_upstream(
                 evenkeel_shared::hosted::Provider::Gke,
                 operation,
-                &seen.upstream,
+                &observed.upstream,
             ),
         };
-        Ok(if is_so { Found::Done } else { Found::Nothing })
+        Ok(if is_applied {
+            OperationLookup::Done
+        } else {
+            OperationLookup::Nothing
+        })
     }
 
-    async fn way_in(&self) -> Result<Access, CloudError> {
+    async fn cluster_credentials(&self) -> Result<ClusterAccess, CloudError> {
         let not_yet = |what: &str| CloudError {
             class: Class::NotFound,
             code: "NoEndpoint".into(),
             message: format!("the cluster has no {what} yet"),
             retry_after: None,
         };
-        let cluster = self.look("clusters.get", self.target()).await?;
+        let cluster = self
+            .get_optional("clusters.get", self.cluster_path())
+            .await?;
         let cluster = cluster.ok_or_else(|| not_yet("cloud resource"))?;
         let host = cluster["endpoint"].as_str().filter(|host| !host.is_empty());
         let host = host.ok_or_else(|| not_yet("API server endpoint"))?;
         let ca = cluster["masterAuth"]["clusterCaCertificate"].as_str();
         let ca = ca.and_then(|data| BASE64_STANDARD.decode(data).ok());
-        Ok(Access {
+        Ok(ClusterAccess {
             server: format!("https://{host}"),
             ca: ca.ok_or_else(|| not_yet("CA certificate"))?,
             token: self.google.token().await?,
@@ -209,14 +230,14 @@ impl Gke {
 }
 
 /// Returns whether a GKE operation targets the cluster `name` or one of its node pools.
-fn concerns(operation: &Value, name: &str) -> bool {
+fn targets_cluster(operation: &Value, name: &str) -> bool {
     let target = operation["targetLink"].as_str().unwrap_or_default();
     let mut parts = target.split('/').skip_while(|part| *part != "clusters");
     parts.nth(1) == Some(name)
 }
 
 /// Returns whether a running GKE operation is of the type that `operation` starts. GKE runs one at a time per cluster.
-fn is_of_kind(running: &Value, operation: &Operation) -> bool {
+fn matches_operation(running: &Value, operation: &Operation) -> bool {
     let kind = running["operationType"].as_str().unwrap_or_default();
     let target = running["targetLink"].as_str().unwrap_or_default();
     let is_of_pool = operation
@@ -235,16 +256,16 @@ fn is_of_kind(running: &Value, operation: &Operation) -> bool {
 }
 
 /// Converts the status of a GKE operation to its progress.
-fn of_operation(operation: &Value) -> Progress {
+fn operation_progress(operation: &Value) -> Progress {
     if operation["status"] != "DONE" {
         return Progress::Running(None);
     }
-    let words = operation["error"]["message"]
+    let message = operation["error"]["message"]
         .as_str()
         .or(operation["statusMessage"].as_str());
-    match (operation["error"].is_null(), words) {
+    match (operation["error"].is_null(), message) {
         (true, None | Some("")) => Progress::Succeeded,
-        (_, words) => Progress::Failed(words.unwrap_or("the operation failed").to_owned()),
+        (_, message) => Progress::Failed(message.unwrap_or("the operation failed").to_owned()),
     }
 }
 
@@ -270,8 +291,11 @@ fn activity(cluster: &Value) -> Activity {
 
 /// Returns the conditions that GKE reports on the cluster and its node pools, as messages.
 fn problems(cluster: &Value) -> Vec<String> {
-    let of = |thing: &Value, what: String| {
-        let list = thing["conditions"].as_array().cloned().unwrap_or_default();
+    let of = |resource: &Value, what: String| {
+        let list = resource["conditions"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default();
         list.into_iter().map(move |condition| {
             let text = |field: &str| condition[field].as_str().unwrap_or_default().to_owned();
             let code = if condition["canonicalCode"].is_null() {
@@ -294,7 +318,7 @@ fn problems(cluster: &Value) -> Vec<String> {
 
 impl Cloud for Gke {
     fn observe(&self) -> BoxFuture<'_, Result<Option<Observation>, CloudError>> {
-        Box::pin(self.seen())
+        Box::pin(self.observe_cluster())
     }
 
     fn start<'a>(
@@ -303,7 +327,7 @@ impl Cloud for Gke {
         seen: Option<&'a Observation>,
         token: &'a str,
     ) -> BoxFuture<'a, Result<Started, CloudError>> {
-        Box::pin(self.begun(operation, seen, token))
+        Box::pin(self.start_operation(operation, seen, token))
     }
 
     fn poll<'a>(
@@ -311,15 +335,15 @@ impl Cloud for Gke {
         _: &'a Operation,
         id: &'a str,
     ) -> BoxFuture<'a, Result<Progress, CloudError>> {
-        Box::pin(self.progress(id))
+        Box::pin(self.poll_operation(id))
     }
 
     fn find<'a>(
         &'a self,
         operation: &'a Operation,
         _token: &'a str,
-    ) -> BoxFuture<'a, Result<Found, CloudError>> {
-        Box::pin(self.found(operation))
+    ) -> BoxFuture<'a, Result<OperationLookup, CloudError>> {
+        Box::pin(self.find_operation(operation))
     }
 
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>> {
@@ -327,8 +351,8 @@ impl Cloud for Gke {
         Box::pin(async { Ok(project) })
     }
 
-    fn access(&self) -> BoxFuture<'_, Result<Access, CloudError>> {
-        Box::pin(self.way_in())
+    fn access(&self) -> BoxFuture<'_, Result<ClusterAccess, CloudError>> {
+        Box::pin(self.cluster_credentials())
     }
 }
 
@@ -340,7 +364,7 @@ mod tests {
 
     #[test]
     fn operations_and_states() {
-        let failed = |words: &str| Progress::Failed(words.into());
+        let failed = |message: &str| Progress::Failed(message.into());
         let table = [
             (json!({"status": "RUNNING"}), Progress::Running(None)),
             (json!({"status": "PENDING"}), Progress::Running(None)),
@@ -355,7 +379,7 @@ mod tests {
             ),
         ];
         for (operation, want) in table {
-            assert_eq!(of_operation(&operation), want, "{operation}");
+            assert_eq!(operation_progress(&operation), want, "{operation}");
         }
         let busy = |text: &str| Activity::Busy(text.into());
         let table = [
@@ -383,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn whose_operations() {
+    fn matches_gke_operations_by_type_and_target() {
         let link =
             "https://container.googleapis.com/v1/projects/p/locations/l/clusters/c/nodePools/blue";
         let running = json!({"operationType": "CREATE_NODE_POOL", "targetLink": link});
@@ -391,7 +415,7 @@ mod tests {
             name: name.into(),
             config: Value::Null,
         };
-        assert!(concerns(&running, "c") && !concerns(&running, "blue"));
+        assert!(targets_cluster(&running, "c") && !targets_cluster(&running, "blue"));
         let table = [
             (pool("blue"), true),
             (pool("red"), false),
@@ -409,7 +433,11 @@ mod tests {
             ),
         ];
         for (operation, want) in table {
-            assert_eq!(is_of_kind(&running, &operation), want, "{operation:?}");
+            assert_eq!(
+                matches_operation(&running, &operation),
+                want,
+                "{operation:?}"
+            );
         }
     }
 }

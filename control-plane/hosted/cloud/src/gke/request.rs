@@ -5,15 +5,16 @@ use evenkeel_shared::hosted::Provider;
 use http::Method;
 use serde_json::{Map, Value, json};
 
+pub use crate::compat::gke_request::*;
 use crate::{
-    document::{marked, or},
-    invalid,
-    transport::Call,
+    document::{value_or, with_creator_tag},
+    invalid_config,
+    transport::ApiCall,
 };
 
 /// The cluster's identity and observed state, from which requests are built.
 #[derive(Clone, Copy, Debug)]
-pub struct From<'a> {
+pub struct RequestContext<'a> {
     /// The path of the cluster's location: `/v1/projects/p/locations/l`.
     pub parent: &'a str,
     /// The cluster's name.
@@ -25,10 +26,10 @@ pub struct From<'a> {
 }
 
 /// Builds the request for an operation.
-pub fn call(from: From<'_>, operation: &Operation) -> Result<Call, CloudError> {
+pub fn call(from: RequestContext<'_>, operation: &Operation) -> Result<ApiCall, CloudError> {
     let cluster = format!("{}/clusters/{}", from.parent, from.name);
     // The expected state after the operation, in the shape of the config.
-    let after = merge::settle(Provider::Gke, from.upstream, operation);
+    let after = merge::apply_to_base(Provider::Gke, from.upstream, operation);
     match operation {
         Operation::CreateCluster { config } => {
             let cluster = create(from.name, config)?;
@@ -45,7 +46,7 @@ pub fn call(from: From<'_>, operation: &Operation) -> Result<Call, CloudError> {
             json!({"desiredMasterVersion": version}),
         )),
         Operation::UpdateCluster { call, .. } => {
-            of_cluster(from, &cluster, call, &after, operation)
+            cluster_update_call(from, &cluster, call, &after, operation)
         }
         Operation::CreatePool { name, config } => {
             let pool = pool(name, config);
@@ -63,12 +64,12 @@ pub fn call(from: From<'_>, operation: &Operation) -> Result<Call, CloudError> {
             let pools = after["nodePools"].as_array().into_iter().flatten();
             let after = pools.clone().find(|pool| pool["name"] == **name);
             let after = after.ok_or_else(|| {
-                invalid(
+                invalid_config(
                     &format!("nodePools[{name}]"),
                     "the node pool does not exist",
                 )
             })?;
-            of_pool(
+            pool_update_call(
                 from,
                 &format!("{cluster}/nodePools/{name}"),
                 name,
@@ -80,8 +81,8 @@ pub fn call(from: From<'_>, operation: &Operation) -> Result<Call, CloudError> {
     }
 }
 
-fn post(action: &'static str, path: String, body: Value) -> Call {
-    Call {
+fn post(action: &'static str, path: String, body: Value) -> ApiCall {
+    ApiCall {
         action,
         method: Method::POST,
         path,
@@ -89,8 +90,8 @@ fn post(action: &'static str, path: String, body: Value) -> Call {
     }
 }
 
-fn delete(action: &'static str, path: String) -> Call {
-    Call {
+fn delete(action: &'static str, path: String) -> ApiCall {
+    ApiCall {
         action,
         method: Method::DELETE,
         path,
@@ -99,12 +100,12 @@ fn delete(action: &'static str, path: String) -> Call {
 }
 
 /// Builds a cluster update that is conditional on the observed etag.
-fn update(from: From<'_>, cluster: &str, mut update: Value) -> Call {
+fn update(from: RequestContext<'_>, cluster: &str, mut update: Value) -> ApiCall {
     if !from.raw["etag"].is_null() {
         update["etag"] = from.raw["etag"].clone();
     }
     let body = Some(json!({"update": update}));
-    Call {
+    ApiCall {
         action: "clusters.update",
         method: Method::PUT,
         path: cluster.to_owned(),
@@ -112,18 +113,18 @@ fn update(from: From<'_>, cluster: &str, mut update: Value) -> Call {
     }
 }
 
-fn of_cluster(
-    from: From<'_>,
+fn cluster_update_call(
+    from: RequestContext<'_>,
     cluster: &str,
     call: &str,
     after: &Value,
     operation: &Operation,
-) -> Result<Call, CloudError> {
+) -> Result<ApiCall, CloudError> {
     let update = |body: Value| Ok(update(from, cluster, body));
     match call {
         "labels" => {
-            let fingerprint = or(&from.raw["labelFingerprint"], json!(""));
-            let labels = marked(after["labels"].clone(), &from.raw["resourceLabels"]);
+            let fingerprint = value_or(&from.raw["labelFingerprint"], json!(""));
+            let labels = with_creator_tag(after["labels"].clone(), &from.raw["resourceLabels"]);
             let body = json!({"resourceLabels": labels, "labelFingerprint": fingerprint});
             Ok(post(
                 "clusters.update",
@@ -184,9 +185,9 @@ fn of_cluster(
             update(json!({"desiredReleaseChannel": {"channel": after["releaseChannel"]}}))
         }
         "maintenance" => {
-            let mut policy = or(&from.raw["maintenancePolicy"], json!({}));
+            let mut policy = value_or(&from.raw["maintenancePolicy"], json!({}));
             let start = after["maintenanceWindow"].as_str().unwrap_or_default();
-            let mut window = or(&policy["window"], json!({}));
+            let mut window = value_or(&policy["window"], json!({}));
             if let Some(window) = window.as_object_mut() {
                 window.remove("dailyMaintenanceWindow");
                 if !start.is_empty() {
@@ -203,27 +204,27 @@ fn of_cluster(
                 json!({"maintenancePolicy": policy}),
             ))
         }
-        other => Err(invalid(other, "cannot be changed in GKE")),
+        other => Err(invalid_config(other, "cannot be changed in GKE")),
     }
 }
 
-fn of_pool(
-    from: From<'_>,
+fn pool_update_call(
+    from: RequestContext<'_>,
     path: &str,
     name: &str,
     call: &str,
     after: &Value,
     operation: &Operation,
-) -> Result<Call, CloudError> {
+) -> Result<ApiCall, CloudError> {
     let find = |cluster: &Value| {
         let mut pools = cluster["nodePools"].as_array().into_iter().flatten();
         pools.find(|pool| pool["name"] == *name).cloned()
     };
     let raw = find(from.raw);
     let before = find(from.upstream).unwrap_or_default();
-    let laid = |field: &str| {
+    let merged = |field: &str| {
         let raw = raw.as_ref().map_or(&Value::Null, |raw| &raw[field]);
-        over(raw, &before[field], &after[field])
+        apply_changed_fields(raw, &before[field], &after[field])
     };
     let update = |mut body: Value| {
         let etag = raw.as_ref().map(|raw| &raw["etag"]);
@@ -231,7 +232,7 @@ fn of_pool(
             body["etag"] = etag.clone();
         }
         let path = path.to_owned();
-        Ok(Call {
+        Ok(ApiCall {
             action: "clusters.update",
             method: Method::PUT,
             path,
@@ -254,15 +255,15 @@ fn of_pool(
         "poolAutoscaling" => Ok(post(
             "clusters.update",
             format!("{path}:setAutoscaling"),
-            json!({"autoscaling": bounded(laid("autoscaling"))}),
+            json!({"autoscaling": drop_total_bounds(merged("autoscaling"))}),
         )),
         "poolManagement" => Ok(post(
             "clusters.update",
             format!("{path}:setManagement"),
-            json!({"management": laid("management")}),
+            json!({"management": merged("management")}),
         )),
         "poolLocations" => update(json!({"locations": after["locations"]})),
-        "poolUpgradeSettings" => update(json!({"upgradeSettings": laid("upgradeSettings")})),
+        "poolUpgradeSettings" => update(json!({"upgradeSettings": merged("upgradeSettings")})),
         "poolVersion" => {
             let mut body = json!({});
             if changed("version") {
@@ -282,7 +283,7 @@ fn of_pool(
             }
             update(body)
         }
-        other => Err(invalid(
+        other => Err(invalid_config(
             &format!("nodePools[{name}]"),
             &format!("{other} cannot be changed in GKE"),
         )),
@@ -290,8 +291,8 @@ fn of_pool(
 }
 
 /// Applies the fields that differ between `before` and `after` to the full object that GKE returned.
-fn over(raw: &Value, before: &Value, after: &Value) -> Value {
-    let mut whole = or(raw, json!({}));
+fn apply_changed_fields(raw: &Value, before: &Value, after: &Value) -> Value {
+    let mut whole = value_or(raw, json!({}));
     let members = after.as_object().into_iter().flatten();
     for (name, value) in members.filter(|(name, value)| before[name.as_str()] != **value) {
         whole[name] = value.clone();
@@ -300,9 +301,9 @@ fn over(raw: &Value, before: &Value, after: &Value) -> Value {
 }
 
 /// Removes the total autoscaling bounds if the per-zone bounds, which the config models, are set. GKE accepts only one kind.
-fn bounded(mut scaling: Value) -> Value {
-    let most = scaling["maxNodeCount"].as_i64().unwrap_or_default();
-    if most > 0
+fn drop_total_bounds(mut scaling: Value) -> Value {
+    let max_nodes = scaling["maxNodeCount"].as_i64().unwrap_or_default();
+    if max_nodes > 0
         && let Some(members) = scaling.as_object_mut()
     {
         members.retain(|name, _| !name.starts_with("total"));
@@ -320,11 +321,11 @@ fn service(value: &Value, kind: &str) -> Value {
 
 /// Builds the authorized networks config, and preserves the fields that the HostedCluster config does not model.
 fn networks(raw: &Value, after: &Value) -> Value {
-    let mut networks = or(raw, json!({}));
+    let mut networks = value_or(raw, json!({}));
     let enabled = after["enabled"] == true;
     networks["enabled"] = enabled.into();
     let blocks = if enabled {
-        or(&after["cidrBlocks"], json!([]))
+        value_or(&after["cidrBlocks"], json!([]))
     } else {
         json!([])
     };
@@ -347,7 +348,7 @@ fn create(name: &str, config: &Value) -> Result<Value, CloudError> {
         ("ipAllocationPolicy", "ipAllocationPolicy"),
     ];
     for (from, to) in copied {
-        if let Some(value) = filled(config, from) {
+        if let Some(value) = non_empty(config, from) {
             cluster[to] = value.clone();
         }
     }
@@ -367,20 +368,20 @@ fn create(name: &str, config: &Value) -> Result<Value, CloudError> {
     if config["networkPolicyEnabled"] == true {
         cluster["networkPolicy"] = json!({"enabled": true, "provider": "CALICO"});
     }
-    if let Some(networks) = filled(config, "masterAuthorizedNetworks") {
+    if let Some(networks) = non_empty(config, "masterAuthorizedNetworks") {
         cluster["masterAuthorizedNetworksConfig"] = networks.clone();
     }
-    if let Some(start) = filled(config, "maintenanceWindow") {
+    if let Some(start) = non_empty(config, "maintenanceWindow") {
         cluster["maintenancePolicy"] =
             json!({"window": {"dailyMaintenanceWindow": {"startTime": start}}});
     }
-    if let Some(channel) = filled(config, "releaseChannel") {
+    if let Some(channel) = non_empty(config, "releaseChannel") {
         cluster["releaseChannel"] = json!({"channel": channel});
     }
-    if let Some(key) = filled(config, "customerManagedEncryptionKey") {
+    if let Some(key) = non_empty(config, "customerManagedEncryptionKey") {
         let part = |field: &str| key[field].as_str().filter(|part| !part.is_empty());
         let (Some(ring), Some(name)) = (part("ringName"), part("keyName")) else {
-            return Err(invalid(
+            return Err(invalid_config(
                 "customerManagedEncryptionKey",
                 "needs keyName and ringName",
             ));
@@ -397,7 +398,7 @@ fn create(name: &str, config: &Value) -> Result<Value, CloudError> {
         .unwrap_or_default();
     if config["autopilotConfig"]["enabled"] == true {
         if !pools.is_empty() {
-            return Err(invalid(
+            return Err(invalid_config(
                 "nodePools",
                 "must be empty for an Autopilot cluster, where GKE manages the node pools",
             ));
@@ -405,7 +406,7 @@ fn create(name: &str, config: &Value) -> Result<Value, CloudError> {
         cluster["autopilot"] = json!({"enabled": true});
     } else {
         if pools.is_empty() {
-            return Err(invalid(
+            return Err(invalid_config(
                 "nodePools",
                 "a new cluster needs at least one node pool",
             ));
@@ -441,24 +442,24 @@ fn pool(name: &str, config: &Value) -> Value {
         "locations",
         "upgradeSettings",
     ] {
-        if let Some(value) = filled(config, field) {
+        if let Some(value) = non_empty(config, field) {
             pool[field] = value.clone();
         }
     }
     if let Some(pods) = config["maxPodsConstraint"].as_i64() {
         pool["maxPodsConstraint"] = json!({"maxPodsPerNode": pods.to_string()});
     }
-    if let Some(machines) = config["config"].as_object() {
-        let machines = machines
+    if let Some(node_config) = config["config"].as_object() {
+        let node_config = node_config
             .iter()
-            .filter(|(field, _)| filled(&config["config"], field).is_some());
-        let machines = machines.map(|(field, value)| (field.clone(), value.clone()));
-        pool["config"] = machines.collect::<Map<_, _>>().into();
+            .filter(|(field, _)| non_empty(&config["config"], field).is_some());
+        let node_config = node_config.map(|(field, value)| (field.clone(), value.clone()));
+        pool["config"] = node_config.collect::<Map<_, _>>().into();
     }
     pool
 }
 
-fn filled<'a>(config: &'a Value, field: &str) -> Option<&'a Value> {
+fn non_empty<'a>(config: &'a Value, field: &str) -> Option<&'a Value> {
     config.get(field).filter(|value| match value {
         Value::Null => false,
         Value::String(text) => !text.is_empty(),

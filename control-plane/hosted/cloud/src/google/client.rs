@@ -7,91 +7,97 @@ use evenkeel_hosted::provider::{Class, CloudError};
 use http::{Request, header};
 use serde_json::Value;
 
-use super::{Credential, credential::Way, error::error};
+use super::{Credential, credential::TokenContext, error::error};
 use crate::{
     Clock,
-    env::Surroundings,
-    invalid, transport,
-    transport::{Answer, Budget, Call, Http, Kind, Pace, Redactor},
-    unmade,
+    env::EnvVars,
+    invalid_config, invalid_request, transport,
+    transport::{
+        ApiCall, HttpClient, HttpResponse, RateLimiter, Redactor, RequestKind, RetryBudget,
+    },
 };
 
 /// The timeout of one request, including all retries.
-const DEADLINE: Duration = Duration::from_mins(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// The rate limit for one account: requests per second, and burst size.
-const PER_SECOND: u32 = 8;
+const REQUESTS_PER_SECOND: u32 = 8;
 const BURST: u32 = 20;
 /// The default endpoint of the GKE API.
-const CONTAINER: &str = "https://container.googleapis.com";
+const DEFAULT_ENDPOINT: &str = "https://container.googleapis.com";
 /// The variable that overrides the endpoint, as it does for `gcloud`.
-const OVERRIDE: &str = "CLOUDSDK_API_ENDPOINT_OVERRIDES_CONTAINER";
+const ENDPOINT_VAR: &str = "CLOUDSDK_API_ENDPOINT_OVERRIDES_CONTAINER";
 
 /// The GKE API client for one credential. Clones share the cached token and the rate limit.
 #[derive(Clone, Debug)]
 pub struct Google {
-    http: Http,
+    http: HttpClient,
     url: String,
     credential: Arc<Credential>,
     redactor: Redactor,
-    budget: Budget,
-    pace: Pace,
+    budget: RetryBudget,
+    rate_limiter: RateLimiter,
 }
 
 impl Google {
     /// Creates a client for one credential.
     pub fn new(
-        http: Http,
-        surroundings: &Surroundings,
+        http: HttpClient,
+        env: &EnvVars,
         source: super::Source,
         clock: Clock,
     ) -> Result<Self, CloudError> {
-        let url = surroundings
-            .get(OVERRIDE)
-            .unwrap_or(CONTAINER)
+        let url = env
+            .get(ENDPOINT_VAR)
+            .unwrap_or(DEFAULT_ENDPOINT)
             .trim_end_matches('/');
         let scheme = url.parse::<http::Uri>().ok();
         let scheme = scheme.as_ref().and_then(http::Uri::scheme_str);
         if !matches!(scheme, Some("http" | "https")) {
-            return Err(invalid(OVERRIDE, "must be a URL such as https://host"));
+            return Err(invalid_config(
+                ENDPOINT_VAR,
+                "must be a URL such as https://host",
+            ));
         }
         Ok(Self {
             http,
             url: url.to_owned(),
             credential: Arc::new(Credential::new(source, clock)),
             redactor: Redactor::default(),
-            budget: Budget::default(),
-            pace: Pace::new(PER_SECOND, BURST),
+            budget: RetryBudget::default(),
+            rate_limiter: RateLimiter::new(REQUESTS_PER_SECOND, BURST),
         })
     }
 
     /// Returns a valid access token.
     pub async fn token(&self) -> Result<String, CloudError> {
-        let way = Way {
+        let context = TokenContext {
             http: &self.http,
             budget: &self.budget,
             redactor: &self.redactor,
         };
-        self.credential.token(&way).await
+        self.credential.token(&context).await
     }
 
     /// Sends a request and returns the JSON response. If Google rejects a cached token, retries once with a fresh one.
-    pub async fn send(&self, call: &Call) -> Result<Value, CloudError> {
-        let is_kept = self.credential.has_token();
-        match self.asked(call).await {
-            Err(error) if is_kept && error.class == Class::Credentials => {
-                self.credential.forget_token();
-                self.asked(call).await
+    pub async fn send(&self, call: &ApiCall) -> Result<Value, CloudError> {
+        let was_cached = self.credential.has_token();
+        match self.send_with_token(call).await {
+            Err(error) if was_cached && error.class == Class::Credentials => {
+                self.credential.invalidate_token();
+                self.send_with_token(call).await
             }
-            answer => answer,
+            response => response,
         }
     }
 
-    async fn asked(&self, call: &Call) -> Result<Value, CloudError> {
+    async fn send_with_token(&self, call: &ApiCall) -> Result<Value, CloudError> {
         let token = self.token().await?;
-        self.pace.wait().await;
+        self.rate_limiter.wait().await;
         let body = call.body.as_ref().map(Value::to_string).unwrap_or_default();
-        let mut value = header::HeaderValue::from_str(&format!("Bearer {token}"))
-            .map_err(|_| crate::unusable("access token", "is not a valid HTTP header value"))?;
+        let mut value =
+            header::HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| {
+                crate::invalid_credential("access token", "is not a valid HTTP header value")
+            })?;
         value.set_sensitive(true);
         let mut request = Request::builder()
             .method(call.method.clone())
@@ -102,28 +108,28 @@ impl Google {
         }
         let request = request
             .body(Bytes::from(body))
-            .map_err(|error| unmade(&error))?;
+            .map_err(|error| invalid_request(&error))?;
         let (request, kind) = (&request, call.kind());
         let permission = format!("container.{}", call.action);
         let permission = permission.as_str();
-        let answer = transport::call(&self.budget, kind, DEADLINE, || {
-            Box::pin(self.once(request, kind, permission))
+        let response = transport::with_retries(&self.budget, kind, REQUEST_TIMEOUT, || {
+            Box::pin(self.send_once(request, kind, permission))
         })
         .await?;
-        call.document(&answer)
+        call.document(&response)
     }
 
-    async fn once(
+    async fn send_once(
         &self,
         request: &Request<Bytes>,
-        kind: Kind,
+        kind: RequestKind,
         permission: &str,
-    ) -> Result<Answer, CloudError> {
-        let answer = self.http.send(request.clone()).await;
-        let answer = answer.map_err(|failure| failure.told(kind))?;
-        if answer.status.is_success() {
-            return Ok(answer);
+    ) -> Result<HttpResponse, CloudError> {
+        let response = self.http.send(request.clone()).await;
+        let response = response.map_err(|failure| failure.told(kind))?;
+        if response.status.is_success() {
+            return Ok(response);
         }
-        Err(error(&answer, kind, permission, &self.redactor))
+        Err(error(&response, kind, permission, &self.redactor))
     }
 }

@@ -12,26 +12,25 @@ use serde_json::{Value, json};
 
 use super::{
     external,
-    source::{KEY, Source, TOKENS},
+    source::{OAUTH_TOKEN_URL, SECRET_KEY, Source},
 };
 use crate::{
     Clock,
     aws::encode,
-    oauth,
+    invalid_credential, oauth,
     oauth::Token,
-    transport::{Budget, Http, Redactor, Secret},
-    unusable,
+    transport::{HttpClient, Redactor, RetryBudget, Secret},
 };
 
 /// The OAuth scope of the tokens.
 pub(super) const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 /// The lifetime of a signed JWT assertion.
-const LASTS: SignedDuration = SignedDuration::from_hours(1);
+const ASSERTION_TTL: SignedDuration = SignedDuration::from_hours(1);
 
 /// The parts of the client that a token request needs.
-pub(super) struct Way<'a> {
-    pub http: &'a Http,
-    pub budget: &'a Budget,
+pub(super) struct TokenContext<'a> {
+    pub http: &'a HttpClient,
+    pub budget: &'a RetryBudget,
     pub redactor: &'a Redactor,
 }
 
@@ -64,36 +63,46 @@ impl Credential {
     pub(super) fn has_token(&self) -> bool {
         let now = (self.clock)();
         let last = self.last.lock();
-        last.as_ref().is_some_and(|last| last.good(now).is_some())
+        last.as_ref()
+            .is_some_and(|last| last.if_fresh(now).is_some())
     }
 
     /// Drops the cached token, because it may have been revoked.
-    pub(super) fn forget_token(&self) {
+    pub(super) fn invalidate_token(&self) {
         *self.last.lock() = None;
     }
 
     /// Returns a valid token, from the cache if possible. Concurrent callers may each fetch one.
-    pub(super) async fn token(&self, way: &Way<'_>) -> Result<String, CloudError> {
+    pub(super) async fn token(&self, context: &TokenContext<'_>) -> Result<String, CloudError> {
         let now = (self.clock)();
-        if let Some(token) = self.last.lock().as_ref().and_then(|last| last.good(now)) {
+        if let Some(token) = self
+            .last
+            .lock()
+            .as_ref()
+            .and_then(|last| last.if_fresh(now))
+        {
             return Ok(token.to_owned());
         }
         let token = match &self.source {
             Source::File { path, places } => {
                 let json = tokio::fs::read(path).await;
                 let json = json.map_err(|error| {
-                    unusable("GOOGLE_APPLICATION_CREDENTIALS", &error.to_string())
+                    invalid_credential("GOOGLE_APPLICATION_CREDENTIALS", &error.to_string())
                 })?;
-                given(way, &Source::read(&json, places, true)?, now).await?
+                fetch_token(context, &Source::read(&json, places, true)?, now).await?
             }
-            source => given(way, source, now).await?,
+            source => fetch_token(context, source, now).await?,
         };
         *self.last.lock() = Some(token.clone());
         Ok(token.into_text())
     }
 }
 
-async fn given(way: &Way<'_>, source: &Source, now: Timestamp) -> Result<Token, CloudError> {
+async fn fetch_token(
+    context: &TokenContext<'_>,
+    source: &Source,
+    now: Timestamp,
+) -> Result<Token, CloudError> {
     let request = match source {
         Source::Key {
             email,
@@ -102,7 +111,7 @@ async fn given(way: &Way<'_>, source: &Source, now: Timestamp) -> Result<Token, 
             url,
         } => {
             let assertion = assertion(email, id, key, now)?;
-            way.redactor.learn(&assertion);
+            context.redactor.learn(&assertion);
             let grant = encode("urn:ietf:params:oauth:grant-type:jwt-bearer");
             let form = format!("grant_type={grant}&assertion={assertion}");
             Request::post(url)
@@ -115,28 +124,40 @@ async fn given(way: &Way<'_>, source: &Source, now: Timestamp) -> Result<Token, 
                 .header("metadata-flavor", "Google")
                 .body(Bytes::new())
         }
-        Source::External(external) => return external::token(way, external, now).await,
+        Source::External(external) => return external::token(context, external, now).await,
         // A credentials file cannot refer to another credentials file.
         Source::File { .. } => {
-            return Err(unusable(
-                KEY,
+            return Err(invalid_credential(
+                SECRET_KEY,
                 "is not a service account key or an external account config",
             ));
         }
     };
-    let request =
-        request.map_err(|_| unusable("access token", "failed to build the token request"))?;
-    oauth::ask(way.http, way.budget, way.redactor, &request, now).await
+    let request = request
+        .map_err(|_| invalid_credential("access token", "failed to build the token request"))?;
+    oauth::fetch_token(
+        context.http,
+        context.budget,
+        context.redactor,
+        &request,
+        now,
+    )
+    .await
 }
 
 /// Signs a JWT assertion for a service account (RFC 7523). Its audience is Google's token URL even if that is overridden.
 fn assertion(email: &str, id: &str, key: &Secret, now: Timestamp) -> Result<String, CloudError> {
-    let wrong = || unusable(KEY, "private_key: is not an RSA key in PKCS #8 format");
+    let wrong = || {
+        invalid_credential(
+            SECRET_KEY,
+            "private_key: is not an RSA key in PKCS #8 format",
+        )
+    };
     let der = PrivatePkcs8KeyDer::from_pem_slice(key.expose().as_bytes()).map_err(|_| wrong())?;
     let pair = KeyPair::from_pkcs8(der.secret_pkcs8_der()).map_err(|_| wrong())?;
-    let end = now.checked_add(LASTS).unwrap_or(now);
+    let end = now.checked_add(ASSERTION_TTL).unwrap_or(now);
     let head = json!({"alg": "RS256", "typ": "JWT", "kid": id});
-    let claims = json!({"iss": email, "scope": SCOPE, "aud": TOKENS, "iat": now.as_second(), "exp": end.as_second()});
+    let claims = json!({"iss": email, "scope": SCOPE, "aud": OAUTH_TOKEN_URL, "iat": now.as_second(), "exp": end.as_second()});
     let part = |value: &Value| BASE64_URL_SAFE_NO_PAD.encode(value.to_string());
     let text = format!("{}.{}", part(&head), part(&claims));
     let mut signature = vec![0; pair.public_modulus_len()];
@@ -175,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn an_assertion_is_signed_and_says_who() {
+    fn the_assertion_is_signed_and_names_the_account() {
         let (pair, pem) = pair();
         let now = "2026-01-01T00:00:00Z".parse::<Timestamp>().unwrap();
         let text = assertion("e@p", "kid", &Secret::new(pem), now).unwrap();
@@ -188,7 +209,7 @@ mod tests {
         let claims =
             serde_json::from_slice::<Value>(&BASE64_URL_SAFE_NO_PAD.decode(claims).unwrap())
                 .unwrap();
-        let want = json!({"iss": "e@p", "scope": SCOPE, "aud": TOKENS, "iat": 1_767_225_600, "exp": 1_767_229_200});
+        let want = json!({"iss": "e@p", "scope": SCOPE, "aud": OAUTH_TOKEN_URL, "iat": 1_767_225_600, "exp": 1_767_229_200});
         assert_eq!(claims, want);
         let wrong = assertion("e@p", "kid", &Secret::new("no key"), now).expect_err("no key");
         assert_eq!(wrong.class, Class::Credentials);

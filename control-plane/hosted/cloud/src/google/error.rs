@@ -3,26 +3,26 @@
 use evenkeel_hosted::provider::{Class, CloudError};
 use serde_json::Value;
 
-use crate::transport::{Answer, Kind, Redactor};
+use crate::transport::{HttpResponse, Redactor, RequestKind};
 
 /// Converts an error response to a [`CloudError`]. `permission` is the IAM permission that the request needs.
 pub(super) fn error(
-    answer: &Answer,
-    kind: Kind,
+    response: &HttpResponse,
+    kind: RequestKind,
     permission: &str,
     redactor: &Redactor,
 ) -> CloudError {
-    let document = serde_json::from_slice::<Value>(&answer.body).unwrap_or_default();
+    let document = serde_json::from_slice::<Value>(&response.body).unwrap_or_default();
     let error = &document["error"];
-    let status = answer.status.as_u16();
+    let status = response.status.as_u16();
     let code = error["status"].as_str().unwrap_or_default();
     let reason = error
         .pointer("/errors/0/reason")
         .or(error.pointer("/details/0/reason"));
     let reason = reason.and_then(Value::as_str).unwrap_or_default();
-    let lost = match kind {
-        Kind::Read => Class::Unavailable,
-        Kind::Write => Class::Unanswered,
+    let server_error = match kind {
+        RequestKind::Read => Class::Unavailable,
+        RequestKind::Write => Class::Unanswered,
     };
     let class = match (code, reason) {
         (_, "rateLimitExceeded" | "userRateLimitExceeded" | "RATE_LIMIT_EXCEEDED") => {
@@ -39,7 +39,7 @@ pub(super) fn error(
         ("FAILED_PRECONDITION", _) => Class::Busy,
         ("INVALID_ARGUMENT" | "OUT_OF_RANGE" | "UNIMPLEMENTED", _) => Class::Invalid,
         ("UNAVAILABLE", _) => Class::Unavailable,
-        ("INTERNAL" | "UNKNOWN" | "DEADLINE_EXCEEDED" | "CANCELLED", _) => lost,
+        ("INTERNAL" | "UNKNOWN" | "DEADLINE_EXCEEDED" | "CANCELLED", _) => server_error,
         _ => match status {
             401 => Class::Credentials,
             403 => Class::Forbidden(permission.to_owned()),
@@ -47,7 +47,7 @@ pub(super) fn error(
             409 | 412 => Class::Stale,
             429 => Class::Throttled,
             503 => Class::Unavailable,
-            500..=599 => lost,
+            500..=599 => server_error,
             _ => Class::Invalid,
         },
     };
@@ -61,7 +61,7 @@ pub(super) fn error(
         } else {
             redactor.clean(code)
         },
-        message: message.unwrap_or_else(|| answer.status.to_string()),
-        retry_after: answer.retry_after(),
+        message: message.unwrap_or_else(|| response.status.to_string()),
+        retry_after: response.retry_after(),
     }
 }

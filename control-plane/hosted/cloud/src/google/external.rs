@@ -8,26 +8,26 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::{
-    credential::{SCOPE, Way},
-    source::{External, Place, Subject},
+    credential::{SCOPE, TokenContext},
+    source::{External, Subject, SubjectLocation},
 };
-use crate::{aws::encode, oauth, oauth::Token, unreadable, unusable};
+use crate::{aws::encode, invalid_credential, invalid_response, oauth, oauth::Token};
 
 /// The maximum size of a subject token, in bytes.
-const LARGEST: usize = 64 << 10;
+const MAX_TOKEN_BYTES: usize = 64 << 10;
 
 /// Returns an error about the subject token in `credential_source`.
-fn unread(why: &str) -> CloudError {
-    unusable("credential_source", why)
+fn subject_error(why: &str) -> CloudError {
+    invalid_credential("credential_source", why)
 }
 
 pub(super) async fn token(
-    way: &Way<'_>,
+    context: &TokenContext<'_>,
     external: &External,
     now: Timestamp,
 ) -> Result<Token, CloudError> {
-    let subject = subject(way, &external.subject).await?;
-    way.redactor.learn(&subject);
+    let subject = subject(context, &external.subject).await?;
+    context.redactor.learn(&subject);
     let pairs = [
         (
             "grant_type",
@@ -46,26 +46,34 @@ pub(super) async fn token(
     let request = Request::post(&external.url)
         .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
         .body(Bytes::from(form.join("&")));
-    let request =
-        request.map_err(|_| unusable("access token", "failed to build the token request"))?;
-    let token = oauth::ask(way.http, way.budget, way.redactor, &request, now).await?;
+    let request = request
+        .map_err(|_| invalid_credential("access token", "failed to build the token request"))?;
+    let token = oauth::fetch_token(
+        context.http,
+        context.budget,
+        context.redactor,
+        &request,
+        now,
+    )
+    .await?;
     match &external.account {
         None => Ok(token),
-        Some(url) => as_account(way, url, &token.into_text(), now).await,
+        Some(url) => impersonate_service_account(context, url, &token.into_text(), now).await,
     }
 }
 
-async fn subject(way: &Way<'_>, subject: &Subject) -> Result<String, CloudError> {
+async fn subject(context: &TokenContext<'_>, subject: &Subject) -> Result<String, CloudError> {
     let text = match &subject.place {
-        Place::File(file) => {
+        SubjectLocation::File(file) => {
             let text = tokio::fs::read_to_string(file).await;
-            text.map_err(|error| unread(&error.to_string()))?
+            text.map_err(|error| subject_error(&error.to_string()))?
         }
-        Place::Azure(url) => {
+        SubjectLocation::Azure(url) => {
             let request = Request::get(url).header("metadata", "true");
             let request = request.body(Bytes::new());
-            let request = request.map_err(|_| unread("url is not a valid URL"))?;
-            let document = oauth::document(way.http, way.budget, way.redactor, &request).await?;
+            let request = request.map_err(|_| subject_error("url is not a valid URL"))?;
+            let document =
+                oauth::document(context.http, context.budget, context.redactor, &request).await?;
             document.to_string()
         }
     };
@@ -79,37 +87,38 @@ async fn subject(way: &Way<'_>, subject: &Subject) -> Result<String, CloudError>
                 .to_owned()
         }
     };
-    if text.is_empty() || text.len() > LARGEST {
-        return Err(unread("the subject token is empty or too large"));
+    if text.is_empty() || text.len() > MAX_TOKEN_BYTES {
+        return Err(subject_error("the subject token is empty or too large"));
     }
     Ok(text)
 }
 
-async fn as_account(
-    way: &Way<'_>,
+async fn impersonate_service_account(
+    context: &TokenContext<'_>,
     url: &str,
     token: &str,
     now: Timestamp,
 ) -> Result<Token, CloudError> {
     let body = json!({"scope": [SCOPE], "lifetime": "3600s"}).to_string();
     let mut value = header::HeaderValue::from_str(&format!("Bearer {token}"))
-        .map_err(|_| unusable("access token", "is not a valid HTTP header value"))?;
+        .map_err(|_| invalid_credential("access token", "is not a valid HTTP header value"))?;
     value.set_sensitive(true);
     let request = Request::post(url)
         .header(header::AUTHORIZATION, value)
         .header(header::CONTENT_TYPE, "application/json")
         .body(Bytes::from(body));
-    let request =
-        request.map_err(|_| unusable("access token", "failed to build the token request"))?;
-    let document = oauth::document(way.http, way.budget, way.redactor, &request).await?;
+    let request = request
+        .map_err(|_| invalid_credential("access token", "failed to build the token request"))?;
+    let document =
+        oauth::document(context.http, context.budget, context.redactor, &request).await?;
     let text = document["accessToken"]
         .as_str()
         .filter(|text| !text.is_empty());
-    let end = document["expireTime"].as_str();
-    let end = end.and_then(|end| end.parse::<Timestamp>().ok());
-    let (Some(text), Some(end)) = (text, end) else {
-        return Err(unreadable("accessToken or expireTime is missing"));
+    let expires_at = document["expireTime"].as_str();
+    let expires_at = expires_at.and_then(|expires_at| expires_at.parse::<Timestamp>().ok());
+    let (Some(text), Some(expires_at)) = (text, expires_at) else {
+        return Err(invalid_response("accessToken or expireTime is missing"));
     };
-    way.redactor.learn(text);
-    Ok(Token::new(text, end, now))
+    context.redactor.learn(text);
+    Ok(Token::new(text, expires_at, now))
 }

@@ -11,20 +11,21 @@ use std::{
 use evenkeel_hosted::provider::CloudError;
 use serde_json::Value;
 
-use crate::{env::Surroundings, transport::Secret, unusable};
+pub use crate::compat::google_source::*;
+use crate::{env::EnvVars, invalid_credential, transport::Secret};
 
 /// The key in the Secret's data, which is the same as Rancher's.
-pub(super) const KEY: &str = "googlecredentialConfig-authEncodedJson";
+pub(super) const SECRET_KEY: &str = "googlecredentialConfig-authEncodedJson";
 /// The OAuth endpoint that exchanges a signed assertion for an access token.
-pub(super) const TOKENS: &str = "https://oauth2.googleapis.com/token";
+pub(super) const OAUTH_TOKEN_URL: &str = "https://oauth2.googleapis.com/token";
 /// The Security Token Service, which exchanges external tokens.
-const EXCHANGE: &str = "https://sts.googleapis.com";
+const STS_URL: &str = "https://sts.googleapis.com";
 /// The IAM Credentials API, which issues tokens for impersonated service accounts.
-const ACCOUNTS: &str = "https://iamcredentials.googleapis.com";
+const IAM_CREDENTIALS_URL: &str = "https://iamcredentials.googleapis.com";
 /// The token URL of the Azure instance metadata service.
-const AZURE: &str = "http://169.254.169.254/metadata/identity/oauth2/token?";
+const AZURE_IMDS_TOKEN_URL: &str = "http://169.254.169.254/metadata/identity/oauth2/token?";
 /// The directory where service account tokens are mounted into pods.
-const MOUNTED: &str = "/var/run/secrets/";
+const TOKEN_MOUNT_DIR: &str = "/var/run/secrets/";
 
 /// A source of Google credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +48,7 @@ pub enum Source {
         /// The path of the file.
         path: PathBuf,
         /// The endpoints that issue tokens.
-        places: Places,
+        places: TokenEndpoints,
     },
     /// The metadata server of the VM or pod.
     Machine {
@@ -58,23 +59,26 @@ pub enum Source {
 
 /// The endpoints of the Google services that issue tokens, after overrides.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Places {
+pub struct TokenEndpoints {
     tokens: String,
     exchange: String,
     accounts: String,
 }
 
-impl Places {
+impl TokenEndpoints {
     /// Resolves the endpoints with the same override variables as `gcloud`.
-    fn new(surroundings: &Surroundings) -> Self {
-        let place = |name: &str, own: &str| {
-            let place = surroundings.get(name).unwrap_or(own);
-            place.trim_end_matches('/').to_owned()
+    fn new(env: &EnvVars) -> Self {
+        let location = |name: &str, own: &str| {
+            let location = env.get(name).unwrap_or(own);
+            location.trim_end_matches('/').to_owned()
         };
         Self {
-            tokens: place("CLOUDSDK_AUTH_TOKEN_HOST", TOKENS),
-            exchange: place("CLOUDSDK_API_ENDPOINT_OVERRIDES_STS", EXCHANGE),
-            accounts: place("CLOUDSDK_API_ENDPOINT_OVERRIDES_IAMCREDENTIALS", ACCOUNTS),
+            tokens: location("CLOUDSDK_AUTH_TOKEN_HOST", OAUTH_TOKEN_URL),
+            exchange: location("CLOUDSDK_API_ENDPOINT_OVERRIDES_STS", STS_URL),
+            accounts: location(
+                "CLOUDSDK_API_ENDPOINT_OVERRIDES_IAMCREDENTIALS",
+                IAM_CREDENTIALS_URL,
+            ),
         }
     }
 }
@@ -98,14 +102,14 @@ pub struct External {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
     /// The file or URL that the token is read from.
-    pub place: Place,
+    pub place: SubjectLocation,
     /// The field that holds the token, if the content is JSON.
     pub field: Option<String>,
 }
 
 /// The file or URL that a subject token is read from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum SubjectLocation {
     /// A file, which is read again for each refresh.
     File(PathBuf),
     /// A URL of the Azure instance metadata service.
@@ -116,37 +120,52 @@ impl Source {
     /// Reads the source from a Secret. Without a Secret, uses `GOOGLE_APPLICATION_CREDENTIALS` or else the metadata server.
     pub fn new(
         secret: Option<&BTreeMap<String, Vec<u8>>>,
-        surroundings: &Surroundings,
+        env: &EnvVars,
     ) -> Result<Self, CloudError> {
-        let places = Places::new(surroundings);
+        let endpoints = TokenEndpoints::new(env);
         if let Some(data) = secret {
-            let json = data.get(KEY).ok_or_else(|| unusable(KEY, "is missing"))?;
-            return Self::read(json, &places, false);
+            let json = data
+                .get(SECRET_KEY)
+                .ok_or_else(|| invalid_credential(SECRET_KEY, "is missing"))?;
+            return Self::read(json, &endpoints, false);
         }
-        if let Some(path) = surroundings.get("GOOGLE_APPLICATION_CREDENTIALS") {
+        if let Some(path) = env.get("GOOGLE_APPLICATION_CREDENTIALS") {
             let path = path.into();
-            return Ok(Self::File { path, places });
+            return Ok(Self::File {
+                path,
+                places: endpoints,
+            });
         }
-        let host = surroundings
+        let host = env
             .get("GCE_METADATA_HOST")
             .unwrap_or("metadata.google.internal");
         let url = format!("http://{host}");
         let is_host = url.parse::<http::Uri>().is_ok_and(|uri| uri.path() == "/");
         if !is_host {
-            return Err(unusable("GCE_METADATA_HOST", "is not a valid host name"));
+            return Err(invalid_credential(
+                "GCE_METADATA_HOST",
+                "is not a valid host name",
+            ));
         }
         Ok(Self::Machine { url })
     }
 
     /// Parses a Google credentials JSON. If `is_trusted`, the control plane's operator supplied it and it may name any file.
-    pub(super) fn read(json: &[u8], places: &Places, is_ours: bool) -> Result<Self, CloudError> {
+    pub(super) fn read(
+        json: &[u8],
+        endpoints: &TokenEndpoints,
+        is_trusted: bool,
+    ) -> Result<Self, CloudError> {
         let key = serde_json::from_slice::<Value>(json)
-            .map_err(|_| unusable(KEY, "is not valid JSON"))?;
+            .map_err(|_| invalid_credential(SECRET_KEY, "is not valid JSON"))?;
         match &*text(&key, "type")? {
             "service_account" => {
-                if key["token_uri"].as_str().is_some_and(|url| url != TOKENS) {
-                    return Err(unusable(
-                        KEY,
+                if key["token_uri"]
+                    .as_str()
+                    .is_some_and(|url| url != OAUTH_TOKEN_URL)
+                {
+                    return Err(invalid_credential(
+                        SECRET_KEY,
                         "token_uri: is not the expected Google endpoint",
                     ));
                 }
@@ -154,13 +173,13 @@ impl Source {
                     email: text(&key, "client_email")?,
                     id: text(&key, "private_key_id")?,
                     key: Secret::new(text(&key, "private_key")?),
-                    url: places.tokens.clone(),
+                    url: endpoints.tokens.clone(),
                 })
             }
-            "external_account" => external(&key, places, is_ours).map(Self::External),
+            "external_account" => external(&key, endpoints, is_trusted).map(Self::External),
             _ => {
                 let why = "type: only service_account and external_account are supported";
-                Err(unusable(KEY, why))
+                Err(invalid_credential(SECRET_KEY, why))
             }
         }
     }
@@ -170,44 +189,54 @@ fn text(key: &Value, field: &str) -> Result<String, CloudError> {
     let value = key[field].as_str().filter(|value| !value.is_empty());
     value
         .map(str::to_owned)
-        .ok_or_else(|| unusable(KEY, &format!("{field} is missing")))
+        .ok_or_else(|| invalid_credential(SECRET_KEY, &format!("{field} is missing")))
 }
 
-fn external(key: &Value, places: &Places, is_ours: bool) -> Result<External, CloudError> {
+fn external(
+    key: &Value,
+    endpoints: &TokenEndpoints,
+    is_trusted: bool,
+) -> Result<External, CloudError> {
     const TOKEN: &str = "/v1/token";
-    if text(key, "token_url")?.strip_prefix(EXCHANGE) != Some(TOKEN) {
-        return Err(unusable(
-            KEY,
+    if text(key, "token_url")?.strip_prefix(STS_URL) != Some(TOKEN) {
+        return Err(invalid_credential(
+            SECRET_KEY,
             "token_url: is not the expected Google endpoint",
         ));
     }
     let account = match key["service_account_impersonation_url"].as_str() {
         None | Some("") => None,
         Some(url) => {
-            let path = url.strip_prefix(ACCOUNTS).filter(|path| is_account(path));
+            let path = url
+                .strip_prefix(IAM_CREDENTIALS_URL)
+                .filter(|path| is_impersonation_path(path));
             let path = path.ok_or_else(|| {
-                unusable(
-                    KEY,
+                invalid_credential(
+                    SECRET_KEY,
                     "service_account_impersonation_url: is not the expected Google endpoint",
                 )
             })?;
-            Some(format!("{}{path}", places.accounts))
+            Some(format!("{}{path}", endpoints.accounts))
         }
     };
     let source = &key["credential_source"];
     let given = |field: &str| source[field].as_str().filter(|text| !text.is_empty());
-    let place = match (given("file"), given("url")) {
-        (Some(file), _) if is_ours || is_mounted(Path::new(file)) => Place::File(file.into()),
-        (Some(_), _) => {
-            let why = format!("credential_source.file: must be below {MOUNTED}");
-            return Err(unusable(KEY, &why));
+    let location = match (given("file"), given("url")) {
+        (Some(file), _) if is_trusted || is_in_token_mount(Path::new(file)) => {
+            SubjectLocation::File(file.into())
         }
-        (None, Some(url)) if url.starts_with(AZURE) && source["environment_id"].is_null() => {
-            Place::Azure(url.to_owned())
+        (Some(_), _) => {
+            let why = format!("credential_source.file: must be below {TOKEN_MOUNT_DIR}");
+            return Err(invalid_credential(SECRET_KEY, &why));
+        }
+        (None, Some(url))
+            if url.starts_with(AZURE_IMDS_TOKEN_URL) && source["environment_id"].is_null() =>
+        {
+            SubjectLocation::Azure(url.to_owned())
         }
         (None, _) => {
             let why = "credential_source: only a file and Azure's metadata service are supported";
-            return Err(unusable(KEY, why));
+            return Err(invalid_credential(SECRET_KEY, why));
         }
     };
     let format = &source["format"];
@@ -218,25 +247,28 @@ fn external(key: &Value, places: &Places, is_ours: bool) -> Result<External, Clo
     Ok(External {
         audience: text(key, "audience")?,
         kind: text(key, "subject_token_type")?,
-        subject: Subject { place, field },
-        url: format!("{}{TOKEN}", places.exchange),
+        subject: Subject {
+            place: location,
+            field,
+        },
+        url: format!("{}{TOKEN}", endpoints.exchange),
         account,
     })
 }
 
 /// Returns whether `path` has the form `/v1/projects/-/serviceAccounts/EMAIL:generateAccessToken`.
-fn is_account(path: &str) -> bool {
+fn is_impersonation_path(path: &str) -> bool {
     let email = path.strip_prefix("/v1/projects/-/serviceAccounts/");
     let email = email.and_then(|rest| rest.strip_suffix(":generateAccessToken"));
     let good = |c: char| c.is_ascii_alphanumeric() || "-.@".contains(c);
     email.is_some_and(|email| !email.is_empty() && email.chars().all(good))
 }
 
-fn is_mounted(file: &Path) -> bool {
+fn is_in_token_mount(file: &Path) -> bool {
     let is_plain = file
         .components()
         .all(|part| matches!(part, Component::RootDir | Component::Normal(_)));
-    is_plain && file.starts_with(MOUNTED)
+    is_plain && file.starts_with(TOKEN_MOUNT_DIR)
 }
 
 #[cfg(test)]
@@ -261,14 +293,14 @@ mod tests {
     }
 
     #[test]
-    fn forms() {
+    fn selects_the_credential_source() {
         let key = |token: &str| {
             json!({"type": "service_account", "client_email": "e", "private_key_id": "i", "private_key": "k", "token_uri": token}).to_string()
         };
-        let azure = format!("{AZURE}api-version=2018-02-01&resource=r");
+        let azure = format!("{AZURE_IMDS_TOKEN_URL}api-version=2018-02-01&resource=r");
         let account = "https://iamcredentials.googleapis.com/v1/projects/-/serviceAccounts/a@p.iam.gserviceaccount.com:generateAccessToken";
         let table = [
-            (Some(key(TOKENS)), "", "key"),
+            (Some(key(OAUTH_TOKEN_URL)), "", "key"),
             (
                 Some(key("https://evil.example/token")),
                 "",
@@ -357,22 +389,23 @@ mod tests {
             (None, "/key.json", "given /key.json"),
         ];
         for (json, ambient, want) in table {
-            let data = json.map(|json| BTreeMap::from([(KEY.to_owned(), json.into_bytes())]));
+            let data =
+                json.map(|json| BTreeMap::from([(SECRET_KEY.to_owned(), json.into_bytes())]));
             let ambient = (
                 "GOOGLE_APPLICATION_CREDENTIALS".to_owned(),
                 ambient.to_owned(),
             );
-            let got = match Source::new(data.as_ref(), &Surroundings::new([ambient])) {
+            let got = match Source::new(data.as_ref(), &EnvVars::new([ambient])) {
                 Ok(Source::Key { .. }) => "key".to_owned(),
                 Ok(Source::Machine { .. }) => "machine".to_owned(),
                 Ok(Source::File { path, .. }) => format!("given {}", path.display()),
                 Ok(Source::External(external)) => {
                     match (external.subject.place, external.account) {
-                        (Place::File(file), None) => format!("file {}", file.display()),
-                        (Place::File(file), Some(_)) => {
+                        (SubjectLocation::File(file), None) => format!("file {}", file.display()),
+                        (SubjectLocation::File(file), Some(_)) => {
                             format!("file {} as an account", file.display())
                         }
-                        (Place::Azure(_), _) => {
+                        (SubjectLocation::Azure(_), _) => {
                             format!("azure {}", external.subject.field.unwrap())
                         }
                     }

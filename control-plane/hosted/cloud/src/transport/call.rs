@@ -4,12 +4,12 @@ use evenkeel_hosted::provider::{Class, CloudError};
 use http::Method;
 use serde_json::Value;
 
-use super::{Answer, Kind};
-use crate::unreadable;
+use super::{HttpResponse, RequestKind};
+use crate::invalid_response;
 
 /// A REST API call before the client has added the endpoint and authentication.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Call {
+pub struct ApiCall {
     /// The provider's name for the call: an AWS action (`DescribeCluster`), an Azure permission, or a Google permission without
     /// its API prefix (`clusters.get`).
     pub action: &'static str,
@@ -21,7 +21,7 @@ pub struct Call {
     pub body: Option<Value>,
 }
 
-impl Call {
+impl ApiCall {
     /// Creates a GET call.
     pub fn get(action: &'static str, path: String) -> Self {
         Self {
@@ -33,24 +33,24 @@ impl Call {
     }
 
     /// Returns whether the call is a read or a write.
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> RequestKind {
         if self.method == Method::GET {
-            Kind::Read
+            RequestKind::Read
         } else {
-            Kind::Write
+            RequestKind::Write
         }
     }
 
     /// Parses the JSON response, which is null if empty. If the response to a write is malformed, the write's outcome is unknown.
-    pub fn document(&self, answer: &Answer) -> Result<Value, CloudError> {
-        if answer.body.is_empty() {
+    pub fn document(&self, response: &HttpResponse) -> Result<Value, CloudError> {
+        if response.body.is_empty() {
             return Ok(Value::Null);
         }
-        serde_json::from_slice(&answer.body).map_err(|_| match self.kind() {
-            Kind::Read => unreadable("the body is not valid JSON"),
-            Kind::Write => CloudError {
+        serde_json::from_slice(&response.body).map_err(|_| match self.kind() {
+            RequestKind::Read => invalid_response("the body is not valid JSON"),
+            RequestKind::Write => CloudError {
                 class: Class::Unanswered,
-                ..unreadable("the body is not valid JSON")
+                ..invalid_response("the body is not valid JSON")
             },
         })
     }
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_document_of_an_answer() {
+    fn parses_the_response_body() {
         let table = [
             ("empty", Method::PUT, "", Ok(Value::Null)),
             ("JSON", Method::GET, r#"{"a":1}"#, Ok(json!({"a": 1}))),
@@ -83,16 +83,16 @@ mod tests {
             ),
         ];
         for (name, method, body, want) in table {
-            let call = Call {
+            let call = ApiCall {
                 method,
-                ..Call::get("a", "/".into())
+                ..ApiCall::get("a", "/".into())
             };
-            let answer = Answer {
+            let response = HttpResponse {
                 status: StatusCode::OK,
                 headers: HeaderMap::new(),
                 body: Bytes::from(body),
             };
-            let document = call.document(&answer).map_err(|error| error.class);
+            let document = call.document(&response).map_err(|error| error.class);
             assert_eq!(document, want, "{name}");
         }
     }

@@ -15,21 +15,25 @@ use hyper_util::{
 use tokio::net::TcpStream;
 use tower::Service;
 
-use super::{Proxy, Trust};
+use super::{Proxy, TrustStore};
 
 /// The connector of the HTTP client, which adds TLS to the TCP connection.
-pub(super) type Connector = HttpsConnector<Dial>;
+pub(super) type Connector = HttpsConnector<TcpDialer>;
 
-type Refusal = Box<dyn std::error::Error + Send + Sync>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-pub(super) fn connector(trust: &Trust, proxy: Option<&Proxy>, patience: Duration) -> Connector {
+pub(super) fn connector(
+    trust: &TrustStore,
+    proxy: Option<&Proxy>,
+    connect_timeout: Duration,
+) -> Connector {
     let mut direct = HttpConnector::new();
     direct.enforce_http(false);
     direct.set_nodelay(true);
-    let dial = Dial {
+    let dial = TcpDialer {
         direct,
         proxy: proxy.cloned(),
-        patience,
+        connect_timeout,
     };
     HttpsConnectorBuilder::new()
         .with_tls_config(trust.config())
@@ -40,18 +44,18 @@ pub(super) fn connector(trust: &Trust, proxy: Option<&Proxy>, patience: Duration
 
 /// Opens a TCP connection, directly or through a CONNECT tunnel.
 #[derive(Clone, Debug)]
-pub(super) struct Dial {
+pub(super) struct TcpDialer {
     direct: HttpConnector,
     proxy: Option<Proxy>,
-    patience: Duration,
+    connect_timeout: Duration,
 }
 
-impl Service<Uri> for Dial {
+impl Service<Uri> for TcpDialer {
     type Response = TokioIo<TcpStream>;
-    type Error = Refusal;
-    type Future = BoxFuture<'static, Result<Self::Response, Refusal>>;
+    type Error = BoxError;
+    type Future = BoxFuture<'static, Result<Self::Response, BoxError>>;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Refusal>> {
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
         self.direct.poll_ready(context).map_err(Into::into)
     }
 
@@ -66,17 +70,17 @@ impl Service<Uri> for Dial {
                 None => tunnel,
             }
         });
-        let patience = self.patience;
+        let connect_timeout = self.connect_timeout;
         Box::pin(async move {
             let connect = async {
                 match tunnel {
-                    Some(mut tunnel) => tunnel.call(to).await.map_err(Refusal::from),
-                    None => direct.call(to).await.map_err(Refusal::from),
+                    Some(mut tunnel) => tunnel.call(to).await.map_err(BoxError::from),
+                    None => direct.call(to).await.map_err(BoxError::from),
                 }
             };
-            tokio::time::timeout(patience, connect)
+            tokio::time::timeout(connect_timeout, connect)
                 .await
-                .unwrap_or_else(|_| Err(format!("timed out after {patience:?}").into()))
+                .unwrap_or_else(|_| Err(format!("timed out after {connect_timeout:?}").into()))
         })
     }
 }

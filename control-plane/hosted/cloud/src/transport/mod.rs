@@ -19,23 +19,24 @@ use hyper_util::{
     client::legacy::Client,
     rt::{TokioExecutor, TokioTimer},
 };
-pub use rate_limit::Pace;
+pub use rate_limit::RateLimiter;
 
 use self::dial::{Connector, connector};
 pub use self::{
-    call::Call,
+    call::ApiCall,
     proxy::{Proxy, ProxyError},
     redact::{Redactor, Secret},
-    retry::{Budget, Kind, call},
-    trust::{Trust, TrustError},
+    retry::{RequestKind, RetryBudget, with_retries},
+    trust::{TrustError, TrustStore},
 };
+pub use crate::compat::transport::*;
 
 /// The timeout for opening a TCP connection.
-const CONNECT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// An idle connection is closed after this long.
-const IDLE: Duration = Duration::from_mins(1);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The maximum number of idle connections per host.
-const IDLE_CONNECTIONS: usize = 2;
+const MAX_IDLE_CONNECTIONS: usize = 2;
 
 /// The limits of one request attempt.
 #[derive(Clone, Copy, Debug)]
@@ -57,12 +58,12 @@ impl Default for Limits {
 
 /// An HTTP client for one credential, with its own connection pool.
 #[derive(Clone)]
-pub struct Http {
+pub struct HttpClient {
     client: Client<Connector, Full<Bytes>>,
     limits: Limits,
 }
 
-impl fmt::Debug for Http {
+impl fmt::Debug for HttpClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Http")
             .field("limits", &self.limits)
@@ -72,7 +73,7 @@ impl fmt::Debug for Http {
 
 /// An HTTP response with its complete body.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct HttpResponse {
     /// The status code.
     pub status: StatusCode,
     /// The headers.
@@ -81,7 +82,7 @@ pub struct Answer {
     pub body: Bytes,
 }
 
-impl Answer {
+impl HttpResponse {
     /// Returns a header's value, or an empty string if it is missing or not ASCII.
     pub fn header(&self, name: &str) -> &str {
         let value = self.headers.get(name).and_then(|value| value.to_str().ok());
@@ -97,7 +98,7 @@ impl Answer {
 
 /// The reason why a request produced no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Failure {
+pub enum TransportError {
     /// The connection could not be opened, so the request was not sent.
     #[error("failed to connect: {0}")]
     Unreached(String),
@@ -112,9 +113,9 @@ pub enum Failure {
     TooLarge(usize),
 }
 
-impl Failure {
+impl TransportError {
     /// Converts this error to a [`CloudError`]. A write that was sent may have been applied, so its outcome is unknown.
-    pub fn told(&self, kind: Kind) -> CloudError {
+    pub fn told(&self, kind: RequestKind) -> CloudError {
         let code = match self {
             Self::Unreached(_) => "connect",
             Self::Late(_) => "timeout",
@@ -122,8 +123,8 @@ impl Failure {
             Self::TooLarge(_) => "too-large",
         };
         let class = match (self, kind) {
-            (Self::Unreached(_), _) | (_, Kind::Read) => Class::Unavailable,
-            (_, Kind::Write) => Class::Unanswered,
+            (Self::Unreached(_), _) | (_, RequestKind::Read) => Class::Unavailable,
+            (_, RequestKind::Write) => Class::Unanswered,
         };
         CloudError {
             class,
@@ -134,41 +135,41 @@ impl Failure {
     }
 }
 
-impl Http {
+impl HttpClient {
     /// Creates a client with its own connection pool.
-    pub fn new(trust: &Trust, proxy: Option<&Proxy>, limits: Limits) -> Self {
+    pub fn new(trust: &TrustStore, proxy: Option<&Proxy>, limits: Limits) -> Self {
         let client = Client::builder(TokioExecutor::new())
-            .pool_idle_timeout(IDLE)
+            .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_timer(TokioTimer::new())
-            .pool_max_idle_per_host(IDLE_CONNECTIONS)
-            .build(connector(trust, proxy, CONNECT));
+            .pool_max_idle_per_host(MAX_IDLE_CONNECTIONS)
+            .build(connector(trust, proxy, CONNECT_TIMEOUT));
         Self { client, limits }
     }
 
     /// Sends one request and reads the response within the limits. Does not follow redirects.
-    pub async fn send(&self, request: Request<Bytes>) -> Result<Answer, Failure> {
+    pub async fn send(&self, request: Request<Bytes>) -> Result<HttpResponse, TransportError> {
         let limits = self.limits;
         let exchange = async {
             let request = request.map(Full::new);
-            let answer = self.client.request(request).await.map_err(|error| {
+            let response = self.client.request(request).await.map_err(|error| {
                 if error.is_connect() {
-                    Failure::Unreached(causes(&error))
+                    TransportError::Unreached(error_chain(&error))
                 } else {
-                    Failure::Broken(causes(&error))
+                    TransportError::Broken(error_chain(&error))
                 }
             })?;
-            let (parts, body) = answer.into_parts();
+            let (parts, body) = response.into_parts();
             let body = Limited::new(body, limits.body)
                 .collect()
                 .await
                 .map_err(|error| {
                     if error.is::<LengthLimitError>() {
-                        Failure::TooLarge(limits.body)
+                        TransportError::TooLarge(limits.body)
                     } else {
-                        Failure::Broken(causes(error.as_ref()))
+                        TransportError::Broken(error_chain(error.as_ref()))
                     }
                 })?;
-            Ok(Answer {
+            Ok(HttpResponse {
                 status: parts.status,
                 headers: parts.headers,
                 body: body.to_bytes(),
@@ -176,12 +177,12 @@ impl Http {
         };
         tokio::time::timeout(limits.attempt, exchange)
             .await
-            .unwrap_or(Err(Failure::Late(limits.attempt)))
+            .unwrap_or(Err(TransportError::Late(limits.attempt)))
     }
 }
 
 /// Formats an error and its chain of sources as one line.
-fn causes(error: &(dyn std::error::Error + 'static)) -> String {
+fn error_chain(error: &(dyn std::error::Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
     while let Some(cause) = next {

@@ -22,7 +22,7 @@ pub enum ProxyError {
 pub struct Proxy {
     pub(super) uri: Uri,
     pub(super) authorization: Option<HeaderValue>,
-    direct: Vec<String>,
+    exempt: Vec<String>,
 }
 
 impl fmt::Debug for Proxy {
@@ -56,7 +56,7 @@ impl Proxy {
             Some((user, host)) => (Some(user), host),
             None => (None, authority.as_str()),
         };
-        let authorization = user.map(basic).transpose()?;
+        let authorization = user.map(basic_auth_header).transpose()?;
         let port = if authority.port().is_some() {
             ""
         } else {
@@ -66,7 +66,7 @@ impl Proxy {
         Ok(Self {
             uri: uri.parse().map_err(|_| ProxyError::Url)?,
             authorization,
-            direct: direct
+            exempt: direct
                 .split(',')
                 .map(|host| host.trim().trim_start_matches('.').to_ascii_lowercase())
                 .filter(|host| !host.is_empty())
@@ -77,23 +77,23 @@ impl Proxy {
     /// Returns whether to use the proxy for `host`. Loopback and link-local hosts, such as metadata servers, always bypass it.
     pub fn serves(&self, host: &str) -> bool {
         let host = host.trim_matches(['[', ']']).to_ascii_lowercase();
-        let near = match host.parse::<IpAddr>() {
+        let is_local = match host.parse::<IpAddr>() {
             Ok(IpAddr::V4(address)) => address.is_loopback() || address.is_link_local(),
             Ok(IpAddr::V6(address)) => address.is_loopback() || address.is_unicast_link_local(),
             Err(_) => host == "localhost" || host == "metadata.google.internal",
         };
-        let listed = self.direct.iter().any(|direct| {
+        let listed = self.exempt.iter().any(|direct| {
             direct == "*"
                 || host == *direct
                 || host
                     .strip_suffix(direct.as_str())
                     .is_some_and(|rest| rest.ends_with('.'))
         });
-        !near && !listed
+        !is_local && !listed
     }
 }
 
-fn basic(user: &str) -> Result<HeaderValue, ProxyError> {
+fn basic_auth_header(user: &str) -> Result<HeaderValue, ProxyError> {
     let user = percent_decode_str(user).collect::<Vec<_>>();
     let value = format!("Basic {}", BASE64_STANDARD.encode(user));
     let mut value = HeaderValue::from_str(&value).map_err(|_| ProxyError::Url)?;
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls() {
+    fn parses_proxy_urls() {
         let table = [
             ("http://p:3128", Ok(("http://p:3128/", None))),
             ("p:3128", Ok(("http://p:3128/", None))),
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_reached_directly() {
+    fn local_and_listed_hosts_bypass_the_proxy() {
         let direct = ".internal.example, 10.1.2.3,Exact.Example";
         let table = [
             ("eks.eu-west-1.amazonaws.com", true),

@@ -26,15 +26,15 @@ pub enum TrustError {
 
 /// The trusted root CAs: the system's, plus any that the operator supplies. Clones share them.
 #[derive(Clone)]
-pub struct Trust(Arc<ClientConfig>);
+pub struct TrustStore(Arc<ClientConfig>);
 
-impl fmt::Debug for Trust {
+impl fmt::Debug for TrustStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Trust")
     }
 }
 
-impl Trust {
+impl TrustStore {
     /// Loads the system's root CAs and the certificates in the PEM bundle `extra`. Skips system certificates that cannot be
     /// parsed.
     pub fn new(extra: Option<&[u8]>) -> Result<Self, TrustError> {

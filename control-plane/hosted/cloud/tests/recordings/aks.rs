@@ -3,16 +3,16 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use evenkeel_cloud::{clouds::Providers, env::Surroundings, transport::Trust};
+use evenkeel_cloud::{clouds::Providers, env::EnvVars, transport::TrustStore};
 use evenkeel_hosted::{
     change::{Change, Path},
     operation::Operation,
-    provider::{Activity, Class, Cloud, Clouds, Found, Progress, Started, Target},
+    provider::{Activity, Class, Cloud, Clouds, OperationLookup, Progress, Started, Target},
 };
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
-use crate::replay::{Reply, Server, recorded, same};
+use crate::replay::{Reply, Server, assert_fields_kept, recorded};
 
 const SUBSCRIPTION: &str = "00000000-0000-0000-0000-000000000000";
 const SECRET: &str = "marked~secret of this test";
@@ -30,7 +30,7 @@ async fn server(mut replies: Vec<(String, Reply)>) -> Server {
     Server::start(replies).await
 }
 
-fn client(server: &Server, group: &str, cluster: &str, place: &str) -> Box<dyn Cloud> {
+fn client(server: &Server, group: &str, cluster: &str, location: &str) -> Box<dyn Cloud> {
     let variables = [
         (
             "AZURE_RESOURCE_MANAGER_ENDPOINT".to_owned(),
@@ -39,9 +39,8 @@ fn client(server: &Server, group: &str, cluster: &str, place: &str) -> Box<dyn C
         ("AZURE_AUTHORITY_HOST".to_owned(), server.url.clone()),
     ];
     let now = "2026-06-01T00:00:00Z".parse().unwrap();
-    let trust = Trust::new(None).unwrap();
-    let clouds =
-        Providers::new(trust, Surroundings::new(variables), Arc::new(move || now)).unwrap();
+    let trust = TrustStore::new(None).unwrap();
+    let clouds = Providers::new(trust, EnvVars::new(variables), Arc::new(move || now)).unwrap();
     let data = [
         ("azurecredentialConfig-subscriptionId", SUBSCRIPTION),
         ("azurecredentialConfig-tenantId", "t"),
@@ -52,7 +51,7 @@ fn client(server: &Server, group: &str, cluster: &str, place: &str) -> Box<dyn C
     clouds
         .connect(&Target {
             provider: Provider::Aks,
-            config: json!({"clusterName": cluster, "resourceGroup": group, "resourceLocation": place, "imported": true}),
+            config: json!({"clusterName": cluster, "resourceGroup": group, "resourceLocation": location, "imported": true}),
             credential: Some(BTreeMap::from(data)),
         })
         .unwrap()
@@ -107,7 +106,7 @@ const POOL: [(&str, &str); 14] = [
     ("/nodeTaints", "/nodeTaints"),
 ];
 /// The number of [`CLUSTER`] and [`POOL`] fields that the recordings contain.
-const MEMBERS: (usize, usize) = (46, 43);
+const FIELD_COUNTS: (usize, usize) = (46, 43);
 
 #[tokio::test]
 async fn clusters_are_decoded_without_loss() {
@@ -126,36 +125,36 @@ async fn clusters_are_decoded_without_loss() {
         let (name, state) = (text("/name"), text("/properties/provisioningState"));
         let get = format!("GET {}{VERSION}", path("g", name));
         let server = server(vec![(get.clone(), Reply::json(200, &raw))]).await;
-        let seen = client(&server, "g", name, text("/location"))
+        let observed = client(&server, "g", name, text("/location"))
             .observe()
             .await;
-        let seen = seen.unwrap().unwrap();
-        compared.0 += same(&raw, &seen.upstream, &CLUSTER, name);
+        let observed = observed.unwrap().unwrap();
+        compared.0 += assert_fields_kept(&raw, &observed.upstream, &CLUSTER, name);
         let pools = raw["properties"]["agentPoolProfiles"].as_array().unwrap();
-        let shown = seen.upstream["nodePools"].as_array().unwrap();
-        assert_eq!(pools.len(), shown.len(), "{name}");
-        for (raw, shown) in pools.iter().zip(shown) {
-            compared.1 += same(raw, shown, &POOL, name);
+        let decoded = observed.upstream["nodePools"].as_array().unwrap();
+        assert_eq!(pools.len(), decoded.len(), "{name}");
+        for (raw, decoded) in pools.iter().zip(decoded) {
+            compared.1 += assert_fields_kept(raw, decoded, &POOL, name);
         }
         let has_identity = raw["identity"]["type"] == "SystemAssigned";
-        assert_eq!(seen.upstream["managedIdentity"], has_identity, "{name}");
+        assert_eq!(observed.upstream["managedIdentity"], has_identity, "{name}");
         let want = match state {
             "Succeeded" => Activity::Idle,
             state => Activity::Busy(format!("the cluster is {state}")),
         };
-        assert_eq!(seen.activity, want, "{name}");
+        assert_eq!(observed.activity, want, "{name}");
         let host = raw["properties"]["fqdn"].as_str();
         let want = host.map(|host| format!("{host}:443")).unwrap_or_default();
-        assert_eq!(seen.endpoint, want, "{name}");
-        let asked = server.last(&get);
+        assert_eq!(observed.endpoint, want, "{name}");
+        let request = server.last(&get);
         assert!(
-            asked
+            request
                 .head
                 .contains("authorization: Bearer eyJ.marked-token")
         );
     }
     assert_eq!(
-        compared, MEMBERS,
+        compared, FIELD_COUNTS,
         "fields that were compared, of clusters and pools"
     );
 }
@@ -171,7 +170,7 @@ fn routing() -> Operation {
 }
 
 #[tokio::test]
-async fn a_cluster_is_put_whole_and_the_operation_followed_verbatim() {
+async fn an_update_puts_the_whole_cluster_and_polls_the_operation_url() {
     let exchanges = recorded("aks", "aso__ManagedCluster_2024-09-01_put_poll");
     let (name, group) = ("asotest-mc-gtbfrk", "asotest-rg-nyuvpf");
     let mut raw = exchanges[0]["response"].clone();
@@ -195,8 +194,11 @@ async fn a_cluster_is_put_whole_and_the_operation_followed_verbatim() {
     // The server's own URL is not known before it starts, so the operation URL points to another host.
     let server = server(replies("https://evil.example")).await;
     let client = client(&server, group, name, "westus3");
-    let seen = client.observe().await.unwrap().unwrap();
-    let started = client.start(&routing(), Some(&seen), "t").await.unwrap();
+    let observed = client.observe().await.unwrap().unwrap();
+    let started = client
+        .start(&routing(), Some(&observed), "t")
+        .await
+        .unwrap();
     assert_eq!(
         started,
         Started::Running("provisioningState".into()),
@@ -206,20 +208,20 @@ async fn a_cluster_is_put_whole_and_the_operation_followed_verbatim() {
     assert!(sent.head.contains("if-match: e-1\r\n"), "{}", sent.head);
     let body = serde_json::from_str::<Value>(&sent.body).unwrap();
     let mut want = raw.clone();
-    for told in ["id", "name", "type"] {
-        want.as_object_mut().unwrap().remove(told);
+    for read_only in ["id", "name", "type"] {
+        want.as_object_mut().unwrap().remove(read_only);
     }
     let properties = want["properties"].as_object_mut().unwrap();
-    for told in ["eTag", "provisioningState", "currentKubernetesVersion"] {
-        properties.remove(told);
+    for read_only in ["eTag", "provisioningState", "currentKubernetesVersion"] {
+        properties.remove(read_only);
     }
     let pool = properties["agentPoolProfiles"][0].as_object_mut().unwrap();
-    for told in [
+    for read_only in [
         "provisioningState",
         "currentOrchestratorVersion",
         "nodeImageVersion",
     ] {
-        pool.remove(told);
+        pool.remove(read_only);
     }
     properties["addonProfiles"]["httpApplicationRouting"] = json!({"enabled": true});
     assert_eq!(
@@ -237,9 +239,9 @@ async fn a_cluster_is_put_whole_and_the_operation_followed_verbatim() {
         Progress::Succeeded,
         "falls back to the cluster's provisioning state"
     );
-    let asked = server.last("POST /t/oauth2/v2.0/token").body;
+    let request = server.last("POST /t/oauth2/v2.0/token").body;
     assert_eq!(
-        asked,
+        request,
         "grant_type=client_credentials&client_id=app&scope=https%3A%2F%2Fmanagement.azure.com%2F.default&client_secret=marked~secret%20of%20this%20test"
     );
     assert_eq!(
@@ -250,7 +252,7 @@ async fn a_cluster_is_put_whole_and_the_operation_followed_verbatim() {
 }
 
 #[tokio::test]
-async fn creation_has_the_recorded_shape_and_makes_its_home() {
+async fn creation_matches_the_recording_and_creates_the_resource_group() {
     let created = &recorded("aks", "aso__ManagedCluster_2026-05-01_create_abridged")[0];
     let (name, group) = ("asotest-mc-iixflw", "asotest-rg-tpmqcm");
     let path = path(group, name);
@@ -284,7 +286,7 @@ async fn creation_has_the_recorded_shape_and_makes_its_home() {
             {"name": "ap1", "count": 1, "mode": "System", "osType": "Linux", "vmSize": "Standard_DS2_v2", "type": "VirtualMachineScaleSets"}]},
     });
     assert_eq!(body, want);
-    is_within(&body, &created["request"], "type");
+    assert_subset(&body, &created["request"], "type");
 
     let missing = json!({"error": {"code": "ResourceGroupNotFound", "message": "no such group"}});
     let home =
@@ -312,20 +314,20 @@ async fn creation_has_the_recorded_shape_and_makes_its_home() {
 }
 
 /// Asserts that every field that was sent has the same value in the recorded request. Ignores fields named `more`.
-fn is_within(sent: &Value, recorded: &Value, more: &str) {
+fn assert_subset(sent: &Value, recorded: &Value, more: &str) {
     match (sent, recorded) {
         (Value::Object(sent), Value::Object(recorded)) => {
             for (name, value) in sent.iter().filter(|(name, _)| *name != more) {
                 let recorded = recorded
                     .get(name)
                     .unwrap_or_else(|| panic!("{name} was not sent"));
-                is_within(value, recorded, more);
+                assert_subset(value, recorded, more);
             }
         }
         (Value::Array(sent), Value::Array(recorded)) => {
             assert_eq!(sent.len(), recorded.len());
             for (sent, recorded) in sent.iter().zip(recorded) {
-                is_within(sent, recorded, more);
+                assert_subset(sent, recorded, more);
             }
         }
         (sent, recorded) => assert_eq!(sent, recorded),
@@ -333,9 +335,9 @@ fn is_within(sent: &Value, recorded: &Value, more: &str) {
 }
 
 #[tokio::test]
-async fn a_pool_by_its_own_path() {
+async fn pools_use_the_agent_pool_api() {
     let example = recorded("aks", "spec__AgentPoolsCreate_Update_2024-09-01");
-    let answer = &example["responses"]["201"]["body"];
+    let response = &example["responses"]["201"]["body"];
     let path = path("rg1", "clustername1");
     let pool = format!("{path}/agentPools/agentpool1{VERSION}");
     let config = json!({"name": "agentpool1", "count": 3, "vmSize": "Standard_DS1_v2", "osType": "Linux", "orchestratorVersion": "",
@@ -348,8 +350,8 @@ async fn a_pool_by_its_own_path() {
         name: "agentpool1".into(),
     };
     let server = server(vec![
-        (format!("PUT {pool}"), Reply::json(201, answer)),
-        (format!("GET {pool}"), Reply::json(200, answer)),
+        (format!("PUT {pool}"), Reply::json(201, response)),
+        (format!("GET {pool}"), Reply::json(200, response)),
     ])
     .await;
     let client = client(&server, "rg1", "clustername1", "westus3");
@@ -357,16 +359,19 @@ async fn a_pool_by_its_own_path() {
     let started = client.start(&create, None, "t").await.unwrap();
     assert_eq!(started, Started::Running(running()));
     let body = serde_json::from_str::<Value>(&server.last(&format!("PUT {pool}")).body).unwrap();
-    is_within(&body, &example["parameters"]["parameters"], "type");
+    assert_subset(&body, &example["parameters"]["parameters"], "type");
     assert_eq!(
         client.poll(&create, &running()).await.unwrap(),
         Progress::Running(None)
     );
     assert_eq!(
         client.find(&create, "t").await.unwrap(),
-        Found::Running(running())
+        OperationLookup::Running(running())
     );
-    assert_eq!(client.find(&delete, "t").await.unwrap(), Found::Nothing);
+    assert_eq!(
+        client.find(&delete, "t").await.unwrap(),
+        OperationLookup::Nothing
+    );
     assert_eq!(
         client.start(&delete, None, "t").await.unwrap(),
         Started::Done,
@@ -386,12 +391,15 @@ async fn a_pool_by_its_own_path() {
         client.poll(&delete, &running()).await.unwrap(),
         Progress::Succeeded
     );
-    assert_eq!(client.find(&create, "t").await.unwrap(), Found::Nothing);
+    assert_eq!(
+        client.find(&create, "t").await.unwrap(),
+        OperationLookup::Nothing
+    );
     assert_eq!(client.observe().await.unwrap(), None);
 }
 
 #[tokio::test]
-async fn refusals_by_class() {
+async fn rejections_are_handled_by_error_class() {
     let issues = recorded("aks", "errors_from_issues");
     let error = |status: u64, code: &str| json!({"status": status, "body": {"error": {"code": code, "message": "m"}}});
     let write = "Microsoft.ContainerService/managedClusters/write";
@@ -431,22 +439,22 @@ async fn refusals_by_class() {
         let after = (class == Class::Throttled).then(|| std::time::Duration::from_secs(170));
         assert_eq!(error.retry_after, after, "{recording}");
         let body = &recording["body"];
-        let words = ["/error/message", "/message", "/details/0/message"];
-        let words = words.iter().find_map(|at| body.pointer(at)).unwrap();
+        let message = ["/error/message", "/message", "/details/0/message"];
+        let message = message.iter().find_map(|at| body.pointer(at)).unwrap();
         assert_eq!(
             error.message,
-            words.as_str().unwrap(),
+            message.as_str().unwrap(),
             "the cloud's message is passed on"
         );
     }
 }
 
 #[tokio::test]
-async fn a_refused_secret_is_a_matter_of_the_credential_and_not_told() {
-    let refusal = json!({"error": "invalid_client", "error_description": format!("AADSTS7000215: {SECRET} is wrong")});
+async fn a_rejected_secret_is_a_redacted_credential_error() {
+    let rejection = json!({"error": "invalid_client", "error_description": format!("AADSTS7000215: {SECRET} is wrong")});
     let replies = vec![(
         "POST /t/oauth2/v2.0/token".into(),
-        Reply::json(401, &refusal),
+        Reply::json(401, &rejection),
     )];
     let server = Server::start(replies).await;
     let error = client(&server, "g", "c", "westus3")
@@ -461,7 +469,7 @@ async fn a_refused_secret_is_a_matter_of_the_credential_and_not_told() {
 }
 
 #[tokio::test]
-async fn a_cluster_in_another_place_is_not_the_one() {
+async fn a_cluster_in_another_location_is_rejected() {
     let raw = recorded("aks", "aso__ManagedCluster_2024-09-01_put_poll")[0]["response"].clone();
     let get = format!("GET {}{VERSION}", path("g", "c"));
     let server = server(vec![(get, Reply::json(200, &raw))]).await;
@@ -482,7 +490,7 @@ async fn a_cluster_in_another_place_is_not_the_one() {
 }
 
 #[tokio::test]
-async fn the_way_in() {
+async fn returns_cluster_credentials() {
     let path = path("g", "c");
     let kubeconfig = |user: Value| {
         let kubeconfig = json!({
@@ -518,13 +526,14 @@ async fn the_way_in() {
             Err(Class::Unavailable),
         ),
     ];
-    for (name, is_remote, list, answer, want) in table {
-        let raw = json!({"location": "westus3", "properties": {"disableLocalAccounts": is_remote}});
+    for (name, uses_entra, list, response, want) in table {
+        let raw =
+            json!({"location": "westus3", "properties": {"disableLocalAccounts": uses_entra}});
         let server = server(vec![
             (format!("GET {path}{VERSION}"), Reply::json(200, &raw)),
             (
                 format!("POST {path}/{list}{VERSION}"),
-                Reply::json(200, &answer),
+                Reply::json(200, &response),
             ),
         ])
         .await;

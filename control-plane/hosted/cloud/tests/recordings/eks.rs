@@ -2,25 +2,24 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use evenkeel_cloud::{clouds::Providers, eks::decode, env::Surroundings, transport::Trust};
+use evenkeel_cloud::{clouds::Providers, eks::decode, env::EnvVars, transport::TrustStore};
 use evenkeel_hosted::{
     change::{Change, Path},
     operation::Operation,
-    provider::{Activity, Class, Cloud, Clouds, Found, Progress, Started, Target},
+    provider::{Activity, Class, Cloud, Clouds, OperationLookup, Progress, Started, Target},
 };
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
-use crate::replay::{Reply, Server, files, objects, recorded, same};
+use crate::replay::{Reply, Server, assert_fields_kept, files, objects, recorded};
 
 const KEY: &str = "marked-secret-key-of-this-test";
 
 fn client(server: &Server, cluster: &str) -> Box<dyn Cloud> {
     let variables = [("AWS_ENDPOINT_URL".to_owned(), server.url.clone())];
     let now = "2026-06-01T00:00:00Z".parse().unwrap();
-    let trust = Trust::new(None).unwrap();
-    let clouds =
-        Providers::new(trust, Surroundings::new(variables), Arc::new(move || now)).unwrap();
+    let trust = TrustStore::new(None).unwrap();
+    let clouds = Providers::new(trust, EnvVars::new(variables), Arc::new(move || now)).unwrap();
     let data = [
         ("AWS_ACCESS_KEY_ID", "AKIAEXAMPLE"),
         ("AWS_SECRET_ACCESS_KEY", KEY),
@@ -99,8 +98,8 @@ async fn clusters_are_decoded_without_loss() {
             ),
         ])
         .await;
-        let seen = client(&server, name).observe().await.unwrap().unwrap();
-        members += same(&raw, &seen.upstream, &CLUSTER, file);
+        let observed = client(&server, name).observe().await.unwrap().unwrap();
+        members += assert_fields_kept(&raw, &observed.upstream, &CLUSTER, file);
         let on = raw["logging"]["clusterLogging"]
             .as_array()
             .into_iter()
@@ -108,43 +107,47 @@ async fn clusters_are_decoded_without_loss() {
         let on = on.filter(|entry| entry["enabled"] == true);
         let on = on.flat_map(|entry| entry["types"].as_array().unwrap().clone());
         assert_eq!(
-            seen.upstream["loggingTypes"],
+            observed.upstream["loggingTypes"],
             on.collect::<Value>(),
             "{file}"
         );
         let role = raw["roleArn"].as_str().unwrap().rsplit('/').next().unwrap();
-        assert_eq!(seen.upstream["serviceRole"], role, "{file}");
+        assert_eq!(observed.upstream["serviceRole"], role, "{file}");
         assert_eq!(
-            seen.upstream["secretsEncryption"],
-            !seen.upstream["kmsKey"].as_str().unwrap().is_empty()
+            observed.upstream["secretsEncryption"],
+            !observed.upstream["kmsKey"].as_str().unwrap().is_empty()
         );
-        assert_eq!(seen.endpoint, raw["endpoint"].as_str().unwrap(), "{file}");
+        assert_eq!(
+            observed.endpoint,
+            raw["endpoint"].as_str().unwrap(),
+            "{file}"
+        );
         let want = match raw["status"].as_str().unwrap() {
             "ACTIVE" => Activity::Idle,
             other => Activity::Busy(format!("the cluster is {other}")),
         };
-        assert_eq!(seen.activity, want, "{file}");
+        assert_eq!(observed.activity, want, "{file}");
     }
-    assert_eq!(members, MEMBERS, "fields that were compared");
+    assert_eq!(members, FIELD_COUNT, "fields that were compared");
 }
 
 /// The number of [`CLUSTER`] fields that the recordings contain.
-const MEMBERS: usize = 67;
+const FIELD_COUNT: usize = 67;
 
 /// Decodes every cluster and node group in every recording, including the official AWS examples and the responses of the moto
 /// emulator.
 #[test]
-fn whatever_was_recorded_is_decoded_without_loss() {
+fn all_recordings_are_decoded_without_loss() {
     let mut compared = (0, 0);
     for (name, file) in files("eks") {
         for document in objects(&file) {
             if document["nodegroupArn"].is_string() {
-                let shown = decode::group(document);
-                compared.1 += same(document, &shown, &GROUP, &name);
+                let decoded = decode::group(document);
+                compared.1 += assert_fields_kept(document, &decoded, &GROUP, &name);
             } else if document["arn"].is_string() && document["resourcesVpcConfig"].is_object() {
                 let config = json!({"displayName": document["name"]});
-                let shown = decode::cluster(&config, document, &[], false);
-                compared.0 += same(document, &shown, &CLUSTER, &name);
+                let decoded = decode::cluster(&config, document, &[], false);
+                compared.0 += assert_fields_kept(document, &decoded, &CLUSTER, &name);
             }
         }
     }
@@ -153,42 +156,42 @@ fn whatever_was_recorded_is_decoded_without_loss() {
 
 /// The moto emulator lacks the update and add-on APIs and returns an HTML 404 for them. Its clusters must still be readable.
 #[tokio::test]
-async fn an_emulator_is_read_for_what_it_has() {
+async fn reads_an_emulator_without_update_and_addon_apis() {
     let moto = recorded("moto", "moto_5.2.5_outputs");
-    let answer = |name: &str| Reply::json(200, &moto[name]);
-    let refusal = |name: &str| {
+    let response = |name: &str| Reply::json(200, &moto[name]);
+    let rejection = |name: &str| {
         let error = &moto[name]["error"];
         let status = error["ResponseMetadata"]["HTTPStatusCode"].as_u64();
         let body = json!({"message": error["Error"]["Message"]});
         let code = error["Error"]["Code"].as_str().unwrap();
-        Reply::json(status.unwrap(), &body).typed(code)
+        Reply::json(status.unwrap(), &body).with_error_type(code)
     };
     let server = Server::start(vec![
-        ("GET /clusters/c1".into(), answer("DescribeCluster")),
+        ("GET /clusters/c1".into(), response("DescribeCluster")),
         (
             "GET /clusters/c1/node-groups".into(),
-            answer("ListNodegroups"),
+            response("ListNodegroups"),
         ),
         (
             "GET /clusters/c1/node-groups/ng1".into(),
-            answer("DescribeNodegroup"),
+            response("DescribeNodegroup"),
         ),
         (
             "DELETE /clusters/c1".into(),
-            refusal("DeleteCluster_withNG"),
+            rejection("DeleteCluster_withNG"),
         ),
-        ("GET /clusters/gone".into(), refusal("DescribeMissing")),
+        ("GET /clusters/gone".into(), rejection("DescribeMissing")),
     ])
     .await;
     let c1 = client(&server, "c1");
-    let seen = c1.observe().await.unwrap().unwrap();
-    assert_eq!(seen.activity, Activity::Idle);
-    assert_eq!(seen.upstream["ebsCSIDriver"], false);
+    let observed = c1.observe().await.unwrap().unwrap();
+    assert_eq!(observed.activity, Activity::Idle);
+    assert_eq!(observed.upstream["ebsCSIDriver"], false);
     let raw = &moto["DescribeNodegroup"]["nodegroup"];
-    let shown = &seen.upstream["nodeGroups"][0];
-    assert_eq!(same(raw, shown, &GROUP, "moto"), 12);
-    let refused = c1.start(&Operation::DeleteCluster, None, "t").await;
-    assert_eq!(refused.unwrap_err().class, Class::Busy);
+    let decoded = &observed.upstream["nodeGroups"][0];
+    assert_eq!(assert_fields_kept(raw, decoded, &GROUP, "moto"), 12);
+    let rejected = c1.start(&Operation::DeleteCluster, None, "t").await;
+    assert_eq!(rejected.unwrap_err().class, Class::Busy);
     let gone = client(&server, "gone").observe().await.unwrap();
     assert_eq!(gone, None);
 }
@@ -241,24 +244,24 @@ async fn groups_addons_and_updates() {
     .await;
     let client = client(&server, "devk8s");
     for pass in 0..2 {
-        let seen = client.observe().await.unwrap().unwrap();
-        let shown = seen.upstream["nodeGroups"].as_array().unwrap();
-        assert_eq!(shown.len(), 2, "both pages, without the one that is gone");
-        for (group, shown) in groups.iter().zip(shown) {
+        let observed = client.observe().await.unwrap().unwrap();
+        let decoded = observed.upstream["nodeGroups"].as_array().unwrap();
+        assert_eq!(decoded.len(), 2, "both pages, without the one that is gone");
+        for (group, decoded) in groups.iter().zip(decoded) {
             let raw = &group["body"]["nodegroup"];
-            assert_eq!(same(raw, shown, &GROUP, "group"), 11);
+            assert_eq!(assert_fields_kept(raw, decoded, &GROUP, "group"), 11);
             assert_eq!(
-                (&shown["gpu"], &shown["arm"]),
+                (&decoded["gpu"], &decoded["arm"]),
                 (&json!(false), &json!(false))
             );
         }
-        assert_eq!(seen.upstream["ebsCSIDriver"], true);
+        assert_eq!(observed.upstream["ebsCSIDriver"], true);
         assert_eq!(
-            seen.activity,
+            observed.activity,
             Activity::Busy(format!("EndpointAccessUpdate {id}"))
         );
         assert_eq!(
-            seen.pool_zones["deleted-example"],
+            observed.pool_zones["deleted-example"],
             ["eu-central-1a", "eu-central-1b"]
         );
         let old = server.count("GET /clusters/devk8s/updates/old");
@@ -274,12 +277,12 @@ async fn groups_addons_and_updates() {
 async fn with_template(name: &str, ec2: &Value) -> Server {
     let cluster = recorded("eks", "test_eks_update_config__DescribeCluster_1");
     let mut group = recorded("eks", "test_eks_nodegroup_delete__DescribeNodegroup_1");
-    let shown = &mut group["body"]["nodegroup"];
-    shown["subnets"] = json!([]);
+    let decoded = &mut group["body"]["nodegroup"];
+    decoded["subnets"] = json!([]);
     for member in ["instanceTypes", "diskSize", "remoteAccess"] {
-        shown[member] = Value::Null;
+        decoded[member] = Value::Null;
     }
-    shown["launchTemplate"] = json!({"id": "lt-1", "name": name, "version": "2"});
+    decoded["launchTemplate"] = json!({"id": "lt-1", "name": name, "version": "2"});
     let none = Reply::json(200, &json!({"updateIds": []}));
     Server::start(vec![
         ("GET /clusters/devk8s".into(), Reply::of(&cluster)),
@@ -302,7 +305,7 @@ async fn with_template(name: &str, ec2: &Value) -> Server {
 }
 
 #[tokio::test]
-async fn machines_are_read_once_and_only_where_the_template_is_ours() {
+async fn only_managed_templates_are_read_and_they_are_cached() {
     let answers = recorded("moto", "moto_5.2.5_launch_templates");
     let versions = &answers["DescribeLaunchTemplateVersions"];
     let table = [
@@ -314,8 +317,8 @@ async fn machines_are_read_once_and_only_where_the_template_is_ours() {
         let server = with_template(name, versions).await;
         let client = client(&server, "devk8s");
         for _ in 0..2 {
-            let seen = client.observe().await.unwrap().unwrap();
-            let group = &seen.upstream["nodeGroups"][0];
+            let observed = client.observe().await.unwrap().unwrap();
+            let group = &observed.upstream["nodeGroups"][0];
             if is_ours {
                 let machines = [
                     ("launchTemplate", json!({})),
@@ -376,11 +379,11 @@ async fn a_new_group_gets_a_version_of_the_template() {
 }
 
 #[tokio::test]
-async fn no_cluster_is_none() {
+async fn a_missing_cluster_is_observed_as_none() {
     let server = Server::start(vec![(
         "GET /clusters/c".into(),
         Reply::json(404, &json!({"message": "No cluster found for name: c."}))
-            .typed("ResourceNotFoundException"),
+            .with_error_type("ResourceNotFoundException"),
     )])
     .await;
     assert_eq!(client(&server, "c").observe().await.unwrap(), None);
@@ -396,7 +399,7 @@ fn private() -> Operation {
 }
 
 #[tokio::test]
-async fn an_update_is_sent_followed_and_found() {
+async fn an_update_is_started_polled_and_found() {
     let before = recorded("eks", "test_eks_update_config__DescribeCluster_1");
     let update = recorded("eks", "test_eks_update_config__UpdateClusterConfig_1");
     let id = update["body"]["update"]["id"].as_str().unwrap().to_owned();
@@ -416,9 +419,9 @@ async fn an_update_is_sent_followed_and_found() {
     ])
     .await;
     let client = client(&server, "devk8s");
-    let seen = client.observe().await.unwrap().unwrap();
+    let observed = client.observe().await.unwrap().unwrap();
     let started = client
-        .start(&private(), Some(&seen), "a-token")
+        .start(&private(), Some(&observed), "a-token")
         .await
         .unwrap();
     assert_eq!(started, Started::Running(id.clone()));
@@ -439,7 +442,7 @@ async fn an_update_is_sent_followed_and_found() {
     );
     assert_eq!(
         client.find(&private(), "a-token").await.unwrap(),
-        Found::Running(id)
+        OperationLookup::Running(id)
     );
 }
 
@@ -467,13 +470,13 @@ async fn deletions_as_recorded() {
         let progress = client.poll(&operation, &running).await.unwrap();
         assert_eq!(progress, Progress::Running(None), "{path}");
         let found = client.find(&operation, "t").await.unwrap();
-        assert_eq!(found, Found::Running(running), "{path}");
+        assert_eq!(found, OperationLookup::Running(running), "{path}");
     }
 }
 
 /// Another client's update makes the cluster busy, even if Evenkeel never starts updates of that type.
 #[tokio::test]
-async fn an_update_of_a_kind_that_nobody_models_is_waited_for() {
+async fn an_update_of_an_unknown_type_makes_the_cluster_busy() {
     let cluster = recorded(
         "eks",
         "test_eks_associate_encryption_config__DescribeCluster_1",
@@ -501,20 +504,20 @@ async fn an_update_of_a_kind_that_nobody_models_is_waited_for() {
         ),
     ])
     .await;
-    let seen = client(&server, name).observe().await.unwrap().unwrap();
+    let observed = client(&server, name).observe().await.unwrap().unwrap();
     let running = format!("AssociateEncryptionConfig {id}");
-    assert_eq!(seen.activity, Activity::Busy(running));
+    assert_eq!(observed.activity, Activity::Busy(running));
     for group in list["body"]["nodegroups"].as_array().unwrap() {
-        let asked = format!(
+        let request = format!(
             "GET /clusters/{name}/node-groups/{}",
             group.as_str().unwrap()
         );
-        assert_eq!(server.count(&asked), 1, "{asked}");
+        assert_eq!(server.count(&request), 1, "{request}");
     }
 }
 
 #[tokio::test]
-async fn a_new_cluster_asks_for_what_the_official_example_asks_for() {
+async fn the_create_request_matches_the_official_example() {
     let examples = recorded("eks", "botocore_examples-1");
     let input = examples["examples"]["CreateCluster"][0]["input"].clone();
     let server = Server::start(vec![(
@@ -541,7 +544,7 @@ async fn a_new_cluster_asks_for_what_the_official_example_asks_for() {
 }
 
 #[tokio::test]
-async fn refusals_by_class() {
+async fn rejections_are_handled_by_error_class() {
     let mut table = vec![
         (
             recorded(
@@ -574,18 +577,18 @@ async fn refusals_by_class() {
         let got = client(&server, "c").start(&operation, None, "t").await;
         let error = got.expect_err("the request is rejected");
         assert_eq!(error.class, class, "{recording}");
-        let words = recording["body"]["message"].as_str();
-        let words = words.or_else(|| recording["body"]["Error"]["Message"].as_str());
+        let message = recording["body"]["message"].as_str();
+        let message = message.or_else(|| recording["body"]["Error"]["Message"].as_str());
         assert_eq!(
             error.message,
-            words.unwrap(),
+            message.unwrap(),
             "the cloud's message is passed on"
         );
     }
 }
 
 #[tokio::test]
-async fn a_way_in() {
+async fn returns_cluster_credentials() {
     use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
     let cluster = recorded("eks", "test_eks_update_config__DescribeCluster_1");
     let server = Server::start(vec![("GET /clusters/devk8s".into(), Reply::of(&cluster))]).await;

@@ -2,16 +2,16 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use evenkeel_cloud::{clouds::Providers, env::Surroundings, gke::decode, transport::Trust};
+use evenkeel_cloud::{clouds::Providers, env::EnvVars, gke::decode, transport::TrustStore};
 use evenkeel_hosted::{
     change::{Change, Path},
     operation::Operation,
-    provider::{Activity, Class, Cloud, Clouds, Found, Progress, Started, Target},
+    provider::{Activity, Class, Cloud, Clouds, OperationLookup, Progress, Started, Target},
 };
 use evenkeel_shared::hosted::Provider;
 use serde_json::{Value, json};
 
-use crate::replay::{Reply, Server, files, objects, recorded, same};
+use crate::replay::{Reply, Server, assert_fields_kept, files, objects, recorded};
 
 const TOKEN: &str = "GET /computeMetadata/v1/instance/service-accounts/default/token";
 
@@ -27,7 +27,7 @@ async fn server(mut replies: Vec<(String, Reply)>) -> Server {
     Server::start(replies).await
 }
 
-fn client(server: &Server, place: (&str, &str), cluster: &str) -> Box<dyn Cloud> {
+fn client(server: &Server, location: (&str, &str), cluster: &str) -> Box<dyn Cloud> {
     let host = server.url.trim_start_matches("http://").to_owned();
     let variables = [
         (
@@ -37,12 +37,11 @@ fn client(server: &Server, place: (&str, &str), cluster: &str) -> Box<dyn Cloud>
         ("GCE_METADATA_HOST".to_owned(), host),
     ];
     let now = "2026-06-01T00:00:00Z".parse().unwrap();
-    let trust = Trust::new(None).unwrap();
-    let clouds =
-        Providers::new(trust, Surroundings::new(variables), Arc::new(move || now)).unwrap();
+    let trust = TrustStore::new(None).unwrap();
+    let clouds = Providers::new(trust, EnvVars::new(variables), Arc::new(move || now)).unwrap();
     let mut config =
         json!({"clusterName": cluster, "projectID": "example-project", "imported": true});
-    config[place.0] = place.1.into();
+    config[location.0] = location.1.into();
     clouds
         .connect(&Target {
             provider: Provider::Gke,
@@ -110,53 +109,53 @@ async fn clusters_are_decoded_without_loss() {
     ];
     let mut compared = (0, 0);
     for raw in raws {
-        let (name, place) = (
+        let (name, location) = (
             raw["name"].as_str().unwrap(),
             raw["location"].as_str().unwrap(),
         );
-        let path = format!("GET /v1/projects/example-project/locations/{place}");
+        let path = format!("GET /v1/projects/example-project/locations/{location}");
         let server = server(vec![
             (format!("{path}/clusters/{name}"), Reply::json(200, &raw)),
             (format!("{path}/operations"), Reply::json(200, &json!({}))),
         ])
         .await;
-        let seen = client(&server, ("zone", place), name)
+        let observed = client(&server, ("zone", location), name)
             .observe()
             .await
             .unwrap()
             .unwrap();
-        compared.0 += same(&raw, &seen.upstream, &CLUSTER, name);
-        let shown = seen.upstream["nodePools"].as_array().unwrap();
+        compared.0 += assert_fields_kept(&raw, &observed.upstream, &CLUSTER, name);
+        let decoded = observed.upstream["nodePools"].as_array().unwrap();
         // The node pools of an Autopilot cluster are not reported.
         let is_autopilot = raw["autopilot"]["enabled"] == true;
         let pools = raw["nodePools"].as_array().filter(|_| !is_autopilot);
         let pools = pools.map_or(&[][..], Vec::as_slice);
-        assert_eq!(pools.len(), shown.len(), "{name}");
-        for (raw, shown) in pools.iter().zip(shown) {
-            compared.1 += same(raw, shown, &POOL, name);
+        assert_eq!(pools.len(), decoded.len(), "{name}");
+        for (raw, decoded) in pools.iter().zip(decoded) {
+            compared.1 += assert_fields_kept(raw, decoded, &POOL, name);
             let pods = raw["maxPodsConstraint"]["maxPodsPerNode"].as_str();
             assert_eq!(
-                shown["maxPodsConstraint"].as_i64(),
+                decoded["maxPodsConstraint"].as_i64(),
                 pods.map(|pods| pods.parse().unwrap())
             );
         }
         let addons = &raw["addonsConfig"]["networkPolicyConfig"]["disabled"];
         assert_eq!(
-            seen.upstream["clusterAddons"]["networkPolicyConfig"],
+            observed.upstream["clusterAddons"]["networkPolicyConfig"],
             *addons != true,
             "{name}"
         );
         assert_eq!(
-            seen.endpoint,
+            observed.endpoint,
             raw["endpoint"].as_str().unwrap_or_default(),
             "{name}"
         );
         let is_running = raw["status"] == "RUNNING";
         assert_eq!(
-            seen.activity == Activity::Idle,
+            observed.activity == Activity::Idle,
             is_running,
             "{name}: {:?}",
-            seen.activity
+            observed.activity
         );
         assert!(
             server
@@ -166,13 +165,13 @@ async fn clusters_are_decoded_without_loss() {
         );
     }
     assert_eq!(
-        compared, MEMBERS,
+        compared, FIELD_COUNTS,
         "fields that were compared, of clusters and pools"
     );
 }
 
 /// The number of [`CLUSTER`] and [`POOL`] fields that the recordings contain, without Autopilot pools.
-const MEMBERS: (usize, usize) = (54, 42);
+const FIELD_COUNTS: (usize, usize) = (54, 42);
 
 fn labels() -> Operation {
     let path = Path::default().field("labels").key("test_label");
@@ -187,7 +186,7 @@ fn labels() -> Operation {
 
 /// provider-gcp issue 477: a label update must carry the current label fingerprint.
 #[tokio::test]
-async fn labels_are_set_with_their_fingerprint_and_followed() {
+async fn label_updates_send_the_fingerprint_and_are_polled() {
     let raw = recorded(
         "gke",
         "c7n__gke-cluster-set-label__get-us-central1-clusters-standard-cluster-1_1",
@@ -201,11 +200,11 @@ async fn labels_are_set_with_their_fingerprint_and_followed() {
         "gke",
         "c7n__gke-cluster-set-label__post-us-central1-clusters-standard-cluster-1-setResourceLabels_2",
     );
-    let place = "/v1/projects/example-project/locations/us-central1";
-    let cluster = format!("{place}/clusters/standard-cluster-1");
+    let location = "/v1/projects/example-project/locations/us-central1";
+    let cluster = format!("{location}/clusters/standard-cluster-1");
     let id = set["body"]["name"].as_str().unwrap();
-    let replies = |answer: &Value| {
-        let status = answer["headers"]["status"]
+    let replies = |response: &Value| {
+        let status = response["headers"]["status"]
             .as_str()
             .unwrap()
             .parse()
@@ -213,27 +212,27 @@ async fn labels_are_set_with_their_fingerprint_and_followed() {
         vec![
             (format!("GET {cluster}"), Reply::json(200, &raw)),
             (
-                format!("GET {place}/operations"),
+                format!("GET {location}/operations"),
                 Reply::json(200, &json!({"operations": [set["body"]]})),
             ),
             (
-                format!("GET {place}/operations/{id}"),
+                format!("GET {location}/operations/{id}"),
                 Reply::json(200, &set["body"]),
             ),
             (
                 format!("POST {cluster}:setResourceLabels"),
-                Reply::json(status, &answer["body"]),
+                Reply::json(status, &response["body"]),
             ),
         ]
     };
     let server = self::server(replies(&set)).await;
     let client = self::client(&server, ("region", "us-central1"), "standard-cluster-1");
-    let seen = client.observe().await.unwrap().unwrap();
+    let observed = client.observe().await.unwrap().unwrap();
     assert_eq!(
-        seen.activity,
+        observed.activity,
         Activity::Busy(format!("UPDATE_CLUSTER {id}"))
     );
-    let started = client.start(&labels(), Some(&seen), "t").await.unwrap();
+    let started = client.start(&labels(), Some(&observed), "t").await.unwrap();
     assert_eq!(started, Started::Running(id.to_owned()));
     let sent = server.last(&format!("POST {cluster}:setResourceLabels"));
     let body = serde_json::from_str::<Value>(&sent.body).unwrap();
@@ -249,7 +248,7 @@ async fn labels_are_set_with_their_fingerprint_and_followed() {
     );
     assert_eq!(
         client.find(&labels(), "t").await.unwrap(),
-        Found::Nothing,
+        OperationLookup::Nothing,
         "the running update may belong to another client"
     );
     assert_eq!(server.count(TOKEN), 1, "the token is cached");
@@ -257,7 +256,7 @@ async fn labels_are_set_with_their_fingerprint_and_followed() {
     let server = self::server(replies(&mismatch)).await;
     let client = self::client(&server, ("region", "us-central1"), "standard-cluster-1");
     let error = client
-        .start(&labels(), Some(&seen), "t")
+        .start(&labels(), Some(&observed), "t")
         .await
         .expect_err("the fingerprint is old");
     assert_eq!(
@@ -267,7 +266,7 @@ async fn labels_are_set_with_their_fingerprint_and_followed() {
 }
 
 #[tokio::test]
-async fn refusals_by_class() {
+async fn rejections_are_handled_by_error_class() {
     let issues = recorded("gke", "errors_from_issues");
     let error = |status: u64, word: &str| json!({"status": status, "body": {"error": {"status": word, "message": "m"}}});
     let table = [
@@ -302,7 +301,7 @@ async fn refusals_by_class() {
 }
 
 #[tokio::test]
-async fn deletion_as_recorded_and_a_cluster_that_is_not_there() {
+async fn a_deleted_cluster_is_observed_as_none() {
     let gone = recorded(
         "gke",
         "c7n__gke-cluster-delete__delete-us-east1-b-clusters-custodian-cluster-delete-test_1",
@@ -341,25 +340,25 @@ async fn deletion_as_recorded_and_a_cluster_that_is_not_there() {
     assert_eq!(started, Started::Running(id.clone()));
     assert_eq!(
         client.find(&Operation::DeleteCluster, "t").await.unwrap(),
-        Found::Running(id)
+        OperationLookup::Running(id)
     );
     assert_eq!(client.observe().await.unwrap(), None);
 }
 
 /// Decodes every cluster and node pool in every recording.
 #[tokio::test]
-async fn whatever_was_recorded_is_decoded_without_loss() {
+async fn all_recordings_are_decoded_without_loss() {
     let mut compared = (0, 0);
     for file in files("gke") {
         for document in objects(&file.1) {
             let title = format!("{}: {}", file.0, document["name"]);
             if document["currentMasterVersion"].is_string() {
                 let config = json!({"clusterName": document["name"]});
-                let shown = decode::cluster(&config, document);
-                compared.0 += same(document, &shown, &CLUSTER, &title);
+                let decoded = decode::cluster(&config, document);
+                compared.0 += assert_fields_kept(document, &decoded, &CLUSTER, &title);
             } else if document["instanceGroupUrls"].is_array() && document["config"].is_object() {
-                let shown = decode::pool(&Value::Null, document);
-                compared.1 += same(document, &shown, &POOL, &title);
+                let decoded = decode::pool(&Value::Null, document);
+                compared.1 += assert_fields_kept(document, &decoded, &POOL, &title);
             }
         }
     }
@@ -367,26 +366,26 @@ async fn whatever_was_recorded_is_decoded_without_loss() {
 }
 
 #[tokio::test]
-async fn operations_are_followed_as_recorded() {
+async fn recorded_operations_are_polled() {
     let files = files("gke").into_iter();
     let recorded = files.filter(|(_, file)| file["body"]["operationType"].is_string());
-    let mut followed = 0;
+    let mut polled = 0;
     for (name, file) in recorded {
         let operation = &file["body"];
-        let (id, place) = (
+        let (id, location) = (
             operation["name"].as_str().unwrap(),
             operation["zone"].as_str().unwrap(),
         );
-        let path = format!("GET /v1/projects/example-project/locations/{place}/operations/{id}");
+        let path = format!("GET /v1/projects/example-project/locations/{location}/operations/{id}");
         let server = server(vec![(path, Reply::json(200, operation))]).await;
-        let client = client(&server, ("zone", place), "c");
+        let client = client(&server, ("zone", location), "c");
         let progress = client.poll(&labels(), id).await.unwrap();
         let want = match operation["status"].as_str().unwrap() {
             "DONE" => Progress::Succeeded,
             _ => Progress::Running(None),
         };
         assert_eq!(progress, want, "{name}");
-        followed += 1;
+        polled += 1;
     }
-    assert_eq!(followed, 5);
+    assert_eq!(polled, 5);
 }

@@ -40,12 +40,12 @@ pub fn files(cloud: &str) -> Vec<(String, Value)> {
 
 /// Returns every JSON object in a file, at any depth.
 pub fn objects(file: &Value) -> Vec<&Value> {
-    let (mut left, mut objects) = (vec![file], Vec::new());
-    while let Some(value) = left.pop() {
+    let (mut pending, mut objects) = (vec![file], Vec::new());
+    while let Some(value) = pending.pop() {
         match value {
-            Value::Array(items) => left.extend(items),
+            Value::Array(items) => pending.extend(items),
             Value::Object(members) => {
-                left.extend(members.values());
+                pending.extend(members.values());
                 objects.push(value);
             }
             _ => {}
@@ -56,15 +56,20 @@ pub fn objects(file: &Value) -> Vec<&Value> {
 
 /// Asserts that each field `from` of the cloud's response equals the field `to` of the converted object, and returns the
 /// number of compared fields. A field that the response lacks is skipped.
-pub fn same(raw: &Value, shown: &Value, members: &[(&str, &str)], file: &str) -> usize {
-    let there = members.iter().filter(|(from, to)| {
+pub fn assert_fields_kept(
+    raw: &Value,
+    converted: &Value,
+    members: &[(&str, &str)],
+    file: &str,
+) -> usize {
+    let present = members.iter().filter(|(from, to)| {
         let Some(value) = raw.pointer(from) else {
             return false;
         };
-        assert_eq!(shown.pointer(to), Some(value), "{file}: {from} is lost");
+        assert_eq!(converted.pointer(to), Some(value), "{file}: {from} is lost");
         true
     });
-    there.count()
+    present.count()
 }
 
 /// A canned HTTP response.
@@ -113,7 +118,7 @@ impl Reply {
         }
     }
 
-    pub fn typed(self, code: &str) -> Self {
+    pub fn with_error_type(self, code: &str) -> Self {
         self.with("x-amzn-errortype", code)
     }
 
@@ -125,14 +130,14 @@ impl Reply {
 
 /// A request that the server received.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct ReceivedRequest {
     pub head: String,
     pub body: String,
 }
 
 pub struct Server {
     pub url: String,
-    log: Arc<Mutex<Vec<Asked>>>,
+    log: Arc<Mutex<Vec<ReceivedRequest>>>,
 }
 
 impl Server {
@@ -141,43 +146,43 @@ impl Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let log = Arc::new(Mutex::new(Vec::new()));
-        let heard = log.clone();
+        let server_log = log.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 // A client that disconnects early does not fail the test.
-                let _ = answer(stream, &replies, &heard).await;
+                let _ = serve_connection(stream, &replies, &server_log).await;
             }
         });
         Self { url, log }
     }
 
     /// Returns how often `METHOD target` was requested.
-    pub fn count(&self, what: &str) -> usize {
-        let start = format!("{what} HTTP/1.1");
+    pub fn count(&self, request_line: &str) -> usize {
+        let start = format!("{request_line} HTTP/1.1");
         let log = self.log.lock();
         log.iter()
-            .filter(|asked| asked.head.starts_with(&start))
+            .filter(|request| request.head.starts_with(&start))
             .count()
     }
 
     /// Returns the last request for `METHOD target`.
-    pub fn last(&self, what: &str) -> Asked {
-        let start = format!("{what} HTTP/1.1");
+    pub fn last(&self, request_line: &str) -> ReceivedRequest {
+        let start = format!("{request_line} HTTP/1.1");
         let log = self.log.lock();
         let found = log
             .iter()
             .rev()
-            .find(|asked| asked.head.starts_with(&start));
+            .find(|request| request.head.starts_with(&start));
         found
-            .unwrap_or_else(|| panic!("{what} was not requested"))
+            .unwrap_or_else(|| panic!("{request_line} was not requested"))
             .clone()
     }
 }
 
-async fn answer(
+async fn serve_connection(
     mut stream: TcpStream,
     replies: &[(String, Reply)],
-    log: &Mutex<Vec<Asked>>,
+    log: &Mutex<Vec<ReceivedRequest>>,
 ) -> std::io::Result<()> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -192,8 +197,8 @@ async fn answer(
     let mut body = vec![0; length.unwrap_or_default()];
     stream.read_exact(&mut body).await?;
     let body = String::from_utf8_lossy(&body).into_owned();
-    let what = head.split(" HTTP/1.1").next().unwrap_or_default();
-    let found = replies.iter().find(|(name, _)| name == what);
+    let request_line = head.split(" HTTP/1.1").next().unwrap_or_default();
+    let found = replies.iter().find(|(name, _)| name == request_line);
     let reply = found.map_or(
         Reply {
             status: 404,
@@ -202,18 +207,18 @@ async fn answer(
         },
         |(_, reply)| reply.clone(),
     );
-    log.lock().push(Asked { head, body });
+    log.lock().push(ReceivedRequest { head, body });
     let headers = reply
         .headers
         .iter()
         .map(|(name, value)| format!("{name}: {value}\r\n"));
-    let answer = format!(
+    let response = format!(
         "HTTP/1.1 {} X\r\nconnection: close\r\ncontent-length: {}\r\n{}\r\n{}",
         reply.status,
         reply.body.len(),
         headers.collect::<String>(),
         reply.body
     );
-    stream.write_all(answer.as_bytes()).await?;
+    stream.write_all(response.as_bytes()).await?;
     stream.shutdown().await
 }

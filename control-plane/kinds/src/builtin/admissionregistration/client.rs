@@ -3,24 +3,24 @@
 use serde_json::Value;
 
 use crate::{
-    field_errors::{Faults, Place},
-    json::word,
+    field_errors::{FieldErrors, FieldPath},
+    json::as_str,
 };
 
 const FORM: &str = "; desired format: https://host[/path]";
 
 /// Validates a `clientConfig`, which needs exactly one of `url` and `service`.
-pub fn client(config: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn client(config: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     match (config["url"].as_str(), &config["service"]) {
-        (Some(url), Value::Null) => self::url(url, at.field("url"), faults),
+        (Some(url), Value::Null) => self::url(url, at.field("url"), errors),
         (None, service) if !service.is_null() => {
-            self::service(service, at.field("service"), faults);
+            self::service(service, at.field("service"), errors);
         }
-        _ => faults.required(at, "exactly one of url or service is required"),
+        _ => errors.required(at, "exactly one of url or service is required"),
     }
 }
 
-fn url(url: &str, at: Place<'_>, faults: &mut Faults) {
+fn url(url: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (rest, fragment) = url.split_once('#').unwrap_or((url, ""));
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let is_scheme = |text: &&str| {
@@ -37,10 +37,10 @@ fn url(url: &str, at: Place<'_>, faults: &mut Faults) {
     let scheme = scheme.to_ascii_lowercase();
     if scheme != "https" {
         let why = format!("'https' is the only allowed URL scheme{FORM}");
-        faults.invalid(at, scheme, &why);
+        errors.invalid(at, scheme, &why);
     }
     if host.is_empty() {
-        faults.invalid(at, "", &format!("host must be specified{FORM}"));
+        errors.invalid(at, "", &format!("host must be specified{FORM}"));
     }
     for (part, why) in [
         (user, "user information is not permitted in the URL"),
@@ -48,42 +48,42 @@ fn url(url: &str, at: Place<'_>, faults: &mut Faults) {
         (query, "query parameters are not permitted in the URL"),
     ] {
         if !part.is_empty() {
-            faults.invalid(at, part, why);
+            errors.invalid(at, part, why);
         }
     }
 }
 
-fn service(service: &Value, at: Place<'_>, faults: &mut Faults) {
+fn service(service: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     // kube-apiserver swaps these two field names in its errors.
-    for (field, told) in [("name", "namespace"), ("namespace", "name")] {
-        if word(&service[field]).is_empty() {
-            faults.required(at.field(told), "");
+    for (field, reported) in [("name", "namespace"), ("namespace", "name")] {
+        if as_str(&service[field]).is_empty() {
+            errors.required(at.field(reported), "");
         }
     }
     let port = service["port"].as_i64().unwrap_or_default();
     if !(1..=65535).contains(&port) {
         let why = "port is not valid: must be between 1 and 65535, inclusive";
-        faults.invalid(at.field("port"), port, why);
+        errors.invalid(at.field("port"), port, why);
     }
-    let (path, at) = (word(&service["path"]), at.field("path"));
+    let (path, at) = (as_str(&service["path"]), at.field("path"));
     match path {
         "" | "/" => return,
-        "//" => return faults.invalid(at, path, "segment[0] may not be empty"),
-        _ if !path.starts_with('/') => faults.invalid(at, path, "must start with a '/'"),
+        "//" => return errors.invalid(at, path, "segment[0] may not be empty"),
+        _ if !path.starts_with('/') => errors.invalid(at, path, "must start with a '/'"),
         _ => {}
     }
     let mut letters = path.chars();
     letters.next();
-    let steps = letters.as_str();
-    let steps = steps.strip_suffix('/').unwrap_or(steps);
-    for (index, step) in steps.split('/').enumerate() {
-        if step.is_empty() {
+    let segments = letters.as_str();
+    let segments = segments.strip_suffix('/').unwrap_or(segments);
+    for (index, segment) in segments.split('/').enumerate() {
+        if segment.is_empty() {
             let why = format!("segment[{index}] may not be empty");
-            faults.invalid(at, path, &why);
+            errors.invalid(at, path, &why);
             continue;
         }
-        for why in evenkeel_shared::validate::names::subdomain(step) {
-            faults.invalid(at, path, &format!("segment[{index}]: {why}"));
+        for why in evenkeel_shared::validate::names::subdomain(segment) {
+            errors.invalid(at, path, &format!("segment[{index}]: {why}"));
         }
     }
 }
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_webhook_is_reached_in_one_way() {
+    fn client_config_needs_one_valid_url_or_service() {
         for (config, fault) in [
             (json!({"url": "https://a.b/c"}), ""),
             (
@@ -131,9 +131,9 @@ mod tests {
                 "c.service.path: Invalid value: \"/a//b\": segment[1] may not be empty",
             ),
         ] {
-            let mut faults = Faults::default();
-            client(&config, Place::Root("c"), &mut faults);
-            let found = faults.found().into_iter().map(|fault| fault.to_string());
+            let mut errors = FieldErrors::default();
+            client(&config, FieldPath::Root("c"), &mut errors);
+            let found = errors.into_vec().into_iter().map(|fault| fault.to_string());
             assert_eq!(found.collect::<String>(), fault, "{config}");
         }
     }

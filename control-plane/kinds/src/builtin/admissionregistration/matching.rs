@@ -5,72 +5,76 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use crate::{
-    field_errors::{Faults, Place, each},
-    json::{list, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, list},
 };
 
-const MATCHING: [&str; 2] = ["Equivalent", "Exact"];
+const MATCH_POLICIES: [&str; 2] = ["Equivalent", "Exact"];
 const OPERATIONS: [&str; 5] = ["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
 
 /// The operations that a mutating policy may match.
-const CHANGEABLE: [&str; 4] = ["*", "CONNECT", "CREATE", "UPDATE"];
+const MUTATING_OPERATIONS: [&str; 4] = ["*", "CONNECT", "CREATE", "UPDATE"];
 
 /// Validates `matchPolicy`, `namespaceSelector` and `objectSelector`.
-pub fn precision(holder: &Value, at: Place<'_>, faults: &mut Faults) {
-    faults.one_of(at.field("matchPolicy"), &holder["matchPolicy"], &MATCHING);
+pub fn policy_and_selectors(holder: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    errors.one_of(
+        at.field("matchPolicy"),
+        &holder["matchPolicy"],
+        &MATCH_POLICIES,
+    );
     for field in ["namespaceSelector", "objectSelector"] {
-        faults.selector(at.field(field), &holder[field]);
+        errors.selector(at.field(field), &holder[field]);
     }
 }
 
 /// Validates a rule's operations, groups, versions, resources and scope.
-pub fn rule(rule: &Value, at: Place<'_>, faults: &mut Faults) {
-    let (operations, place) = (&rule["operations"], at.field("operations"));
+pub fn rule(rule: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    let (operations, field_path) = (&rule["operations"], at.field("operations"));
     if list(operations).is_empty() {
-        faults.required(place, "");
+        errors.required(field_path, "");
     }
-    alone(operations, "operations", place, faults);
-    each(operations, place, |operation, at| {
-        faults.one_of(at, operation, &OPERATIONS);
+    validate_wildcard(operations, "operations", field_path, errors);
+    each(operations, field_path, |operation, at| {
+        errors.one_of(at, operation, &OPERATIONS);
     });
     for (field, others) in [("apiGroups", "API groups"), ("apiVersions", "API versions")] {
-        let (values, place) = (&rule[field], at.field(field));
+        let (values, field_path) = (&rule[field], at.field(field));
         if list(values).is_empty() {
-            faults.required(place, "");
+            errors.required(field_path, "");
         }
-        alone(values, others, place, faults);
-        each(values, place, |value, at| {
-            if field == "apiVersions" && word(value).is_empty() {
-                faults.required(at, "");
+        validate_wildcard(values, others, field_path, errors);
+        each(values, field_path, |value, at| {
+            if field == "apiVersions" && as_str(value).is_empty() {
+                errors.required(at, "");
             }
         });
     }
-    resources(&rule["resources"], at.field("resources"), faults);
+    resources(&rule["resources"], at.field("resources"), errors);
     let scopes = ["*", "Cluster", "Namespaced"];
-    faults.one_of(at.field("scope"), &rule["scope"], &scopes);
+    errors.one_of(at.field("scope"), &rule["scope"], &scopes);
 }
 
 /// Rejects a list that has other values beside `*`.
-fn alone(values: &Value, others: &str, at: Place<'_>, faults: &mut Faults) {
+fn validate_wildcard(values: &Value, others: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let all = list(values);
     if all.len() > 1 && all.iter().any(|value| value == "*") {
         let why = format!("if '*' is present, must not specify other {others}");
-        faults.invalid(at, values.clone(), &why);
+        errors.invalid(at, values.clone(), &why);
     }
 }
 
 /// Validates resources and subresources: `pods`, `pods/status`, `pods/*`, `*/scale`, `*`, `*/*`.
-fn resources(resources: &Value, at: Place<'_>, faults: &mut Faults) {
+fn resources(resources: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let all = list(resources);
     if all.is_empty() {
-        faults.required(at, "");
+        errors.required(at, "");
     }
     let (mut whole, mut parts) = (BTreeSet::new(), BTreeSet::new());
     let mut is_last_plain = false;
     each(resources, at, |value, at| {
-        let text = word(value);
+        let text = as_str(value);
         if text.is_empty() {
-            faults.required(at, "");
+            errors.required(at, "");
             return;
         }
         let Some((resource, part)) = text.split_once('/') else {
@@ -79,11 +83,11 @@ fn resources(resources: &Value, at: Place<'_>, faults: &mut Faults) {
         };
         if whole.contains(resource) {
             let why = format!("if '{resource}/*' is present, must not specify {text}");
-            faults.invalid(at, text, &why);
+            errors.invalid(at, text, &why);
         }
         if parts.contains(part) {
             let why = format!("if '*/{part}' is present, must not specify {text}");
-            faults.invalid(at, text, &why);
+            errors.invalid(at, text, &why);
         }
         if part == "*" {
             whole.insert(resource);
@@ -95,62 +99,67 @@ fn resources(resources: &Value, at: Place<'_>, faults: &mut Faults) {
     let has = |wanted: &str| all.iter().any(|value| value == wanted);
     if all.len() > 1 && has("*/*") {
         let why = "if '*/*' is present, must not specify other resources";
-        faults.invalid(at, resources.clone(), why);
+        errors.invalid(at, resources.clone(), why);
     }
     if has("*") && is_last_plain {
         let why = "if '*' is present, must not specify other resources without subresources";
-        faults.invalid(at, resources.clone(), why);
+        errors.invalid(at, resources.clone(), why);
     }
 }
 
 /// Validates a policy's `matchConstraints` or a binding's `matchResources`.
-pub fn constraints(matched: &Value, changes: bool, at: Place<'_>, faults: &mut Faults) {
-    precision(matched, at, faults);
+pub fn constraints(
+    matched: &Value,
+    is_mutating: bool,
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
+) {
+    policy_and_selectors(matched, at, errors);
     for field in ["resourceRules", "excludeResourceRules"] {
         each(&matched[field], at.field(field), |rule, at| {
             let mut names = BTreeSet::new();
-            let place = at.field("resourceNames");
-            each(&rule["resourceNames"], place, |name, at| {
-                let name = word(name);
+            let field_path = at.field("resourceNames");
+            each(&rule["resourceNames"], field_path, |name, at| {
+                let name = as_str(name);
                 let wrong = evenkeel_shared::validate::names::path_segment(name);
-                faults.spelling(at, name, wrong);
+                errors.invalid_each(at, name, wrong);
                 if !names.insert(name) {
-                    faults.duplicate(at, name);
+                    errors.duplicate(at, name);
                 }
             });
-            self::rule(rule, at, faults);
+            self::rule(rule, at, errors);
         });
     }
-    if !changes {
+    if !is_mutating {
         return;
     }
     let rules = list(&matched["resourceRules"]).iter();
     for operation in rules.flat_map(|rule| list(&rule["operations"])) {
-        let place = at.field("resourceRules.operations");
-        faults.one_of(place, operation, &CHANGEABLE);
+        let field_path = at.field("resourceRules.operations");
+        errors.one_of(field_path, operation, &MUTATING_OPERATIONS);
     }
 }
 
 /// Validates `matchConditions`. Their CEL expressions are left for the member clusters to compile.
-pub fn conditions(conditions: &Value, at: Place<'_>, faults: &mut Faults) {
-    const MOST: usize = 64;
+pub fn conditions(conditions: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    const MAX_CONDITIONS: usize = 64;
     let count = list(conditions).len();
-    if count > MOST {
-        faults.too_many(at, count, MOST);
+    if count > MAX_CONDITIONS {
+        errors.too_many(at, count, MAX_CONDITIONS);
     }
     let mut names = BTreeSet::new();
     each(conditions, at, |condition, at| {
-        if word(&condition["expression"]).trim().is_empty() {
-            faults.required(at.field("expression"), "");
+        if as_str(&condition["expression"]).trim().is_empty() {
+            errors.required(at.field("expression"), "");
         }
-        let (name, at) = (word(&condition["name"]), at.field("name"));
+        let (name, at) = (as_str(&condition["name"]), at.field("name"));
         if name.is_empty() {
-            faults.required(at, "");
+            errors.required(at, "");
             return;
         }
-        faults.qualified_name(at, name);
+        errors.qualified_name(at, name);
         if !names.insert(name) {
-            faults.duplicate(at, name);
+            errors.duplicate(at, name);
         }
     });
 }
@@ -162,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stars_stand_alone() {
+    fn wildcards_exclude_overlapping_resources() {
         let table: [(Value, &[&str]); 6] = [
             (json!(["pods", "pods/status", "*/scale"]), &[]),
             (json!(["*", "pods/status"]), &[]),
@@ -192,9 +201,9 @@ mod tests {
             ),
         ];
         for (list, texts) in table {
-            let mut faults = Faults::default();
-            resources(&list, Place::Root("r"), &mut faults);
-            let found = faults.found();
+            let mut errors = FieldErrors::default();
+            resources(&list, FieldPath::Root("r"), &mut errors);
+            let found = errors.into_vec();
             let found = found.iter().map(ToString::to_string).collect::<Vec<_>>();
             assert_eq!(found, texts);
         }

@@ -15,9 +15,9 @@ use super::{conditions::conditions, warnings};
 use crate::{
     builtin,
     column::{age, shown},
-    field_errors::{Faults, Place, each},
+    field_errors::{FieldErrors, FieldPath, each},
     json,
-    json::{at, child, drop_nothing, fill, items, list, text, word},
+    json::{as_str, at, child, drop_empty, fill, items, list, text},
     status,
 };
 
@@ -61,7 +61,9 @@ pub fn kinds() -> Vec<Kind> {
             "MutatingAdmissionPolicyBinding",
             "mutatingadmissionpolicybindings",
             "mutatingadmissionpolicybinding",
-            Arc::new(Binding { acts: false }),
+            Arc::new(Binding {
+                is_validating: false,
+            }),
             binding_columns(),
         ),
         of(
@@ -95,7 +97,9 @@ pub fn kinds() -> Vec<Kind> {
             "ValidatingAdmissionPolicyBinding",
             "validatingadmissionpolicybindings",
             "validatingadmissionpolicybinding",
-            Arc::new(Binding { acts: true }),
+            Arc::new(Binding {
+                is_validating: true,
+            }),
             binding_columns(),
         ),
         of(
@@ -145,18 +149,18 @@ fn binding_columns() -> Vec<Column> {
 }
 
 /// Defaults the match policy, the selectors and the scope of each rule.
-fn fill_matching(of: &mut Value) {
+fn default_matching(of: &mut Value) {
     fill(of, "matchPolicy", "Equivalent");
     fill(of, "namespaceSelector", json!({}));
     fill(of, "objectSelector", json!({}));
     for field in ["rules", "resourceRules", "excludeResourceRules"] {
-        for rule in json::each(of, field) {
+        for rule in json::each_mut(of, field) {
             fill(rule, "scope", "*");
         }
     }
 }
 
-const FAILURE: [&str; 2] = ["Fail", "Ignore"];
+const FAILURE_POLICIES: [&str; 2] = ["Fail", "Ignore"];
 
 struct Webhooks {
     mutating: bool,
@@ -164,14 +168,14 @@ struct Webhooks {
 
 impl Strategy for Webhooks {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
-        for hook in json::each(object, "webhooks") {
+        drop_empty(object);
+        for hook in json::each_mut(object, "webhooks") {
             fill(hook, "failurePolicy", "Fail");
             fill(hook, "timeoutSeconds", 10);
             if self.mutating {
                 fill(hook, "reinvocationPolicy", "Never");
             }
-            fill_matching(hook);
+            default_matching(hook);
             let service = hook.pointer_mut("/clientConfig/service");
             if let Some(service) = service.filter(|service| service.is_object()) {
                 fill(service, "port", 443);
@@ -180,16 +184,20 @@ impl Strategy for Webhooks {
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         let mut names = BTreeSet::new();
-        each(&object["webhooks"], Place::Root("webhooks"), |hook, at| {
-            self.hook(hook, at, &mut faults);
-            let name = word(&hook["name"]);
-            if !name.is_empty() && !names.insert(name) {
-                faults.duplicate(at.field("name"), name);
-            }
-        });
-        faults.found()
+        each(
+            &object["webhooks"],
+            FieldPath::Root("webhooks"),
+            |hook, at| {
+                self.hook(hook, at, &mut errors);
+                let name = as_str(&hook["name"]);
+                if !name.is_empty() && !names.insert(name) {
+                    errors.duplicate(at.field("name"), name);
+                }
+            },
+        );
+        errors.into_vec()
     }
 
     fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
@@ -198,66 +206,70 @@ impl Strategy for Webhooks {
 }
 
 impl Webhooks {
-    fn hook(&self, hook: &Value, at: Place<'_>, faults: &mut Faults) {
-        let (name, place) = (word(&hook["name"]), at.field("name"));
+    fn hook(&self, hook: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+        let (name, field_path) = (as_str(&hook["name"]), at.field("name"));
         let wrong = names::subdomain(name);
         if name.is_empty() {
-            faults.required(place, "");
+            errors.required(field_path, "");
         } else if !wrong.is_empty() {
-            faults.invalid(place, name, &wrong.join(","));
+            errors.invalid(field_path, name, &wrong.join(","));
         } else if name.split('.').count() < 3 {
             let why = "should be a domain with at least three segments separated by dots";
-            faults.invalid(place, name, why);
+            errors.invalid(field_path, name, why);
         }
         each(&hook["rules"], at.field("rules"), |one, at| {
-            matching::rule(one, at, faults);
+            matching::rule(one, at, errors);
         });
-        faults.one_of(at.field("failurePolicy"), &hook["failurePolicy"], &FAILURE);
-        matching::precision(hook, at, faults);
-        let (effects, place) = (&hook["sideEffects"], at.field("sideEffects"));
+        errors.one_of(
+            at.field("failurePolicy"),
+            &hook["failurePolicy"],
+            &FAILURE_POLICIES,
+        );
+        matching::policy_and_selectors(hook, at, errors);
+        let (effects, field_path) = (&hook["sideEffects"], at.field("sideEffects"));
         if effects.is_null() {
-            faults.required(place, "must specify one of None, NoneOnDryRun");
+            errors.required(field_path, "must specify one of None, NoneOnDryRun");
         }
-        faults.one_of(place, effects, &["None", "NoneOnDryRun"]);
+        errors.one_of(field_path, effects, &["None", "NoneOnDryRun"]);
         let seconds = &hook["timeoutSeconds"];
         if seconds
             .as_i64()
             .is_some_and(|seconds| !(1..=30).contains(&seconds))
         {
             let why = "the timeout value must be between 1 and 30 seconds";
-            faults.invalid(at.field("timeoutSeconds"), seconds.clone(), why);
+            errors.invalid(at.field("timeoutSeconds"), seconds.clone(), why);
         }
         if self.mutating {
             let policy = &hook["reinvocationPolicy"];
-            faults.one_of(
+            errors.one_of(
                 at.field("reinvocationPolicy"),
                 policy,
                 &["IfNeeded", "Never"],
             );
         }
-        client::client(&hook["clientConfig"], at.field("clientConfig"), faults);
-        let place = at.field("matchConditions");
-        matching::conditions(&hook["matchConditions"], place, faults);
-        let (versions, place) = (
+        client::client(&hook["clientConfig"], at.field("clientConfig"), errors);
+        let field_path = at.field("matchConditions");
+        matching::conditions(&hook["matchConditions"], field_path, errors);
+        let (versions, field_path) = (
             &hook["admissionReviewVersions"],
             at.field("admissionReviewVersions"),
         );
         if list(versions).is_empty() {
-            faults.required(place, "must specify one of v1, v1beta1");
+            errors.required(field_path, "must specify one of v1, v1beta1");
             return;
         }
         let mut seen = BTreeSet::new();
-        each(versions, place, |version, at| {
-            let version = word(version);
+        each(versions, field_path, |version, at| {
+            let version = as_str(version);
             if !seen.insert(version) {
-                faults.invalid(at, version, "duplicate version");
+                errors.invalid(at, version, "duplicate version");
             } else if let Some(why) = names::letter_label(version) {
-                faults.invalid(at, version, &why);
+                errors.invalid(at, version, &why);
             }
         });
         if !["v1", "v1beta1"].iter().any(|known| seen.contains(known)) {
             let why = "must include at least one of v1, v1beta1";
-            faults.invalid(place, versions.clone(), why);
+            errors.invalid(field_path, versions.clone(), why);
         }
     }
 }
@@ -269,34 +281,42 @@ struct Policy {
 
 impl Strategy for Policy {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         let Some(spec) = child(object, "spec") else {
             return;
         };
         fill(spec, "failurePolicy", "Fail");
         if spec["matchConstraints"].is_object() {
-            fill_matching(&mut spec["matchConstraints"]);
+            default_matching(&mut spec["matchConstraints"]);
         }
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
-        faults.one_of(at.field("failurePolicy"), &spec["failurePolicy"], &FAILURE);
-        let changes = self.rules == "mutations";
-        policy::common(spec, changes, at, &mut faults);
-        if changes {
-            policy::mutations(spec, at, &mut faults);
+        let (spec, at, mut errors) = (
+            &object["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
+        errors.one_of(
+            at.field("failurePolicy"),
+            &spec["failurePolicy"],
+            &FAILURE_POLICIES,
+        );
+        let is_mutating = self.rules == "mutations";
+        policy::common(spec, is_mutating, at, &mut errors);
+        if is_mutating {
+            policy::mutations(spec, at, &mut errors);
         } else {
-            policy::validations(object, at, &mut faults);
+            policy::validations(object, at, &mut errors);
         }
-        faults.found()
+        errors.into_vec()
     }
 
     fn check_part(&self, _: &str, new: &Value, _: &Value, errors: &mut Vec<FieldError>) {
-        let mut faults = Faults::default();
-        let place = Place::Root("status.conditions");
-        conditions(&new["status"]["conditions"], place, &mut faults);
-        errors.extend(faults.found());
+        let mut faults = FieldErrors::default();
+        let field_path = FieldPath::Root("status.conditions");
+        conditions(&new["status"]["conditions"], field_path, &mut faults);
+        errors.extend(faults.into_vec());
     }
 
     fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
@@ -306,49 +326,53 @@ impl Strategy for Policy {
 
 struct Binding {
     /// Whether this binds a validating policy, and so has `validationActions`.
-    acts: bool,
+    is_validating: bool,
 }
 
 impl Strategy for Binding {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         let Some(spec) = child(object, "spec") else {
             return;
         };
         if spec["matchResources"].is_object() {
-            fill_matching(&mut spec["matchResources"]);
+            default_matching(&mut spec["matchResources"]);
         }
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
-        match word(&spec["policyName"]) {
-            "" => faults.required(at.field("policyName"), ""),
-            name => faults.subdomain(at.field("policyName"), name),
+        let (spec, at, mut errors) = (
+            &object["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
+        match as_str(&spec["policyName"]) {
+            "" => errors.required(at.field("policyName"), ""),
+            name => errors.subdomain(at.field("policyName"), name),
         }
-        policy::reference(&spec["paramRef"], at.field("paramRef"), &mut faults);
-        let (matched, place) = (&spec["matchResources"], at.field("matchResources"));
+        policy::reference(&spec["paramRef"], at.field("paramRef"), &mut errors);
+        let (matched, field_path) = (&spec["matchResources"], at.field("matchResources"));
         if !matched.is_null() {
-            matching::constraints(matched, !self.acts, place, &mut faults);
+            matching::constraints(matched, !self.is_validating, field_path, &mut errors);
         }
-        if self.acts {
-            let (actions, place) = (&spec["validationActions"], at.field("validationActions"));
+        if self.is_validating {
+            let (actions, field_path) = (&spec["validationActions"], at.field("validationActions"));
             let mut known = BTreeSet::new();
-            each(actions, place, |action, at| {
-                faults.one_of(at, action, &["Audit", "Deny", "Warn"]);
-                if !known.insert(word(action)) {
-                    faults.duplicate(at, action.clone());
+            each(actions, field_path, |action, at| {
+                errors.one_of(at, action, &["Audit", "Deny", "Warn"]);
+                if !known.insert(as_str(action)) {
+                    errors.duplicate(at, action.clone());
                 }
             });
             if known.contains("Deny") && known.contains("Warn") {
                 let why = "must not contain both Deny and Warn (repeating the same validation failure information in the API response and headers serves no purpose)";
-                faults.invalid(place, actions.clone(), why);
+                errors.invalid(field_path, actions.clone(), why);
             }
             if known.is_empty() {
-                faults.required(place, "at least one validation action is required");
+                errors.required(field_path, "at least one validation action is required");
             }
         }
-        faults.found()
+        errors.into_vec()
     }
 
     fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {

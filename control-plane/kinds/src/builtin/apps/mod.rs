@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use evenkeel_api::{
     kind::{Column, Kind, RequestContext, Strategy, Subresource, SubresourceKind},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::field::FieldError;
 use jiff::Timestamp;
@@ -17,8 +17,8 @@ use crate::{
     builtin,
     column::{CONTAINERS, IMAGES, age, shown, wide},
     field_errors,
-    field_errors::{Faults, Place},
-    json::{at, child, drop_nothing, each, fill, items, number, text},
+    field_errors::{FieldErrors, FieldPath},
+    json::{at, child, drop_empty, each_mut, fill, items, number, text},
     print, status,
     validation::immutable,
 };
@@ -141,12 +141,12 @@ fn controller(object: &Value) -> String {
 
 /// Prints the container names of the pod template.
 pub fn containers(object: &Value, _: Timestamp) -> Value {
-    print::column(items(object, "/spec/template/spec/containers"), "/name").into()
+    print::join_field(items(object, "/spec/template/spec/containers"), "/name").into()
 }
 
 /// Prints the container images of the pod template.
 pub fn images(object: &Value, _: Timestamp) -> Value {
-    print::column(items(object, "/spec/template/spec/containers"), "/image").into()
+    print::join_field(items(object, "/spec/template/spec/containers"), "/image").into()
 }
 
 /// Prints the workload's selector.
@@ -306,14 +306,14 @@ struct ControllerRevision;
 
 impl Strategy for ControllerRevision {
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         if object["data"].is_null() {
-            faults.required(Place::Root("data"), "data is mandatory");
+            errors.required(FieldPath::Root("data"), "data is mandatory");
         } else if !object["data"].is_object() {
-            faults.required(Place::Root("data"), "data must be a valid JSON object");
+            errors.required(FieldPath::Root("data"), "data must be a valid JSON object");
         }
-        faults.not_negative(Place::Root("revision"), &object["revision"]);
-        faults.found()
+        errors.not_negative(FieldPath::Root("revision"), &object["revision"]);
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
@@ -321,17 +321,17 @@ impl Strategy for ControllerRevision {
     }
 }
 
-fn collisions(new: &Value, old: &Value) -> Vec<FieldError> {
-    let mut faults = Faults::default();
-    validation::collisions(new, old, &mut faults);
-    faults.found()
+fn validate_collision_count(new: &Value, old: &Value) -> Vec<FieldError> {
+    let mut errors = FieldErrors::default();
+    validation::collision_count(new, old, &mut errors);
+    errors.into_vec()
 }
 
 struct Deployment;
 
 impl Strategy for Deployment {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         let Some(spec) = child(object, "spec") else {
             return;
         };
@@ -346,19 +346,19 @@ impl Strategy for Deployment {
         pod_spec::template(spec);
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         fill(object, "status", json!({}));
         Ok(())
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let (spec, mut faults) = (&object["spec"], Faults::default());
-        validation::common(spec, object, "deployment", "ReplicaSet", &mut faults);
-        validation::deployment(spec, &mut faults);
+        let (spec, mut errors) = (&object["spec"], FieldErrors::default());
+        validation::common(spec, object, "deployment", "ReplicaSet", &mut errors);
+        validation::deployment(spec, &mut errors);
         let parts = ["updatedReplicas", "readyReplicas", "availableReplicas"];
         let others = ["unavailableReplicas", "terminatingReplicas"];
-        validation::counts(object, &parts, &others, "readyReplicas", &mut faults);
-        faults.found()
+        validation::counts(object, &parts, &others, "readyReplicas", &mut errors);
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
@@ -366,12 +366,12 @@ impl Strategy for Deployment {
     }
 
     fn check_reported(&self, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
-        errors.extend(collisions(new, old));
+        errors.extend(validate_collision_count(new, old));
     }
 
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
         let template = &new["spec"]["template"];
-        validation::warnings(new, old, template, Place::Root("spec.template"), true)
+        validation::warnings(new, old, template, FieldPath::Root("spec.template"), true)
     }
 
     fn kept_by_status(&self) -> &'static [&'static str] {
@@ -388,30 +388,30 @@ struct ReplicaSet;
 
 impl Strategy for ReplicaSet {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         if let Some(spec) = child(object, "spec") {
             fill(spec, "replicas", 1);
             pod_spec::template(spec);
         }
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         fill(object, "status", json!({"replicas": 0}));
         Ok(())
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let (spec, mut faults) = (&object["spec"], Faults::default());
-        validation::common(spec, object, "deployment", "ReplicaSet", &mut faults);
+        let (spec, mut errors) = (&object["spec"], FieldErrors::default());
+        validation::common(spec, object, "deployment", "ReplicaSet", &mut errors);
         let parts = ["fullyLabeledReplicas", "readyReplicas", "availableReplicas"];
         let others = ["terminatingReplicas"];
-        validation::counts(object, &parts, &others, "readyReplicas", &mut faults);
-        faults.found()
+        validation::counts(object, &parts, &others, "readyReplicas", &mut errors);
+        errors.into_vec()
     }
 
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
         let template = &new["spec"]["template"];
-        validation::warnings(new, old, template, Place::Root("spec.template"), true)
+        validation::warnings(new, old, template, FieldPath::Root("spec.template"), true)
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
@@ -422,20 +422,20 @@ impl Strategy for ReplicaSet {
 struct DaemonSet;
 
 /// The annotation that counts changes to the pod template. It was a spec field in `extensions/v1beta1`.
-const TEMPLATES: &str = "deprecated.daemonset.template.generation";
+const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
-fn count_template(object: &mut Value, count: i64) {
+fn set_template_generation(object: &mut Value, count: i64) {
     let metadata = child(object, "metadata");
     if let Some(annotations) = metadata.and_then(|metadata| child(metadata, "annotations")) {
-        annotations[TEMPLATES] = count.to_string().into();
+        annotations[TEMPLATE_GENERATION] = count.to_string().into();
     }
 }
 
 impl Strategy for DaemonSet {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
-        if object["metadata"]["annotations"][TEMPLATES].is_null() {
-            count_template(object, 0);
+        drop_empty(object);
+        if object["metadata"]["annotations"][TEMPLATE_GENERATION].is_null() {
+            set_template_generation(object, 0);
         }
         if let Some(spec) = child(object, "spec") {
             rolling(
@@ -448,8 +448,8 @@ impl Strategy for DaemonSet {
         }
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
-        count_template(object, 1);
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
+        set_template_generation(object, 1);
         let status = json!({
             "currentNumberScheduled": 0, "numberMisscheduled": 0, "desiredNumberScheduled": 0, "numberReady": 0,
         });
@@ -462,17 +462,17 @@ impl Strategy for DaemonSet {
         _: &RequestContext,
         new: &mut Value,
         old: &Value,
-    ) -> Result<(), Failure> {
-        let before = old["metadata"]["annotations"][TEMPLATES].as_str();
+    ) -> Result<(), StatusError> {
+        let before = old["metadata"]["annotations"][TEMPLATE_GENERATION].as_str();
         let before = before.and_then(|count| count.parse().ok()).unwrap_or(1);
         let is_changed = new["spec"]["template"] != old["spec"]["template"];
-        count_template(new, before + i64::from(is_changed));
+        set_template_generation(new, before + i64::from(is_changed));
         Ok(())
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
-        validation::daemon_set(object, &mut faults);
+        let mut errors = FieldErrors::default();
+        validation::daemon_set(object, &mut errors);
         let counts = [
             "currentNumberScheduled",
             "numberMisscheduled",
@@ -484,17 +484,17 @@ impl Strategy for DaemonSet {
             "numberUnavailable",
             "collisionCount",
         ];
-        faults.none_negative(&object["status"], Place::Root("status"), &counts);
-        faults.found()
+        errors.none_negative(&object["status"], FieldPath::Root("status"), &counts);
+        errors.into_vec()
     }
 
     fn check_reported(&self, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
-        errors.extend(collisions(new, old));
+        errors.extend(validate_collision_count(new, old));
     }
 
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
         let template = &new["spec"]["template"];
-        validation::warnings(new, old, template, Place::Root("spec.template"), false)
+        validation::warnings(new, old, template, FieldPath::Root("spec.template"), false)
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
@@ -517,7 +517,7 @@ const STATEFUL_SET_MUTABLE: [&str; 7] = [
 
 impl Strategy for StatefulSet {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         let Some(spec) = child(object, "spec") else {
             return;
         };
@@ -530,7 +530,7 @@ impl Strategy for StatefulSet {
             fill(policy, "whenScaled", "Retain");
         }
         pod_spec::template(spec);
-        for claim in each(spec, "volumeClaimTemplates") {
+        for claim in each_mut(spec, "volumeClaimTemplates") {
             fill(claim, "apiVersion", "v1");
             fill(claim, "kind", "PersistentVolumeClaim");
             if let Some(spec) = child(claim, "spec") {
@@ -542,7 +542,7 @@ impl Strategy for StatefulSet {
         }
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         fill(
             object,
             "status",
@@ -552,31 +552,31 @@ impl Strategy for StatefulSet {
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
-        validation::stateful_set(object, &mut faults);
+        let mut errors = FieldErrors::default();
+        validation::stateful_set(object, &mut errors);
         let parts = [
             "readyReplicas",
             "currentReplicas",
             "updatedReplicas",
             "availableReplicas",
         ];
-        validation::counts(object, &parts, &[], "status.readyReplicas", &mut faults);
-        faults.found()
+        validation::counts(object, &parts, &[], "status.readyReplicas", &mut errors);
+        errors.into_vec()
     }
 
     fn check_reported(&self, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
-        errors.extend(collisions(new, old));
+        errors.extend(validate_collision_count(new, old));
     }
 
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
         let template = &new["spec"]["template"];
         let mut warnings =
-            validation::warnings(new, old, template, Place::Root("spec.template"), false);
-        let claims = Place::Root("spec.volumeClaimTemplates");
+            validation::warnings(new, old, template, FieldPath::Root("spec.template"), false);
+        let claims = FieldPath::Root("spec.volumeClaimTemplates");
         field_errors::each(&new["spec"]["volumeClaimTemplates"], claims, |claim, at| {
             let of_old = at.field("Spec");
             let at = if old.is_some() { of_old } else { at };
-            warnings.extend(super::warnings::claimed(&claim["spec"], at));
+            warnings.extend(super::warnings::claim_spec(&claim["spec"], at));
         });
         if number(new, "/spec/revisionHistoryLimit") < 0 {
             warnings.push("spec.revisionHistoryLimit: a negative value retains all historical revisions; a value >= 0 is recommended".into());
@@ -589,13 +589,17 @@ impl Strategy for StatefulSet {
         if let Some(old) = old {
             errors.extend(self.validate_update(new, old));
         } else {
-            let mut faults = Faults::default();
+            let mut faults = FieldErrors::default();
             let name = text(new, "/metadata/name");
             if name.contains('.') {
-                faults.invalid(Place::Root("metadata.name"), name, "must not contain dots");
+                faults.invalid(
+                    FieldPath::Root("metadata.name"),
+                    name,
+                    "must not contain dots",
+                );
             }
-            validation::new_stateful_set(&new["spec"], &mut faults);
-            errors.extend(faults.found());
+            validation::stateful_set_create(&new["spec"], &mut faults);
+            errors.extend(faults.into_vec());
         }
     }
 

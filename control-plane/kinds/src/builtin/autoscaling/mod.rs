@@ -13,7 +13,7 @@ use std::sync::Arc;
 use evenkeel_api::{
     kind::{Column, Conversion, Kind, RequestContext, Strategy},
     schema::TypeRef,
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::field::FieldError;
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use crate::{
     builtin,
     column::{age, shown},
-    json::{at, child, drop_nothing, fill, items, number, text},
+    json::{at, child, drop_empty, fill, items, number, text},
     print, schema, status,
 };
 
@@ -31,7 +31,7 @@ pub fn kinds() -> Vec<Kind> {
         Kind {
             columns: columns(),
             strategy: Arc::new(Autoscaler),
-            conversion: Some(Arc::new(Stored)),
+            conversion: Some(Arc::new(StorageVersion)),
             ..autoscaler("v2")
         },
         v1::kind(),
@@ -55,9 +55,9 @@ fn autoscaler(version: &'static str) -> Kind {
 }
 
 /// The identity conversion of the storage version, `v2`.
-struct Stored;
+struct StorageVersion;
 
-impl Conversion for Stored {
+impl Conversion for StorageVersion {
     fn storage_version(&self) -> &'static str {
         "autoscaling/v2"
     }
@@ -143,21 +143,21 @@ fn target(metric: &Value, current: &Value) -> String {
         "External" => ("external", String::new()),
         _ => return "<unknown type>".into(),
     };
-    let (wanted, measured) = (
+    let (desired, measured) = (
         at(metric, &format!("/{part}/target")),
         at(current, &format!("/{part}/current")),
     );
-    let utilization = at(wanted, "/averageUtilization").as_i64();
-    if let Some(wanted) = utilization {
+    let utilization = at(desired, "/averageUtilization").as_i64();
+    if let Some(desired) = utilization {
         let measured = print::scalar(measured, "/averageUtilization", "");
         let measured = if measured.is_empty() {
             "<unknown>".into()
         } else {
             format!("{measured}%")
         };
-        return format!("{label}{measured}/{wanted}%");
+        return format!("{label}{measured}/{desired}%");
     }
-    let (field, suffix) = match text(wanted, "/type") {
+    let (field, suffix) = match text(desired, "/type") {
         "AverageValue" if part == "object" || part == "external" => ("/averageValue", " (avg)"),
         "AverageValue" => ("/averageValue", ""),
         _ => ("/value", ""),
@@ -165,7 +165,7 @@ fn target(metric: &Value, current: &Value) -> String {
     let measured = print::scalar(measured, field, "<unknown>");
     format!(
         "{label}{measured}/{}{suffix}",
-        print::scalar(wanted, field, "<auto>")
+        print::scalar(desired, field, "<auto>")
     )
 }
 
@@ -198,7 +198,7 @@ struct Autoscaler;
 
 impl Strategy for Autoscaler {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         let Some(spec) = child(object, "spec") else {
             return;
         };
@@ -209,7 +209,7 @@ impl Strategy for Autoscaler {
         }
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         fill(
             object,
             "status",

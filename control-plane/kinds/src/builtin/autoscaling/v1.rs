@@ -7,17 +7,17 @@ use evenkeel_api::{
     kind::{Cell, Conversion, Kind, RequestContext, Strategy},
     protobuf::Decoder,
     schema::TypeRef,
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::field::FieldError;
 use serde_json::{Map, Value, json};
 
 use super::{
-    Stored, autoscaler, columns, default_behavior, default_metrics, targets,
-    v1_metrics::{Side, to_first, to_second},
+    StorageVersion, autoscaler, columns, default_behavior, default_metrics, targets,
+    v1_metrics::{Side, metric_to_v1, metric_to_v2},
     validation,
 };
-use crate::json::{at, child, drop_field, drop_nothing, fill, items};
+use crate::json::{at, child, drop_empty, drop_field, fill, items};
 
 const METRICS: &str = "autoscaling.alpha.kubernetes.io/metrics";
 const CURRENT_METRICS: &str = "autoscaling.alpha.kubernetes.io/current-metrics";
@@ -29,24 +29,24 @@ const ANNOTATIONS: [&str; 4] = [METRICS, CURRENT_METRICS, CONDITIONS, BEHAVIOR];
 pub(super) fn kind() -> Kind {
     let mut columns = columns();
     for column in columns.iter_mut().filter(|column| column.name == "Targets") {
-        column.cell = Cell::Computed(|object, _| targets(&second(object).object).into());
+        column.cell = Cell::Computed(|object, _| targets(&convert_to_v2(object).object).into());
     }
     Kind {
         columns,
-        strategy: Arc::new(First),
-        conversion: Some(Arc::new(Shapes)),
+        strategy: Arc::new(AutoscalerV1),
+        conversion: Some(Arc::new(V1Conversion)),
         ..autoscaler("v1")
     }
 }
 
 /// The result of converting a `v1` object to `v2`.
-struct Second {
+struct Converted {
     object: Value,
     /// Annotations that could not be parsed and were dropped.
     unreadable: Vec<&'static str>,
 }
 
-fn second(object: &Value) -> Second {
+fn convert_to_v2(object: &Value) -> Converted {
     let mut new = object.clone();
     let mut unreadable = Vec::new();
     let mut take = |name: &'static str, fits: fn(&Value) -> bool| {
@@ -71,7 +71,7 @@ fn second(object: &Value) -> Second {
     });
     drop_annotations(&mut new, &ANNOTATIONS);
     if let Some(spec) = child(&mut new, "spec") {
-        let mut all = metrics.map_or_else(Vec::new, |metrics| wanted(&metrics));
+        let mut all = metrics.map_or_else(Vec::new, |metrics| spec_metrics_to_v2(&metrics));
         let utilization = at(spec, "/targetCPUUtilizationPercentage").clone();
         if utilization.is_number() {
             all.push(json!({"type": "Resource", "resource": {
@@ -84,7 +84,7 @@ fn second(object: &Value) -> Second {
         } else {
             all.into()
         };
-        if let Some(mut behavior) = behavior.as_ref().map(lower) {
+        if let Some(mut behavior) = behavior.as_ref().map(lowercase_keys) {
             default_behavior(&mut behavior);
             spec["behavior"] = behavior;
         }
@@ -95,7 +95,7 @@ fn second(object: &Value) -> Second {
         status["currentMetrics"] = match measured {
             Some(metrics) => items(&metrics, "")
                 .iter()
-                .map(|metric| to_second(metric, Side::Measured))
+                .map(|metric| metric_to_v2(metric, Side::Current))
                 .collect(),
             None if utilization.is_number() => json!([{"type": "Resource", "resource": {
                 "name": "cpu", "current": {"averageUtilization": utilization},
@@ -106,77 +106,85 @@ fn second(object: &Value) -> Second {
             status["conditions"] = conditions;
         }
     }
-    Second {
+    Converted {
         object: new,
         unreadable,
     }
 }
 
-fn wanted(metrics: &Value) -> Vec<Value> {
+fn spec_metrics_to_v2(metrics: &Value) -> Vec<Value> {
     let metrics = items(metrics, "").iter();
     metrics
-        .map(|metric| to_second(metric, Side::Wanted))
+        .map(|metric| metric_to_v2(metric, Side::Target))
         .collect()
 }
 
 /// Returns whether an annotation's value has the types of the `v2` fields that it converts to.
 fn is_typed(annotation: &str, value: &Value) -> bool {
     let mut object = match annotation {
-        METRICS => json!({"spec": {"metrics": wanted(value)}}),
+        METRICS => json!({"spec": {"metrics": spec_metrics_to_v2(value)}}),
         CURRENT_METRICS => {
             let metrics = items(value, "").iter();
-            let metrics = metrics.map(|metric| to_second(metric, Side::Measured));
+            let metrics = metrics.map(|metric| metric_to_v2(metric, Side::Current));
             json!({"status": {"currentMetrics": metrics.collect::<Vec<_>>()}})
         }
         CONDITIONS => json!({"status": {"conditions": value}}),
-        _ => json!({"spec": {"behavior": lower(value)}}),
+        _ => json!({"spec": {"behavior": lowercase_keys(value)}}),
     };
-    settle(&mut object)
+    normalize(&mut object)
 }
 
 /// Normalizes JSON as a round trip through the `v2` Go type would. Returns `false` on a type mismatch.
-fn settle(object: &mut Value) -> bool {
-    Decoder::of(Stored.storage_version(), "HorizontalPodAutoscaler")
+fn normalize(object: &mut Value) -> bool {
+    Decoder::of(StorageVersion.storage_version(), "HorizontalPodAutoscaler")
         .is_none_or(|decoder| decoder.settle(object).is_ok())
 }
 
 /// Lowercases the first letter of each key. kube-apiserver capitalizes the behavior annotation's keys, but users do not.
-fn lower(value: &Value) -> Value {
+fn lowercase_keys(value: &Value) -> Value {
     match value {
         Value::Object(fields) => {
             let fields = fields.iter().filter(|(_, value)| !value.is_null());
-            let fields = fields
-                .map(|(name, value)| (with_first(name, char::to_ascii_lowercase), lower(value)));
+            let fields = fields.map(|(name, value)| {
+                (
+                    map_first_char(name, char::to_ascii_lowercase),
+                    lowercase_keys(value),
+                )
+            });
             Value::Object(fields.collect())
         }
-        Value::Array(items) => items.iter().map(lower).collect(),
+        Value::Array(items) => items.iter().map(lowercase_keys).collect(),
         other => other.clone(),
     }
 }
 
-fn raise(value: &Value) -> Value {
+fn capitalize_keys(value: &Value) -> Value {
     match value {
         Value::Object(fields) => {
             let fields = fields.iter();
-            let fields = fields
-                .map(|(name, value)| (with_first(name, char::to_ascii_uppercase), raise(value)));
+            let fields = fields.map(|(name, value)| {
+                (
+                    map_first_char(name, char::to_ascii_uppercase),
+                    capitalize_keys(value),
+                )
+            });
             Value::Object(fields.collect())
         }
-        Value::Array(items) => items.iter().map(raise).collect(),
+        Value::Array(items) => items.iter().map(capitalize_keys).collect(),
         other => other.clone(),
     }
 }
 
-fn with_first(name: &str, change: fn(&char) -> char) -> String {
+fn map_first_char(name: &str, change: fn(&char) -> char) -> String {
     let mut letters = name.chars();
     let initial = letters.next().map(|letter| change(&letter));
     initial.into_iter().chain(letters).collect()
 }
 
 /// Converts a `v2` object to `v1` in place.
-fn first(object: &mut Value) {
+fn convert_to_v1(object: &mut Value) {
     drop_annotations(object, &ANNOTATIONS);
-    let mut notes = Vec::new();
+    let mut encoded = Vec::new();
     if let Some(spec) = child(object, "spec") {
         let metrics = items(spec, "/metrics").to_vec();
         let cpu = metrics.iter().find(|metric| is_cpu(metric));
@@ -184,15 +192,15 @@ fn first(object: &mut Value) {
             cpu.map(|metric| at(metric, "/resource/target/averageUtilization").clone());
         let rest = metrics
             .iter()
-            .filter(|metric| !is_cpu(metric) || !utilizes(metric));
+            .filter(|metric| !is_cpu(metric) || !targets_utilization(metric));
         let rest = rest
-            .map(|metric| to_first(metric, Side::Wanted))
+            .map(|metric| metric_to_v1(metric, Side::Target))
             .collect::<Vec<_>>();
         if !rest.is_empty() {
-            notes.push((METRICS, Value::from(rest)));
+            encoded.push((METRICS, Value::from(rest)));
         }
         if let Some(behavior) = spec.get("behavior").filter(|behavior| behavior.is_object()) {
-            notes.push((BEHAVIOR, raise(behavior)));
+            encoded.push((BEHAVIOR, capitalize_keys(behavior)));
         }
         drop_field(spec, "metrics");
         drop_field(spec, "behavior");
@@ -212,12 +220,12 @@ fn first(object: &mut Value) {
         if !measured.is_empty() {
             let measured = measured
                 .iter()
-                .map(|metric| to_first(metric, Side::Measured));
-            notes.push((CURRENT_METRICS, measured.collect()));
+                .map(|metric| metric_to_v1(metric, Side::Current));
+            encoded.push((CURRENT_METRICS, measured.collect()));
         }
         let conditions = items(status, "/conditions");
         if !conditions.is_empty() {
-            notes.push((CONDITIONS, conditions.into()));
+            encoded.push((CONDITIONS, conditions.into()));
         }
         drop_field(status, "currentMetrics");
         drop_field(status, "conditions");
@@ -226,7 +234,7 @@ fn first(object: &mut Value) {
     }
     annotate(
         object,
-        notes
+        encoded
             .into_iter()
             .map(|(name, value)| (name, value.to_string())),
     );
@@ -236,7 +244,7 @@ fn is_cpu(metric: &Value) -> bool {
     metric["type"] == "Resource" && at(metric, "/resource/name") == "cpu"
 }
 
-fn utilizes(metric: &Value) -> bool {
+fn targets_utilization(metric: &Value) -> bool {
     at(metric, "/resource/target/averageUtilization").is_number()
 }
 
@@ -244,8 +252,8 @@ fn annotation<'a>(object: &'a Value, name: &str) -> Option<&'a str> {
     at(object, "/metadata/annotations").get(name)?.as_str()
 }
 
-fn annotate(object: &mut Value, notes: impl Iterator<Item = (&'static str, String)>) {
-    for (name, text) in notes {
+fn annotate(object: &mut Value, encoded: impl Iterator<Item = (&'static str, String)>) {
+    for (name, text) in encoded {
         if let Some(annotations) =
             child(object, "metadata").and_then(|metadata| child(metadata, "annotations"))
         {
@@ -271,11 +279,11 @@ fn drop_annotations(object: &mut Value, names: &[&str]) {
 }
 
 /// Converts between `v1` and the storage version.
-struct Shapes;
+struct V1Conversion;
 
-impl Conversion for Shapes {
+impl Conversion for V1Conversion {
     fn storage_version(&self) -> &str {
-        Stored.storage_version()
+        StorageVersion.storage_version()
     }
 
     fn changes_what_is_read(&self) -> bool {
@@ -283,8 +291,8 @@ impl Conversion for Shapes {
     }
 
     fn store(&self, object: &mut Value) {
-        *object = second(object).object;
-        settle(object);
+        *object = convert_to_v2(object).object;
+        normalize(object);
         // `v1` has a zero where `v2` omits the field.
         if at(object, "/status/currentReplicas") == 0
             && let Some(status) = object.get_mut("status")
@@ -294,29 +302,29 @@ impl Conversion for Shapes {
     }
 
     fn read(&self, object: &mut Value) {
-        first(object);
+        convert_to_v1(object);
     }
 
     fn merge_schema(&self, api_version: &str) -> Option<TypeRef> {
-        Stored.merge_schema(api_version)
+        StorageVersion.merge_schema(api_version)
     }
 }
 
-struct First;
+struct AutoscalerV1;
 
-impl Strategy for First {
+impl Strategy for AutoscalerV1 {
     /// Round-trips the object through `v2`, so that the response equals a later read. Unparsable annotations are kept until
     /// the object is stored, so that they produce a warning.
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         if let Some(spec) = child(object, "spec") {
             fill(spec, "minReplicas", 1);
         }
-        let Second {
+        let Converted {
             object: mut new,
             unreadable,
-        } = second(object);
-        first(&mut new);
+        } = convert_to_v2(object);
+        convert_to_v1(&mut new);
         let kept = unreadable
             .into_iter()
             .filter_map(|name| Some((name, annotation(object, name)?.to_owned())));
@@ -324,23 +332,26 @@ impl Strategy for First {
         *object = new;
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         fill(object, "status", Map::new());
-        first_status(object);
+        default_status(object);
         Ok(())
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        validation::autoscaler(&second(object).object, None)
+        validation::autoscaler(&convert_to_v2(object).object, None)
     }
 
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
-        let old = old.map(|old| second(old).object);
-        errors.extend(validation::autoscaler(&second(new).object, old.as_ref()));
+        let old = old.map(|old| convert_to_v2(old).object);
+        errors.extend(validation::autoscaler(
+            &convert_to_v2(new).object,
+            old.as_ref(),
+        ));
     }
 
     fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
-        let unreadable = second(new).unreadable.into_iter();
+        let unreadable = convert_to_v2(new).unreadable.into_iter();
         unreadable
             .map(|name| {
                 format!("metadata.annotations[{name}]: failed to parse the value; the annotation is dropped")
@@ -349,7 +360,7 @@ impl Strategy for First {
     }
 }
 
-fn first_status(object: &mut Value) {
+fn default_status(object: &mut Value) {
     if let Some(status) = child(object, "status") {
         fill(status, "currentReplicas", 0);
         fill(status, "desiredReplicas", 0);

@@ -11,17 +11,17 @@ use crate::json::at;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Side {
     /// In `spec.metrics`.
-    Wanted,
+    Target,
     /// In `status.currentMetrics`.
-    Measured,
+    Current,
 }
 
 impl Side {
     /// Returns the `v2` field that holds the values.
     fn part(self) -> &'static str {
         match self {
-            Self::Wanted => "target",
-            Self::Measured => "current",
+            Self::Target => "target",
+            Self::Current => "current",
         }
     }
 }
@@ -46,7 +46,7 @@ const EXTERNAL: [Pair; 2] = [
 ];
 
 /// Returns the fields that identify a metric source.
-fn names(part: &str) -> Option<&'static [Pair]> {
+fn identity_fields(part: &str) -> Option<&'static [Pair]> {
     match part {
         "object" => Some(&OBJECT),
         "pods" => Some(&PODS),
@@ -58,27 +58,25 @@ fn names(part: &str) -> Option<&'static [Pair]> {
 }
 
 /// Returns the value fields of a metric source, as named in `v1` and in `v2`'s `target` or `current`.
-fn numbers(part: &str, side: Side) -> &'static [Pair] {
+fn value_fields(part: &str, side: Side) -> &'static [Pair] {
     match (part, side) {
-        ("object", Side::Wanted) => &[("targetValue", "value"), ("averageValue", "averageValue")],
-        ("object", Side::Measured) => {
-            &[("currentValue", "value"), ("averageValue", "averageValue")]
-        }
-        ("pods", Side::Wanted) => &[("targetAverageValue", "averageValue")],
-        ("pods", Side::Measured) => &[("currentAverageValue", "averageValue")],
-        ("external", Side::Wanted) => &[
+        ("object", Side::Target) => &[("targetValue", "value"), ("averageValue", "averageValue")],
+        ("object", Side::Current) => &[("currentValue", "value"), ("averageValue", "averageValue")],
+        ("pods", Side::Target) => &[("targetAverageValue", "averageValue")],
+        ("pods", Side::Current) => &[("currentAverageValue", "averageValue")],
+        ("external", Side::Target) => &[
             ("targetValue", "value"),
             ("targetAverageValue", "averageValue"),
         ],
-        ("external", Side::Measured) => &[
+        ("external", Side::Current) => &[
             ("currentValue", "value"),
             ("currentAverageValue", "averageValue"),
         ],
-        (_, Side::Wanted) => &[
+        (_, Side::Target) => &[
             ("targetAverageUtilization", "averageUtilization"),
             ("targetAverageValue", "averageValue"),
         ],
-        (_, Side::Measured) => &[
+        (_, Side::Current) => &[
             ("currentAverageUtilization", "averageUtilization"),
             ("currentAverageValue", "averageValue"),
         ],
@@ -86,36 +84,36 @@ fn numbers(part: &str, side: Side) -> &'static [Pair] {
 }
 
 /// Converts a metric from a `v1` annotation to `v2`.
-pub(super) fn to_second(metric: &Value, side: Side) -> Value {
+pub(super) fn metric_to_v2(metric: &Value, side: Side) -> Value {
     convert(metric, |name, part, known| {
         let mut new = Value::Object(Map::new());
         for (old, pointer) in known {
             put(&mut new, pointer, part.get(*old));
         }
-        let mut counted = Map::new();
-        if side == Side::Wanted {
-            counted.insert("type".into(), type_of_target(name, part).into());
+        let mut values = Map::new();
+        if side == Side::Target {
+            values.insert("type".into(), type_of_target(name, part).into());
         }
-        for (old, field) in numbers(name, side) {
+        for (old, field) in value_fields(name, side) {
             // These fields are required in `v1`, where zero stands for unset.
             let value = part.get(*old).filter(|value| !value.is_null());
-            let stands_for_nothing = matches!(*old, "targetValue" | "currentValue")
+            let is_unset = matches!(*old, "targetValue" | "currentValue")
                 && name == "object"
                 && value.is_some_and(|value| value == "0")
                 && part
                     .get("averageValue")
                     .is_some_and(|value| !value.is_null());
-            if let Some(value) = value.filter(|_| !stands_for_nothing) {
-                counted.insert((*field).into(), value.clone());
+            if let Some(value) = value.filter(|_| !is_unset) {
+                values.insert((*field).into(), value.clone());
             }
         }
-        new[side.part()] = Value::Object(counted);
+        new[side.part()] = Value::Object(values);
         new
     })
 }
 
 /// Converts a `v2` metric to its form in a `v1` annotation.
-pub(super) fn to_first(metric: &Value, side: Side) -> Value {
+pub(super) fn metric_to_v1(metric: &Value, side: Side) -> Value {
     convert(metric, |name, part, known| {
         let mut new = Map::new();
         for (field, pointer) in known {
@@ -124,7 +122,7 @@ pub(super) fn to_first(metric: &Value, side: Side) -> Value {
                 new.insert((*field).into(), value.clone());
             }
         }
-        for (field, from) in numbers(name, side) {
+        for (field, from) in value_fields(name, side) {
             let value = at(part, &format!("/{}/{from}", side.part()));
             if !value.is_null() {
                 new.insert((*field).into(), value.clone());
@@ -138,7 +136,7 @@ pub(super) fn to_first(metric: &Value, side: Side) -> Value {
 
 fn convert(metric: &Value, part: impl Fn(&str, &Value, &[Pair]) -> Value) -> Value {
     let fields = metric.as_object().into_iter().flatten();
-    let fields = fields.map(|(name, value)| match names(name) {
+    let fields = fields.map(|(name, value)| match identity_fields(name) {
         Some(known) if value.is_object() => (name.clone(), part(name, value, known)),
         _ => (name.clone(), value.clone()),
     });
@@ -161,6 +159,6 @@ fn put(object: &mut Value, pointer: &str, value: Option<&Value>) {
         return;
     };
     let steps = pointer.trim_start_matches('/').split('/');
-    let slot = steps.fold(object, |place, step| &mut place[step]);
+    let slot = steps.fold(object, |field_path, step| &mut field_path[step]);
     *slot = value.clone();
 }

@@ -48,19 +48,24 @@ pub(super) fn autoscaler(object: &Value, old: Option<&Value>) -> Vec<FieldError>
         "spec.scaleTargetRef",
         &mut errors,
     );
-    group(object, old, &mut errors);
+    target_group(object, old, &mut errors);
     for (i, spec) in items(object, "/spec/metrics").iter().enumerate() {
         metric(spec, &format!("spec.metrics[{i}]"), &mut errors);
     }
-    let from_outside = |metric: &Value| ["External", "Object"].contains(&text(metric, "/type"));
-    if min == 0 && !items(object, "/spec/metrics").iter().any(from_outside) {
+    let is_object_or_external =
+        |metric: &Value| ["External", "Object"].contains(&text(metric, "/type"));
+    if min == 0
+        && !items(object, "/spec/metrics")
+            .iter()
+            .any(is_object_or_external)
+    {
         let why = "must specify at least one Object or External metric to support scaling to zero replicas";
         errors.push(FieldError::forbidden("spec.metrics", why));
     }
     for direction in ["scaleUp", "scaleDown"] {
         let rules = at(object, &format!("/spec/behavior/{direction}"));
         if !rules.is_null() {
-            scaling(rules, &format!("spec.behavior.{direction}"), &mut errors);
+            scaling_rules(rules, &format!("spec.behavior.{direction}"), &mut errors);
         }
     }
     for count in ["currentReplicas", "desiredReplicas"] {
@@ -74,14 +79,14 @@ pub(super) fn autoscaler(object: &Value, old: Option<&Value>) -> Vec<FieldError>
 }
 
 /// Requires an API group in the scale target, except for ReplicationController and for an unchanged target.
-fn group(object: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
+fn target_group(object: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
     let target = |object| at(object, "/spec/scaleTargetRef");
     let (now, before) = (target(object), old.map(target));
-    let is_as_before = before.is_some_and(|before| {
+    let is_unchanged = before.is_some_and(|before| {
         before["apiVersion"] == now["apiVersion"] && before["kind"] == now["kind"]
     });
     let version = text(now, "/apiVersion");
-    if !is_as_before && !version.contains('/') && now["kind"] != "ReplicationController" {
+    if !is_unchanged && !version.contains('/') && now["kind"] != "ReplicationController" {
         errors.push(FieldError::invalid(
             "spec.scaleTargetRef.apiVersion",
             &version.into(),
@@ -93,7 +98,7 @@ fn group(object: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
 /// Validates a CrossVersionObjectReference.
 fn reference(value: &Value, path: &str, errors: &mut Vec<FieldError>) {
     for field in ["kind", "name"] {
-        segment(
+        path_segment(
             at(value, &format!("/{field}")),
             &format!("{path}.{field}"),
             "",
@@ -112,7 +117,7 @@ fn reference(value: &Value, path: &str, errors: &mut Vec<FieldError>) {
 }
 
 /// Validates a name that is used as a URL path segment. `missing` is the message for an empty name.
-fn segment(value: &Value, path: &str, missing: &str, errors: &mut Vec<FieldError>) {
+fn path_segment(value: &Value, path: &str, missing: &str, errors: &mut Vec<FieldError>) {
     let name = value.as_str().unwrap_or_default();
     if name.is_empty() {
         errors.push(FieldError::required(path, missing));
@@ -228,7 +233,7 @@ fn source(part: &Value, field: &str, path: &str, errors: &mut Vec<FieldError>) {
         return;
     }
     let name = (at(part, "/metric/name"), format!("{path}.metric.name"));
-    segment(name.0, &name.1, "must specify a metric name", errors);
+    path_segment(name.0, &name.1, "must specify a metric name", errors);
     target(wanted, &format!("{path}.target"), errors);
     match (field, has("value"), has("averageValue")) {
         ("pods", _, false) => errors.push(missing(
@@ -305,7 +310,7 @@ fn target(wanted: &Value, path: &str, errors: &mut Vec<FieldError>) {
 }
 
 /// Validates the scaling rules for one direction.
-fn scaling(rules: &Value, path: &str, errors: &mut Vec<FieldError>) {
+fn scaling_rules(rules: &Value, path: &str, errors: &mut Vec<FieldError>) {
     let window = at(rules, "/stabilizationWindowSeconds");
     if let Some(seconds) = window.as_i64() {
         let why = match seconds {

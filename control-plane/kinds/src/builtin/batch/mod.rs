@@ -6,8 +6,8 @@ mod job;
 use std::sync::Arc;
 
 use evenkeel_api::{
-    kind::{Column, FieldPlace, Kind, RequestContext, Strategy},
-    status::Failure,
+    kind::{Column, FieldMapping, Kind, RequestContext, Strategy},
+    status::StatusError,
 };
 use evenkeel_shared::field::FieldError;
 use jiff::Timestamp;
@@ -21,9 +21,9 @@ use super::{
 use crate::{
     builtin,
     column::{CONTAINERS, IMAGES, age, shown, wide},
-    field_errors::{Faults, Place},
+    field_errors::{FieldErrors, FieldPath},
     json,
-    json::{at, child, drop_nothing, fill, is_true, items, number, text, word},
+    json::{as_str, at, child, drop_empty, fill, is_true, items, number, text},
     print, status,
 };
 
@@ -44,7 +44,7 @@ pub fn kinds() -> Vec<Kind> {
             columns: job_columns(),
             subresources: vec![status()],
             selectable_fields: &["status.successful"],
-            field_places: &[FieldPlace {
+            field_places: &[FieldMapping {
                 field: "status.successful",
                 path: "status.succeeded",
                 absent: "0",
@@ -108,7 +108,7 @@ fn job_status(object: &Value) -> &'static str {
 fn completions(object: &Value) -> String {
     let done = number(object, "/status/succeeded");
     match at(object, "/spec/completions").as_i64() {
-        Some(wanted) => format!("{done}/{wanted}"),
+        Some(desired) => format!("{done}/{desired}"),
         None => match number(object, "/spec/parallelism") {
             parallel if parallel > 1 => format!("{done}/1 of {parallel}"),
             _ => format!("{done}/1"),
@@ -117,10 +117,10 @@ fn completions(object: &Value) -> String {
 }
 
 fn job_duration(object: &Value, now: Timestamp) -> Value {
-    let Some(start) = print::moment(object, "/status/startTime") else {
+    let Some(start) = print::timestamp(object, "/status/startTime") else {
         return "".into();
     };
-    let end = print::moment(object, "/status/completionTime").unwrap_or(now);
+    let end = print::timestamp(object, "/status/completionTime").unwrap_or(now);
     print::duration(end.as_second() - start.as_second()).into()
 }
 
@@ -158,7 +158,7 @@ fn cron_job_columns() -> Vec<Column> {
             "Last Schedule",
             "string",
             "Information when was the last time the job was successfully scheduled.",
-            |object, now| match print::moment(object, "/status/lastScheduleTime") {
+            |object, now| match print::timestamp(object, "/status/lastScheduleTime") {
                 Some(_) => print::since(object, "/status/lastScheduleTime", now).into(),
                 None => print::NONE.into(),
             },
@@ -189,7 +189,7 @@ impl Strategy for Job {
     }
 
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         let labels = at(object, "/spec/template/metadata/labels").clone();
         if labels.as_object().is_some_and(|labels| !labels.is_empty())
             && let Some(metadata) = child(object, "metadata")
@@ -211,8 +211,8 @@ impl Strategy for Job {
             if is_per_index { i32::MAX } else { 6 },
         );
         if let Some(policy) = spec.get_mut("podFailurePolicy") {
-            for rule in json::each(policy, "rules") {
-                for condition in json::each(rule, "onPodConditions") {
+            for rule in json::each_mut(policy, "rules") {
+                for condition in json::each_mut(rule, "onPodConditions") {
                     fill(condition, "status", "True");
                 }
             }
@@ -229,7 +229,7 @@ impl Strategy for Job {
         pod_spec::template(spec);
     }
 
-    fn prepare_create(&self, ctx: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(&self, ctx: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         if at(object, "/spec/manualSelector") != true {
             generate_selector(object, ctx.labelled);
         }
@@ -238,14 +238,14 @@ impl Strategy for Job {
     }
 
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
-        let mut faults = Faults::default();
+        let mut faults = FieldErrors::default();
         job::job(new, &mut faults);
         if let Some(old) = old {
             // kube-apiserver reports every error twice on update.
             job::job(new, &mut faults);
-            job::change(new, old, &mut faults);
+            job::validate_update(new, old, &mut faults);
         }
-        errors.extend(faults.found());
+        errors.extend(faults.into_vec());
     }
 
     fn check_part(&self, part: &str, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
@@ -256,14 +256,14 @@ impl Strategy for Job {
     }
 
     fn check_reported(&self, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
-        let mut faults = Faults::default();
+        let mut faults = FieldErrors::default();
         job::status::change(new, old, &mut faults);
-        errors.extend(faults.found());
+        errors.extend(faults.into_vec());
     }
 
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
         let template = &new["spec"]["template"];
-        validation::warnings(new, old, template, Place::Root("spec.template"), true)
+        validation::warnings(new, old, template, FieldPath::Root("spec.template"), true)
     }
 }
 
@@ -275,7 +275,7 @@ fn generate_selector(object: &mut Value, labelled: bool) {
     if uid.is_empty() {
         return;
     }
-    let stamp = |holder: &mut Value| {
+    let add_labels = |holder: &mut Value| {
         if let Some(labels) = child(holder, "labels") {
             for label in UID_LABELS {
                 fill(labels, label, uid.as_str());
@@ -286,14 +286,14 @@ fn generate_selector(object: &mut Value, labelled: bool) {
         }
     };
     if !labelled && let Some(metadata) = child(object, "metadata") {
-        stamp(metadata);
+        add_labels(metadata);
     }
     let Some(spec) = child(object, "spec") else {
         return;
     };
     if let Some(metadata) = child(spec, "template").and_then(|template| child(template, "metadata"))
     {
-        stamp(metadata);
+        add_labels(metadata);
     }
     if let Some(labels) =
         child(spec, "selector").and_then(|selector| child(selector, "matchLabels"))
@@ -305,11 +305,11 @@ fn generate_selector(object: &mut Value, labelled: bool) {
 struct CronJob;
 
 /// Leaves 11 of the 63 characters for the suffix of the Job names.
-const LONGEST_NAME: usize = 52;
+const MAX_NAME_LEN: usize = 52;
 
 impl Strategy for CronJob {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         let Some(spec) = child(object, "spec") else {
             return;
         };
@@ -325,19 +325,23 @@ impl Strategy for CronJob {
         }
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         fill(object, "status", json!({}));
         Ok(())
     }
 
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
-        let (spec, at, mut faults) = (&new["spec"], Place::Root("spec"), Faults::default());
-        let (schedule, place) = (word(&spec["schedule"]), at.field("schedule"));
+        let (spec, at, mut faults) = (
+            &new["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
+        let (schedule, field_path) = (as_str(&spec["schedule"]), at.field("schedule"));
         if schedule.is_empty() {
-            faults.required(place, "");
+            faults.required(field_path, "");
         } else {
             if let Err(wrong) = cron::check(schedule) {
-                faults.invalid(place, schedule, &wrong);
+                faults.invalid(field_path, schedule, &wrong);
             }
             let had_zone = old.is_some_and(|old| text(old, "/spec/schedule").contains("TZ"));
             let why = match (had_zone, spec["timeZone"].is_null()) {
@@ -346,13 +350,13 @@ impl Strategy for CronJob {
                 (true, true) => "",
             };
             if schedule.contains("TZ") && !why.is_empty() {
-                faults.invalid(place, schedule, why);
+                faults.invalid(field_path, schedule, why);
             }
         }
         cron::time_zone(&spec["timeZone"], at.field("timeZone"), &mut faults);
         let policies = ["Allow", "Forbid", "Replace"];
         let policy = &spec["concurrencyPolicy"];
-        faults.word_of(at.field("concurrencyPolicy"), policy, &policies);
+        faults.required_one_of(at.field("concurrencyPolicy"), policy, &policies);
         let counts = [
             "startingDeadlineSeconds",
             "successfulJobsHistoryLimit",
@@ -360,17 +364,17 @@ impl Strategy for CronJob {
         ];
         faults.none_negative(spec, at, &counts);
         job::template(&spec["jobTemplate"], at.field("jobTemplate"), &mut faults);
-        let name = word(&new["metadata"]["name"]);
-        if old.is_none() && name.len() > LONGEST_NAME {
-            let why = format!("must be no more than {LONGEST_NAME} characters");
-            faults.invalid(Place::Root("metadata.name"), name, &why);
+        let name = as_str(&new["metadata"]["name"]);
+        if old.is_none() && name.len() > MAX_NAME_LEN {
+            let why = format!("must be no more than {MAX_NAME_LEN} characters");
+            faults.invalid(FieldPath::Root("metadata.name"), name, &why);
         }
-        errors.extend(faults.found());
+        errors.extend(faults.into_vec());
     }
 
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
         let template = &new["spec"]["jobTemplate"]["spec"]["template"];
-        let at = Place::Root("spec.jobTemplate.spec.template");
+        let at = FieldPath::Root("spec.jobTemplate.spec.template");
         validation::warnings(new, old, template, at, true)
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use evenkeel_api::{
     kind::{Column, Kind, KindScope, RequestContext, Strategy, Subresource, SubresourceKind},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::field::FieldError;
 use jiff::Timestamp;
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::{
     builtin,
     column::{age, shown},
-    json::{at, child, drop_field, each, fill, items, text},
+    json::{at, child, drop_field, each_mut, fill, items, text},
     print, status,
 };
 
@@ -33,7 +33,7 @@ pub fn kinds() -> Vec<Kind> {
             status(),
         ],
         selectable_fields: &["spec.signerName"],
-        strategy: Arc::new(Request),
+        strategy: Arc::new(SigningRequest),
         unconditional_update: true,
         ..builtin(
             "certificates.k8s.io",
@@ -102,22 +102,22 @@ fn condition(object: &Value) -> String {
 }
 
 /// Handles the `approval` subresource, which writes only the conditions.
-fn approval(ctx: &RequestContext, body: &Value, stored: &Value) -> Result<Value, Failure> {
+fn approval(ctx: &RequestContext, body: &Value, stored: &Value) -> Result<Value, StatusError> {
     let mut object = stored.clone();
     let conditions = &body["status"]["conditions"];
     match child(&mut object, "status") {
         Some(status) if conditions.is_null() => drop_field(status, "conditions"),
         Some(status) => status["conditions"] = conditions.clone(),
-        None => return Err(Failure::bad_request("status must be an object")),
+        None => return Err(StatusError::bad_request("status must be an object")),
     }
-    date(&mut object, stored, ctx.now);
+    default_condition_times(&mut object, stored, ctx.now);
     Ok(object)
 }
 
 /// Defaults `lastUpdateTime` and `lastTransitionTime` of each condition.
-fn date(new: &mut Value, old: &Value, now: Timestamp) {
+fn default_condition_times(new: &mut Value, old: &Value, now: Timestamp) {
     let now = evenkeel_shared::condition::whole_second(now).to_string();
-    for condition in each(&mut new["status"], "conditions") {
+    for condition in each_mut(&mut new["status"], "conditions") {
         fill(condition, "lastUpdateTime", now.as_str());
         let mut known = items(old, "/status/conditions").iter();
         let known = known.find(|known| {
@@ -133,12 +133,12 @@ fn date(new: &mut Value, old: &Value, now: Timestamp) {
     }
 }
 
-struct Request;
+struct SigningRequest;
 
-impl Strategy for Request {
-    fn prepare_create(&self, ctx: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+impl Strategy for SigningRequest {
+    fn prepare_create(&self, ctx: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         let Some(spec) = child(object, "spec") else {
-            return Err(Failure::bad_request("spec must be an object"));
+            return Err(StatusError::bad_request("spec must be an object"));
         };
         for field in ["username", "uid", "groups", "extra"] {
             drop_field(spec, field);
@@ -162,14 +162,14 @@ impl Strategy for Request {
         _: &RequestContext,
         new: &mut Value,
         old: &Value,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         // The spec is immutable. Approval and status are written through their subresources.
         new["spec"] = old["spec"].clone();
         Ok(())
     }
 
     fn prepare_status(&self, ctx: &RequestContext, new: &mut Value, old: &Value) {
-        date(new, old, ctx.now);
+        default_condition_times(new, old, ctx.now);
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
@@ -178,7 +178,7 @@ impl Strategy for Request {
 
     fn check_part(&self, part: &str, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
         errors.extend(validation::request(new));
-        errors.extend(validation::change(
+        errors.extend(validation::validate_update(
             new,
             old,
             part == "approval",
@@ -221,11 +221,11 @@ mod tests {
         assert_eq!(items(&next, "/status/conditions").len(), 2);
         let denied = json!({"status": {"conditions": [{"type": "Denied", "status": "True"}]}});
         assert!(
-            !validation::change(&denied, &next, true, false).is_empty(),
+            !validation::validate_update(&denied, &next, true, false).is_empty(),
             "an approval must not be removed"
         );
         assert!(
-            !validation::change(&next, &stored, false, true).is_empty(),
+            !validation::validate_update(&next, &stored, false, true).is_empty(),
             "the status subresource must not approve"
         );
     }

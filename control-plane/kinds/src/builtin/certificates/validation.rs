@@ -8,12 +8,12 @@ use serde_json::Value;
 
 use super::signer;
 use crate::{
-    field_errors::{Faults, Place, each},
-    json::{items, list, text, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, items, list, text},
 };
 
 /// The condition types that record an approver's decision.
-pub const VERDICTS: [&str; 2] = ["Approved", "Denied"];
+pub const DECISIONS: [&str; 2] = ["Approved", "Denied"];
 
 const USAGES: [&str; 23] = [
     "any",
@@ -43,35 +43,39 @@ const USAGES: [&str; 23] = [
 
 /// Validates the spec and the conditions.
 pub fn request(object: &Value) -> Vec<FieldError> {
-    let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
+    let (spec, at, mut errors) = (
+        &object["spec"],
+        FieldPath::Root("spec"),
+        FieldErrors::default(),
+    );
     let request = &spec["request"];
-    if !is_request(word(request)) {
+    if !is_request(as_str(request)) {
         let why = "PEM block type must be CERTIFICATE REQUEST";
-        faults.invalid(at.field("request"), request.clone(), why);
+        errors.invalid(at.field("request"), request.clone(), why);
     }
     let usages = at.field("usages");
     if list(&spec["usages"]).is_empty() {
-        faults.required(usages, "");
+        errors.required(usages, "");
     }
     let mut seen = BTreeSet::new();
     each(&spec["usages"], usages, |usage, at| {
-        faults.one_of(at, usage, &USAGES);
-        if !seen.insert(word(usage)) {
-            faults.duplicate(at, word(usage));
+        errors.one_of(at, usage, &USAGES);
+        if !seen.insert(as_str(usage)) {
+            errors.duplicate(at, as_str(usage));
         }
     });
     signer::name(
-        word(&spec["signerName"]),
+        as_str(&spec["signerName"]),
         at.field("signerName"),
-        &mut faults,
+        &mut errors,
     );
     let lifetime = &spec["expirationSeconds"];
     if lifetime.as_i64().is_some_and(|seconds| seconds < 600) {
         let why = "may not specify a duration less than 600 seconds (10 minutes)";
-        faults.invalid(at.field("expirationSeconds"), lifetime.clone(), why);
+        errors.invalid(at.field("expirationSeconds"), lifetime.clone(), why);
     }
-    conditions(&object["status"]["conditions"], &mut faults);
-    faults.found()
+    conditions(&object["status"]["conditions"], &mut errors);
+    errors.into_vec()
 }
 
 fn is_request(encoded: &str) -> bool {
@@ -79,39 +83,44 @@ fn is_request(encoded: &str) -> bool {
     pem::parse(text).is_ok_and(|block| block.tag() == "CERTIFICATE REQUEST")
 }
 
-fn conditions(conditions: &Value, faults: &mut Faults) {
-    let place = Place::Root("status.conditions");
+fn conditions(conditions: &Value, errors: &mut FieldErrors) {
+    let field_path = FieldPath::Root("status.conditions");
     let mut seen = BTreeSet::new();
-    each(conditions, place, |condition, at| {
-        let (type_, status) = (word(&condition["type"]), &condition["status"]);
+    each(conditions, field_path, |condition, at| {
+        let (type_, status) = (as_str(&condition["type"]), &condition["status"]);
         if type_.is_empty() {
-            faults.required(at.field("type"), "");
+            errors.required(at.field("type"), "");
         }
-        let is_final = type_ == "Failed" || VERDICTS.contains(&type_);
+        let is_final = type_ == "Failed" || DECISIONS.contains(&type_);
         let known: &[&str] = if is_final {
             &["True"]
         } else {
             &["False", "True", "Unknown"]
         };
-        faults.word_of(at.field("status"), status, known);
-        if VERDICTS.contains(&type_)
-            && VERDICTS
+        errors.required_one_of(at.field("status"), status, known);
+        if DECISIONS.contains(&type_)
+            && DECISIONS
                 .iter()
                 .any(|other| *other != type_ && seen.contains(other))
         {
             let why = "Approved and Denied conditions are mutually exclusive";
-            faults.invalid(place, type_, why);
+            errors.invalid(field_path, type_, why);
         }
         if !seen.insert(type_) {
-            faults.duplicate(at.field("type"), type_);
+            errors.duplicate(at.field("type"), type_);
         }
     });
 }
 
 /// Validates an update. Approved, Denied and Failed conditions cannot be removed. Adding a decision needs `may_approve`.
 /// Setting the certificate needs `may_issue`, and is allowed only once.
-pub fn change(new: &Value, old: &Value, judges: bool, answers: bool) -> Vec<FieldError> {
-    let (mut faults, at) = (Faults::default(), Place::Root("status.conditions"));
+pub fn validate_update(
+    new: &Value,
+    old: &Value,
+    may_approve: bool,
+    may_issue: bool,
+) -> Vec<FieldError> {
+    let (mut errors, at) = (FieldErrors::default(), FieldPath::Root("status.conditions"));
     let of = |object: &Value, type_: &str| {
         let all = items(object, "/status/conditions").iter();
         let same = all.filter(|condition| condition["type"] == type_);
@@ -119,26 +128,26 @@ pub fn change(new: &Value, old: &Value, judges: bool, answers: bool) -> Vec<Fiel
     };
     for type_ in ["Approved", "Denied", "Failed"] {
         let (now, before) = (of(new, type_), of(old, type_));
-        let is_verdict = VERDICTS.contains(&type_);
-        let done = if now.len() < before.len() {
+        let is_decision = DECISIONS.contains(&type_);
+        let verb = if now.len() < before.len() {
             "remove"
-        } else if now.len() > before.len() && is_verdict && !judges {
+        } else if now.len() > before.len() && is_decision && !may_approve {
             "add"
         } else {
             continue;
         };
-        let why = format!("updates may not {done} a condition of type \"{type_}\"");
-        faults.forbidden(at, &why);
+        let why = format!("updates may not {verb} a condition of type \"{type_}\"");
+        errors.forbidden(at, &why);
     }
     let certificate = "/status/certificate";
     let (now, before) = (text(new, certificate), text(old, certificate));
     if now != before {
-        let why = match (answers, before) {
+        let why = match (may_issue, before) {
             (false, _) => "updates may not set certificate content",
-            (true, "") => return faults.found(),
+            (true, "") => return errors.into_vec(),
             (true, _) => "updates may not modify existing certificate content",
         };
-        faults.forbidden(Place::Root("status.certificate"), why);
+        errors.forbidden(FieldPath::Root("status.certificate"), why);
     }
-    faults.found()
+    errors.into_vec()
 }

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use evenkeel_api::{
-    kind::{Deed, Kind, RequestContext, Storage, Subresource, SubresourceKind, done},
+    kind::{
+        ActionHandler, Kind, RequestContext, Storage, Subresource, SubresourceKind, success_status,
+    },
     loopback::Client,
-    status::Failure,
+    status::StatusError,
 };
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
@@ -13,9 +15,9 @@ use serde_json::{Value, json};
 use super::pod_subresources;
 use crate::{
     builtin,
-    field_errors::{Faults, Place},
+    field_errors::{FieldErrors, FieldPath},
     json::{at, child, items, pairs, text},
-    typed,
+    with_schema,
 };
 
 /// Returns the `bindings` resource.
@@ -28,75 +30,81 @@ pub fn kind() -> Kind {
 }
 
 /// Returns the `pods/NAME/binding` subresource.
-pub fn part() -> Subresource {
+pub fn subresource() -> Subresource {
     Subresource {
         name: "binding",
-        kind: SubresourceKind::Action(Arc::new(typed(kind()))),
+        kind: SubresourceKind::Action(Arc::new(with_schema(kind()))),
     }
 }
 
 struct Bind;
 
-impl Deed for Bind {
+impl ActionHandler for Bind {
     fn perform(
         &self,
         client: Client,
         ctx: RequestContext,
         body: Value,
-    ) -> BoxFuture<'static, Result<Value, Failure>> {
+    ) -> BoxFuture<'static, Result<Value, StatusError>> {
         Box::pin(async move {
             let name = text(&body, "/metadata/name");
-            if ctx.name.as_deref().is_some_and(|wanted| wanted != name) {
+            if ctx.name.as_deref().is_some_and(|expected| expected != name) {
                 let why = "name in URL does not match name in Binding object";
-                return Err(Failure::bad_request(why));
+                return Err(StatusError::bad_request(why));
             }
             check(&body)?;
-            let (kind, namespace) = (pod_subresources::served(&client)?, ctx.namespace.as_deref());
+            let (kind, namespace) = (
+                pod_subresources::pod_kind(&client)?,
+                ctx.namespace.as_deref(),
+            );
             for _ in 0..pod_subresources::ATTEMPTS {
                 let pod = client.get(&kind, namespace, name).await?;
-                let next = bound(&ctx, &body, pod)
-                    .map_err(|why| Failure::conflict("", "pods/binding", name, &why))?;
+                let next = bind_pod(&ctx, &body, pod)
+                    .map_err(|why| StatusError::conflict("", "pods/binding", name, &why))?;
                 if ctx.dry_run {
-                    return Ok(done());
+                    return Ok(success_status());
                 }
                 match client.put_as_is(&kind, namespace, next).await {
                     Err(failure) if failure.reason == "Conflict" => {}
-                    stored => return stored.map(|_| done()),
+                    stored => return stored.map(|_| success_status()),
                 }
             }
-            Err(pod_subresources::changing(name))
+            Err(pod_subresources::too_many_conflicts(name))
         })
     }
 }
 
-fn check(binding: &Value) -> Result<(), Failure> {
-    let mut faults = Faults::default();
-    let (kind, target) = (text(binding, "/target/kind"), Place::Root("target"));
+fn check(binding: &Value) -> Result<(), StatusError> {
+    let mut errors = FieldErrors::default();
+    let (kind, target) = (text(binding, "/target/kind"), FieldPath::Root("target"));
     if !["", "Node"].contains(&kind) {
-        faults.not_supported(target.field("kind"), kind, &["Node", "<empty>"]);
+        errors.not_supported(target.field("kind"), kind, &["Node", "<empty>"]);
     }
     if text(binding, "/target/name").is_empty() {
-        faults.required(target.field("name"), "");
+        errors.required(target.field("name"), "");
     }
-    let found = faults.found();
+    let found = errors.into_vec();
     let texts = found.iter().map(ToString::to_string).collect::<Vec<_>>();
     match &*texts {
         [] => Ok(()),
         // kube-apiserver reports these as internal errors, not as an invalid request.
-        [one] => Err(Failure::bare_internal(one)),
-        several => Err(Failure::bare_internal(format!("[{}]", several.join(", ")))),
+        [one] => Err(StatusError::bare_internal(one)),
+        several => Err(StatusError::bare_internal(format!(
+            "[{}]",
+            several.join(", ")
+        ))),
     }
 }
 
 /// Returns the pod bound to the target node, or the reason why it cannot be bound.
-fn bound(ctx: &RequestContext, binding: &Value, mut pod: Value) -> Result<Value, String> {
+fn bind_pod(ctx: &RequestContext, binding: &Value, mut pod: Value) -> Result<Value, String> {
     let name = text(&pod, "/metadata/name").to_owned();
     for (field, what) in [("uid", "UID"), ("resourceVersion", "ResourceVersion")] {
-        let wanted = text(binding, &format!("/metadata/{field}"));
+        let expected = text(binding, &format!("/metadata/{field}"));
         let stored = text(&pod, &format!("/metadata/{field}"));
-        if !wanted.is_empty() && wanted != stored {
+        if !expected.is_empty() && expected != stored {
             return Err(format!(
-                "Precondition failed: {what} in precondition: {wanted}, {what} in object meta: {stored}"
+                "Precondition failed: {what} in precondition: {expected}, {what} in object meta: {stored}"
             ));
         }
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_api::kind::{Column, Derivation, Kind, KindScope, Storage};
+use evenkeel_api::kind::{Column, Kind, KindScope, Storage, VirtualResource};
 use evenkeel_shared::names::SYSTEM_NAMESPACE;
 use evenkeel_store::{Object, Resource};
 use serde_json::{Value, json};
@@ -70,7 +70,7 @@ fn healthy(object: &Value) -> &Value {
 /// Derives the statuses from the system namespace, which always exists. Being able to read it counts as healthy.
 struct Components;
 
-impl Derivation for Components {
+impl VirtualResource for Components {
     fn source(&self) -> Resource {
         Resource::new("", "namespaces")
     }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::{
     column::{age, shown},
     json::{at, pairs},
-    validation::frozen,
+    validation::immutable_when_marked,
 };
 
 pub fn columns() -> Vec<Column> {
@@ -67,6 +67,6 @@ impl Strategy for ConfigMap {
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        frozen(new, old, &["data", "binaryData"])
+        immutable_when_marked(new, old, &["data", "binaryData"])
     }
 }

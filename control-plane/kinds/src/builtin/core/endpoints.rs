@@ -7,9 +7,9 @@ use serde_json::Value;
 use crate::{
     builtin::{networking::first_three, warnings},
     column::{age, shown},
-    field_errors::{Faults, Place, each},
+    field_errors::{FieldErrors, FieldPath, each},
     json,
-    json::{drop_nothing, fill, items, list, number, text, word},
+    json::{as_str, drop_empty, fill, items, list, number, text},
 };
 
 pub fn columns() -> Vec<Column> {
@@ -44,33 +44,37 @@ pub struct Endpoints;
 
 impl Strategy for Endpoints {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
-        for subset in json::each(object, "subsets") {
-            for port in json::each(subset, "ports") {
+        drop_empty(object);
+        for subset in json::each_mut(object, "subsets") {
+            for port in json::each_mut(subset, "ports") {
                 fill(port, "protocol", "TCP");
             }
         }
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
-        each(&object["subsets"], Place::Root("subsets"), |subset, at| {
-            let lists = ["addresses", "notReadyAddresses"];
-            if lists.iter().all(|field| list(&subset[*field]).is_empty()) {
-                let why = "must specify `addresses` or `notReadyAddresses`";
-                faults.required(at, why);
-            }
-            for field in lists {
-                each(&subset[field], at.field(field), |address, at| {
-                    self::address(address, at, &mut faults);
+        let mut errors = FieldErrors::default();
+        each(
+            &object["subsets"],
+            FieldPath::Root("subsets"),
+            |subset, at| {
+                let lists = ["addresses", "notReadyAddresses"];
+                if lists.iter().all(|field| list(&subset[*field]).is_empty()) {
+                    let why = "must specify `addresses` or `notReadyAddresses`";
+                    errors.required(at, why);
+                }
+                for field in lists {
+                    each(&subset[field], at.field(field), |address, at| {
+                        self::address(address, at, &mut errors);
+                    });
+                }
+                let several = list(&subset["ports"]).len() > 1;
+                each(&subset["ports"], at.field("ports"), |port, at| {
+                    self::port(port, several, at, &mut errors);
                 });
-            }
-            let several = list(&subset["ports"]).len() > 1;
-            each(&subset["ports"], at.field("ports"), |port, at| {
-                self::port(port, several, at, &mut faults);
-            });
-        });
-        faults.found()
+            },
+        );
+        errors.into_vec()
     }
 
     fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
@@ -78,31 +82,31 @@ impl Strategy for Endpoints {
     }
 }
 
-fn address(address: &Value, at: Place<'_>, faults: &mut Faults) {
-    let (ip, place) = (word(&address["ip"]), at.field("ip"));
-    let before = faults.count();
-    faults.address(place, ip);
-    if faults.count() == before {
-        faults.reachable(place, ip);
+fn address(address: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    let (ip, field_path) = (as_str(&address["ip"]), at.field("ip"));
+    let before = errors.count();
+    errors.ip_address(field_path, ip);
+    if errors.count() == before {
+        errors.endpoint_ip(field_path, ip);
     }
     if let Some(name) = address["hostname"].as_str().filter(|name| !name.is_empty()) {
-        faults.dns_label(at.field("hostname"), name);
+        errors.dns_label(at.field("hostname"), name);
     }
     if let Some(node) = address["nodeName"].as_str() {
-        faults.subdomain(at.field("nodeName"), node);
+        errors.subdomain(at.field("nodeName"), node);
     }
 }
 
-fn port(port: &Value, is_named: bool, at: Place<'_>, faults: &mut Faults) {
-    match word(&port["name"]) {
-        "" if is_named => faults.required(at.field("name"), ""),
+fn port(port: &Value, requires_name: bool, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    match as_str(&port["name"]) {
+        "" if requires_name => errors.required(at.field("name"), ""),
         "" => {}
-        name => faults.dns_label(at.field("name"), name),
+        name => errors.dns_label(at.field("name"), name),
     }
-    faults.port(at.field("port"), &port["port"]);
+    errors.port(at.field("port"), &port["port"]);
     let known = ["SCTP", "TCP", "UDP"];
-    faults.word_of(at.field("protocol"), &port["protocol"], &known);
+    errors.required_one_of(at.field("protocol"), &port["protocol"], &known);
     if let Some(protocol) = port["appProtocol"].as_str() {
-        faults.qualified_name(at.field("appProtocol"), protocol);
+        errors.qualified_name(at.field("appProtocol"), protocol);
     }
 }

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use evenkeel_api::{
     clock,
-    kind::{Deed, Kind, RequestContext, Storage, Subresource, SubresourceKind, done},
+    kind::{
+        ActionHandler, Kind, RequestContext, Storage, Subresource, SubresourceKind, success_status,
+    },
     loopback::{Client, Preconditions},
-    status::Failure,
+    status::StatusError,
 };
 use futures::future::BoxFuture;
 use http::StatusCode;
@@ -17,16 +19,16 @@ use crate::{
     builtin,
     builtin::pod_spec,
     json::{at, child, condition, is_true, number, text},
-    typed,
+    with_schema,
 };
 
 /// The field manager of the PodDisruptionBudget update.
 const MANAGER: &str = "kube-apiserver";
 /// The maximum number of `disruptedPods` entries: evictions that the disruption controller has not yet confirmed.
-const MOST_DISRUPTED: usize = 2000;
+const MAX_DISRUPTED: usize = 2000;
 
 /// Returns the `pods/NAME/eviction` subresource.
-pub fn part() -> Subresource {
+pub fn subresource() -> Subresource {
     let kind = Kind {
         columns: Vec::new(),
         storage: Storage::Deed(Arc::new(Evict)),
@@ -34,27 +36,27 @@ pub fn part() -> Subresource {
     };
     Subresource {
         name: "eviction",
-        kind: SubresourceKind::Action(Arc::new(typed(kind))),
+        kind: SubresourceKind::Action(Arc::new(with_schema(kind))),
     }
 }
 
 struct Evict;
 
-impl Deed for Evict {
+impl ActionHandler for Evict {
     fn perform(
         &self,
         client: Client,
         ctx: RequestContext,
         body: Value,
-    ) -> BoxFuture<'static, Result<Value, Failure>> {
+    ) -> BoxFuture<'static, Result<Value, StatusError>> {
         Box::pin(async move {
             let name = ctx.name.as_deref().unwrap_or_default();
             if text(&body, "/metadata/name") != name {
                 let why = "name in URL does not match name in Eviction object";
-                return Err(Failure::bad_request(why));
+                return Err(StatusError::bad_request(why));
             }
             evict(&client, &ctx, name, &body["deleteOptions"]).await?;
-            Ok(done())
+            Ok(success_status())
         })
     }
 }
@@ -64,26 +66,29 @@ async fn evict(
     ctx: &RequestContext,
     name: &str,
     options: &Value,
-) -> Result<(), Failure> {
-    let (kind, namespace) = (pod_subresources::served(client)?, ctx.namespace.as_deref());
+) -> Result<(), StatusError> {
+    let (kind, namespace) = (
+        pod_subresources::pod_kind(client)?,
+        ctx.namespace.as_deref(),
+    );
     let is_dry = ctx.dry_run
         || options["dryRun"]
             .as_array()
             .is_some_and(|all| !all.is_empty());
-    let wanted = |field: &str| {
+    let expected = |field: &str| {
         let value = text(options, &format!("/preconditions/{field}"));
         (!value.is_empty()).then(|| value.to_owned())
     };
-    let (uid, version) = (wanted("uid"), wanted("resourceVersion"));
+    let (uid, version) = (expected("uid"), expected("resourceVersion"));
     let mut is_counted = false;
     for _ in 0..pod_subresources::ATTEMPTS {
         let mut pod = client.get(&kind, namespace, name).await?;
         precondition(name, "UID", uid.as_deref(), text(&pod, "/metadata/uid"))?;
-        let stands = text(&pod, "/metadata/resourceVersion");
-        precondition(name, "ResourceVersion", version.as_deref(), stands)?;
+        let current_version = text(&pod, "/metadata/resourceVersion");
+        precondition(name, "ResourceVersion", version.as_deref(), current_version)?;
         // The budget is decremented at most once, even if the pod update is retried.
-        if !is_counted && !is_over(&pod) {
-            is_counted = charge(client, ctx, &pod, is_dry).await?;
+        if !is_counted && !can_ignore_budget(&pod) {
+            is_counted = decrement_budget(client, ctx, &pod, is_dry).await?;
         }
         if is_dry {
             return Ok(());
@@ -103,39 +108,44 @@ async fn evict(
         };
         return client.delete(&kind, namespace, name, &preconditions).await;
     }
-    Err(pod_subresources::changing(name))
+    Err(pod_subresources::too_many_conflicts(name))
 }
 
-fn precondition(name: &str, what: &str, wanted: Option<&str>, stored: &str) -> Result<(), Failure> {
-    match wanted {
-        Some(wanted) if wanted != stored => {
+fn precondition(
+    name: &str,
+    what: &str,
+    expected: Option<&str>,
+    stored: &str,
+) -> Result<(), StatusError> {
+    match expected {
+        Some(expected) if expected != stored => {
             let since = if what == "UID" {
                 "deleted and then recreated"
             } else {
                 "modified"
             };
             let why = format!(
-                "the {what} in the precondition ({wanted}) does not match the {what} in record ({stored}). The object might have been {since}"
+                "the {what} in the precondition ({expected}) does not match the {what} in record ({stored}). The object might have been {since}"
             );
-            Err(Failure::conflict("", "Pod", name, &why))
+            Err(StatusError::conflict("", "Pod", name, &why))
         }
         _ => Ok(()),
     }
 }
 
 /// Returns whether a pod can be evicted regardless of budgets: it is pending, finished or already terminating.
-fn is_over(pod: &Value) -> bool {
+fn can_ignore_budget(pod: &Value) -> bool {
     ["Succeeded", "Failed", "Pending"].contains(&text(pod, "/status/phase"))
         || !at(pod, "/metadata/deletionTimestamp").is_null()
 }
 
 /// Decrements the allowed disruptions of the pod's budget. Returns whether the eviction counted against a budget.
-async fn charge(
+async fn decrement_budget(
     client: &Client,
     ctx: &RequestContext,
     pod: &Value,
     is_dry: bool,
-) -> Result<bool, Failure> {
+) -> Result<bool, StatusError> {
     let table = client.server().registry().table();
     let Some(kind) = table.find_kind("policy", "PodDisruptionBudget").cloned() else {
         return Ok(false);
@@ -148,15 +158,15 @@ async fn charge(
             (None, _) => return Ok(false),
             (Some(budget), 0) => budget,
             _ => {
-                return Err(Failure::bare_internal(
+                return Err(StatusError::bare_internal(
                     "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.",
                 ));
             }
         };
-        if !is_true(pod, "Ready") && spares_unready(&budget) {
+        if !is_true(pod, "Ready") && allows_unready_eviction(&budget) {
             return Ok(false);
         }
-        allowed(&budget)?;
+        check_budget(&budget)?;
         if is_dry {
             return Ok(true);
         }
@@ -165,22 +175,25 @@ async fn charge(
             let left = number(status, "/disruptionsAllowed") - 1;
             status["disruptionsAllowed"] = left.into();
             if let Some(disrupted) = child(status, "disruptedPods") {
-                disrupted[name] = clock::seconds(ctx.now).into();
+                disrupted[name] = clock::format_rfc3339(ctx.now).into();
             }
         }
         if number(&budget, "/status/disruptionsAllowed") == 0 {
-            exhausted(&mut budget, ctx);
+            mark_exhausted(&mut budget, ctx);
         }
         match client.update_status(&kind, namespace, budget).await {
             Err(failure) if failure.reason == "Conflict" => {}
             stored => return stored.map(|_| true),
         }
     }
-    Err(pod_subresources::changing(text(pod, "/metadata/name")))
+    Err(pod_subresources::too_many_conflicts(text(
+        pod,
+        "/metadata/name",
+    )))
 }
 
 /// Returns whether a budget allows an unready pod to be evicted without counting it.
-fn spares_unready(budget: &Value) -> bool {
+fn allows_unready_eviction(budget: &Value) -> bool {
     let (current, desired) = (
         number(budget, "/status/currentHealthy"),
         number(budget, "/status/desiredHealthy"),
@@ -190,9 +203,9 @@ fn spares_unready(budget: &Value) -> bool {
 }
 
 /// Returns an error unless the budget allows one more disruption.
-fn allowed(budget: &Value) -> Result<(), Failure> {
+fn check_budget(budget: &Value) -> Result<(), StatusError> {
     let name = text(budget, "/metadata/name");
-    let forbidden = |why: &str| Failure::forbidden("policy", "poddisruptionbudget", name, why);
+    let forbidden = |why: &str| StatusError::forbidden("policy", "poddisruptionbudget", name, why);
     if number(budget, "/status/observedGeneration") < number(budget, "/metadata/generation") {
         let why = format!("The disruption budget {name} is still being processed by the server.");
         return Err(refused(&why, 10));
@@ -201,7 +214,7 @@ fn allowed(budget: &Value) -> Result<(), Failure> {
         return Err(forbidden("pdb disruptions allowed is negative"));
     }
     let disrupted = at(budget, "/status/disruptedPods").as_object();
-    if disrupted.is_some_and(|pods| pods.len() > MOST_DISRUPTED) {
+    if disrupted.is_some_and(|pods| pods.len() > MAX_DISRUPTED) {
         return Err(forbidden(
             "DisruptedPods map too big - too many evictions not confirmed by PDB controller",
         ));
@@ -213,11 +226,13 @@ fn allowed(budget: &Value) -> Result<(), Failure> {
         number(budget, "/status/currentHealthy"),
         number(budget, "/status/desiredHealthy"),
     );
-    let told = condition(budget, "DisruptionAllowed")
-        .filter(|told| text(told, "/status") == "False" && !text(told, "/message").is_empty())
-        .map(|told| (text(told, "/reason"), text(told, "/message")));
+    let blocking = condition(budget, "DisruptionAllowed")
+        .filter(|blocking| {
+            text(blocking, "/status") == "False" && !text(blocking, "/message").is_empty()
+        })
+        .map(|blocking| (text(blocking, "/reason"), text(blocking, "/message")));
     let start = format!("The disruption budget {name}");
-    let why = match told {
+    let why = match blocking {
         Some(("SyncFailed", message)) => {
             format!(
                 "{start} does not allow evicting pods currently because it failed sync: {message}"
@@ -235,12 +250,12 @@ fn allowed(budget: &Value) -> Result<(), Failure> {
 }
 
 /// Returns the 429 error for an eviction that the client should retry.
-fn refused(why: &str, seconds: u32) -> Failure {
+fn refused(why: &str, seconds: u32) -> StatusError {
     let mut details = json!({"causes": [{"reason": "DisruptionBudget", "message": why}]});
     if seconds > 0 {
         details["retryAfterSeconds"] = seconds.into();
     }
-    let mut failure = Failure::new(
+    let mut failure = StatusError::new(
         StatusCode::TOO_MANY_REQUESTS,
         "TooManyRequests",
         "Cannot evict pod as it would violate the pod's disruption budget.",
@@ -251,12 +266,12 @@ fn refused(why: &str, seconds: u32) -> Failure {
 }
 
 /// Sets the budget's DisruptionAllowed condition to False.
-fn exhausted(budget: &mut Value, ctx: &RequestContext) {
-    let told = json!({
+fn mark_exhausted(budget: &mut Value, ctx: &RequestContext) {
+    let disallowed = json!({
         "type": "DisruptionAllowed", "status": "False", "reason": "InsufficientPods", "message": "",
         "observedGeneration": number(budget, "/status/observedGeneration"),
     });
-    pod_subresources::set_condition(budget, ctx.now, told);
+    pod_subresources::set_condition(budget, ctx.now, disallowed);
 }
 
 #[cfg(test)]
@@ -264,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_budget_says_whether_a_pod_may_go() {
+    fn the_budget_status_decides_an_eviction() {
         let budget =
             |status: Value| json!({"metadata": {"name": "b", "generation": 1}, "status": status});
         let table = [
@@ -282,14 +297,14 @@ mod tests {
             ),
         ];
         for (status, want) in table {
-            let refused = allowed(&budget(status)).err();
+            let refused = check_budget(&budget(status)).err();
             let why = refused.map(|failure| text(&failure.details, "/causes/0/message").to_owned());
             assert_eq!(why.unwrap_or_default(), want);
         }
     }
 
     #[test]
-    fn a_pod_that_does_not_run_disrupts_nothing() {
+    fn pods_that_are_not_running_ignore_budgets() {
         for (pod, want) in [
             (json!({"status": {"phase": "Pending"}}), true),
             (json!({"status": {"phase": "Running"}}), false),
@@ -298,7 +313,7 @@ mod tests {
                 true,
             ),
         ] {
-            assert_eq!(is_over(&pod), want, "{pod}");
+            assert_eq!(can_ignore_budget(&pod), want, "{pod}");
         }
     }
 }

@@ -20,7 +20,7 @@ mod volumes;
 
 use std::sync::Arc;
 
-use evenkeel_api::kind::{Cell, FieldPlace, Kind, KindScope, NameRule};
+use evenkeel_api::kind::{Cell, FieldMapping, Kind, KindScope, NameRule};
 
 use crate::{
     builtin,
@@ -89,9 +89,9 @@ pub fn kinds() -> Vec<Kind> {
             short_names: &["no"],
             scope: KindScope::Cluster,
             columns: node::columns(),
-            subresources: vec![pod_connect::of_node(), status()],
+            subresources: vec![pod_connect::node_proxy(), status()],
             selectable_fields: &["spec.unschedulable"],
-            field_places: &[FieldPlace {
+            field_places: &[FieldMapping {
                 field: "spec.unschedulable",
                 path: "spec.unschedulable",
                 absent: "false",
@@ -127,13 +127,13 @@ pub fn kinds() -> Vec<Kind> {
             short_names: &["po"],
             categories: &["all"],
             columns: pods::columns(),
-            subresources: pod_connect::parts()
+            subresources: pod_connect::subresources()
                 .into_iter()
-                .chain(pod_subresources::parts())
-                .chain([binding::part(), eviction::part(), status()])
+                .chain(pod_subresources::subresources())
+                .chain([binding::subresource(), eviction::subresource(), status()])
                 .collect(),
             selectable_fields: pods::SELECTABLE,
-            field_places: &[FieldPlace {
+            field_places: &[FieldMapping {
                 field: "spec.hostNetwork",
                 path: "spec.hostNetwork",
                 absent: "false",
@@ -157,7 +157,7 @@ pub fn kinds() -> Vec<Kind> {
             columns: pods::replication_columns(),
             subresources: vec![super::apps::scale(Some("/spec/selector")), status()],
             selectable_fields: &["status.replicas"],
-            field_places: &[FieldPlace {
+            field_places: &[FieldMapping {
                 field: "status.replicas",
                 path: "status.replicas",
                 absent: "0",
@@ -192,7 +192,7 @@ pub fn kinds() -> Vec<Kind> {
             categories: &["all"],
             names: NameRule::DnsLabel,
             columns: service::columns(),
-            subresources: vec![pod_connect::of_service(), status()],
+            subresources: vec![pod_connect::service_proxy(), status()],
             selectable_fields: &["spec.clusterIP", "spec.type"],
             strategy: Arc::new(service::Service),
             create_on_update: true,
@@ -221,7 +221,7 @@ pub fn service_account() -> Kind {
 }
 
 /// Returns a column that shows the value at a JSON pointer.
-fn pointer(
+fn pointer_column(
     name: &'static str,
     type_: &'static str,
     description: &'static str,

@@ -2,14 +2,14 @@
 
 use evenkeel_api::{
     kind::{RequestContext, Strategy, Subresource, SubresourceKind},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::field::FieldError;
 use serde_json::{Value, json};
 
 use crate::{
-    field_errors::{Faults, Place},
-    json::{at, child, items, text, word},
+    field_errors::{FieldErrors, FieldPath},
+    json::{as_str, at, child, items, text},
 };
 
 /// The label that carries a namespace's own name.
@@ -19,7 +19,7 @@ const FINALIZER: &str = "kubernetes";
 /// Finalizers that need no domain.
 const STANDARD: [&str; 3] = [FINALIZER, "orphan", "foregroundDeletion"];
 /// Namespaces that may not be deleted.
-const LASTING: [&str; 3] = ["default", "kube-system", "kube-public"];
+const PROTECTED: [&str; 3] = ["default", "kube-system", "kube-public"];
 
 pub struct Namespace;
 
@@ -36,11 +36,11 @@ impl Strategy for Namespace {
         }
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         // A generated name is known only now.
         self.default(object);
         let Some(spec) = child(object, "spec") else {
-            return Err(Failure::bad_request("spec must be an object"));
+            return Err(StatusError::bad_request("spec must be an object"));
         };
         let mut finalizers = items(spec, "/finalizers").to_vec();
         if !finalizers.iter().any(|finalizer| finalizer == FINALIZER) {
@@ -56,28 +56,28 @@ impl Strategy for Namespace {
         _: &RequestContext,
         new: &mut Value,
         old: &Value,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         new["spec"] = old["spec"].clone();
         Ok(())
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         for finalizer in items(object, "/spec/finalizers") {
-            let (name, at) = (word(finalizer), Place::Root("spec.finalizers"));
-            faults.qualified_name(at, name);
+            let (name, at) = (as_str(finalizer), FieldPath::Root("spec.finalizers"));
+            errors.qualified_name(at, name);
             if !name.contains('/') && !STANDARD.contains(&name) {
                 let why = "name is neither a standard finalizer name nor is it fully qualified";
-                faults.invalid(at, name, why);
+                errors.invalid(at, name, why);
             }
         }
-        security_levels(&object["metadata"]["labels"], &mut faults);
-        faults.found()
+        pod_security_labels(&object["metadata"]["labels"], &mut errors);
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, _: &Value) -> Vec<FieldError> {
-        let is_going = !at(new, "/metadata/deletionTimestamp").is_null();
-        let (phase, why) = if is_going {
+        let is_terminating = !at(new, "/metadata/deletionTimestamp").is_null();
+        let (phase, why) = if is_terminating {
             (
                 "Terminating",
                 "may only be 'Terminating' if `deletionTimestamp` is not empty",
@@ -89,18 +89,18 @@ impl Strategy for Namespace {
             )
         };
         let found = &new["status"]["phase"];
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         if found != phase {
-            faults.invalid(Place::Root("status.Phase"), word(found), why);
+            errors.invalid(FieldPath::Root("status.Phase"), as_str(found), why);
         }
-        faults.found()
+        errors.into_vec()
     }
 
-    fn validate_delete(&self, _: &RequestContext, object: &Value) -> Result<(), Failure> {
+    fn validate_delete(&self, _: &RequestContext, object: &Value) -> Result<(), StatusError> {
         let name = text(object, "/metadata/name");
-        if LASTING.contains(&name) {
+        if PROTECTED.contains(&name) {
             let why = "this namespace may not be deleted";
-            return Err(Failure::forbidden("", "namespaces", name, why));
+            return Err(StatusError::forbidden("", "namespaces", name, why));
         }
         Ok(())
     }
@@ -117,8 +117,8 @@ impl Strategy for Namespace {
 }
 
 /// Validates the Pod Security Admission labels, which the member clusters enforce.
-fn security_levels(labels: &Value, faults: &mut Faults) {
-    let place = Place::Root("metadata.labels");
+fn pod_security_labels(labels: &Value, errors: &mut FieldErrors) {
+    let field_path = FieldPath::Root("metadata.labels");
     for mode in ["enforce", "audit", "warn"] {
         let label = format!("pod-security.kubernetes.io/{mode}");
         let known = ["privileged", "baseline", "restricted"];
@@ -127,7 +127,7 @@ fn security_levels(labels: &Value, faults: &mut Faults) {
             .filter(|level| !known.contains(level))
         {
             let why = format!("must be one of {}", known.join(", "));
-            faults.invalid(place.key(&label), level, &why);
+            errors.invalid(field_path.key(&label), level, &why);
         }
         let label = format!("{label}-version");
         let is_version = |text: &str| {
@@ -137,7 +137,11 @@ fn security_levels(labels: &Value, faults: &mut Faults) {
                 || minor.is_some_and(|minor| is_number(minor) && minor.parse::<u32>().is_ok())
         };
         if let Some(version) = labels[&label].as_str().filter(|text| !is_version(text)) {
-            faults.invalid(place.key(&label), version, "must be \"latest\" or \"v1.x\"");
+            errors.invalid(
+                field_path.key(&label),
+                version,
+                "must be \"latest\" or \"v1.x\"",
+            );
         }
     }
 }

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use crate::{
     builtin::{pod_spec, pod_spec::scheduling, warnings},
     column::{age, shown, wide},
-    field_errors::{Faults, Place, each},
-    json::{at, condition, fill, items, list, pairs, text, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, at, condition, fill, items, list, pairs, text},
     print,
 };
 
@@ -33,76 +33,79 @@ impl Strategy for Node {
         }
         for amounts in ["/status/capacity", "/status/allocatable"] {
             if let Some(amounts) = object.pointer_mut(amounts) {
-                pod_spec::canonical(amounts);
+                pod_spec::canonicalize(amounts);
             }
         }
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
-        taints(&object["spec"]["taints"], &mut faults);
+        let mut errors = FieldErrors::default();
+        taints(&object["spec"]["taints"], &mut errors);
         for field in ["capacity", "allocatable"] {
-            let (status, at) = (Place::Root("status"), field);
+            let (status, at) = (FieldPath::Root("status"), field);
             let at = status.field(at);
             for (name, value) in object["status"][field].as_object().into_iter().flatten() {
-                pod_spec::resource::amount(name, value, at.field(name), &mut faults);
+                pod_spec::resource::amount(name, value, at.field(name), &mut errors);
             }
         }
-        let (ranges, at) = (&object["spec"]["podCIDRs"], Place::Root("spec.podCIDRs"));
+        let (ranges, at) = (
+            &object["spec"]["podCIDRs"],
+            FieldPath::Root("spec.podCIDRs"),
+        );
         each(ranges, at, |range, at| {
-            faults.address_range(at, word(range));
+            errors.cidr(at, as_str(range));
         });
-        let families = list(ranges).iter().map(|range| word(range).contains(':'));
+        let families = list(ranges).iter().map(|range| as_str(range).contains(':'));
         let families = families.collect::<BTreeSet<_>>();
         if list(ranges).len() > families.len() {
             let why = "may specify no more than one CIDR for each IP family";
-            faults.invalid(at, ranges.clone(), why);
+            errors.invalid(at, ranges.clone(), why);
         }
-        faults.found()
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         // kube-apiserver validates the taints twice on update.
-        taints(&new["spec"]["taints"], &mut faults);
-        let at = Place::Root("spec");
+        taints(&new["spec"]["taints"], &mut errors);
+        let at = FieldPath::Root("spec");
         for (field, name) in [("podCIDRs", "podCIDR"), ("providerID", "providerID")] {
             let before = &old["spec"][field];
-            let was_set = !list(before).is_empty() || !word(before).is_empty();
+            let was_set = !list(before).is_empty() || !as_str(before).is_empty();
             if was_set && new["spec"][field] != *before {
                 let why = format!("node updates may not change {name} except from \"\" to valid");
-                faults.forbidden(at.field(field), &why);
+                errors.forbidden(at.field(field), &why);
             }
         }
         if new["spec"]["externalID"] != old["spec"]["externalID"] {
-            faults.forbidden(at.field("externalID"), "may not be updated");
+            errors.forbidden(at.field("externalID"), "may not be updated");
         }
         let addresses = items(new, "/status/addresses");
         for (index, address) in addresses.iter().enumerate() {
             if addresses[..index].contains(address) {
-                let at = Place::Root("status.addresses");
+                let at = FieldPath::Root("status.addresses");
                 let shown = address.to_string();
-                faults.duplicate_as(at.index(index), &shown);
+                errors.duplicate_as(at.index(index), &shown);
             }
         }
-        faults.found()
+        errors.into_vec()
     }
 }
 
-fn taints(taints: &Value, faults: &mut Faults) {
+fn taints(taints: &Value, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
-    each(taints, Place::Root("metadata.taints"), |taint, at| {
-        let (key, value) = (word(&taint["key"]), word(&taint["value"]));
-        faults.qualified_name(at.field("key"), key);
+    each(taints, FieldPath::Root("metadata.taints"), |taint, at| {
+        let (key, value) = (as_str(&taint["key"]), as_str(&taint["value"]));
+        errors.qualified_name(at.field("key"), key);
         let wrong = names::label_value(value);
         if !wrong.is_empty() {
-            faults.invalid(at.field("value"), value, &wrong.join(";"));
+            errors.invalid(at.field("value"), value, &wrong.join(";"));
         }
-        scheduling::taint_effect(&taint["effect"], at.field("effect"), faults);
-        if !seen.insert((key, word(&taint["effect"]))) {
+        scheduling::taint_effect(&taint["effect"], at.field("effect"), errors);
+        if !seen.insert((key, as_str(&taint["effect"]))) {
             let shown = taint.to_string();
             let why = "taints must be unique by key and effect pair";
-            faults.duplicate_as(at, &format!("{shown}: {why}"));
+            errors.duplicate_as(at, &format!("{shown}: {why}"));
         }
     });
 }
@@ -138,24 +141,24 @@ pub fn columns() -> Vec<Column> {
             "OS-Image",
             "string",
             "OS Image reported by the node from /etc/os-release (e.g. Debian GNU/Linux 7 (wheezy)).",
-            |object, _| unknown(object, "/status/nodeInfo/osImage"),
+            |object, _| or_unknown(object, "/status/nodeInfo/osImage"),
         ),
         wide(
             "Kernel-Version",
             "string",
             "Kernel Version reported by the node from 'uname -r' (e.g. 3.16.0-0.bpo.4-amd64).",
-            |object, _| unknown(object, "/status/nodeInfo/kernelVersion"),
+            |object, _| or_unknown(object, "/status/nodeInfo/kernelVersion"),
         ),
         wide(
             "Container-Runtime",
             "string",
             "ContainerRuntime Version reported by the node through runtime remote API (e.g. containerd://1.4.2).",
-            |object, _| unknown(object, "/status/nodeInfo/containerRuntimeVersion"),
+            |object, _| or_unknown(object, "/status/nodeInfo/containerRuntimeVersion"),
         ),
     ]
 }
 
-fn unknown(object: &Value, pointer: &str) -> Value {
+fn or_unknown(object: &Value, pointer: &str) -> Value {
     print::or(text(object, pointer), print::UNKNOWN).into()
 }
 

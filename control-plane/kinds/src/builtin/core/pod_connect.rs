@@ -2,8 +2,8 @@
 //! plane, so each responds as kube-apiserver does when it cannot reach the target.
 
 use evenkeel_api::{
-    kind::{Elsewhere, Parameters, Subresource, SubresourceKind},
-    status::Failure,
+    kind::{ConnectSubresource, Parameters, Subresource, SubresourceKind},
+    status::StatusError,
 };
 use evenkeel_shared::field::FieldError;
 use http::StatusCode;
@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::json::{items, text};
 
 /// Returns the connect and log subresources of Pod.
-pub fn parts() -> [Subresource; 5] {
+pub fn subresources() -> [Subresource; 5] {
     let part = |name, part| Subresource {
         name,
         kind: SubresourceKind::Elsewhere(part),
@@ -27,7 +27,7 @@ pub fn parts() -> [Subresource; 5] {
 }
 
 /// Returns the `proxy` subresource of Node.
-pub fn of_node() -> Subresource {
+pub fn node_proxy() -> Subresource {
     Subresource {
         name: "proxy",
         kind: SubresourceKind::Elsewhere(&NODE),
@@ -35,7 +35,7 @@ pub fn of_node() -> Subresource {
 }
 
 /// Returns the `proxy` subresource of Service.
-pub fn of_service() -> Subresource {
+pub fn service_proxy() -> Subresource {
     Subresource {
         name: "proxy",
         kind: SubresourceKind::Elsewhere(&SERVICE),
@@ -44,20 +44,20 @@ pub fn of_service() -> Subresource {
 
 const PROXIED: &[&str] = &["create", "delete", "get", "patch", "update"];
 
-static NODE: Elsewhere = Elsewhere {
+static NODE: ConnectSubresource = ConnectSubresource {
     options: "NodeProxyOptions",
     verbs: PROXIED,
     check: |_, _| Ok(()),
     refuse: |node, _| {
         if items(node, "/status/addresses").is_empty() {
             let why = "no preferred addresses found; known addresses: []";
-            return Err(Failure::bare_internal(why));
+            return Err(StatusError::bare_internal(why));
         }
         Err(unreachable("the control plane does not proxy to nodes"))
     },
 };
 
-static SERVICE: Elsewhere = Elsewhere {
+static SERVICE: ConnectSubresource = ConnectSubresource {
     options: "ServiceProxyOptions",
     verbs: PROXIED,
     check: |_, _| Ok(()),
@@ -69,31 +69,31 @@ static SERVICE: Elsewhere = Elsewhere {
     },
 };
 
-fn unreachable(why: &str) -> Failure {
+fn unreachable(why: &str) -> StatusError {
     unavailable(format!("error trying to reach service: {why}"))
 }
 
-fn unavailable(why: String) -> Failure {
-    Failure::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", why)
+fn unavailable(why: String) -> StatusError {
+    StatusError::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", why)
 }
 
 const STREAMED: &[&str] = &["create", "get"];
 
-static ATTACH: Elsewhere = Elsewhere {
+static ATTACH: ConnectSubresource = ConnectSubresource {
     options: "PodAttachOptions",
     verbs: STREAMED,
     check: |_, _| Ok(()),
     refuse: stream,
 };
 
-static EXEC: Elsewhere = Elsewhere {
+static EXEC: ConnectSubresource = ConnectSubresource {
     options: "PodExecOptions",
     verbs: STREAMED,
     check: |_, _| Ok(()),
     refuse: stream,
 };
 
-static LOG: Elsewhere = Elsewhere {
+static LOG: ConnectSubresource = ConnectSubresource {
     options: "Pod",
     verbs: &["get"],
     check: log_options,
@@ -106,34 +106,34 @@ static LOG: Elsewhere = Elsewhere {
     },
 };
 
-static PORTS: Elsewhere = Elsewhere {
+static PORTS: ConnectSubresource = ConnectSubresource {
     options: "PodPortForwardOptions",
     verbs: STREAMED,
     check: |_, _| Ok(()),
-    refuse: |pod, _| host(pod),
+    refuse: |pod, _| connect_to_node(pod),
 };
 
-static PROXY: Elsewhere = Elsewhere {
+static PROXY: ConnectSubresource = ConnectSubresource {
     options: "PodProxyOptions",
     verbs: PROXIED,
     check: |_, _| Ok(()),
     refuse: |pod, _| {
         if text(pod, "/status/podIP").is_empty() {
-            return Err(Failure::bad_request("address not allowed"));
+            return Err(StatusError::bad_request("address not allowed"));
         }
         Err(unreachable("pods do not run in the control plane"))
     },
 };
 
-fn stream(pod: &Value, parameters: Parameters<'_>) -> Result<(), Failure> {
+fn stream(pod: &Value, parameters: Parameters<'_>) -> Result<(), StatusError> {
     container(pod, parameters)?;
-    host(pod)
+    connect_to_node(pod)
 }
 
 /// Returns the error for connecting to the pod's node, which is either unassigned or unknown.
-fn host(pod: &Value) -> Result<(), Failure> {
+fn connect_to_node(pod: &Value) -> Result<(), StatusError> {
     match text(pod, "/spec/nodeName") {
-        "" => Err(Failure::bad_request(format!(
+        "" => Err(StatusError::bad_request(format!(
             "pod {} does not have a host assigned",
             text(pod, "/metadata/name")
         ))),
@@ -142,12 +142,12 @@ fn host(pod: &Value) -> Result<(), Failure> {
 }
 
 /// Returns NotFound for a node. kube-apiserver names the resource `pods` in this error.
-fn unknown_node(node: &str) -> Failure {
-    Failure::not_found("", "pods", node)
+fn unknown_node(node: &str) -> StatusError {
+    StatusError::not_found("", "pods", node)
 }
 
 /// Checks that the requested container exists or, if none is named, that the pod has exactly one.
-fn container(pod: &Value, parameters: Parameters<'_>) -> Result<(), Failure> {
+fn container(pod: &Value, parameters: Parameters<'_>) -> Result<(), StatusError> {
     let pod_name = text(pod, "/metadata/name");
     let names = |list: &str| {
         let containers = items(pod, &format!("/spec/{list}")).iter();
@@ -155,15 +155,17 @@ fn container(pod: &Value, parameters: Parameters<'_>) -> Result<(), Failure> {
             .map(|container| text(container, "/name"))
             .collect::<Vec<_>>()
     };
-    let (containers, first) = (names("containers"), names("initContainers"));
-    let wanted = parameters("container").unwrap_or_default();
-    if !wanted.is_empty() {
-        let mut known = containers.iter().chain(&first).copied();
-        if known.any(|name| name == wanted) || names("ephemeralContainers").contains(&&*wanted) {
+    let (containers, init_containers) = (names("containers"), names("initContainers"));
+    let requested = parameters("container").unwrap_or_default();
+    if !requested.is_empty() {
+        let mut known = containers.iter().chain(&init_containers).copied();
+        if known.any(|name| name == requested)
+            || names("ephemeralContainers").contains(&&*requested)
+        {
             return Ok(());
         }
-        return Err(Failure::bad_request(format!(
-            "container {wanted} is not valid for pod {pod_name}"
+        return Err(StatusError::bad_request(format!(
+            "container {requested} is not valid for pod {pod_name}"
         )));
     }
     if containers.len() == 1 {
@@ -173,20 +175,23 @@ fn container(pod: &Value, parameters: Parameters<'_>) -> Result<(), Failure> {
         "a container name must be specified for pod {pod_name}, choose one of: [{}]",
         containers.join(" ")
     );
-    if !first.is_empty() {
-        why = format!("{why} or one of the init containers: [{}]", first.join(" "));
+    if !init_containers.is_empty() {
+        why = format!(
+            "{why} or one of the init containers: [{}]",
+            init_containers.join(" ")
+        );
     }
-    Err(Failure::bad_request(why))
+    Err(StatusError::bad_request(why))
 }
 
-fn log_options(name: &str, parameters: Parameters<'_>) -> Result<(), Failure> {
+fn log_options(name: &str, parameters: Parameters<'_>) -> Result<(), StatusError> {
     let mut errors = Vec::new();
     for (field, least) in [("tailLines", 0), ("limitBytes", 1), ("sinceSeconds", 1)] {
         let Some(value) = parameters(field).filter(|value| !value.is_empty()) else {
             continue;
         };
         let Ok(number) = value.parse::<i64>() else {
-            return Err(Failure::bad_request(format!(
+            return Err(StatusError::bad_request(format!(
                 "strconv.ParseInt: parsing {}: invalid syntax",
                 Value::from(value)
             )));
@@ -203,7 +208,7 @@ fn log_options(name: &str, parameters: Parameters<'_>) -> Result<(), Failure> {
     if errors.is_empty() {
         return Ok(());
     }
-    Err(Failure::invalid("", "PodLogOptions", name, &errors))
+    Err(StatusError::invalid("", "PodLogOptions", name, &errors))
 }
 
 #[cfg(test)]
@@ -213,10 +218,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_keeps_a_part_from_an_answer_is_said() {
+    fn connect_subresources_return_kube_apiserver_errors() {
         let waiting = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c"}]}});
         let running = json!({"metadata": {"name": "p"}, "spec": {"nodeName": "n", "containers": [{"name": "c"}, {"name": "d"}]}});
-        let table: [(&Elsewhere, &Value, &str, &str); 7] = [
+        let table: [(&ConnectSubresource, &Value, &str, &str); 7] = [
             (&LOG, &waiting, "", ""),
             (&LOG, &waiting, "x", "container x is not valid for pod p"),
             (&LOG, &running, "c", "pods \"n\" not found"),

@@ -5,16 +5,16 @@ use std::{collections::BTreeSet, net::IpAddr};
 use serde_json::Value;
 
 use crate::{
-    field_errors::{Faults, Place, each},
-    json::{fill, list, number, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, fill, list, number},
 };
 
 /// Carries over `qosClass` and the `observedGeneration` fields from the stored status if the update omits them.
-pub fn complete(new: &mut Value, old: &Value) {
+pub fn preserve_omitted(new: &mut Value, old: &Value) {
     let (before, Some(status)) = (&old["status"], new.get_mut("status")) else {
         return;
     };
-    if word(&status["qosClass"]).is_empty() && !before["qosClass"].is_null() {
+    if as_str(&status["qosClass"]).is_empty() && !before["qosClass"].is_null() {
         status["qosClass"] = before["qosClass"].clone();
     }
     if !before["observedGeneration"].is_null() {
@@ -24,7 +24,7 @@ pub fn complete(new: &mut Value, old: &Value) {
             before["observedGeneration"].clone(),
         );
     }
-    for condition in crate::json::each(status, "conditions") {
+    for condition in crate::json::each_mut(status, "conditions") {
         let mut known = list(&before["conditions"]).iter();
         let known = known.find(|known| known["type"] == condition["type"]);
         if let Some(seen) = known.map(|known| &known["observedGeneration"])
@@ -36,21 +36,21 @@ pub fn complete(new: &mut Value, old: &Value) {
 }
 
 /// Validates an update of a pod's status.
-pub fn change(new: &Value, old: &Value, faults: &mut Faults) {
-    let (status, before, at) = (&new["status"], &old["status"], Place::Root("status"));
-    conditions(status, at, faults);
-    let node = word(&status["nominatedNodeName"]);
+pub fn validate_update(new: &Value, old: &Value, errors: &mut FieldErrors) {
+    let (status, before, at) = (&new["status"], &old["status"], FieldPath::Root("status"));
+    conditions(status, at, errors);
+    let node = as_str(&status["nominatedNodeName"]);
     if !node.is_empty() && status["nominatedNodeName"] != before["nominatedNodeName"] {
         let at = at.field("nominatedNodeName");
-        faults.subdomain(at, node);
-        if !word(&old["spec"]["nodeName"]).is_empty() {
+        errors.subdomain(at, node);
+        if !as_str(&old["spec"]["nodeName"]).is_empty() {
             let why = "may not be set on pods that are already bound to a node";
-            faults.forbidden(at, why);
+            errors.forbidden(at, why);
         }
     }
     if status["qosClass"] != before["qosClass"] {
         let class = status["qosClass"].clone();
-        faults.invalid(at.field("qosClass"), class, "field is immutable");
+        errors.invalid(at.field("qosClass"), class, "field is immutable");
     }
     for (field, containers) in [
         ("containerStatuses", "containers"),
@@ -63,41 +63,41 @@ pub fn change(new: &Value, old: &Value, faults: &mut Faults) {
             let starts = now
                 .find(|now| now["name"] == *name && now["state"]["terminated"].is_null())
                 .is_some();
-            let is_over = !ended["state"]["terminated"].is_null();
-            if is_over && starts && !restarts(&old["spec"], containers, ended) {
+            let was_terminated = !ended["state"]["terminated"].is_null();
+            if was_terminated && starts && !may_restart(&old["spec"], containers, ended) {
                 let why = "may not be transitioned to non-terminated state";
-                faults.forbidden(at.field("state"), why);
+                errors.forbidden(at.field("state"), why);
             }
         });
     }
-    claims(new, at.field("resourceClaimStatuses"), faults);
-    addresses(status, at, faults);
+    claims(new, at.field("resourceClaimStatuses"), errors);
+    addresses(status, at, errors);
 }
 
-fn conditions(status: &Value, at: Place<'_>, faults: &mut Faults) {
+fn conditions(status: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let why = "must be a non-negative integer";
-    let seen = |holder: &Value, at: Place<'_>, faults: &mut Faults| {
+    let seen = |holder: &Value, at: FieldPath<'_>, errors: &mut FieldErrors| {
         let generation = number(holder, "/observedGeneration");
         if generation < 0 {
-            faults.invalid(at.field("observedGeneration"), generation, why);
+            errors.invalid(at.field("observedGeneration"), generation, why);
         }
     };
-    seen(status, at, faults);
+    seen(status, at, errors);
     each(
         &status["conditions"],
         at.field("conditions"),
         |condition, at| {
-            seen(condition, at, faults);
-            let type_ = word(&condition["type"]);
+            seen(condition, at, errors);
+            let type_ = as_str(&condition["type"]);
             if !["PodScheduled", "Ready", "Initialized"].contains(&type_) {
-                faults.qualified_name(at.field("Type"), type_);
+                errors.qualified_name(at.field("Type"), type_);
             }
         },
     );
 }
 
 /// Returns whether the restart policy and rules allow a terminated container to run again.
-fn restarts(spec: &Value, containers: &str, ended: &Value) -> bool {
+fn may_restart(spec: &Value, containers: &str, ended: &Value) -> bool {
     let all = ["initContainers", "containers"];
     let mut rules = all
         .iter()
@@ -115,7 +115,7 @@ fn restarts(spec: &Value, containers: &str, ended: &Value) -> bool {
     let applies = |rule: &Value| {
         let codes = list(&rule["exitCodes"]["values"]);
         let is_listed = codes.iter().any(|listed| *listed == code);
-        match word(&rule["exitCodes"]["operator"]) {
+        match as_str(&rule["exitCodes"]["operator"]) {
             "In" => is_listed,
             "NotIn" => !is_listed,
             _ => false,
@@ -124,7 +124,7 @@ fn restarts(spec: &Value, containers: &str, ended: &Value) -> bool {
     if !own.is_null() && list(&container["restartPolicyRules"]).iter().any(applies) {
         return true;
     }
-    match word(if own.is_null() {
+    match as_str(if own.is_null() {
         &spec["restartPolicy"]
     } else {
         own
@@ -136,26 +136,26 @@ fn restarts(spec: &Value, containers: &str, ended: &Value) -> bool {
 }
 
 /// Checks that each of `resourceClaimStatuses` matches a distinct entry in `spec.resourceClaims`.
-fn claims(pod: &Value, at: Place<'_>, faults: &mut Faults) {
+fn claims(pod: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let mut names = BTreeSet::new();
     each(&pod["status"]["resourceClaimStatuses"], at, |claim, at| {
-        let (name, place) = (word(&claim["name"]), at.field("name"));
+        let (name, field_path) = (as_str(&claim["name"]), at.field("name"));
         let mut known = list(&pod["spec"]["resourceClaims"]).iter();
         if !known.any(|known| known["name"] == name) {
             let why = "must match the name of an entry in `spec.resourceClaims`";
-            faults.invalid(place, name, why);
+            errors.invalid(field_path, name, why);
         }
         if !names.insert(name) {
-            faults.duplicate(place, name);
+            errors.duplicate(field_path, name);
         }
-        if let Some(made) = claim["resourceClaimName"].as_str() {
-            faults.subdomain(at.field("resourceClaimName"), made);
+        if let Some(claim_name) = claim["resourceClaimName"].as_str() {
+            errors.subdomain(at.field("resourceClaimName"), claim_name);
         }
     });
 }
 
 /// Validates `podIPs` and `hostIPs`, which may have one address per IP family.
-fn addresses(status: &Value, at: Place<'_>, faults: &mut Faults) {
+fn addresses(status: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let of_host = list(&status["hostIPs"]);
     if let Some(first) = of_host
         .first()
@@ -163,20 +163,20 @@ fn addresses(status: &Value, at: Place<'_>, faults: &mut Faults) {
     {
         let at = at.field("hostIPs");
         let at = at.index(0);
-        faults.invalid(
+        errors.invalid(
             at.field("ip"),
-            word(&first["ip"]),
+            as_str(&first["ip"]),
             "must be equal to `hostIP`",
         );
     }
     for field in ["podIPs", "hostIPs"] {
         let (all, at) = (&status[field], at.field(field));
         each(all, at, |address, at| {
-            faults.address(at, word(&address["ip"]));
+            errors.ip_address(at, as_str(&address["ip"]));
         });
         let families = list(all)
             .iter()
-            .filter_map(|address| word(&address["ip"]).parse::<IpAddr>().ok())
+            .filter_map(|address| as_str(&address["ip"]).parse::<IpAddr>().ok())
             .map(|address| address.is_ipv4())
             .collect::<BTreeSet<_>>();
         let count = list(all).len();
@@ -186,7 +186,7 @@ fn addresses(status: &Value, at: Place<'_>, faults: &mut Faults) {
                 .map(|address| format!("{{\"IP\":{}}}", address["ip"]));
             let shown = format!("[{}]", shown.collect::<Vec<_>>().join(","));
             let why = "may specify no more than one IP for each IP family";
-            faults.invalid_as(at, &shown, why);
+            errors.invalid_as(at, &shown, why);
         }
     }
 }

@@ -6,7 +6,7 @@ use evenkeel_api::{
     clock,
     kind::{Kind, Subresource, SubresourceKind},
     loopback::Client,
-    status::Failure,
+    status::StatusError,
 };
 use http::StatusCode;
 use jiff::Timestamp;
@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 
 use super::pods::qos_class;
 use crate::{
-    field_errors::{Faults, Place, each},
-    json::{changed_fields, child, drop_field, items, keep, list, text, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, changed_fields, child, copy_field, drop_field, items, list, text},
 };
 
 /// The maximum number of attempts at a write that conflicts.
@@ -27,7 +27,7 @@ pub const EPHEMERAL: &str = "ephemeralcontainers";
 pub const RESIZE: &str = "resize";
 
 /// Returns both subresources.
-pub fn parts() -> [Subresource; 2] {
+pub fn subresources() -> [Subresource; 2] {
     [
         Subresource {
             name: EPHEMERAL,
@@ -41,15 +41,15 @@ pub fn parts() -> [Subresource; 2] {
 }
 
 /// Looks up the Pod kind in the server's registry.
-pub fn served(client: &Client) -> Result<Arc<Kind>, Failure> {
+pub fn pod_kind(client: &Client) -> Result<Arc<Kind>, StatusError> {
     let table = client.server().registry().table();
     let kind = table.find_kind("", "Pod").cloned();
-    kind.ok_or_else(|| Failure::internal("pods are not served"))
+    kind.ok_or_else(|| StatusError::internal("pods are not served"))
 }
 
 /// Returns the Conflict error for when all attempts to write a pod have conflicted.
-pub fn changing(name: &str) -> Failure {
-    Failure::new(
+pub fn too_many_conflicts(name: &str) -> StatusError {
+    StatusError::new(
         StatusCode::CONFLICT,
         "Conflict",
         format!("too many conflicting updates to pod \"{name}\"; please try again"),
@@ -57,7 +57,7 @@ pub fn changing(name: &str) -> Failure {
 }
 
 /// Adds or replaces a status condition. `lastTransitionTime` changes only if the condition's status changes.
-pub fn set_condition(object: &mut Value, now: Timestamp, mut told: Value) {
+pub fn set_condition(object: &mut Value, now: Timestamp, mut condition: Value) {
     let Some(status) = child(object, "status") else {
         return;
     };
@@ -65,24 +65,24 @@ pub fn set_condition(object: &mut Value, now: Timestamp, mut told: Value) {
     let Some(conditions) = status["conditions"].as_array_mut() else {
         return;
     };
-    told["lastTransitionTime"] = clock::seconds(now).into();
-    let known = conditions
+    condition["lastTransitionTime"] = clock::format_rfc3339(now).into();
+    let existing = conditions
         .iter_mut()
-        .find(|known| known["type"] == told["type"]);
-    match known {
-        Some(known) => {
-            if known["status"] == told["status"] {
-                told["lastTransitionTime"] = known["lastTransitionTime"].clone();
+        .find(|existing| existing["type"] == condition["type"]);
+    match existing {
+        Some(existing) => {
+            if existing["status"] == condition["status"] {
+                condition["lastTransitionTime"] = existing["lastTransitionTime"].clone();
             }
-            *known = told;
+            *existing = condition;
         }
-        None => conditions.push(told),
+        None => conditions.push(condition),
     }
 }
 
 fn with_ephemeral(body: &Value, stored: &Value) -> Value {
     let mut pod = stored.clone();
-    keep(&mut pod["spec"], &body["spec"], "ephemeralContainers");
+    copy_field(&mut pod["spec"], &body["spec"], "ephemeralContainers");
     pod
 }
 
@@ -91,26 +91,26 @@ const CONTAINERS: [&str; 2] = ["containers", "initContainers"];
 
 fn resized(body: &Value, stored: &Value) -> Value {
     let mut pod = stored.clone();
-    if !are_in_order(&body["spec"], &stored["spec"]) {
+    if !same_container_names(&body["spec"], &stored["spec"]) {
         // `check_resize` rejects the renamed or reordered containers.
         for field in CONTAINERS {
-            keep(&mut pod["spec"], &body["spec"], field);
+            copy_field(&mut pod["spec"], &body["spec"], field);
         }
         return pod;
     }
-    keep(&mut pod["spec"], &body["spec"], "resources");
+    copy_field(&mut pod["spec"], &body["spec"], "resources");
     for field in CONTAINERS {
-        let wanted = list(&body["spec"][field]);
-        let containers = crate::json::each(&mut pod["spec"], field);
-        for (container, wanted) in containers.zip(wanted) {
-            keep(container, wanted, "resources");
-            keep(container, wanted, "resizePolicy");
+        let desired = list(&body["spec"][field]);
+        let containers = crate::json::each_mut(&mut pod["spec"], field);
+        for (container, desired) in containers.zip(desired) {
+            copy_field(container, desired, "resources");
+            copy_field(container, desired, "resizePolicy");
         }
     }
     pod
 }
 
-fn are_in_order(new: &Value, old: &Value) -> bool {
+fn same_container_names(new: &Value, old: &Value) -> bool {
     CONTAINERS.iter().all(|field| {
         let names = |spec: &Value| {
             let names = list(&spec[*field]).iter();
@@ -123,9 +123,9 @@ fn are_in_order(new: &Value, old: &Value) -> bool {
 }
 
 /// Rejects changes to existing ephemeral containers, and their removal.
-pub fn check_ephemeral(new: &Value, old: &Value, faults: &mut Faults) {
-    let (place, added) = (
-        Place::Root("spec.ephemeralContainers"),
+pub fn check_ephemeral(new: &Value, old: &Value, errors: &mut FieldErrors) {
+    let (field_path, added) = (
+        FieldPath::Root("spec.ephemeralContainers"),
         items(new, "/spec/ephemeralContainers"),
     );
     for before in items(old, "/spec/ephemeralContainers") {
@@ -136,14 +136,14 @@ pub fn check_ephemeral(new: &Value, old: &Value, faults: &mut Faults) {
         {
             None => {
                 let why = format!("existing ephemeral containers \"{name}\" may not be removed\n");
-                faults.forbidden(place, &why);
+                errors.forbidden(field_path, &why);
             }
             Some(now) if now != before => {
                 let change = changed_fields(before, now);
                 let why = format!(
                     "existing ephemeral containers \"{name}\" may not be changed\n{change}"
                 );
-                faults.forbidden(place, &why);
+                errors.forbidden(field_path, &why);
             }
             Some(_) => {}
         }
@@ -151,30 +151,30 @@ pub fn check_ephemeral(new: &Value, old: &Value, faults: &mut Faults) {
 }
 
 /// Validates a resize: only CPU and memory may change, and the QoS class must stay the same.
-pub fn check_resize(new: &Value, old: &Value, faults: &mut Faults) {
-    let at = Place::Root("spec");
+pub fn check_resize(new: &Value, old: &Value, errors: &mut FieldErrors) {
+    let at = FieldPath::Root("spec");
     let class = text(old, "/status/qosClass");
     if !class.is_empty() && class != qos_class(new) {
         let why = "Pod QOS Class may not change as a result of resizing";
-        faults.invalid(at, class, why);
+        errors.invalid(at, class, why);
     }
-    if !are_in_order(&new["spec"], &old["spec"]) {
-        faults.forbidden(at, "containers may not be renamed or reordered on resize");
+    if !same_container_names(&new["spec"], &old["spec"]) {
+        errors.forbidden(at, "containers may not be renamed or reordered on resize");
         return;
     }
     for field in CONTAINERS {
         let before = list(&old["spec"][field]);
         each(&new["spec"][field], at.field(field), |container, at| {
-            let name = word(&container["name"]);
-            let Some(before) = before.iter().find(|one| word(&one["name"]) == name) else {
+            let name = as_str(&container["name"]);
+            let Some(before) = before.iter().find(|one| as_str(&one["name"]) == name) else {
                 return;
             };
-            check_resources(container, before, at, faults);
+            check_resources(container, before, at, errors);
         });
     }
 }
 
-fn check_resources(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
+fn check_resources(new: &Value, old: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let mut others = [new.clone(), old.clone()];
     for (part, what) in [
         ("requests", "resource requests"),
@@ -183,8 +183,8 @@ fn check_resources(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults)
         let before = old["resources"][part].as_object().into_iter().flatten();
         let now = &new["resources"][part];
         if before.into_iter().any(|(name, _)| now[name].is_null()) {
-            let place = at.field("resources");
-            faults.forbidden(place.field(part), &format!("{what} cannot be removed"));
+            let field_path = at.field("resources");
+            errors.forbidden(field_path.field(part), &format!("{what} cannot be removed"));
         }
         for container in &mut others {
             for resource in ["cpu", "memory"] {
@@ -200,8 +200,8 @@ fn check_resources(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults)
         }
     }
     if others[0] != others[1] {
-        faults.forbidden(
-            Place::Root("spec"),
+        errors.forbidden(
+            FieldPath::Root("spec"),
             "only cpu and memory resources are mutable",
         );
     }
@@ -211,10 +211,10 @@ fn check_resources(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults)
 mod tests {
     use super::*;
 
-    fn texts(check: impl FnOnce(&mut Faults)) -> Vec<String> {
-        let mut faults = Faults::default();
-        check(&mut faults);
-        let texts = faults.found().into_iter().map(|error| error.to_string());
+    fn texts(check: impl FnOnce(&mut FieldErrors)) -> Vec<String> {
+        let mut errors = FieldErrors::default();
+        check(&mut errors);
+        let texts = errors.into_vec().into_iter().map(|error| error.to_string());
         texts
             .map(|text| text.lines().next().unwrap_or_default().to_owned())
             .collect()
@@ -247,9 +247,9 @@ mod tests {
                 ],
             ),
         ];
-        for (wanted, want) in table {
-            let next = resized(&wanted, &stored);
-            assert_eq!(texts(|faults| check_resize(&next, &stored, faults)), want);
+        for (desired, want) in table {
+            let next = resized(&desired, &stored);
+            assert_eq!(texts(|errors| check_resize(&next, &stored, errors)), want);
         }
     }
 
@@ -272,7 +272,7 @@ mod tests {
             ),
         ];
         for (old, new, want) in table {
-            let found = texts(|faults| check_ephemeral(&new, &old, faults));
+            let found = texts(|errors| check_ephemeral(&new, &old, errors));
             assert_eq!(found.join(""), want);
         }
     }

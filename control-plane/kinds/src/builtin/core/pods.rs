@@ -2,7 +2,7 @@
 
 use evenkeel_api::{
     kind::{Column, RequestContext, Strategy},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::field::FieldError;
 use jiff::Timestamp;
@@ -11,12 +11,12 @@ use serde_json::{Value, json};
 use super::{pod_status, pod_subresources};
 use crate::{
     builtin::{
-        apps::{containers, images, validation, validation::endless},
+        apps::{containers, images, validation, validation::long_running_pod},
         pod_spec,
     },
     column::{CONTAINERS, IMAGES, age, shown, wide},
-    field_errors::{Faults, Place},
-    json::{at, child, drop_nothing, fill, is_true, items, number, pairs, text},
+    field_errors::{FieldErrors, FieldPath},
+    json::{at, child, drop_empty, fill, is_true, items, number, pairs, text},
     print,
 };
 
@@ -46,16 +46,16 @@ impl Strategy for Pod {
     }
 
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         pod_spec::pod(object);
     }
 
-    fn prepare_create(&self, ctx: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(&self, ctx: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         if let Some(spec) = child(object, "spec") {
             if number(spec, "/terminationGracePeriodSeconds") < 0 {
                 spec["terminationGracePeriodSeconds"] = 1.into();
             }
-            tolerate(spec);
+            add_default_tolerations(spec);
             if text(spec, "/priorityClassName").is_empty() {
                 fill(spec, "priority", 0);
                 fill(spec, "preemptionPolicy", "PreemptLowerPriority");
@@ -82,10 +82,10 @@ impl Strategy for Pod {
         _: &RequestContext,
         new: &mut Value,
         old: &Value,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         // Restores the fields that were added on create if the update omits them.
         if let Some(spec) = child(new, "spec") {
-            tolerate(spec);
+            add_default_tolerations(spec);
             for field in ["priority", "preemptionPolicy"] {
                 if spec[field].is_null() && !old["spec"][field].is_null() {
                     fill(spec, field, old["spec"][field].clone());
@@ -104,58 +104,58 @@ impl Strategy for Pod {
     }
 
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
-        let mut faults = Faults::default();
+        let mut faults = FieldErrors::default();
         pod_spec::pod_rules(new, &mut faults);
         match old {
-            Some(old) => pod_spec::change(new, old, &mut faults),
-            None => pod_spec::new_pod(new, &mut faults),
+            Some(old) => pod_spec::validate_update(new, old, &mut faults),
+            None => pod_spec::validate_create(new, &mut faults),
         }
-        errors.extend(faults.found());
+        errors.extend(faults.into_vec());
     }
 
     fn prepare_status(&self, _: &RequestContext, new: &mut Value, old: &Value) {
-        pod_status::complete(new, old);
+        pod_status::preserve_omitted(new, old);
     }
 
     fn check_part(&self, part: &str, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
         let check = match part {
             "status" => {
-                let mut faults = Faults::default();
-                pod_status::change(new, old, &mut faults);
-                pod_spec::annotation_change(new, old, &mut faults);
-                return errors.extend(faults.found());
+                let mut faults = FieldErrors::default();
+                pod_status::validate_update(new, old, &mut faults);
+                pod_spec::validate_annotation_update(new, old, &mut faults);
+                return errors.extend(faults.into_vec());
             }
             pod_subresources::EPHEMERAL => pod_subresources::check_ephemeral,
             pod_subresources::RESIZE => pod_subresources::check_resize,
             _ => return self.check(new, Some(old), errors),
         };
-        let mut faults = Faults::default();
+        let mut faults = FieldErrors::default();
         pod_spec::pod_rules(new, &mut faults);
         check(new, old, &mut faults);
-        errors.extend(faults.found());
+        errors.extend(faults.into_vec());
     }
 
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
         if old.is_some() {
             return Vec::new();
         }
-        let name = pod_spec::of_name(new, "the Pod's hostname");
-        let warnings = pod_spec::warnings(new, Place::Root(""));
+        let name = pod_spec::name_warning(new, "the Pod's hostname");
+        let warnings = pod_spec::warnings(new, FieldPath::Root(""));
         name.into_iter().chain(warnings).collect()
     }
 }
 
 /// Adds the default 300 s tolerations for not-ready and unreachable nodes, unless the pod has its own.
-fn tolerate(spec: &mut Value) {
+fn add_default_tolerations(spec: &mut Value) {
     for key in [
         "node.kubernetes.io/not-ready",
         "node.kubernetes.io/unreachable",
     ] {
-        let is_said = items(spec, "/tolerations").iter().any(|toleration| {
+        let is_tolerated = items(spec, "/tolerations").iter().any(|toleration| {
             ["", key].contains(&text(toleration, "/key"))
                 && ["", "NoExecute"].contains(&text(toleration, "/effect"))
         });
-        if is_said {
+        if is_tolerated {
             continue;
         }
         fill(spec, "tolerations", json!([]));
@@ -260,7 +260,7 @@ fn ready(object: &Value) -> String {
     let total = items(object, "/spec/containers").len() + sidecars.len();
     let has_ended = |status: &&Value| status["state"]["terminated"]["exitCode"].as_i64() == Some(0);
     let init = items(object, "/status/initContainerStatuses").iter();
-    let beside = init
+    let ready_sidecars = init
         .take_while(|status| {
             has_ended(status)
                 || sidecars.contains(&text(status, "/name")) && status["started"] == true
@@ -282,7 +282,7 @@ fn ready(object: &Value) -> String {
     } else {
         0
     };
-    format!("{}/{total}", beside.count() + up)
+    format!("{}/{total}", ready_sidecars.count() + up)
 }
 
 /// Formats the Restarts column. While the pod initializes, it counts the restarts of the init containers.
@@ -294,7 +294,7 @@ fn restarts(object: &Value, now: Timestamp) -> String {
         .take(if is_initialized {
             usize::MAX
         } else {
-            begun(object)
+            started_init_containers(object)
         });
     let main = items(object, "/status/containerStatuses").iter();
     let counted: Vec<&Value> = init.chain(main.filter(|_| is_initialized)).collect();
@@ -304,7 +304,7 @@ fn restarts(object: &Value, now: Timestamp) -> String {
         .sum();
     let last = counted
         .iter()
-        .filter_map(|status| print::moment(status, "/lastState/terminated/finishedAt"))
+        .filter_map(|status| print::timestamp(status, "/lastState/terminated/finishedAt"))
         .max();
     match last {
         Some(last) if count > 0 => {
@@ -318,8 +318,8 @@ fn restarts(object: &Value, now: Timestamp) -> String {
 }
 
 /// Returns how many init containers have started, including the unfinished one, or `usize::MAX` if all are done.
-fn begun(object: &Value) -> usize {
-    initializing(object).map_or(usize::MAX, |(place, _)| place + 1)
+fn started_init_containers(object: &Value) -> usize {
+    initializing(object).map_or(usize::MAX, |(index, _)| index + 1)
 }
 
 /// Returns the index and status text of the first unfinished init container.
@@ -338,7 +338,7 @@ fn initializing(object: &Value) -> Option<(usize, String)> {
             continue;
         }
         if !ended.is_null() {
-            return Some((i, format!("Init:{}", exit(ended))));
+            return Some((i, format!("Init:{}", exit_reason(ended))));
         }
         let waiting = text(status, "/state/waiting/reason");
         if !waiting.is_empty() && waiting != "PodInitializing" {
@@ -349,7 +349,7 @@ fn initializing(object: &Value) -> Option<(usize, String)> {
     None
 }
 
-fn exit(ended: &Value) -> String {
+fn exit_reason(ended: &Value) -> String {
     let reason = text(ended, "/reason");
     if !reason.is_empty() {
         return reason.to_owned();
@@ -386,7 +386,7 @@ fn pod_status(object: &Value) -> String {
             if !waiting.is_empty() {
                 waiting.clone_into(&mut reason);
             } else if !ended.is_null() {
-                reason = exit(ended);
+                reason = exit_reason(ended);
                 if number(ended, "/exitCode") != 0 {
                     error = Some(reason.clone());
                 }
@@ -430,24 +430,28 @@ pub struct PodTemplate;
 
 impl Strategy for PodTemplate {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         pod_spec::template(object);
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
-        pod_spec::template_rules(&object["template"], Place::Root("template"), &mut faults);
-        faults.found()
+        let mut errors = FieldErrors::default();
+        pod_spec::template_rules(
+            &object["template"],
+            FieldPath::Root("template"),
+            &mut errors,
+        );
+        errors.into_vec()
     }
 }
 
 pub fn template_columns() -> Vec<Column> {
     vec![
         shown("Containers", "string", CONTAINERS, |object, _| {
-            print::column(items(object, "/template/spec/containers"), "/name").into()
+            print::join_field(items(object, "/template/spec/containers"), "/name").into()
         }),
         shown("Images", "string", IMAGES, |object, _| {
-            print::column(items(object, "/template/spec/containers"), "/image").into()
+            print::join_field(items(object, "/template/spec/containers"), "/image").into()
         }),
         shown(
             "Pod Labels",
@@ -463,11 +467,11 @@ pub struct ReplicationController;
 impl Strategy for ReplicationController {
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
         let template = &new["spec"]["template"];
-        validation::warnings(new, old, template, Place::Root("spec.template"), true)
+        validation::warnings(new, old, template, FieldPath::Root("spec.template"), true)
     }
 
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         let labels = at(object, "/spec/template/metadata/labels").clone();
         if labels.is_object()
             && let Some(metadata) = child(object, "metadata")
@@ -489,39 +493,43 @@ impl Strategy for ReplicationController {
         Some("")
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         fill(object, "status", json!({"replicas": 0}));
         Ok(())
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
-        faults.none_negative(spec, at, &["replicas", "minReadySeconds"]);
+        let (spec, at, mut errors) = (
+            &object["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
+        errors.none_negative(spec, at, &["replicas", "minReadySeconds"]);
         let parts = ["fullyLabeledReplicas", "readyReplicas", "availableReplicas"];
-        validation::counts(object, &parts, &[], "readyReplicas", &mut faults);
-        let wanted = pairs(object, "/spec/selector");
-        if wanted.is_empty() {
-            faults.required(at.field("selector"), "");
+        validation::counts(object, &parts, &[], "readyReplicas", &mut errors);
+        let selector = pairs(object, "/spec/selector");
+        if selector.is_empty() {
+            errors.required(at.field("selector"), "");
         }
         if spec["template"].is_null() {
-            faults.required(at.field("template"), "");
-            return faults.found();
+            errors.required(at.field("template"), "");
+            return errors.into_vec();
         }
         let labels = &spec["template"]["metadata"]["labels"];
-        if wanted.iter().any(|(key, value)| labels[*key] != *value) {
+        if selector.iter().any(|(key, value)| labels[*key] != *value) {
             let why = "`selector` does not match template `labels`";
-            faults.invalid(at.field("template.metadata.labels"), labels.clone(), why);
+            errors.invalid(at.field("template.metadata.labels"), labels.clone(), why);
         }
-        let place = at.field("template");
-        pod_spec::template_rules(&spec["template"], place, &mut faults);
-        let called = "ReplicationController";
-        endless(
+        let field_path = at.field("template");
+        pod_spec::template_rules(&spec["template"], field_path, &mut errors);
+        let template_kind = "ReplicationController";
+        long_running_pod(
             &spec["template"]["spec"],
-            called,
-            place.field("spec"),
-            &mut faults,
+            template_kind,
+            field_path.field("spec"),
+            &mut errors,
         );
-        faults.found()
+        errors.into_vec()
     }
 }
 

@@ -7,11 +7,11 @@ use evenkeel_shared::{field::FieldError, quantity::Quantity, validate::names};
 use serde_json::{Value, json};
 
 use crate::{
-    builtin::pod_spec::{canonical, resource},
+    builtin::pod_spec::{canonicalize, resource},
     column::{age, shown},
-    field_errors::{Faults, Place, each},
+    field_errors::{FieldErrors, FieldPath, each},
     json,
-    json::{at, child, drop_nothing, fill, list, pairs, word},
+    json::{as_str, at, child, drop_empty, fill, list, pairs},
 };
 
 /// Returns the ResourceQuota columns, which show used/hard pairs: `pods: 2/10, cpu: 1/4`.
@@ -49,7 +49,7 @@ fn used(object: &Value, limits: bool) -> String {
 pub struct ResourceQuota;
 
 /// The resources that a quota with a pod scope, or with a claim scope, may limit.
-const OF_PODS: [&str; 7] = [
+const POD_RESOURCES: [&str; 7] = [
     "cpu",
     "limits.cpu",
     "limits.memory",
@@ -58,21 +58,21 @@ const OF_PODS: [&str; 7] = [
     "requests.cpu",
     "requests.memory",
 ];
-const OF_CLAIMS: [&str; 2] = ["persistentvolumeclaims", "requests.storage"];
+const CLAIM_RESOURCES: [&str; 2] = ["persistentvolumeclaims", "requests.storage"];
 
 /// The quota scopes, each with the resources that it may limit.
 const SCOPES: [(&str, &[&str]); 7] = [
     ("BestEffort", &["pods"]),
-    ("CrossNamespacePodAffinity", &OF_PODS),
-    ("NotBestEffort", &OF_PODS),
-    ("NotTerminating", &OF_PODS),
-    ("PriorityClass", &OF_PODS),
-    ("Terminating", &OF_PODS),
-    ("VolumeAttributesClass", &OF_CLAIMS),
+    ("CrossNamespacePodAffinity", &POD_RESOURCES),
+    ("NotBestEffort", &POD_RESOURCES),
+    ("NotTerminating", &POD_RESOURCES),
+    ("PriorityClass", &POD_RESOURCES),
+    ("Terminating", &POD_RESOURCES),
+    ("VolumeAttributesClass", &CLAIM_RESOURCES),
 ];
 
 /// The standard quota resource names.
-const COUNTED: [&str; 19] = [
+const QUOTA_RESOURCES: [&str; 19] = [
     "configmaps",
     "cpu",
     "ephemeral-storage",
@@ -96,10 +96,10 @@ const COUNTED: [&str; 19] = [
 
 impl Strategy for ResourceQuota {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         for amounts in ["/spec/hard", "/status/hard", "/status/used"] {
             if let Some(amounts) = object.pointer_mut(amounts) {
-                canonical(amounts);
+                canonicalize(amounts);
             }
         }
     }
@@ -108,81 +108,86 @@ impl Strategy for ResourceQuota {
         &self,
         _: &evenkeel_api::kind::RequestContext,
         object: &mut Value,
-    ) -> Result<(), evenkeel_api::status::Failure> {
+    ) -> Result<(), evenkeel_api::status::StatusError> {
         fill(object, "status", json!({}));
         Ok(())
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
-        hard(&spec["hard"], at.field("hard"), &mut faults);
+        let (spec, at, mut errors) = (
+            &object["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
+        hard(&spec["hard"], at.field("hard"), &mut errors);
         for field in ["hard", "used"] {
-            let status = Place::Root("status");
-            hard(&object["status"][field], status.field(field), &mut faults);
+            let status = FieldPath::Root("status");
+            hard(&object["status"][field], status.field(field), &mut errors);
         }
         let scopes = list(&spec["scopes"]);
         let all = || Value::from(scopes.to_vec());
-        let place = at.field("scopes");
+        let field_path = at.field("scopes");
         for scope in scopes {
             let known = SCOPES.iter().find(|(name, _)| scope == name);
             if known.is_none() {
-                faults.invalid(place, all(), "unsupported scope");
+                errors.invalid(field_path, all(), "unsupported scope");
             }
-            for _ in misplaced(&spec["hard"], word(scope)) {
+            for _ in unsupported_in_scope(&spec["hard"], as_str(scope)) {
                 let why = "unsupported scope applied to resource";
-                faults.invalid(place, all(), why);
+                errors.invalid(field_path, all(), why);
             }
         }
-        if conflict(&scopes.iter().map(word).collect()) {
-            faults.invalid(place, all(), "conflicting scopes");
+        if scopes_conflict(&scopes.iter().map(as_str).collect()) {
+            errors.invalid(field_path, all(), "conflicting scopes");
         }
         selector(
             spec,
             at.field("scopeSelector.matchExpressions"),
-            &mut faults,
+            &mut errors,
         );
-        faults.found()
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let scopes = |object: &Value| {
-            let scopes = list(&object["spec"]["scopes"]).iter().map(word);
+            let scopes = list(&object["spec"]["scopes"]).iter().map(as_str);
             scopes.map(str::to_owned).collect::<BTreeSet<_>>()
         };
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         if scopes(new) != scopes(old) {
             let now = new["spec"]["scopes"].clone();
-            faults.invalid(Place::Root("spec.scopes"), now, "field is immutable");
+            errors.invalid(FieldPath::Root("spec.scopes"), now, "field is immutable");
         }
-        faults.found()
+        errors.into_vec()
     }
 }
 
-fn hard(amounts: &Value, at: Place<'_>, faults: &mut Faults) {
+fn hard(amounts: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     for (name, value) in amounts.as_object().into_iter().flatten() {
         let at = at.key(name);
-        resource::name(name, at, faults);
+        resource::name(name, at, errors);
         let is_huge = name.starts_with("hugepages-") || name.starts_with("requests.hugepages-");
-        if !name.contains('/') && !COUNTED.contains(&name.as_str()) && !is_huge {
+        if !name.contains('/') && !QUOTA_RESOURCES.contains(&name.as_str()) && !is_huge {
             let why = "must be a standard resource for quota";
-            faults.invalid(at, name.as_str(), why);
+            errors.invalid(at, name.as_str(), why);
         }
-        resource::amount(name, value, at, faults);
+        resource::amount(name, value, at, errors);
     }
 }
 
 /// Returns the standard resources in `hard` that `scope` does not support.
-fn misplaced<'v>(hard: &'v Value, scope: &str) -> Vec<&'v String> {
+fn unsupported_in_scope<'v>(hard: &'v Value, scope: &str) -> Vec<&'v String> {
     let Some((_, counted)) = SCOPES.iter().find(|(name, _)| *name == scope) else {
         return Vec::new();
     };
     let names = hard.as_object().into_iter().flat_map(serde_json::Map::keys);
-    let is_misplaced =
-        |name: &&String| COUNTED.contains(&name.as_str()) && !counted.contains(&name.as_str());
+    let is_misplaced = |name: &&String| {
+        QUOTA_RESOURCES.contains(&name.as_str()) && !counted.contains(&name.as_str())
+    };
     names.filter(is_misplaced).collect()
 }
 
-fn conflict(scopes: &BTreeSet<&str>) -> bool {
+fn scopes_conflict(scopes: &BTreeSet<&str>) -> bool {
     [
         ("BestEffort", "NotBestEffort"),
         ("Terminating", "NotTerminating"),
@@ -192,58 +197,58 @@ fn conflict(scopes: &BTreeSet<&str>) -> bool {
 }
 
 /// Validates `scopeSelector`.
-fn selector(spec: &Value, at: Place<'_>, faults: &mut Faults) {
+fn selector(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let parts = &spec["scopeSelector"]["matchExpressions"];
     for part in list(parts) {
         let (scope, operator, values) = (
-            word(&part["scopeName"]),
-            word(&part["operator"]),
+            as_str(&part["scopeName"]),
+            as_str(&part["operator"]),
             list(&part["values"]),
         );
         if !SCOPES.iter().any(|(name, _)| *name == scope) {
-            faults.invalid(at.field("scopeName"), scope, "unsupported scope");
+            errors.invalid(at.field("scopeName"), scope, "unsupported scope");
         }
-        for _ in misplaced(&spec["hard"], scope) {
+        for _ in unsupported_in_scope(&spec["hard"], scope) {
             let shown = spec["scopeSelector"].clone();
-            faults.invalid(at, shown, "unsupported scope applied to resource");
+            errors.invalid(at, shown, "unsupported scope applied to resource");
         }
         let has_values = ["PriorityClass", "VolumeAttributesClass"].contains(&scope);
         let is_known = SCOPES.iter().any(|(name, _)| *name == scope);
         if is_known && !has_values && operator != "Exists" {
             let why = "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity";
-            faults.invalid(at.field("operator"), operator, why);
+            errors.invalid(at.field("operator"), operator, why);
         }
         match operator {
             "In" | "NotIn" if values.is_empty() => {
                 let why = "must be at least one value when `operator` is 'In' or 'NotIn' for scope selector";
-                faults.required(at.field("values"), why);
+                errors.required(at.field("values"), why);
             }
             "Exists" | "DoesNotExist" if !values.is_empty() => {
                 let why = "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector";
-                faults.invalid(at.field("values"), values.to_vec(), why);
+                errors.invalid(at.field("values"), values.to_vec(), why);
             }
             "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
             _ => {
                 let why = "not a valid selector operator";
-                faults.invalid(at.field("operator"), operator, why);
+                errors.invalid(at.field("operator"), operator, why);
             }
         }
     }
-    if conflict(
+    if scopes_conflict(
         &list(parts)
             .iter()
-            .map(|part| word(&part["scopeName"]))
+            .map(|part| as_str(&part["scopeName"]))
             .collect(),
     ) {
         let scopes = spec["scopes"].clone();
-        faults.invalid(at, scopes, "conflicting scopes");
+        errors.invalid(at, scopes, "conflicting scopes");
     }
 }
 
 pub struct LimitRange;
 
 /// The resource lists of a LimitRange item.
-const AMOUNTS: [&str; 5] = [
+const RESOURCE_LISTS: [&str; 5] = [
     "max",
     "min",
     "default",
@@ -311,7 +316,7 @@ impl Strategy for LimitRange {
         let Some(spec) = child(object, "spec") else {
             return;
         };
-        for limit in json::each(spec, "limits") {
+        for limit in json::each_mut(spec, "limits") {
             if limit["type"] == "Container" {
                 for (field, sources) in [
                     ("default", &["max"][..]),
@@ -322,33 +327,33 @@ impl Strategy for LimitRange {
                     }
                 }
             }
-            for field in AMOUNTS {
+            for field in RESOURCE_LISTS {
                 if let Some(amounts) = limit.get_mut(field) {
-                    canonical(amounts);
+                    canonicalize(amounts);
                 }
             }
         }
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         let mut types = BTreeSet::new();
         let limits = &object["spec"]["limits"];
-        each(limits, Place::Root("spec.limits"), |limit, at| {
-            let (type_, place) = (word(&limit["type"]), at.field("type"));
+        each(limits, FieldPath::Root("spec.limits"), |limit, at| {
+            let (type_, field_path) = (as_str(&limit["type"]), at.field("type"));
             let wrong = names::qualified_name(type_);
             let known = ["Container", "PersistentVolumeClaim", "Pod"];
             if wrong.is_empty() && !type_.contains('/') && !known.contains(&type_) {
                 let why = "must be a standard limit type or fully qualified";
-                faults.invalid(place, type_, why);
+                errors.invalid(field_path, type_, why);
             }
-            faults.spelling(place, type_, wrong);
+            errors.invalid_each(field_path, type_, wrong);
             if !types.insert(type_) {
-                faults.duplicate(place, type_);
+                errors.duplicate(field_path, type_);
             }
-            self::limit(limit, type_, at, &mut faults);
+            self::limit(limit, type_, at, &mut errors);
         });
-        faults.found()
+        errors.into_vec()
     }
 }
 
@@ -364,7 +369,7 @@ fn inherit(limit: &mut Value, field: &str, source: &str) {
     }
 }
 
-fn limit(limit: &Value, type_: &str, at: Place<'_>, faults: &mut Faults) {
+fn limit(limit: &Value, type_: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if type_ == "Pod" {
         for field in ["default", "defaultRequest"] {
             if limit[field]
@@ -372,7 +377,7 @@ fn limit(limit: &Value, type_: &str, at: Place<'_>, faults: &mut Faults) {
                 .is_some_and(|amounts| !amounts.is_empty())
             {
                 let why = "may not be specified when `type` is 'Pod'";
-                faults.forbidden(at.field(field), why);
+                errors.forbidden(at.field(field), why);
             }
         }
     }
@@ -384,22 +389,22 @@ fn limit(limit: &Value, type_: &str, at: Place<'_>, faults: &mut Faults) {
         && amount("max", "storage").is_none()
     {
         let why = "either minimum or maximum storage value is required, but neither was provided";
-        faults.required(at.field("limits"), why);
+        errors.required(at.field("limits"), why);
     }
     let mut names = BTreeSet::new();
-    for field in AMOUNTS {
-        let place = at.field(field);
+    for field in RESOURCE_LISTS {
+        let field_path = at.field(field);
         for name in limit[field]
             .as_object()
             .into_iter()
             .flat_map(serde_json::Map::keys)
         {
             names.insert(name);
-            let at = place.key(name);
+            let at = field_path.key(name);
             if ["Container", "Pod"].contains(&type_) {
-                resource::container_name(name, at, faults);
+                resource::container_name(name, at, errors);
             } else {
-                resource::name(name, at, faults);
+                resource::name(name, at, errors);
             }
         }
     }
@@ -413,14 +418,14 @@ fn limit(limit: &Value, type_: &str, at: Place<'_>, faults: &mut Faults) {
                 let (what, than) = relation.words;
                 let why = format!("{what} value {least} is greater than {than} value {most}");
                 let shown = if relation.shows_upper { most } else { least };
-                faults.invalid(at.field(relation.at).key(name), shown.to_string(), &why);
+                errors.invalid(at.field(relation.at).key(name), shown.to_string(), &why);
             }
         }
         let ratio = amount("maxLimitRequestRatio", name);
         if let Some(ratio) = ratio.filter(|ratio| ratio.milli_value() < 1000) {
             let why = format!("ratio {ratio} is less than 1");
             let at = at.field("maxLimitRequestRatio");
-            faults.invalid(at.key(name), ratio.to_string(), &why);
+            errors.invalid(at.key(name), ratio.to_string(), &why);
         }
         if let (Some(ratio), Some(least), Some(most)) =
             (ratio, amount("min", name), amount("max", name))
@@ -429,7 +434,7 @@ fn limit(limit: &Value, type_: &str, at: Place<'_>, faults: &mut Faults) {
             if thousandths(ratio) / 1000.0 > widest {
                 let why = format!("ratio {ratio} is greater than max/min = {widest:.6}");
                 let at = at.field("maxLimitRequestRatio");
-                faults.invalid(at.key(name), ratio.to_string(), &why);
+                errors.invalid(at.key(name), ratio.to_string(), &why);
             }
         }
         let (limit, request) = (amount("default", name), amount("defaultRequest", name));
@@ -441,7 +446,7 @@ fn limit(limit: &Value, type_: &str, at: Place<'_>, faults: &mut Faults) {
                 "default value {limit} must equal to defaultRequest value {request} in {name}"
             );
             let at = at.field("defaultRequest");
-            faults.invalid(at.key(name), request.to_string(), &why);
+            errors.invalid(at.key(name), request.to_string(), &why);
         }
     }
 }

@@ -4,12 +4,12 @@ use evenkeel_shared::{quantity::Quantity, validate::names};
 use serde_json::Value;
 
 use crate::{
-    field_errors::{Faults, Place},
-    json::word,
+    field_errors::{FieldErrors, FieldPath},
+    json::as_str,
 };
 
 /// The states of a volume expansion.
-const STAGES: [&str; 5] = [
+const RESIZE_STATUSES: [&str; 5] = [
     "ControllerResizeInProgress",
     "ControllerResizeInfeasible",
     "NodeResizeInProgress",
@@ -17,49 +17,49 @@ const STAGES: [&str; 5] = [
     "NodeResizePending",
 ];
 
-pub fn status(status: &Value, faults: &mut Faults) {
-    let at = Place::Root("status");
-    let place = at.field("capacity");
+pub fn status(status: &Value, errors: &mut FieldErrors) {
+    let at = FieldPath::Root("status");
+    let field_path = at.field("capacity");
     for (name, amount) in status["capacity"].as_object().into_iter().flatten() {
-        positive(amount, place.key(name), faults);
+        non_negative(amount, field_path.key(name), errors);
     }
-    let (stages, place) = (
+    let (stages, field_path) = (
         &status["allocatedResourceStatuses"],
         at.field("allocatedResourceStatuses"),
     );
     for (name, stage) in stages.as_object().into_iter().flatten() {
-        resource(name, place, faults);
-        if !STAGES.contains(&word(stage)) {
-            faults.not_supported(place, name.as_str(), &STAGES);
+        resource(name, field_path, errors);
+        if !RESIZE_STATUSES.contains(&as_str(stage)) {
+            errors.not_supported(field_path, name.as_str(), &RESIZE_STATUSES);
         }
     }
-    let place = at.field("allocatedResources");
+    let field_path = at.field("allocatedResources");
     let amounts = status["allocatedResources"].as_object();
     for (name, amount) in amounts.into_iter().flatten() {
-        let before = faults.count();
-        resource(name, place, faults);
-        if faults.count() == before {
-            positive(amount, place.key(name), faults);
+        let before = errors.count();
+        resource(name, field_path, errors);
+        if errors.count() == before {
+            non_negative(amount, field_path.key(name), errors);
         }
     }
 }
 
-fn positive(amount: &Value, at: Place<'_>, faults: &mut Faults) {
+fn non_negative(amount: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let amount = serde_json::from_value::<Quantity>(amount.clone()).ok();
     let amount = amount.map_or(0, |amount| amount.value());
     if amount < 0 {
-        faults.invalid(at, amount, "must be a valid resource quantity");
+        errors.invalid(at, amount, "must be a valid resource quantity");
     }
 }
 
 /// Validates a resource name, which must be `storage` or a name outside Kubernetes' domains.
-fn resource(name: &str, at: Place<'_>, faults: &mut Faults) {
+fn resource(name: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let wrong = names::qualified_name(name);
     let is_native = !name.contains('/') || name.contains("kubernetes.io/");
     if wrong.is_empty() && is_native && name != "storage" {
-        faults.not_supported(at, name, &["storage"]);
+        errors.not_supported(at, name, &["storage"]);
     }
-    faults.spelling(at, name, wrong);
+    errors.invalid_each(at, name, wrong);
 }
 
 #[cfg(test)]
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_claim_has_what_it_can_have() {
+    fn claim_status_is_validated() {
         let table = [
             (
                 json!({"phase": "Bound", "capacity": {"storage": "1Gi"}}),
@@ -93,9 +93,9 @@ mod tests {
             ),
         ];
         for (object, fault) in table {
-            let mut faults = Faults::default();
-            status(&object, &mut faults);
-            let found = faults.found().into_iter().map(|fault| fault.to_string());
+            let mut errors = FieldErrors::default();
+            status(&object, &mut errors);
+            let found = errors.into_vec().into_iter().map(|fault| fault.to_string());
             assert_eq!(found.collect::<String>(), fault, "{object}");
         }
     }

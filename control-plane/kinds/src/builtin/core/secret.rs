@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use evenkeel_api::{
     kind::{Column, RequestContext, Strategy},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::{field::FieldError, validate::names};
 use serde::de::IgnoredAny;
@@ -13,7 +13,7 @@ use super::config::MAX_DATA;
 use crate::{
     column::{age, shown},
     json::{at, child, drop_field, fill, pairs, text},
-    validation::{frozen, immutable},
+    validation::{immutable, immutable_when_marked},
 };
 
 pub fn columns() -> Vec<Column> {
@@ -61,8 +61,8 @@ impl Strategy for Secret {
         }
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
-        decodable(object)
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
+        check_base64(object)
     }
 
     fn prepare_update(
@@ -70,8 +70,8 @@ impl Strategy for Secret {
         _: &RequestContext,
         new: &mut Value,
         _: &Value,
-    ) -> Result<(), Failure> {
-        decodable(new)
+    ) -> Result<(), StatusError> {
+        check_base64(new)
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
@@ -137,13 +137,13 @@ impl Strategy for Secret {
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut errors = immutable(new, old, &["type"]);
-        errors.extend(frozen(new, old, &["data"]));
+        errors.extend(immutable_when_marked(new, old, &["data"]));
         errors
     }
 }
 
 /// Checks that every value in `data` is base64.
-fn decodable(object: &Value) -> Result<(), Failure> {
+fn check_base64(object: &Value) -> Result<(), StatusError> {
     for (_, value) in pairs(object, "/data") {
         if let Err(error) = STANDARD.decode(value) {
             let offset = match error {
@@ -152,7 +152,7 @@ fn decodable(object: &Value) -> Result<(), Failure> {
                 base64::DecodeError::InvalidLength(length) => length / 4 * 4,
                 base64::DecodeError::InvalidPadding => value.len().saturating_sub(1),
             };
-            return Err(Failure::bad_request(format!(
+            return Err(StatusError::bad_request(format!(
                 "Secret in version \"v1\" cannot be handled as a Secret: illegal base64 data at input byte {offset}"
             )));
         }

@@ -2,12 +2,12 @@
 
 use evenkeel_api::{
     kind::{Column, RequestContext, Strategy},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::{field::FieldError, quantity::Quantity};
 use serde_json::Value;
 
-use super::{pointer, resize};
+use super::{pointer_column, resize};
 use crate::{
     builtin::{
         pod_spec,
@@ -15,8 +15,10 @@ use crate::{
         warnings,
     },
     column::{age, shown, wide},
-    field_errors::{Faults, Place},
-    json::{at, changed_fields, child, drop_field, drop_nothing, fill, items, keep, text, word},
+    field_errors::{FieldErrors, FieldPath},
+    json::{
+        as_str, at, changed_fields, child, copy_field, drop_empty, drop_field, fill, items, text,
+    },
     print,
 };
 
@@ -38,14 +40,14 @@ pub fn claim_columns() -> Vec<Column> {
             "Capacity",
             "string",
             "capacity represents the actual resources of the underlying volume.",
-            |object, _| bound(object, text(object, "/status/capacity/storage")),
+            |object, _| if_bound(object, text(object, "/status/capacity/storage")),
         ),
         shown(
             "Access Modes",
             "string",
             "accessModes contains the actual access modes the volume backing the PVC has. More info: https://kubernetes.io/docs/concepts/storage/persistent-volumes#access-modes-1",
             |object, _| {
-                bound(
+                if_bound(
                     object,
                     &print::access_modes(items(object, "/status/accessModes")),
                 )
@@ -75,7 +77,7 @@ pub fn claim_columns() -> Vec<Column> {
 
 pub fn volume_columns() -> Vec<Column> {
     vec![
-        pointer(
+        pointer_column(
             "Capacity",
             "string",
             "capacity is the description of the persistent volume's resources and capacity. More info: https://kubernetes.io/docs/concepts/storage/persistent-volumes#capacity",
@@ -87,7 +89,7 @@ pub fn volume_columns() -> Vec<Column> {
             "accessModes contains all ways the volume can be mounted. More info: https://kubernetes.io/docs/concepts/storage/persistent-volumes#access-modes",
             |object, _| print::access_modes(items(object, "/spec/accessModes")).into(),
         ),
-        pointer(
+        pointer_column(
             "Reclaim Policy",
             "string",
             "persistentVolumeReclaimPolicy defines what happens to a persistent volume when released from its claim. Valid options are Retain (default for manually created PersistentVolumes), Delete (default for dynamically provisioned PersistentVolumes), and Recycle (deprecated). Recycle must be supported by the volume plugin underlying this PersistentVolume. More info: https://kubernetes.io/docs/concepts/storage/persistent-volumes#reclaiming",
@@ -148,7 +150,7 @@ fn phase(object: &Value) -> Value {
 }
 
 /// Returns `shown` if the claim is bound to a volume, and otherwise an empty cell.
-fn bound(object: &Value, shown: &str) -> Value {
+fn if_bound(object: &Value, shown: &str) -> Value {
     if text(object, "/spec/volumeName").is_empty() {
         "".into()
     } else {
@@ -160,21 +162,21 @@ pub struct Claim;
 
 impl Strategy for Claim {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         if let Some(spec) = child(object, "spec") {
             fill(spec, "volumeMode", "Filesystem");
         }
         if let Some(amounts) = object.pointer_mut("/spec/resources/requests") {
-            pod_spec::canonical(amounts);
+            pod_spec::canonicalize(amounts);
         }
         if let Some(status) = child(object, "status") {
             fill(status, "phase", "Pending");
         }
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         if let Some(spec) = child(object, "spec") {
-            settle_source(spec);
+            sync_data_sources(spec);
         }
         if let Some(status) = child(object, "status") {
             fill(status, "phase", "Pending");
@@ -183,9 +185,9 @@ impl Strategy for Claim {
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
-        claim::spec(&object["spec"], Place::Root("spec"), &mut faults);
-        faults.found()
+        let mut errors = FieldErrors::default();
+        claim::spec(&object["spec"], FieldPath::Root("spec"), &mut errors);
+        errors.into_vec()
     }
 
     fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
@@ -193,53 +195,54 @@ impl Strategy for Claim {
     }
 
     fn check_part(&self, _: &str, new: &Value, _: &Value, errors: &mut Vec<FieldError>) {
-        let mut faults = Faults::default();
+        let mut faults = FieldErrors::default();
         resize::status(&new["status"], &mut faults);
-        errors.extend(faults.found());
+        errors.extend(faults.into_vec());
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        let (at, mut faults) = (Place::Root("spec"), Faults::default());
+        let (at, mut errors) = (FieldPath::Root("spec"), FieldErrors::default());
         let is_bound = new["status"]["phase"] == "Bound";
         let (was, is) = (
             &old["spec"],
-            following(&new["spec"], &old["spec"], is_bound),
+            revert_mutable_fields(&new["spec"], &old["spec"], is_bound),
         );
         if *was != is {
             let change = changed_fields(was, &is);
             let why = format!(
                 "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims\n{change}"
             );
-            faults.forbidden(at, &why);
+            errors.forbidden(at, &why);
         }
         if new["spec"]["volumeMode"] != old["spec"]["volumeMode"] {
             let mode = new["spec"]["volumeMode"].clone();
-            faults.invalid(Place::Root("volumeMode"), mode, "field is immutable");
+            errors.invalid(FieldPath::Root("volumeMode"), mode, "field is immutable");
         }
         let storage = |amount: &Value| serde_json::from_value::<Quantity>(amount.clone()).ok();
-        let wanted = |claim: &Value| storage(&claim["spec"]["resources"]["requests"]["storage"]);
-        let there = storage(&old["status"]["capacity"]["storage"]).map_or(0, |there| there.nanos());
-        let nanos = |claim: &Value| wanted(claim).map_or(0, |amount| amount.nanos());
-        if nanos(new) < nanos(old) && nanos(new) <= there {
+        let requested = |claim: &Value| storage(&claim["spec"]["resources"]["requests"]["storage"]);
+        let current =
+            storage(&old["status"]["capacity"]["storage"]).map_or(0, |current| current.nanos());
+        let nanos = |claim: &Value| requested(claim).map_or(0, |amount| amount.nanos());
+        if nanos(new) < nanos(old) && nanos(new) <= current {
             let why = "field can not be less than status.capacity";
-            faults.forbidden(at.field("resources.requests.storage"), why);
+            errors.forbidden(at.field("resources.requests.storage"), why);
         }
-        faults.found()
+        errors.into_vec()
     }
 }
 
 /// Returns the new spec with all permitted changes reverted. `volumeName` and `storageClassName` may be set once, and a bound
 /// claim may change its storage request and `volumeAttributesClassName`.
-fn following(new: &Value, old: &Value, is_bound: bool) -> Value {
+fn revert_mutable_fields(new: &Value, old: &Value, is_bound: bool) -> Value {
     let mut spec = new.clone();
     if text(old, "/volumeName").is_empty() {
-        keep(&mut spec, old, "volumeName");
+        copy_field(&mut spec, old, "volumeName");
     }
     if old["storageClassName"].is_null() {
-        keep(&mut spec, old, "storageClassName");
+        copy_field(&mut spec, old, "storageClassName");
     }
     if is_bound {
-        keep(&mut spec, old, "volumeAttributesClassName");
+        copy_field(&mut spec, old, "volumeAttributesClassName");
         let before = &old["resources"]["requests"]["storage"];
         if let Some(storage) = spec.pointer_mut("/resources/requests/storage") {
             *storage = before.clone();
@@ -250,11 +253,11 @@ fn following(new: &Value, old: &Value, is_bound: bool) -> Value {
 
 /// Synchronizes `dataSource` and `dataSourceRef` on create. A lone `dataSource` is dropped unless it refers to a
 /// PersistentVolumeClaim or a VolumeSnapshot.
-fn settle_source(spec: &mut Value) {
+fn sync_data_sources(spec: &mut Value) {
     const SNAPSHOTS: &str = "snapshot.storage.k8s.io";
     let (older, newer) = (spec["dataSource"].clone(), spec["dataSourceRef"].clone());
     if !older.is_null() && newer.is_null() {
-        let is_known = match (word(&older["apiGroup"]), word(&older["kind"])) {
+        let is_known = match (as_str(&older["apiGroup"]), as_str(&older["kind"])) {
             ("", kind) => kind == "PersistentVolumeClaim",
             (group, kind) => group == SNAPSHOTS && kind == "VolumeSnapshot",
         };
@@ -263,7 +266,7 @@ fn settle_source(spec: &mut Value) {
         } else {
             drop_field(spec, "dataSource");
         }
-    } else if older.is_null() && !newer.is_null() && word(&newer["namespace"]).is_empty() {
+    } else if older.is_null() && !newer.is_null() && as_str(&newer["namespace"]).is_empty() {
         spec["dataSource"] = newer;
         drop_field(&mut spec["dataSource"], "namespace");
     }
@@ -271,13 +274,13 @@ fn settle_source(spec: &mut Value) {
 
 pub struct Volume;
 
-fn seconds(context: &RequestContext) -> String {
+fn now_rfc3339(context: &RequestContext) -> String {
     context.now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
 impl Strategy for Volume {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         if let Some(spec) = child(object, "spec") {
             fill(spec, "persistentVolumeReclaimPolicy", "Retain");
             fill(spec, "volumeMode", "Filesystem");
@@ -290,10 +293,14 @@ impl Strategy for Volume {
         }
     }
 
-    fn prepare_create(&self, context: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(
+        &self,
+        context: &RequestContext,
+        object: &mut Value,
+    ) -> Result<(), StatusError> {
         if let Some(status) = child(object, "status") {
             fill(status, "phase", "Pending");
-            fill(status, "lastPhaseTransitionTime", seconds(context));
+            fill(status, "lastPhaseTransitionTime", now_rfc3339(context));
         }
         Ok(())
     }
@@ -305,81 +312,89 @@ impl Strategy for Volume {
         };
         if status["phase"] == before["phase"] {
             if status[SINCE].is_null() {
-                keep(status, before, SINCE);
+                copy_field(status, before, SINCE);
             }
         } else if status[SINCE].is_null() || status[SINCE] == before[SINCE] {
-            status[SINCE] = seconds(context).into();
+            status[SINCE] = now_rfc3339(context).into();
         }
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
+        let (spec, at, mut errors) = (
+            &object["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
         claim::access_modes(
             &spec["accessModes"],
             "",
             at.field("accessModes"),
-            &mut faults,
+            &mut errors,
         );
-        let (capacity, place) = (&spec["capacity"], at.field("capacity"));
+        let (capacity, field_path) = (&spec["capacity"], at.field("capacity"));
         let sizes = capacity.as_object().into_iter().flatten();
         if sizes.clone().count() == 0 {
-            faults.required(place, "");
+            errors.required(field_path, "");
         }
         if !sizes.clone().map(|(name, _)| name).eq(["storage"]) {
-            faults.not_supported(place, capacity.clone(), &["storage"]);
+            errors.not_supported(field_path, capacity.clone(), &["storage"]);
         }
         for (name, size) in sizes {
-            claim::positive(size, place.key(name), &mut faults);
+            claim::positive(size, field_path.key(name), &mut errors);
         }
         let policies = ["Delete", "Recycle", "Retain"];
         let policy = &spec["persistentVolumeReclaimPolicy"];
-        faults.one_of(at.field("persistentVolumeReclaimPolicy"), policy, &policies);
+        errors.one_of(at.field("persistentVolumeReclaimPolicy"), policy, &policies);
         let modes = ["Block", "Filesystem"];
-        faults.one_of(at.field("volumeMode"), &spec["volumeMode"], &modes);
-        let (nodes, place) = (&spec["nodeAffinity"], at.field("nodeAffinity"));
+        errors.one_of(at.field("volumeMode"), &spec["volumeMode"], &modes);
+        let (nodes, field_path) = (&spec["nodeAffinity"], at.field("nodeAffinity"));
         if !nodes.is_null() && nodes["required"].is_null() {
             let why = "must specify required node constraints";
-            faults.required(place.field("required"), why);
+            errors.required(field_path.field("required"), why);
         }
-        scheduling::node_selector(&nodes["required"], place.field("required"), &mut faults);
+        scheduling::node_selector(
+            &nodes["required"],
+            field_path.field("required"),
+            &mut errors,
+        );
         if source_of(spec)
             .as_object()
             .is_none_or(serde_json::Map::is_empty)
         {
-            faults.required(at, "must specify a volume type");
+            errors.required(at, "must specify a volume type");
         }
         if !spec["local"].is_null() && nodes.is_null() {
-            faults.required(place, "Local volume requires node affinity");
+            errors.required(field_path, "Local volume requires node affinity");
         }
-        pod_spec::validation::volume::persistent(spec, at, &mut faults);
-        let path = word(&spec["hostPath"]["path"]);
+        pod_spec::validation::volume::persistent(spec, at, &mut errors);
+        let path = as_str(&spec["hostPath"]["path"]);
         let is_root =
             path.starts_with('/') && path.split('/').all(|part| ["", "."].contains(&part));
         if is_root && policy == "Recycle" {
             let why = "may not be 'recycle' for a hostPath mount of '/'";
-            faults.forbidden(at.field("persistentVolumeReclaimPolicy"), why);
+            errors.forbidden(at.field("persistentVolumeReclaimPolicy"), why);
         }
-        let class = word(&spec["storageClassName"]);
+        let class = as_str(&spec["storageClassName"]);
         if !class.is_empty() {
-            faults.subdomain(at.field("storageClassName"), class);
+            errors.subdomain(at.field("storageClassName"), class);
         }
         if let Some(class) = spec["volumeAttributesClassName"].as_str() {
             let at = at.field("volumeAttributesClassName");
             if class.is_empty() {
-                faults.required(at, "an empty string is disallowed");
+                errors.required(at, "an empty string is disallowed");
             } else {
-                faults.subdomain(at, class);
+                errors.subdomain(at, class);
             }
             if spec["csi"].is_null() {
                 let why = "has to be specified when using volumeAttributesClassName";
-                faults.required(Place::Root("spec.csi"), why);
+                errors.required(FieldPath::Root("spec.csi"), why);
             }
         }
-        faults.found()
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        let (was, is, mut faults) = (&old["spec"], &new["spec"], Faults::default());
+        let (was, is, mut errors) = (&old["spec"], &new["spec"], FieldErrors::default());
         let mut source = source_of(is);
         // The secret for volume expansion may be added after creation.
         if was["csi"]["controllerExpandSecretRef"].is_null()
@@ -391,11 +406,14 @@ impl Strategy for Volume {
         if source != before {
             let change = changed_fields(&before, &source);
             let why = format!("spec.persistentvolumesource is immutable after creation\n{change}");
-            faults.forbidden(Place::Root("spec").field("persistentvolumesource"), &why);
+            errors.forbidden(
+                FieldPath::Root("spec").field("persistentvolumesource"),
+                &why,
+            );
         }
         if was["volumeMode"] != is["volumeMode"] {
             let why = "field is immutable";
-            faults.invalid(Place::Root("volumeMode"), is["volumeMode"].clone(), why);
+            errors.invalid(FieldPath::Root("volumeMode"), is["volumeMode"].clone(), why);
         }
         let (before, nodes) = (&was["nodeAffinity"], &is["nodeAffinity"]);
         if !before.is_null() && nodes != before {
@@ -404,9 +422,9 @@ impl Strategy for Volume {
                 nodes => nodes.to_string(),
             };
             let why = "field is immutable, except for updating from beta label to GA";
-            faults.invalid_as(Place::Root("nodeAffinity"), &shown, why);
+            errors.invalid_as(FieldPath::Root("nodeAffinity"), &shown, why);
         }
-        faults.found()
+        errors.into_vec()
     }
 
     fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
@@ -417,14 +435,14 @@ impl Strategy for Volume {
 /// Returns the volume source fields of a PersistentVolume's spec.
 fn source_of(spec: &Value) -> Value {
     let fields = spec.as_object().into_iter().flatten();
-    let source = fields.filter(|(name, _)| !NO_SOURCES.contains(&name.as_str()));
+    let source = fields.filter(|(name, _)| !NON_SOURCE_FIELDS.contains(&name.as_str()));
     source
         .map(|(name, value)| (name.clone(), value.clone()))
         .collect()
 }
 
 /// The fields of a PersistentVolume's spec that are not a volume source.
-const NO_SOURCES: [&str; 9] = [
+const NON_SOURCE_FIELDS: [&str; 9] = [
     "accessModes",
     "capacity",
     "claimRef",

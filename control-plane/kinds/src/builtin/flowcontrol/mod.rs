@@ -12,8 +12,8 @@ use serde_json::Value;
 use crate::{
     builtin,
     column::{age, shown},
-    field_errors::{Faults, Place, each},
-    json::{at, child, condition, drop_nothing, fill, number, text, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, at, child, condition, drop_empty, fill, number, text},
     print, status,
 };
 
@@ -29,12 +29,12 @@ pub fn kinds() -> Vec<Kind> {
     vec![
         Kind {
             columns: schema_columns(),
-            strategy: Arc::new(Schema),
+            strategy: Arc::new(FlowSchema),
             ..of("FlowSchema", "flowschemas", "flowschema")
         },
         Kind {
             columns: level_columns(),
-            strategy: Arc::new(Level),
+            strategy: Arc::new(PriorityLevel),
             ..of(
                 "PriorityLevelConfiguration",
                 "prioritylevelconfigurations",
@@ -136,73 +136,81 @@ fn fill_zero(of: &mut Value, field: &str, value: i64) {
 
 /// Checks that each condition has a unique, non-empty type.
 fn conditions(object: &Value, errors: &mut Vec<FieldError>) {
-    let (mut faults, mut types) = (Faults::default(), BTreeSet::new());
-    let place = Place::Root("status.conditions");
-    each(&object["status"]["conditions"], place, |condition, at| {
-        let (type_, at) = (word(&condition["type"]), at.field("type"));
-        if !types.insert(type_) {
-            faults.duplicate(at, type_);
-        }
-        if type_.is_empty() {
-            faults.required(at, "");
-        }
-    });
-    errors.extend(faults.found());
+    let (mut faults, mut types) = (FieldErrors::default(), BTreeSet::new());
+    let field_path = FieldPath::Root("status.conditions");
+    each(
+        &object["status"]["conditions"],
+        field_path,
+        |condition, at| {
+            let (type_, at) = (as_str(&condition["type"]), at.field("type"));
+            if !types.insert(type_) {
+                faults.duplicate(at, type_);
+            }
+            if type_.is_empty() {
+                faults.required(at, "");
+            }
+        },
+    );
+    errors.extend(faults.into_vec());
 }
 
-struct Schema;
+struct FlowSchema;
 
-impl Strategy for Schema {
+impl Strategy for FlowSchema {
     fn check_part(&self, _: &str, new: &Value, _: &Value, errors: &mut Vec<FieldError>) {
         conditions(new, errors);
     }
 
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         if let Some(spec) = child(object, "spec") {
             fill_zero(spec, "matchingPrecedence", 1000);
         }
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
+        let (spec, at, mut errors) = (
+            &object["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
         let precedence = number(spec, "/matchingPrecedence");
-        let place = at.field("matchingPrecedence");
+        let field_path = at.field("matchingPrecedence");
         if precedence <= 0 {
-            faults.invalid(place, precedence, "must be a positive value");
+            errors.invalid(field_path, precedence, "must be a positive value");
         } else if precedence > 10_000 {
-            faults.invalid(place, precedence, "must not be greater than 10000");
+            errors.invalid(field_path, precedence, "must not be greater than 10000");
         } else if precedence == 1 && text(object, "/metadata/name") != "exempt" {
             let why = "only the schema named 'exempt' may have matchingPrecedence 1";
-            faults.invalid(place, precedence, why);
+            errors.invalid(field_path, precedence, why);
         }
         let (method, methods) = (&spec["distinguisherMethod"], ["ByNamespace", "ByUser"]);
-        let type_ = word(&method["type"]);
+        let type_ = as_str(&method["type"]);
         if !method.is_null() && !methods.contains(&type_) {
-            let place = at.field("distinguisherMethod.type");
-            faults.not_supported_as(place, &format!("{{\"Type\":{type_:?}}}"), &methods);
+            let field_path = at.field("distinguisherMethod.type");
+            errors.not_supported_as(field_path, &format!("{{\"Type\":{type_:?}}}"), &methods);
         }
-        let place = at.field("priorityLevelConfiguration.name");
+        let field_path = at.field("priorityLevelConfiguration.name");
         match text(spec, "/priorityLevelConfiguration/name") {
-            "" => faults.required(place, "must reference a priority level"),
-            name => faults.subdomain(place, name),
+            "" => errors.required(field_path, "must reference a priority level"),
+            name => errors.subdomain(field_path, name),
         }
         each(&spec["rules"], at.field("rules"), |rule, at| {
-            requests::rule(rule, at, &mut faults);
+            requests::rule(rule, at, &mut errors);
         });
-        faults.found()
+        errors.into_vec()
     }
 }
 
-struct Level;
+struct PriorityLevel;
 
-impl Strategy for Level {
+impl Strategy for PriorityLevel {
     fn check_part(&self, _: &str, new: &Value, _: &Value, errors: &mut Vec<FieldError>) {
         conditions(new, errors);
     }
 
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         let Some(spec) = child(object, "spec") else {
             return;
         };
@@ -224,99 +232,103 @@ impl Strategy for Level {
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
-        let type_ = word(&spec["type"]);
+        let (spec, at, mut errors) = (
+            &object["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
+        let type_ = as_str(&spec["type"]);
         if (text(object, "/metadata/name") == "exempt") != (type_ == "Exempt") {
             let why = "must be 'Exempt' if and only if `name` is 'exempt'";
-            faults.invalid(at.field("type"), type_, why);
+            errors.invalid(at.field("type"), type_, why);
         }
         match type_ {
             "Exempt" if !spec["limited"].is_null() => {
                 let why = "must be nil if the type is not Limited";
-                faults.forbidden(at.field("limited"), why);
+                errors.forbidden(at.field("limited"), why);
             }
             "Exempt" => {
                 let (exempt, at) = (&spec["exempt"], at.field("exempt"));
-                shares(exempt, at, &mut faults);
+                shares(exempt, at, &mut errors);
             }
             "Limited" => {
                 if !spec["exempt"].is_null() {
                     let why = "must be nil if the type is Limited";
-                    faults.forbidden(at.field("exempt"), why);
+                    errors.forbidden(at.field("exempt"), why);
                 }
                 if spec["limited"].is_null() {
                     let why = "must not be empty when type is Limited";
-                    faults.required(at.field("limited"), why);
+                    errors.required(at.field("limited"), why);
                 } else {
-                    limited(&spec["limited"], at.field("limited"), &mut faults);
+                    limited(&spec["limited"], at.field("limited"), &mut errors);
                 }
             }
-            _ => faults.not_supported(at.field("type"), type_, &["Exempt", "Limited"]),
+            _ => errors.not_supported(at.field("type"), type_, &["Exempt", "Limited"]),
         }
-        faults.found()
+        errors.into_vec()
     }
 }
 
 /// Validates `nominalConcurrencyShares` and `lendablePercent`.
-fn shares(level: &Value, at: Place<'_>, faults: &mut Faults) {
+fn shares(level: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let shares = number(level, "/nominalConcurrencyShares");
     if shares < 0 {
         let why = "must be a non-negative integer";
-        faults.invalid(at.field("nominalConcurrencyShares"), shares, why);
+        errors.invalid(at.field("nominalConcurrencyShares"), shares, why);
     }
     let lent = &level["lendablePercent"];
-    faults.within(at.field("lendablePercent"), lent, 0, 100);
+    errors.in_range(at.field("lendablePercent"), lent, 0, 100);
 }
 
 /// The maximum number of hash bits that shuffle sharding may use.
 const HASH_BITS: f64 = 60.0;
 
-fn limited(limited: &Value, at: Place<'_>, faults: &mut Faults) {
-    const MOST_QUEUES: i64 = 10_000_000;
-    shares(limited, at, faults);
+fn limited(limited: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    const MAX_QUEUES: i64 = 10_000_000;
+    shares(limited, at, errors);
     let borrowed = number(limited, "/borrowingLimitPercent");
     if borrowed < 0 {
         let why = "if specified, must be a non-negative integer";
-        faults.invalid(at.field("borrowingLimitPercent"), borrowed, why);
+        errors.invalid(at.field("borrowingLimitPercent"), borrowed, why);
     }
-    let (response, place) = (&limited["limitResponse"], at.field("limitResponse"));
+    let (response, field_path) = (&limited["limitResponse"], at.field("limitResponse"));
     let queuing = &response["queuing"];
-    match word(&response["type"]) {
+    match as_str(&response["type"]) {
         "Reject" if !queuing.is_null() => {
             let why = "must be nil if limited.limitResponse.type is not Limited";
-            faults.forbidden(place.field("queuing"), why);
+            errors.forbidden(field_path.field("queuing"), why);
         }
         "Reject" => {}
         "Queue" if queuing.is_null() => {
             let why = "must not be empty if limited.limitResponse.type is Limited";
-            faults.required(place.field("queuing"), why);
+            errors.required(field_path.field("queuing"), why);
         }
         "Queue" => {
-            let place = place.field("queuing");
+            let field_path = field_path.field("queuing");
             for field in ["queueLengthLimit", "queues", "handSize"] {
                 if queuing[field].as_i64().is_some_and(|count| count <= 0) {
-                    faults.invalid(
-                        place.field(field),
+                    errors.invalid(
+                        field_path.field(field),
                         queuing[field].clone(),
                         "must be positive",
                     );
                 }
             }
             let (hand, queues) = (number(queuing, "/handSize"), number(queuing, "/queues"));
-            if queues > MOST_QUEUES {
-                let why = format!("must not be greater than {MOST_QUEUES}");
-                faults.invalid(place.field("queues"), queues, &why);
+            if queues > MAX_QUEUES {
+                let why = format!("must not be greater than {MAX_QUEUES}");
+                errors.invalid(field_path.field("queues"), queues, &why);
             }
             if hand > queues && hand > 0 {
                 let why = format!("should not be greater than queues ({queues})");
-                faults.invalid(place.field("handSize"), hand, &why);
+                errors.invalid(field_path.field("handSize"), hand, &why);
             } else if hand > 0 && ((queues as f64).log2() * hand as f64).ceil() > HASH_BITS {
                 let why = format!(
                     "required entropy bits of deckSize {queues} and handSize {hand} should not be greater than {HASH_BITS}"
                 );
-                faults.invalid(place.field("handSize"), hand, &why);
+                errors.invalid(field_path.field("handSize"), hand, &why);
             }
         }
-        other => faults.not_supported(place.field("type"), other, &["Queue", "Reject"]),
+        other => errors.not_supported(field_path.field("type"), other, &["Queue", "Reject"]),
     }
 }

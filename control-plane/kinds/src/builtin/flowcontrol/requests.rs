@@ -4,8 +4,8 @@ use evenkeel_shared::validate::names;
 use serde_json::Value;
 
 use crate::{
-    field_errors::{Faults, Place, each},
-    json::{list, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, list},
 };
 
 const VERBS: [&str; 9] = [
@@ -20,122 +20,128 @@ const VERBS: [&str; 9] = [
     "watch",
 ];
 
-pub fn rule(rule: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn rule(rule: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if list(&rule["subjects"]).is_empty() {
         let why = "subjects must contain at least one value";
-        faults.required(at.field("subjects"), why);
+        errors.required(at.field("subjects"), why);
     }
     each(&rule["subjects"], at.field("subjects"), |subject, at| {
-        self::subject(subject, at, faults);
+        self::subject(subject, at, errors);
     });
     let (resources, others) = (&rule["resourceRules"], &rule["nonResourceRules"]);
     if list(resources).is_empty() && list(others).is_empty() {
         let why = "at least one of resourceRules and nonResourceRules has to be non-empty";
-        faults.required(at, why);
+        errors.required(at, why);
     }
     each(resources, at.field("resourceRules"), |rule, at| {
-        self::resource(rule, at, faults);
+        self::resource(rule, at, errors);
     });
     each(others, at.field("nonResourceRules"), |rule, at| {
-        verbs(&rule["verbs"], at.field("verbs"), faults);
+        verbs(&rule["verbs"], at.field("verbs"), errors);
         let (paths, at) = (&rule["nonResourceURLs"], at.field("nonResourceURLs"));
         let why = "nonResourceURLs must contain at least one value";
-        if !is_star(paths, why, "non-resource URLs", at, faults) {
-            each(paths, at, |path, at| self::path(word(path), at, faults));
+        if !is_star(paths, why, "non-resource URLs", at, errors) {
+            each(paths, at, |path, at| self::path(as_str(path), at, errors));
         }
     });
 }
 
-fn subject(subject: &Value, at: Place<'_>, faults: &mut Faults) {
+fn subject(subject: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let known = [
         ("Group", "group"),
         ("ServiceAccount", "serviceAccount"),
         ("User", "user"),
     ];
-    let kind = word(&subject["kind"]);
+    let kind = as_str(&subject["kind"]);
     if !known.iter().any(|(known, _)| *known == kind) {
         let known = known.map(|(kind, _)| kind);
-        faults.not_supported(at.field("kind"), kind, &known);
+        errors.not_supported(at.field("kind"), kind, &known);
         return;
     }
     for (of, field) in known {
-        let (who, place) = (&subject[field], at.field(field));
+        let (who, field_path) = (&subject[field], at.field(field));
         if of != kind {
             if !who.is_null() {
                 let why = format!("{field} is forbidden when subject kind is not '{of}'");
-                faults.forbidden(place, &why);
+                errors.forbidden(field_path, &why);
             }
             continue;
         }
         if who.is_null() {
             let why = format!("{field} is required when subject kind is '{of}'");
-            faults.required(place, &why);
+            errors.required(field_path, &why);
             continue;
         }
-        let name = word(&who["name"]);
+        let name = as_str(&who["name"]);
         if name.is_empty() {
-            faults.required(place.field("name"), "");
+            errors.required(field_path.field("name"), "");
         } else if of == "ServiceAccount" && name != "*" {
-            faults.subdomain(place.field("name"), name);
+            errors.subdomain(field_path.field("name"), name);
         }
         if of != "ServiceAccount" {
             continue;
         }
-        match (word(&who["namespace"]), place.field("namespace")) {
-            ("", at) => faults.required(at, "must specify namespace for service account"),
-            (name, at) => faults.dns_label(at, name),
+        match (as_str(&who["namespace"]), field_path.field("namespace")) {
+            ("", at) => errors.required(at, "must specify namespace for service account"),
+            (name, at) => errors.dns_label(at, name),
         }
     }
 }
 
 /// Rejects an empty list, and `*` beside other values. Returns `true` if the list is empty or has `*`, and needs no more checks.
-fn is_star(values: &Value, why: &str, others: &str, at: Place<'_>, faults: &mut Faults) -> bool {
+fn is_star(
+    values: &Value,
+    why: &str,
+    others: &str,
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
+) -> bool {
     let all = list(values);
     if all.is_empty() {
-        faults.required(at, why);
+        errors.required(at, why);
     }
     let has_star = all.iter().any(|value| value == "*");
     if has_star && all.len() > 1 {
         let why = format!("if '*' is present, must not specify other {others}");
-        faults.invalid(at, values.clone(), &why);
+        errors.invalid(at, values.clone(), &why);
     }
     has_star || all.is_empty()
 }
 
-fn verbs(verbs: &Value, at: Place<'_>, faults: &mut Faults) {
+fn verbs(verbs: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let why = "verbs must contain at least one value";
-    let is_star = is_star(verbs, why, "verbs", at, faults);
-    if !is_star && !list(verbs).iter().all(|verb| VERBS.contains(&word(verb))) {
-        faults.not_supported(at, verbs.clone(), &VERBS);
+    let is_star = is_star(verbs, why, "verbs", at, errors);
+    if !is_star && !list(verbs).iter().all(|verb| VERBS.contains(&as_str(verb))) {
+        errors.not_supported(at, verbs.clone(), &VERBS);
     }
 }
 
-fn resource(rule: &Value, at: Place<'_>, faults: &mut Faults) {
-    verbs(&rule["verbs"], at.field("verbs"), faults);
+fn resource(rule: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    verbs(&rule["verbs"], at.field("verbs"), errors);
     for (field, one, others) in [
         ("apiGroups", "api group", "api groups"),
         ("resources", "resource", "resources"),
     ] {
         let why = format!("resource rules must supply at least one {one}");
-        is_star(&rule[field], &why, others, at.field(field), faults);
+        is_star(&rule[field], &why, others, at.field(field), errors);
     }
     let (names, at) = (&rule["namespaces"], at.field("namespaces"));
     if list(names).is_empty() && rule["clusterScope"] == true {
         return;
     }
     let why = "resource rules that are not cluster scoped must supply at least one namespace";
-    if !is_star(names, why, "namespaces", at, faults) {
+    if !is_star(names, why, "namespaces", at, errors) {
         each(names, at, |name, at| {
-            for why in names::dns_label(word(name)) {
+            for why in names::dns_label(as_str(name)) {
                 let why =
                     format!("each member of this list must be '*' or a DNS-1123 label; {why}");
-                faults.invalid(at, word(name), &why);
+                errors.invalid(at, as_str(name), &why);
             }
         });
     }
 }
 
-fn path(path: &str, at: Place<'_>, faults: &mut Faults) {
+fn path(path: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let stars = path.matches('*').count();
     let why = match path {
         "" => "must not be empty",
@@ -148,7 +154,7 @@ fn path(path: &str, at: Place<'_>, faults: &mut Faults) {
         }
         _ => return,
     };
-    faults.invalid(at, path, why);
+    errors.invalid(at, path, why);
 }
 
 #[cfg(test)]
@@ -158,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_say_who_asks_for_what() {
+    fn rules_need_valid_subjects_and_requests() {
         let user = json!([{"kind": "User", "user": {"name": "a"}}]);
         let all = json!([{"verbs": ["*"], "nonResourceURLs": ["*"]}]);
         let table = [
@@ -189,9 +195,9 @@ mod tests {
             ),
         ];
         for (object, fault) in table {
-            let mut faults = Faults::default();
-            rule(&object, Place::Root("r"), &mut faults);
-            let found = faults.found().into_iter().map(|fault| fault.to_string());
+            let mut errors = FieldErrors::default();
+            rule(&object, FieldPath::Root("r"), &mut errors);
+            let found = errors.into_vec().into_iter().map(|fault| fault.to_string());
             assert_eq!(found.collect::<String>(), fault, "{object}");
         }
     }

@@ -4,15 +4,15 @@ use std::net::IpAddr;
 
 use evenkeel_api::{
     kind::{RequestContext, Strategy},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::{field::FieldError, validate::names};
 use serde_json::{Value, json};
 
 use crate::{
     builtin::{load_balancer, warnings},
-    field_errors::{Faults, Place, each},
-    json::{child, drop_nothing, fill, list, number, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, child, drop_empty, fill, list, number},
     validation::immutable,
 };
 
@@ -20,17 +20,21 @@ pub struct Ingress;
 
 impl Strategy for Ingress {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         fill(object, "status", json!({"loadBalancer": {}}));
         Ok(())
     }
 
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
         const CLASS: &str = "kubernetes.io/ingress.class";
-        let (spec, at, mut faults) = (&new["spec"], Place::Root("spec"), Faults::default());
+        let (spec, at, mut faults) = (
+            &new["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
         self::spec(spec, at, &mut faults);
         let annotation = new["metadata"]["annotations"][CLASS].as_str();
         if let (None, Some(annotation), Some(class)) =
@@ -38,16 +42,16 @@ impl Strategy for Ingress {
             && annotation != class
         {
             let why = "must match `ingressClassName` when both are specified";
-            let annotations = Place::Root("annotations");
+            let annotations = FieldPath::Root("annotations");
             faults.invalid(annotations.field(CLASS), annotation, why);
         }
-        errors.extend(faults.found());
+        errors.extend(faults.into_vec());
     }
 
     fn check_part(&self, _: &str, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
-        let mut faults = Faults::default();
-        load_balancer::of_ingress(new, old, &mut faults);
-        errors.extend(faults.found());
+        let mut faults = FieldErrors::default();
+        load_balancer::validate_ingress_status(new, old, &mut faults);
+        errors.extend(faults.into_vec());
     }
 
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
@@ -55,135 +59,135 @@ impl Strategy for Ingress {
     }
 }
 
-fn spec(spec: &Value, at: Place<'_>, faults: &mut Faults) {
+fn spec(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (rules, default) = (&spec["rules"], &spec["defaultBackend"]);
     if list(rules).is_empty() && default.is_null() {
         let why = "either `defaultBackend` or `rules` must be specified";
-        faults.invalid(at, Value::Null, why);
+        errors.invalid(at, Value::Null, why);
     }
     if !default.is_null() {
-        backend(default, at.field("defaultBackend"), faults);
+        backend(default, at.field("defaultBackend"), errors);
     }
     each(rules, at.field("rules"), |rule, at| {
-        host(word(&rule["host"]), at.field("host"), faults);
+        host(as_str(&rule["host"]), at.field("host"), errors);
         let (http, at) = (&rule["http"], at.field("http"));
         let paths = at.field("paths");
         if !http.is_null() && list(&http["paths"]).is_empty() {
-            faults.required(paths, "");
+            errors.required(paths, "");
         }
         each(&http["paths"], paths, |path, at| {
-            self::path(path, at, faults);
+            self::path(path, at, errors);
         });
     });
     each(&spec["tls"], at.field("tls"), |tls, at| {
         each(&tls["hosts"], at.field("hosts"), |host, at| {
-            host_name(word(host), at, faults);
+            host_name(as_str(host), at, errors);
         });
-        let secret = word(&tls["secretName"]);
+        let secret = as_str(&tls["secretName"]);
         if !secret.is_empty() {
-            faults.subdomain(at.field("secretName"), secret);
+            errors.subdomain(at.field("secretName"), secret);
         }
     });
     if let Some(class) = spec["ingressClassName"].as_str() {
-        faults.subdomain(at.field("ingressClassName"), class);
+        errors.subdomain(at.field("ingressClassName"), class);
     }
 }
 
-fn path(path: &Value, at: Place<'_>, faults: &mut Faults) {
-    let (type_, text, place) = (
-        word(&path["pathType"]),
-        word(&path["path"]),
+fn path(path: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    let (type_, text, field_path) = (
+        as_str(&path["pathType"]),
+        as_str(&path["path"]),
         at.field("path"),
     );
     if path["pathType"].is_null() {
-        faults.required(at.field("pathType"), "pathType must be specified");
+        errors.required(at.field("pathType"), "pathType must be specified");
         return;
     }
     let is_exact = ["Exact", "Prefix"].contains(&type_);
     if !is_exact && type_ != "ImplementationSpecific" {
         let known = ["Exact", "ImplementationSpecific", "Prefix"];
-        faults.not_supported(at.field("pathType"), type_, &known);
+        errors.not_supported(at.field("pathType"), type_, &known);
     } else if !text.starts_with('/') && (is_exact || !text.is_empty()) {
-        faults.invalid(place, text, "must be an absolute path");
+        errors.invalid(field_path, text, "must be an absolute path");
     }
     if is_exact {
         for part in ["//", "/./", "/../", "%2f", "%2F"] {
             if text.contains(part) {
-                faults.invalid(place, text, &format!("must not contain '{part}'"));
+                errors.invalid(field_path, text, &format!("must not contain '{part}'"));
             }
         }
         for end in ["/..", "/."] {
             if text.ends_with(end) {
-                faults.invalid(place, text, &format!("cannot end with '{end}'"));
+                errors.invalid(field_path, text, &format!("cannot end with '{end}'"));
             }
         }
     }
-    backend(&path["backend"], at.field("backend"), faults);
+    backend(&path["backend"], at.field("backend"), errors);
 }
 
 /// Validates a backend, which is either a Service port or a resource.
-fn backend(backend: &Value, at: Place<'_>, faults: &mut Faults) {
+fn backend(backend: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (service, resource) = (&backend["service"], &backend["resource"]);
     match (service.is_null(), resource.is_null()) {
-        (true, true) => faults.invalid(at, "", "resource or service backend is required"),
+        (true, true) => errors.invalid(at, "", "resource or service backend is required"),
         (false, false) => {
             let why = "cannot set both resource and service backends";
-            faults.invalid(at, "", why);
+            errors.invalid(at, "", why);
         }
-        (true, false) => reference(resource, at.field("resource"), faults),
+        (true, false) => reference(resource, at.field("resource"), errors),
         (false, true) => {
-            let place = at.field("service");
-            match word(&service["name"]) {
-                "" => faults.required(place.field("name"), ""),
-                name => faults.dns_label(place.field("name"), name),
+            let field_path = at.field("service");
+            match as_str(&service["name"]) {
+                "" => errors.required(field_path.field("name"), ""),
+                name => errors.dns_label(field_path.field("name"), name),
             }
             let port = &service["port"];
-            match (word(&port["name"]), number(port, "/number")) {
-                ("", 0) => faults.required(at, "port name or number is required"),
+            match (as_str(&port["name"]), number(port, "/number")) {
+                ("", 0) => errors.required(at, "port name or number is required"),
                 ("", number) => {
-                    faults.within(place.field("port.number"), &number.into(), 1, 65535);
+                    errors.in_range(field_path.field("port.number"), &number.into(), 1, 65535);
                 }
-                (name, 0) => faults.port_name(place.field("port.name"), name),
-                _ => faults.invalid(at, "", "cannot set both port name & port number"),
+                (name, 0) => errors.port_name(field_path.field("port.name"), name),
+                _ => errors.invalid(at, "", "cannot set both port name & port number"),
             }
         }
     }
 }
 
 /// Validates a reference to an object by API group, kind and name.
-fn reference(reference: &Value, at: Place<'_>, faults: &mut Faults) {
+fn reference(reference: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if let Some(group) = reference["apiGroup"].as_str() {
-        faults.subdomain(at.field("apiGroup"), group);
+        errors.subdomain(at.field("apiGroup"), group);
     }
     for field in ["kind", "name"] {
-        match word(&reference[field]) {
-            "" => faults.required(at.field(field), ""),
-            name => faults.spelling(at.field(field), name, names::path_segment(name)),
+        match as_str(&reference[field]) {
+            "" => errors.required(at.field(field), ""),
+            name => errors.invalid_each(at.field(field), name, names::path_segment(name)),
         }
     }
 }
 
 /// Validates a rule's host, which must be a DNS name and not an IP address.
-fn host(name: &str, at: Place<'_>, faults: &mut Faults) {
+fn host(name: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if name.is_empty() {
         return;
     }
     if name.parse::<IpAddr>().is_ok() {
-        faults.invalid(at, name, "must be a DNS name, not an IP address");
+        errors.invalid(at, name, "must be a DNS name, not an IP address");
     }
-    host_name(name, at, faults);
+    host_name(name, at, errors);
 }
 
 /// Validates a DNS name that may start with `*.`.
-fn host_name(name: &str, at: Place<'_>, faults: &mut Faults) {
+fn host_name(name: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if !name.contains('*') {
-        faults.subdomain(at, name);
+        errors.subdomain(at, name);
         return;
     }
     let rest = name.strip_prefix("*.");
     if rest.is_none_or(|rest| !names::subdomain(rest).is_empty()) {
         let why = "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character (e.g. '*.example.com', regex used for validation is '\\*\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
-        faults.invalid(at, name, why);
+        errors.invalid(at, name, why);
     }
 }
 
@@ -191,7 +195,7 @@ pub struct IngressClass;
 
 impl Strategy for IngressClass {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         if let Some(parameters) = child(object, "spec").and_then(|spec| spec.get_mut("parameters"))
         {
             fill(parameters, "scope", "Cluster");
@@ -199,32 +203,36 @@ impl Strategy for IngressClass {
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        const LONGEST: usize = 250;
-        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
-        let (controller, place) = (word(&spec["controller"]), at.field("controller"));
-        if controller.len() > LONGEST {
-            faults.too_long(place, LONGEST);
+        const MAX_CONTROLLER_LEN: usize = 250;
+        let (spec, at, mut errors) = (
+            &object["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
+        let (controller, field_path) = (as_str(&spec["controller"]), at.field("controller"));
+        if controller.len() > MAX_CONTROLLER_LEN {
+            errors.too_long(field_path, MAX_CONTROLLER_LEN);
         }
-        faults.domain_path(place, controller);
+        errors.domain_path(field_path, controller);
         let (parameters, at) = (&spec["parameters"], at.field("parameters"));
         if parameters.is_null() {
-            return faults.found();
+            return errors.into_vec();
         }
-        reference(parameters, at, &mut faults);
-        let (namespace, place) = (&parameters["namespace"], at.field("namespace"));
+        reference(parameters, at, &mut errors);
+        let (namespace, field_path) = (&parameters["namespace"], at.field("namespace"));
         let known = ["Cluster", "Namespace"];
-        faults.one_of(at.field("scope"), &parameters["scope"], &known);
-        match (word(&parameters["scope"]), namespace.as_str()) {
+        errors.one_of(at.field("scope"), &parameters["scope"], &known);
+        match (as_str(&parameters["scope"]), namespace.as_str()) {
             ("Namespace", None) => {
-                faults.required(place, "`parameters.scope` is set to 'Namespace'");
+                errors.required(field_path, "`parameters.scope` is set to 'Namespace'");
             }
-            ("Namespace", Some(name)) => faults.dns_label(place, name),
+            ("Namespace", Some(name)) => errors.dns_label(field_path, name),
             ("Cluster", Some(_)) => {
-                faults.forbidden(place, "`parameters.scope` is set to 'Cluster'");
+                errors.forbidden(field_path, "`parameters.scope` is set to 'Cluster'");
             }
             _ => {}
         }
-        faults.found()
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {

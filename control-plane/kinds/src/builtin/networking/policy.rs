@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 
 use crate::{
     builtin::{
-        address::{masked, range_of},
+        address::{masked, parse_cidr},
         warnings,
     },
-    field_errors::{Faults, Place, each},
+    field_errors::{FieldErrors, FieldPath, each},
     json,
-    json::{child, fill, list, word},
+    json::{as_str, child, fill, list},
 };
 
 pub struct NetworkPolicy;
@@ -23,8 +23,8 @@ impl Strategy for NetworkPolicy {
             return;
         };
         for direction in ["ingress", "egress"] {
-            for rule in json::each(spec, direction) {
-                for port in json::each(rule, "ports") {
+            for rule in json::each_mut(spec, direction) {
+                for port in json::each_mut(rule, "ports") {
                     fill(port, "protocol", "TCP");
                 }
             }
@@ -39,28 +39,32 @@ impl Strategy for NetworkPolicy {
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
-        faults.selector(at.field("podSelector"), &spec["podSelector"]);
+        let (spec, at, mut errors) = (
+            &object["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
+        errors.selector(at.field("podSelector"), &spec["podSelector"]);
         for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
             each(&spec[direction], at.field(direction), |rule, at| {
                 each(&rule["ports"], at.field("ports"), |port, at| {
-                    self::port(port, at, &mut faults);
+                    self::port(port, at, &mut errors);
                 });
                 each(&rule[peers], at.field(peers), |peer, at| {
-                    self::peer(peer, at, &mut faults);
+                    self::peer(peer, at, &mut errors);
                 });
             });
         }
         let (types, at) = (&spec["policyTypes"], at.field("policyTypes"));
         if list(types).len() > 2 {
             let why = "may not specify more than two policyTypes";
-            faults.invalid(at, types.clone(), why);
+            errors.invalid(at, types.clone(), why);
         } else {
             each(types, at, |type_, at| {
-                faults.one_of(at, type_, &["Ingress", "Egress"]);
+                errors.one_of(at, type_, &["Ingress", "Egress"]);
             });
         }
-        faults.found()
+        errors.into_vec()
     }
 
     fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
@@ -68,13 +72,13 @@ impl Strategy for NetworkPolicy {
     }
 }
 
-fn port(port: &Value, at: Place<'_>, faults: &mut Faults) {
+fn port(port: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let known = ["TCP", "UDP", "SCTP"];
-    faults.one_of(at.field("protocol"), &port["protocol"], &known);
+    errors.one_of(at.field("protocol"), &port["protocol"], &known);
     let (first, last) = (&port["port"], &port["endPort"]);
-    let place = at.field("endPort");
+    let field_path = at.field("endPort");
     if !first.is_null() {
-        faults.port(at.field("port"), first);
+        errors.port(at.field("port"), first);
     }
     let Some(last) = last.as_i64() else {
         return;
@@ -83,60 +87,60 @@ fn port(port: &Value, at: Place<'_>, faults: &mut Faults) {
         Some(first) => {
             if last < first {
                 let why = "must be greater than or equal to `port`";
-                faults.invalid(place, first, why);
+                errors.invalid(field_path, first, why);
             }
-            faults.within(place, &last.into(), 1, 65535);
+            errors.in_range(field_path, &last.into(), 1, 65535);
         }
         None if first.is_null() => {
             let why = "may not be specified when `port` is not specified";
-            faults.invalid(place, last, why);
+            errors.invalid(field_path, last, why);
         }
         None => {
             let why = "may not be specified when `port` is non-numeric";
-            faults.invalid(place, last, why);
+            errors.invalid(field_path, last, why);
         }
     }
 }
 
-fn peer(peer: &Value, at: Place<'_>, faults: &mut Faults) {
+fn peer(peer: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let mut given = 0;
     for selector in ["podSelector", "namespaceSelector"] {
         if !peer[selector].is_null() {
             given += 1;
-            faults.selector(at.field(selector), &peer[selector]);
+            errors.selector(at.field(selector), &peer[selector]);
         }
     }
     let block = &peer["ipBlock"];
     if block.is_null() {
         if given == 0 {
-            faults.required(at, "must specify a peer");
+            errors.required(at, "must specify a peer");
         }
         return;
     }
     if given > 0 {
         let why = "may not specify both ipBlock and another peer";
-        faults.forbidden(at, why);
+        errors.forbidden(at, why);
     }
     let at = at.field("ipBlock");
-    let range = word(&block["cidr"]);
+    let range = as_str(&block["cidr"]);
     if range.is_empty() {
-        faults.required(at.field("cidr"), "");
+        errors.required(at.field("cidr"), "");
         return;
     }
-    faults.address_range(at.field("cidr"), range);
-    let Some((_, length)) = range_of(range) else {
+    errors.cidr(at.field("cidr"), range);
+    let Some((_, length)) = parse_cidr(range) else {
         return;
     };
     each(&block["except"], at.field("except"), |except, at| {
-        let text = word(except);
-        faults.address_range(at, text);
-        let Some((address, inner)) = range_of(text) else {
+        let text = as_str(except);
+        errors.cidr(at, text);
+        let Some((address, inner)) = parse_cidr(text) else {
             return;
         };
-        let outer = range_of(range).map(|(address, length)| masked(address, length));
+        let outer = parse_cidr(range).map(|(address, length)| masked(address, length));
         let is_within = outer == Some(masked(address, length.min(inner)));
         if !is_within || inner <= length {
-            faults.invalid(at, text, "must be a strict subset of `cidr`");
+            errors.invalid(at, text, "must be a strict subset of `cidr`");
         }
     });
 }
@@ -146,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_taken_out_lies_within() {
+    fn except_must_be_a_strict_subset_of_cidr() {
         for (range, except, good) in [
             ("10.0.0.0/8", "10.1.0.0/16", true),
             ("10.0.0.0/8", "11.0.0.0/16", false),
@@ -154,8 +158,8 @@ mod tests {
             ("2001:db8::/32", "2001:db8:1::/48", true),
         ] {
             let policy = json!({"spec": {"ingress": [{"from": [{"ipBlock": {"cidr": range, "except": [except]}}]}]}});
-            let faults = NetworkPolicy.validate(&policy);
-            assert_eq!(faults.is_empty(), good, "{range} {except}: {faults:?}");
+            let errors = NetworkPolicy.validate(&policy);
+            assert_eq!(errors.is_empty(), good, "{range} {except}: {errors:?}");
         }
     }
 }

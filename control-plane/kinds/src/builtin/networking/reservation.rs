@@ -9,8 +9,8 @@ use serde_json::Value;
 use crate::{
     builtin,
     column::{age, shown},
-    field_errors::{Faults, Place},
-    json::{at, drop_nothing, items, list, text, word},
+    field_errors::{FieldErrors, FieldPath},
+    json::{as_str, at, drop_empty, items, list, text},
     print, status,
     validation::immutable,
 };
@@ -35,7 +35,7 @@ pub fn kinds() -> Vec<Kind> {
                 age(),
             ],
             names: NameRule::PathSegment,
-            strategy: Arc::new(Address),
+            strategy: Arc::new(IpAddress),
             ..of("IPAddress", "ipaddresses", "ipaddress")
         },
         Kind {
@@ -44,12 +44,16 @@ pub fn kinds() -> Vec<Kind> {
                     "CIDRs",
                     "string",
                     "CIDRs defines the IP blocks in CIDR notation (e.g. \"192.168.0.0/24\" or \"2001:db8::/64\") from which to assign service cluster IPs. Max of two CIDRs is allowed, one of each IP family. This field is immutable.",
-                    |object, _| print::texts(items(object, "/spec/cidrs")).join(",").into(),
+                    |object, _| {
+                        print::strings(items(object, "/spec/cidrs"))
+                            .join(",")
+                            .into()
+                    },
                 ),
                 age(),
             ],
             subresources: vec![status()],
-            strategy: Arc::new(Range),
+            strategy: Arc::new(ServiceCidr),
             ..of("ServiceCIDR", "servicecidrs", "servicecidr")
         },
     ]
@@ -72,23 +76,29 @@ fn parent(reference: &Value) -> String {
     parts.join("/")
 }
 
-struct Address;
+struct IpAddress;
 
-impl Strategy for Address {
+impl Strategy for IpAddress {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
-        faults.address(Place::Root("metadata.name"), text(object, "/metadata/name"));
-        let (reference, place) = (at(object, "/spec/parentRef"), Place::Root("spec.parentRef"));
+        let mut errors = FieldErrors::default();
+        errors.ip_address(
+            FieldPath::Root("metadata.name"),
+            text(object, "/metadata/name"),
+        );
+        let (reference, field_path) = (
+            at(object, "/spec/parentRef"),
+            FieldPath::Root("spec.parentRef"),
+        );
         if reference.is_null() {
-            faults.required(place, "");
+            errors.required(field_path, "");
         } else {
-            faults.needed(reference, place, &["resource", "name"]);
+            errors.require_fields(reference, field_path, &["resource", "name"]);
         }
-        faults.found()
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
@@ -96,27 +106,27 @@ impl Strategy for Address {
     }
 }
 
-struct Range;
+struct ServiceCidr;
 
-impl Range {
-    fn ranges(object: &Value, faults: &mut Faults) {
-        let (ranges, place) = (&object["spec"]["cidrs"], Place::Root("spec.cidrs"));
+impl ServiceCidr {
+    fn validate_cidrs(object: &Value, errors: &mut FieldErrors) {
+        let (ranges, field_path) = (&object["spec"]["cidrs"], FieldPath::Root("spec.cidrs"));
         match list(ranges).len() {
-            0 => faults.required(place, "at least one CIDR required"),
+            0 => errors.required(field_path, "at least one CIDR required"),
             1 | 2 => {
                 for (index, range) in list(ranges).iter().enumerate() {
-                    faults.address_range(place.index(index), word(range));
+                    errors.cidr(field_path.index(index), as_str(range));
                 }
-                let is_v6 = |range: &Value| word(range).contains(':');
+                let is_v6 = |range: &Value| as_str(range).contains(':');
                 if let [first, second] = list(ranges)
                     && is_v6(first) == is_v6(second)
                 {
                     let why = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
-                    faults.invalid(place, ranges.clone(), why);
+                    errors.invalid(field_path, ranges.clone(), why);
                 }
             }
-            _ => faults.invalid(
-                place,
+            _ => errors.invalid(
+                field_path,
                 object["spec"].clone(),
                 "may only hold up to 2 values",
             ),
@@ -124,32 +134,32 @@ impl Range {
     }
 }
 
-impl Strategy for Range {
+impl Strategy for ServiceCidr {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
     }
 
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
-        let mut faults = Faults::default();
+        let mut faults = FieldErrors::default();
         let Some(old) = old else {
-            Self::ranges(new, &mut faults);
-            errors.extend(faults.found());
+            Self::validate_cidrs(new, &mut faults);
+            errors.extend(faults.into_vec());
             return;
         };
         let (now, before) = (items(new, "/spec/cidrs"), items(old, "/spec/cidrs"));
-        let (place, why) = (Place::Root("spec.cidrs"), "field is immutable");
+        let (field_path, why) = (FieldPath::Root("spec.cidrs"), "field is immutable");
         if now.len() == before.len() || (before.len() == 1 && now.len() == 2) {
             for (index, (now, before)) in now.iter().zip(before).enumerate() {
                 if now != before {
-                    faults.invalid(place.index(index), now.clone(), why);
+                    faults.invalid(field_path.index(index), now.clone(), why);
                 }
             }
             if now.len() > before.len() {
-                Self::ranges(new, &mut faults);
+                Self::validate_cidrs(new, &mut faults);
             }
         } else {
-            faults.invalid(place, at(new, "/spec/cidrs").clone(), why);
+            faults.invalid(field_path, at(new, "/spec/cidrs").clone(), why);
         }
-        errors.extend(faults.found());
+        errors.extend(faults.into_vec());
     }
 }

@@ -11,9 +11,9 @@ use crate::{
     builtin,
     builtin::warnings,
     column::{age, shown},
-    field_errors::{Faults, Place, each},
+    field_errors::{FieldErrors, FieldPath, each},
     json,
-    json::{fill, items, list, text, word},
+    json::{as_str, fill, items, list, text},
     print,
     validation::immutable,
 };
@@ -60,7 +60,7 @@ fn columns() -> Vec<Column> {
             |object, _| {
                 let addresses = items(object, "/endpoints")
                     .iter()
-                    .flat_map(|endpoint| print::texts(items(endpoint, "/addresses")))
+                    .flat_map(|endpoint| print::strings(items(endpoint, "/addresses")))
                     .map(str::to_owned)
                     .collect::<Vec<_>>();
                 first_three(&addresses, "<unset>")
@@ -74,11 +74,11 @@ struct EndpointSlice;
 
 impl Strategy for EndpointSlice {
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
-        warnings::slice(new, old)
+        warnings::endpoint_slice(new, old)
     }
 
     fn default(&self, object: &mut Value) {
-        for port in json::each(object, "ports") {
+        for port in json::each_mut(object, "ports") {
             fill(port, "name", "");
             fill(port, "protocol", "TCP");
         }
@@ -90,26 +90,26 @@ impl Strategy for EndpointSlice {
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         let types = ["FQDN", "IPv4", "IPv6"];
         let type_ = &object["addressType"];
-        faults.word_of(Place::Root("addressType"), type_, &types);
+        errors.required_one_of(FieldPath::Root("addressType"), type_, &types);
         let mut names = BTreeSet::new();
-        each(&object["ports"], Place::Root("ports"), |port, at| {
-            let name = word(&port["name"]);
+        each(&object["ports"], FieldPath::Root("ports"), |port, at| {
+            let name = as_str(&port["name"]);
             if !name.is_empty() {
-                faults.dns_label(at.field("name"), name);
+                errors.dns_label(at.field("name"), name);
             }
             if !names.insert(name) {
-                faults.duplicate(at.field("name"), name);
+                errors.duplicate(at.field("name"), name);
             }
             let known = ["SCTP", "TCP", "UDP"];
-            faults.word_of(at.field("protocol"), &port["protocol"], &known);
+            errors.required_one_of(at.field("protocol"), &port["protocol"], &known);
             if let Some(protocol) = port["appProtocol"].as_str() {
-                faults.qualified_name(at.field("appProtocol"), protocol);
+                errors.qualified_name(at.field("appProtocol"), protocol);
             }
         });
-        faults.found()
+        errors.into_vec()
     }
 
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
@@ -138,34 +138,34 @@ impl Strategy for EndpointSlice {
 }
 
 fn endpoints(object: &Value) -> Vec<FieldError> {
-    let mut faults = Faults::default();
-    let (endpoints, type_) = (&object["endpoints"], word(&object["addressType"]));
-    each(endpoints, Place::Root("endpoints"), |endpoint, at| {
-        let place = at.field("addresses");
-        addresses(&endpoint["addresses"], type_, place, &mut faults);
+    let mut errors = FieldErrors::default();
+    let (endpoints, type_) = (&object["endpoints"], as_str(&object["addressType"]));
+    each(endpoints, FieldPath::Root("endpoints"), |endpoint, at| {
+        let field_path = at.field("addresses");
+        addresses(&endpoint["addresses"], type_, field_path, &mut errors);
         if let Some(node) = endpoint["nodeName"].as_str() {
-            faults.subdomain(at.field("nodeName"), node);
+            errors.subdomain(at.field("nodeName"), node);
         }
         if let Some(name) = endpoint["hostname"].as_str() {
-            faults.dns_label(at.field("hostname"), name);
+            errors.dns_label(at.field("hostname"), name);
         }
     });
-    faults.found()
+    errors.into_vec()
 }
 
-fn addresses(addresses: &Value, type_: &str, at: Place<'_>, faults: &mut Faults) {
+fn addresses(addresses: &Value, type_: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if list(addresses).is_empty() {
-        faults.required(at, "must contain at least 1 address");
+        errors.required(at, "must contain at least 1 address");
     }
-    each(addresses, at, |address, place| {
-        let text = word(address);
+    each(addresses, at, |address, field_path| {
+        let text = as_str(address);
         if type_ == "FQDN" {
-            faults.subdomain(place, text.trim_end_matches('.'));
+            errors.subdomain(field_path, text.trim_end_matches('.'));
             return;
         }
-        let before = faults.count();
-        faults.address(place, text);
-        if faults.count() > before {
+        let before = errors.count();
+        errors.ip_address(field_path, text);
+        if errors.count() > before {
             return;
         }
         let is_known = match text.parse::<IpAddr>() {
@@ -174,8 +174,8 @@ fn addresses(addresses: &Value, type_: &str, at: Place<'_>, faults: &mut Faults)
             Err(_) => true,
         };
         if !is_known {
-            faults.invalid(at, text, &format!("must be an {type_} address"));
+            errors.invalid(at, text, &format!("must be an {type_} address"));
         }
-        faults.reachable(place, text);
+        errors.endpoint_ip(field_path, text);
     });
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::json::{child, each, fill, quantity, text, within, word};
+use crate::json::{as_str, child, each_mut, fill, nested_mut, quantity, text};
 
 /// Defaults the pod template in the `template` field of a workload's spec.
 pub fn template(spec: &mut Value) {
@@ -23,10 +23,10 @@ pub fn pod(object: &mut Value) {
     fill(spec, "enableServiceLinks", true);
     let on_host = spec["hostNetwork"] == true;
     for list in ["containers", "initContainers"] {
-        for container in each(spec, list) {
+        for container in each_mut(spec, list) {
             requests_from_limits(container);
             if on_host {
-                for port in each(container, "ports") {
+                for port in each_mut(container, "ports") {
                     let number = port["containerPort"].clone();
                     fill(port, "hostPort", number);
                 }
@@ -61,15 +61,15 @@ fn pod_spec(spec: &mut Value) {
         ("serviceAccountName", "serviceAccount"),
         ("serviceAccount", "serviceAccountName"),
     ] {
-        if !word(&spec[from]).is_empty() {
+        if !as_str(&spec[from]).is_empty() {
             let name = spec[from].clone();
             fill(spec, to, name);
         }
     }
     for list in ["containers", "initContainers", "ephemeralContainers"] {
-        each(spec, list).for_each(container);
+        each_mut(spec, list).for_each(container);
     }
-    each(spec, "volumes").for_each(volume);
+    each_mut(spec, "volumes").for_each(volume);
 }
 
 fn container(container: &mut Value) {
@@ -78,11 +78,11 @@ fn container(container: &mut Value) {
     fill(container, "terminationMessagePolicy", "File");
     let policy = pull_policy(text(container, "/image"));
     fill(container, "imagePullPolicy", policy);
-    for port in each(container, "ports") {
+    for port in each_mut(container, "ports") {
         fill(port, "protocol", "TCP");
     }
-    for variable in each(container, "env") {
-        if let Some(field) = within(variable, &["valueFrom", "fieldRef"]) {
+    for variable in each_mut(container, "env") {
+        if let Some(field) = nested_mut(variable, &["valueFrom", "fieldRef"]) {
             fill(field, "apiVersion", "v1");
         }
     }
@@ -99,13 +99,13 @@ fn container(container: &mut Value) {
         }
     }
     for hook in ["postStart", "preStop"] {
-        if let Some(hook) = within(container, &["lifecycle", hook]) {
+        if let Some(hook) = nested_mut(container, &["lifecycle", hook]) {
             handler(hook);
         }
     }
     for list in ["limits", "requests"] {
-        if let Some(amounts) = within(container, &["resources", list]) {
-            canonical(amounts);
+        if let Some(amounts) = nested_mut(container, &["resources", list]) {
+            canonicalize(amounts);
         }
     }
 }
@@ -118,7 +118,7 @@ fn handler(handler: &mut Value) {
 }
 
 /// Returns whether an image reference is well-formed.
-fn is_readable(image: &str) -> bool {
+fn is_valid_reference(image: &str) -> bool {
     let path = image.split('@').next().unwrap_or_default();
     let last = path.rsplit('/').next().unwrap_or_default();
     let name = last.split(':').next().unwrap_or_default();
@@ -131,19 +131,19 @@ fn is_readable(image: &str) -> bool {
 
 /// Returns the default pull policy: `Always` for an image that has no tag or the tag `latest`, and no digest.
 fn pull_policy(image: &str) -> &'static str {
-    if !is_readable(image) {
+    if !is_valid_reference(image) {
         return "IfNotPresent";
     }
     let last = image.rsplit('/').next().unwrap_or_default();
-    let moving = match last.split_once('@') {
+    let is_latest = match last.split_once('@') {
         Some(_) => false,
         None => last.split_once(':').is_none_or(|(_, tag)| tag == "latest"),
     };
-    if moving { "Always" } else { "IfNotPresent" }
+    if is_latest { "Always" } else { "IfNotPresent" }
 }
 
 /// Rewrites the quantities of a resource list in canonical form. Invalid values are left for validation to report.
-pub fn canonical(amounts: &mut Value) {
+pub fn canonicalize(amounts: &mut Value) {
     for amount in amounts
         .as_object_mut()
         .into_iter()
@@ -178,7 +178,7 @@ fn volume(volume: &mut Value) {
         downward(source);
     }
     if let Some(projected) = volume.get_mut("projected") {
-        for source in each(projected, "sources") {
+        for source in each_mut(projected, "sources") {
             if let Some(token) = source.get_mut("serviceAccountToken") {
                 fill(token, "expirationSeconds", 3600);
             }
@@ -187,13 +187,13 @@ fn volume(volume: &mut Value) {
             }
         }
     }
-    if let Some(claim) = within(volume, &["ephemeral", "volumeClaimTemplate", "spec"]) {
+    if let Some(claim) = nested_mut(volume, &["ephemeral", "volumeClaimTemplate", "spec"]) {
         fill(claim, "volumeMode", "Filesystem");
     }
 }
 
 fn downward(source: &mut Value) {
-    for item in each(source, "items") {
+    for item in each_mut(source, "items") {
         if let Some(field) = item.get_mut("fieldRef") {
             fill(field, "apiVersion", "v1");
         }
@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moving_images_are_always_pulled() {
+    fn latest_images_are_always_pulled() {
         for (image, policy) in [
             ("i", "Always"),
             ("i:latest", "Always"),
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_asks_for_what_it_is_limited_to() {
+    fn requests_default_to_limits() {
         let mut pod_object = json!({"spec": {"containers": [
             {"name": "c", "image": "i:1", "resources": {"limits": {"cpu": "0.5", "memory": "1024Mi"}, "requests": {"cpu": 0.1}}},
         ]}});

@@ -5,9 +5,9 @@ mod paths;
 pub mod validation;
 pub(crate) mod warnings;
 
-pub use defaults::{canonical, pod, template};
+pub use defaults::{canonicalize, pod, template};
 pub use validation::{
-    annotation_change, change, claim, matches, new_pod, pod as pod_rules, resource, scheduling,
-    selected, template as template_rules,
+    claim, matches, pod as pod_rules, resource, scheduling, template as template_rules,
+    validate_annotation_update, validate_create, validate_selector, validate_update,
 };
-pub use warnings::{fraction, of_name, replaced, warnings};
+pub use warnings::{fractional_bytes, label_deprecation, name_warning, warnings};

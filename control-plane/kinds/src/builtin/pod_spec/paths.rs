@@ -4,11 +4,11 @@ use std::rc::Rc;
 
 use serde_json::Value;
 
-use crate::json::{list, word};
+use crate::json::{as_str, list};
 
 /// Files are compared pairwise, so both the files per volume and the warnings per pod are capped.
-const MOST_FILES: usize = 1000;
-const MOST_WARNINGS: usize = 100;
+const MAX_FILES: usize = 1000;
+const MAX_WARNINGS: usize = 100;
 
 /// A file in a volume. `source` is set only for a projected volume.
 struct File<'v> {
@@ -25,7 +25,7 @@ impl File<'_> {
     }
 
     /// Returns whether the paths are equal or one is inside the other.
-    fn meets(&self, other: &Self) -> bool {
+    fn overlaps_with(&self, other: &Self) -> bool {
         let within = |inner: &str, outer: &str| {
             let rest = inner.strip_prefix(outer);
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -36,24 +36,24 @@ impl File<'_> {
     }
 }
 
-fn one<'v>(object: &'v Value, field: &str, source: impl Into<Rc<str>>) -> File<'v> {
+fn file_at<'v>(object: &'v Value, field: &str, source: impl Into<Rc<str>>) -> File<'v> {
     File {
-        path: word(&object[field]).trim_end_matches('/'),
+        path: as_str(&object[field]).trim_end_matches('/'),
         source: source.into(),
     }
 }
 
 fn files<'v>(items: &'v Value, source: &str) -> Vec<File<'v>> {
     let source = Rc::<str>::from(source);
-    let items = list(items).iter().take(MOST_FILES);
+    let items = list(items).iter().take(MAX_FILES);
     items
-        .map(|item| one(item, "path", Rc::clone(&source)))
+        .map(|item| file_at(item, "path", Rc::clone(&source)))
         .collect()
 }
 
 /// Appends the warnings for one volume.
 pub fn overlaps(volume: &Value, texts: &mut Vec<String>) {
-    let name = word(&volume["name"]);
+    let name = as_str(&volume["name"]);
     let (map, secret) = (&volume["configMap"], &volume["secret"]);
     let mut all = Vec::new();
     for source in list(&volume["projected"]["sources"]) {
@@ -66,11 +66,11 @@ pub fn overlaps(volume: &Value, texts: &mut Vec<String>) {
     }
     let groups = [
         (
-            format!("ConfigMap {:?}", word(&map["name"])),
+            format!("ConfigMap {:?}", as_str(&map["name"])),
             files(&map["items"], ""),
         ),
         (
-            format!("Secret {:?}", word(&secret["secretName"])),
+            format!("Secret {:?}", as_str(&secret["secretName"])),
             files(&secret["items"], ""),
         ),
         (
@@ -80,12 +80,12 @@ pub fn overlaps(volume: &Value, texts: &mut Vec<String>) {
         ("Projected".to_owned(), all),
     ];
     for (source, files) in groups {
-        for (place, file) in files.iter().enumerate().take(MOST_FILES) {
-            let room = MOST_WARNINGS.saturating_sub(texts.len());
-            for other in files[..place]
+        for (index, file) in files.iter().enumerate().take(MAX_FILES) {
+            let remaining = MAX_WARNINGS.saturating_sub(texts.len());
+            for other in files[..index]
                 .iter()
-                .filter(|other| file.meets(other))
-                .take(room)
+                .filter(|other| file.overlaps_with(other))
+                .take(remaining)
             {
                 texts.push(format!(
                     "volume {name:?} ({source}): overlapping paths: {} with {}",
@@ -99,7 +99,7 @@ pub fn overlaps(volume: &Value, texts: &mut Vec<String>) {
 
 /// Returns the files of one source of a projected volume.
 fn projected(source: &Value) -> Vec<File<'_>> {
-    let named = |what: &str, name: &Value| format!("{what} {:?}", word(name));
+    let named = |what: &str, name: &Value| format!("{what} {:?}", as_str(name));
     let (map, secret) = (&source["configMap"], &source["secret"]);
     let (downward, token) = (&source["downwardAPI"], &source["serviceAccountToken"]);
     let (bundle, certificate) = (&source["clusterTrustBundle"], &source["podCertificate"]);
@@ -110,13 +110,13 @@ fn projected(source: &Value) -> Vec<File<'_>> {
     } else if !downward["items"].is_null() {
         files(&downward["items"], "DownwardAPI")
     } else if !token.is_null() {
-        vec![one(token, "path", "ServiceAccountToken".to_owned())]
+        vec![file_at(token, "path", "ServiceAccountToken".to_owned())]
     } else if !bundle.is_null() {
         let field = ["name", "signerName"]
             .into_iter()
             .find(|field| !bundle[*field].is_null());
         let name = &bundle[field.unwrap_or("name")];
-        vec![one(bundle, "path", named("ClusterTrustBundle", name))]
+        vec![file_at(bundle, "path", named("ClusterTrustBundle", name))]
     } else {
         [
             ("certificateChainPath", "chain"),
@@ -125,7 +125,7 @@ fn projected(source: &Value) -> Vec<File<'_>> {
         ]
         .into_iter()
         .filter(|(field, _)| !certificate[*field].is_null())
-        .map(|(field, what)| one(certificate, field, format!("PodCertificate {what}")))
+        .map(|(field, what)| file_at(certificate, field, format!("PodCertificate {what}")))
         .collect()
     }
 }
@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_that_lie_on_each_other_are_told() {
+    fn overlapping_paths_get_a_warning() {
         let volume = json!({"name": "v", "projected": {"sources": [
             {"configMap": {"name": "c", "items": [{"path": "a"}, {"path": "ab"}]}},
             {"serviceAccountToken": {"path": "a/b"}},

@@ -7,13 +7,13 @@ use serde_json::Value;
 
 use super::paths;
 use crate::{
-    builtin::{address::unusual, warnings::claimed},
-    field_errors::{Place, each},
-    json::{list, number, quantity, word},
+    builtin::{address::ip_warning, warnings::claim_spec},
+    field_errors::{FieldPath, each},
+    json::{as_str, list, number, quantity},
 };
 
 /// Deprecated node labels, each with its warning.
-const OLD_LABELS: [(&str, &str); 8] = [
+const DEPRECATED_LABELS: [(&str, &str); 8] = [
     (
         "beta.kubernetes.io/arch",
         "deprecated since v1.14; use \"kubernetes.io/arch\" instead",
@@ -46,7 +46,7 @@ const OLD_LABELS: [(&str, &str); 8] = [
 ];
 
 /// Deprecated volume sources: the field, its name in the warning, and the warning.
-const OLD_VOLUMES: [(&str, &str, &str); 9] = [
+const DEPRECATED_VOLUMES: [(&str, &str, &str); 9] = [
     (
         "photonPersistentDisk",
         "photonPersistentDisk",
@@ -95,7 +95,7 @@ const OLD_VOLUMES: [(&str, &str, &str); 9] = [
 ];
 
 /// Annotations that were replaced by fields.
-const OLD_ANNOTATIONS: [(&str, &str); 3] = [
+const DEPRECATED_ANNOTATIONS: [(&str, &str); 3] = [
     (
         "scheduler.alpha.kubernetes.io/critical-pod",
         "non-functional in v1.16+; use the \"priorityClassName\" field instead",
@@ -116,8 +116,8 @@ const SECCOMP_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.io/
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 
 /// Returns a warning if a name from which pod names or hostnames derive is not a DNS label.
-pub fn of_name(object: &Value, used_in: &str) -> Option<String> {
-    let wrong = names::dns_label(word(&object["metadata"]["name"]));
+pub fn name_warning(object: &Value, used_in: &str) -> Option<String> {
+    let wrong = names::dns_label(as_str(&object["metadata"]["name"]));
     (!wrong.is_empty()).then(|| {
         let wrong = wrong.join(" ");
         format!("metadata.name: this is used in {used_in}, which can result in surprising behavior; a DNS label is recommended: [{wrong}]")
@@ -125,12 +125,12 @@ pub fn of_name(object: &Value, used_in: &str) -> Option<String> {
 }
 
 /// Returns the warnings for the pod or pod template at `at`.
-pub fn warnings(pod: &Value, at: Place<'_>) -> Vec<String> {
+pub fn warnings(pod: &Value, at: FieldPath<'_>) -> Vec<String> {
     let mut texts = Vec::new();
-    let (spec, place) = (&pod["spec"], at.field("spec"));
-    let is_template = !matches!(at, Place::Root(""));
-    nodes(spec, place, &mut texts);
-    for (key, why) in OLD_ANNOTATIONS {
+    let (spec, field_path) = (&pod["spec"], at.field("spec"));
+    let is_template = !matches!(at, FieldPath::Root(""));
+    node_warnings(spec, field_path, &mut texts);
+    for (key, why) in DEPRECATED_ANNOTATIONS {
         if !pod["metadata"]["annotations"][key].is_null() {
             texts.push(format!(
                 "{}: {why}",
@@ -138,16 +138,20 @@ pub fn warnings(pod: &Value, at: Place<'_>) -> Vec<String> {
             ));
         }
     }
-    each(&spec["volumes"], place.field("volumes"), |volume, at| {
-        for (field, shown, why) in OLD_VOLUMES {
-            if !volume[field].is_null() {
-                texts.push(format!("{}: {why}", at.field(shown)));
+    each(
+        &spec["volumes"],
+        field_path.field("volumes"),
+        |volume, at| {
+            for (field, shown, why) in DEPRECATED_VOLUMES {
+                if !volume[field].is_null() {
+                    texts.push(format!("{}: {why}", at.field(shown)));
+                }
             }
-        }
-        let claim = &volume["ephemeral"]["volumeClaimTemplate"]["spec"];
-        let at = at.field("ephemeral.volumeClaimTemplate.spec");
-        texts.extend(claimed(claim, at));
-    });
+            let claim = &volume["ephemeral"]["volumeClaimTemplate"]["spec"];
+            let at = at.field("ephemeral.volumeClaimTemplate.spec");
+            texts.extend(claim_spec(claim, at));
+        },
+    );
     for volume in list(&spec["volumes"]) {
         paths::overlaps(volume, &mut texts);
     }
@@ -156,37 +160,37 @@ pub fn warnings(pod: &Value, at: Place<'_>) -> Vec<String> {
         ("imagePullSecrets", "name", "duplicate name"),
     ] {
         let mut seen = BTreeSet::new();
-        each(&spec[field], place.field(field), |item, at| {
-            let value = word(&item[part]);
+        each(&spec[field], field_path.field(field), |item, at| {
+            let value = as_str(&item[part]);
             if !seen.insert(value) {
                 texts.push(format!("{}: {what} {value:?}", at.field(part)));
             }
         });
     }
-    let secrets = place.field("imagePullSecrets");
+    let secrets = field_path.field("imagePullSecrets");
     each(&spec["imagePullSecrets"], secrets, |secret, at| {
-        if word(&secret["name"]).is_empty() {
+        if as_str(&secret["name"]).is_empty() {
             texts.push(format!("{}: invalid empty name \"\"", at.field("name")));
         }
     });
     for name in ["memory", "ephemeral-storage"] {
-        let at = place.field("overhead");
-        texts.extend(fraction(&spec["overhead"][name], at.key(name)));
+        let at = field_path.field("overhead");
+        texts.extend(fractional_bytes(&spec["overhead"][name], at.key(name)));
     }
     let annotations = &pod["metadata"]["annotations"];
-    let marks = at.field("metadata.annotations");
+    let annotations_at = at.field("metadata.annotations");
     let seccomp = spec["securityContext"]["seccompProfile"].is_null();
     if seccomp && !annotations[SECCOMP_POD].is_null() {
-        texts.push(profile(marks.key(SECCOMP_POD)));
+        texts.push(profile(annotations_at.key(SECCOMP_POD)));
     }
-    every_container(spec, place, |container, at| {
-        let name = word(&container["name"]);
+    every_container(spec, field_path, |container, at| {
+        let name = as_str(&container["name"]);
         let (context, seccomp) = (
             &container["securityContext"],
             [SECCOMP_CONTAINER, name].concat(),
         );
         if context["seccompProfile"].is_null() && !annotations[&seccomp].is_null() {
-            texts.push(profile(marks.key(&seccomp)));
+            texts.push(profile(annotations_at.key(&seccomp)));
         }
         let armor = [APP_ARMOR, name].concat();
         if let Some(value) = annotations[&armor].as_str()
@@ -195,37 +199,37 @@ pub fn warnings(pod: &Value, at: Place<'_>) -> Vec<String> {
             && !is_profile(&spec["securityContext"]["appArmorProfile"], value)
         {
             let why = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
-            texts.push(format!("{}: {why}", marks.key(&armor)));
+            texts.push(format!("{}: {why}", annotations_at.key(&armor)));
         }
         fractions(container, at, &mut texts);
-        hidden(&container["env"], at.field("env"), &mut texts);
+        hidden_variables(&container["env"], at.field("env"), &mut texts);
     });
-    ports(spec, place, &mut texts);
+    ports(spec, field_path, &mut texts);
     if number(spec, "/terminationGracePeriodSeconds") < 0 {
-        let at = place.field("terminationGracePeriodSeconds");
+        let at = field_path.field("terminationGracePeriodSeconds");
         texts.push(format!(
             "{at}: must be >= 0; negative values are invalid and will be treated as 1"
         ));
     }
-    peers(&spec["affinity"], place.field("affinity"), &mut texts);
-    let servers = place.field("dnsConfig.nameservers");
+    pod_affinity_warnings(&spec["affinity"], field_path.field("affinity"), &mut texts);
+    let servers = field_path.field("dnsConfig.nameservers");
     each(&spec["dnsConfig"]["nameservers"], servers, |server, at| {
-        texts.extend(unusual(at, word(server)));
+        texts.extend(ip_warning(at, as_str(server)));
     });
-    let aliases = place.field("hostAliases");
+    let aliases = field_path.field("hostAliases");
     each(&spec["hostAliases"], aliases, |alias, at| {
-        texts.extend(unusual(at.field("ip"), word(&alias["ip"])));
+        texts.extend(ip_warning(at.field("ip"), as_str(&alias["ip"])));
     });
     texts
 }
 
-fn profile(at: Place<'_>) -> String {
+fn profile(at: FieldPath<'_>) -> String {
     format!("{at}: non-functional in v1.27+; use the \"seccompProfile\" field instead")
 }
 
 /// Returns whether an AppArmor profile equals the one that an annotation names.
 fn is_profile(profile: &Value, annotation: &str) -> bool {
-    let (type_, local) = (word(&profile["type"]), &profile["localhostProfile"]);
+    let (type_, local) = (as_str(&profile["type"]), &profile["localhostProfile"]);
     match annotation {
         "runtime/default" => type_ == "RuntimeDefault",
         "unconfined" => type_ == "Unconfined",
@@ -240,8 +244,8 @@ fn is_profile(profile: &Value, annotation: &str) -> bool {
 
 fn every_container<'v>(
     spec: &'v Value,
-    at: Place<'_>,
-    mut check: impl FnMut(&'v Value, Place<'_>),
+    at: FieldPath<'_>,
+    mut check: impl FnMut(&'v Value, FieldPath<'_>),
 ) {
     for field in ["initContainers", "containers", "ephemeralContainers"] {
         each(&spec[field], at.field(field), &mut check);
@@ -249,13 +253,13 @@ fn every_container<'v>(
 }
 
 /// Returns the warning for a deprecated node label.
-pub fn replaced(label: &str) -> Option<&'static str> {
-    let found = OLD_LABELS.iter().find(|(old, _)| *old == label);
+pub fn label_deprecation(label: &str) -> Option<&'static str> {
+    let found = DEPRECATED_LABELS.iter().find(|(old, _)| *old == label);
     found.map(|(_, why)| *why)
 }
 
 /// Warns about the node selector, node affinity and topology spread constraints.
-fn nodes(spec: &Value, at: Place<'_>, texts: &mut Vec<String>) {
+fn node_warnings(spec: &Value, at: FieldPath<'_>, texts: &mut Vec<String>) {
     const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
     const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
     let selector = at.field("nodeSelector");
@@ -264,21 +268,21 @@ fn nodes(spec: &Value, at: Place<'_>, texts: &mut Vec<String>) {
         .into_iter()
         .flat_map(serde_json::Map::keys)
     {
-        if let Some(why) = replaced(key) {
+        if let Some(why) = label_deprecation(key) {
             texts.push(format!("{}: {why}", selector.key(key)));
         }
     }
-    let mut term = |term: &Value, at: Place<'_>, are_values_told: bool| {
+    let mut term = |term: &Value, at: FieldPath<'_>, check_values: bool| {
         each(
             &term["matchExpressions"],
             at.field("matchExpressions"),
             |part, at| {
-                let key = word(&part["key"]);
-                if let Some(why) = replaced(key) {
+                let key = as_str(&part["key"]);
+                if let Some(why) = label_deprecation(key) {
                     texts.push(format!("{}: {key} is {why}", at.field("key")));
                 }
-                let values = list(&part["values"]).iter().map(word).enumerate();
-                for (index, value) in values.filter(|_| are_values_told) {
+                let values = list(&part["values"]).iter().map(as_str).enumerate();
+                for (index, value) in values.filter(|_| check_values) {
                     let at = at.field("values");
                     for why in names::label_value(value) {
                         texts.push(format!("{}: {value} is invalid, {why}", at.index(index)));
@@ -287,11 +291,11 @@ fn nodes(spec: &Value, at: Place<'_>, texts: &mut Vec<String>) {
             },
         );
     };
-    let (affinity, place) = (
+    let (affinity, field_path) = (
         &spec["affinity"]["nodeAffinity"],
         at.field("affinity.nodeAffinity"),
     );
-    let required = place.field(REQUIRED);
+    let required = field_path.field(REQUIRED);
     let terms = required.field("nodeSelectorTerms");
     each(
         &affinity[REQUIRED]["nodeSelectorTerms"],
@@ -300,7 +304,7 @@ fn nodes(spec: &Value, at: Place<'_>, texts: &mut Vec<String>) {
     );
     each(
         &affinity[PREFERRED],
-        place.field(PREFERRED),
+        field_path.field(PREFERRED),
         |preference, at| {
             term(&preference["preference"], at.field("preference"), true);
         },
@@ -310,23 +314,23 @@ fn nodes(spec: &Value, at: Place<'_>, texts: &mut Vec<String>) {
         &spec["topologySpreadConstraints"],
         constraints,
         |constraint, at| {
-            let key = word(&constraint["topologyKey"]);
-            if let Some(why) = replaced(key) {
+            let key = as_str(&constraint["topologyKey"]);
+            if let Some(why) = label_deprecation(key) {
                 texts.push(format!("{}: {key} is {why}", at.field("topologyKey")));
             }
             if constraint["labelSelector"].is_null() {
-                texts.push(nobody(at.field("labelSelector")));
+                texts.push(null_selector_warning(at.field("labelSelector")));
             }
         },
     );
 }
 
-fn nobody(at: Place<'_>) -> String {
+fn null_selector_warning(at: FieldPath<'_>) -> String {
     format!("{at}: a null labelSelector results in matching no pod")
 }
 
 /// Warns about pod affinity and anti-affinity terms without a label selector.
-fn peers(affinity: &Value, at: Place<'_>, texts: &mut Vec<String>) {
+fn pod_affinity_warnings(affinity: &Value, at: FieldPath<'_>, texts: &mut Vec<String>) {
     for kind in ["podAffinity", "podAntiAffinity"] {
         let (pods, at) = (&affinity[kind], at.field(kind));
         for (list, inner) in [
@@ -338,10 +342,12 @@ fn peers(affinity: &Value, at: Place<'_>, texts: &mut Vec<String>) {
         ] {
             each(&pods[list], at.field(list), |term, at| match inner {
                 None if term["labelSelector"].is_null() => {
-                    texts.push(nobody(at.field("labelSelector")));
+                    texts.push(null_selector_warning(at.field("labelSelector")));
                 }
                 Some(inner) if term[inner]["labelSelector"].is_null() => {
-                    texts.push(nobody(at.field(inner).field("labelSelector")));
+                    texts.push(null_selector_warning(
+                        at.field(inner).field("labelSelector"),
+                    ));
                 }
                 _ => {}
             });
@@ -350,29 +356,29 @@ fn peers(affinity: &Value, at: Place<'_>, texts: &mut Vec<String>) {
 }
 
 /// Warns about fractional byte values in a container's resources.
-fn fractions(container: &Value, at: Place<'_>, texts: &mut Vec<String>) {
+fn fractions(container: &Value, at: FieldPath<'_>, texts: &mut Vec<String>) {
     let at = at.field("resources");
     for name in ["memory", "ephemeral-storage"] {
         for field in ["limits", "requests"] {
             let at = at.field(field);
             let amount = &container["resources"][field][name];
-            texts.extend(fraction(amount, at.key(name)));
+            texts.extend(fractional_bytes(amount, at.key(name)));
         }
     }
 }
 
 /// Returns a warning if a quantity of bytes is not an integer.
-pub fn fraction(amount: &Value, at: Place<'_>) -> Option<String> {
+pub fn fractional_bytes(amount: &Value, at: FieldPath<'_>) -> Option<String> {
     let amount = quantity(amount)?;
     (amount.milli_value() % 1000 != 0)
         .then(|| format!("{at}: fractional byte value \"{amount}\" is invalid, must be an integer"))
 }
 
 /// Warns about environment variables that hide an earlier one of the same name.
-fn hidden(variables: &Value, at: Place<'_>, texts: &mut Vec<String>) {
+fn hidden_variables(variables: &Value, at: FieldPath<'_>, texts: &mut Vec<String>) {
     let mut seen = BTreeSet::new();
     each(variables, at, |variable, at| {
-        let (name, value) = (word(&variable["name"]), word(&variable["value"]));
+        let (name, value) = (as_str(&variable["name"]), as_str(&variable["value"]));
         if seen.insert(name) {
             return;
         }
@@ -391,18 +397,18 @@ fn hidden(variables: &Value, at: Place<'_>, texts: &mut Vec<String>) {
 const COMPARED_PORTS: usize = 8;
 
 /// A container port and its field path.
-struct Port<'v> {
-    on_host: i64,
+struct PortUsage<'v> {
+    host_port: i64,
     address: &'v str,
     at: String,
 }
 
 /// Returns whether all port numbers and names are unique and no port has a `hostIP`. This is the fast path for most pods.
-fn are_distinct(spec: &Value, at: Place<'_>) -> bool {
+fn are_distinct(spec: &Value, at: FieldPath<'_>) -> bool {
     let (mut numbers, mut names, mut distinct) = (BTreeSet::new(), BTreeSet::new(), true);
     every_container(spec, at, |container, _| {
         distinct &= list(&container["ports"]).iter().all(|port| {
-            let name = word(&port["name"]);
+            let name = as_str(&port["name"]);
             numbers.insert(port["containerPort"].as_i64())
                 && (name.is_empty() || names.insert(name))
                 && port["hostIP"].is_null()
@@ -412,28 +418,29 @@ fn are_distinct(spec: &Value, at: Place<'_>) -> bool {
 }
 
 /// Warns about duplicate or overlapping ports and port names, within and across containers.
-fn ports(spec: &Value, at: Place<'_>, texts: &mut Vec<String>) {
+fn ports(spec: &Value, at: FieldPath<'_>, texts: &mut Vec<String>) {
     if are_distinct(spec, at) {
         return;
     }
-    let mut seen: BTreeMap<(i64, &str), Vec<Port<'_>>> = BTreeMap::new();
+    let mut seen: BTreeMap<(i64, &str), Vec<PortUsage<'_>>> = BTreeMap::new();
     every_container(spec, at, |container, at| {
         each(&container["ports"], at.field("ports"), |port, at| {
-            let key = (number(port, "/containerPort"), word(&port["protocol"]));
-            let (on_host, address) = (number(port, "/hostPort"), word(&port["hostIP"]));
-            if on_host == 0 && !address.is_empty() {
-                let (name, (number, protocol)) = (word(&port["name"]), key);
+            let key = (number(port, "/containerPort"), as_str(&port["protocol"]));
+            let (host_port, address) = (number(port, "/hostPort"), as_str(&port["hostIP"]));
+            if host_port == 0 && !address.is_empty() {
+                let (name, (number, protocol)) = (as_str(&port["name"]), key);
                 texts.push(format!(
                     "{at}: hostIP set without hostPort: {{Name:{name} HostPort:0 ContainerPort:{number} Protocol:{protocol} HostIP:{address}}}"
                 ));
             }
             let others = seen.entry(key).or_default();
             for other in others.iter().take(COMPARED_PORTS) {
-                let relation = if other.on_host == on_host && other.address == address {
+                let relation = if other.host_port == host_port && other.address == address {
                     "duplicate"
-                } else if other.on_host == 0 || on_host == 0 {
+                } else if other.host_port == 0 || host_port == 0 {
                     "overlapping"
-                } else if other.on_host == on_host && other.address.is_empty() != address.is_empty()
+                } else if other.host_port == host_port
+                    && other.address.is_empty() != address.is_empty()
                 {
                     "dangerously ambiguous"
                 } else {
@@ -444,8 +451,8 @@ fn ports(spec: &Value, at: Place<'_>, texts: &mut Vec<String>) {
                     other.at
                 ));
             }
-            others.push(Port {
-                on_host,
+            others.push(PortUsage {
+                host_port,
                 address,
                 at: at.to_string(),
             });
@@ -457,7 +464,7 @@ fn ports(spec: &Value, at: Place<'_>, texts: &mut Vec<String>) {
             return;
         }
         each(&container["ports"], at.field("ports"), |port, at| {
-            let name = word(&port["name"]);
+            let name = as_str(&port["name"]);
             if name.is_empty() {
                 return;
             }
@@ -484,7 +491,7 @@ mod tests {
         let count = |ports| {
             let ports = vec![json!({"containerPort": 80}); ports];
             let pod = json!({"spec": {"containers": [{"ports": ports}]}});
-            warnings(&pod, Place::Root("")).len()
+            warnings(&pod, FieldPath::Root("")).len()
         };
         assert_eq!([1, 2, 3].map(count), [0, 1, 3]);
         assert!(count(500) < 500 * COMPARED_PORTS);

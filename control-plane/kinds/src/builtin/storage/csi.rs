@@ -10,8 +10,8 @@ use crate::{
     builtin,
     builtin::warnings,
     column::{age, created_at, shown},
-    field_errors::{Faults, Place, each},
-    json::{at, child, drop_nothing, fill, items, list, number, pairs, text, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, at, child, drop_empty, fill, items, list, number, pairs, text},
     print, status,
     validation::immutable,
 };
@@ -106,7 +106,7 @@ fn driver_columns() -> Vec<evenkeel_api::kind::Column> {
             "string",
             "tokenRequests indicates the CSI driver needs pods' service account tokens it is mounting volume for to do necessary authentication. Kubelet will pass the tokens in VolumeContext in the CSI NodePublishVolume calls. The CSI driver should parse and validate the following VolumeContext: \"csi.storage.k8s.io/serviceAccount.tokens\": {\n  \"<audience>\": {\n    \"token\": <token>,\n    \"expirationTimestamp\": <expiration timestamp in RFC3339>,\n  },\n  ...\n}\n\nNote: Audience in each TokenRequest should be different and at most one token is empty string. To receive a new token after expiry, RequiresRepublish can be used to trigger NodePublishVolume periodically.",
             |object, _| match at(object, "/spec/tokenRequests") {
-                Value::Array(requests) => print::column(requests, "/audience").into(),
+                Value::Array(requests) => print::join_field(requests, "/audience").into(),
                 _ => "<unset>".into(),
             },
         ),
@@ -121,7 +121,7 @@ fn driver_columns() -> Vec<evenkeel_api::kind::Column> {
             "string",
             "volumeLifecycleModes defines what kind of volumes this CSI volume driver supports. The default if the list is empty is \"Persistent\", which is the usage defined by the CSI specification and implemented in Kubernetes via the usual PV/PVC mechanism.\n\nThe other mode is \"Ephemeral\". In this mode, volumes are defined inline inside the pod spec with CSIVolumeSource and their lifecycle is tied to the lifecycle of that pod. A driver has to be aware of this because it is only going to get a NodePublishVolume call for such a volume.\n\nFor more information about implementing this mode, see https://kubernetes-csi.github.io/docs/ephemeral-local-volumes.html A driver can support one or more of these modes and more modes may be added in the future.\n\nThis field is beta. This field is immutable.",
             |object, _| {
-                let modes = print::texts(items(object, "/spec/volumeLifecycleModes")).join(",");
+                let modes = print::strings(items(object, "/spec/volumeLifecycleModes")).join(",");
                 print::or(&modes, print::NONE).into()
             },
         ),
@@ -162,17 +162,17 @@ fn attachment_columns() -> Vec<evenkeel_api::kind::Column> {
 }
 
 /// Validates a driver name: a DNS subdomain of at most 63 bytes.
-fn driver_name(faults: &mut Faults, at: Place<'_>, name: &str) {
-    const MOST: usize = 63;
+fn driver_name(errors: &mut FieldErrors, at: FieldPath<'_>, name: &str) {
+    const MAX_LEN: usize = 63;
     if name.is_empty() {
-        faults.required(at, "");
+        errors.required(at, "");
     }
-    if name.len() > MOST {
-        faults.too_long(at, MOST);
+    if name.len() > MAX_LEN {
+        errors.too_long(at, MAX_LEN);
     }
     if !name.is_empty() {
         let name = name.to_lowercase();
-        faults.subdomain(at, &name);
+        errors.subdomain(at, &name);
     }
 }
 
@@ -180,7 +180,7 @@ struct Driver;
 
 impl Strategy for Driver {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         let Some(spec) = child(object, "spec") else {
             return;
         };
@@ -198,55 +198,66 @@ impl Strategy for Driver {
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        const LEAST: i64 = 600;
-        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
+        const MIN_TOKEN_SECONDS: i64 = 600;
+        let (spec, at, mut errors) = (
+            &object["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
         let policies = ["File", "None", "ReadWriteOnceWithFSType"];
         let policy = &spec["fsGroupPolicy"];
-        faults.one_of(at.field("fsGroupPolicy"), policy, &policies);
+        errors.one_of(at.field("fsGroupPolicy"), policy, &policies);
         let mut audiences = BTreeSet::new();
         each(
             &spec["tokenRequests"],
             at.field("tokenRequests"),
             |request, at| {
-                let audience = word(&request["audience"]);
+                let audience = as_str(&request["audience"]);
                 if !audiences.insert(audience) {
-                    faults.duplicate(at.field("audience"), audience);
+                    errors.duplicate(at.field("audience"), audience);
                     return;
                 }
                 let seconds = &request["expirationSeconds"];
-                if seconds.as_i64().is_some_and(|seconds| seconds < LEAST) {
+                if seconds
+                    .as_i64()
+                    .is_some_and(|seconds| seconds < MIN_TOKEN_SECONDS)
+                {
                     let why = "may not specify a duration less than 10 minutes";
-                    faults.invalid(at.field("expirationSeconds"), seconds.clone(), why);
+                    errors.invalid(at.field("expirationSeconds"), seconds.clone(), why);
                 }
             },
         );
         for mode in list(&spec["volumeLifecycleModes"]) {
-            let place = at.field("volumeLifecycleModes");
-            faults.one_of(place, mode, &["Persistent", "Ephemeral"]);
+            let field_path = at.field("volumeLifecycleModes");
+            errors.one_of(field_path, mode, &["Persistent", "Ephemeral"]);
         }
         let period = &spec["nodeAllocatableUpdatePeriodSeconds"];
         if period.as_i64().is_some_and(|period| period < 10) {
             let why = "must be greater than or equal to 10 seconds";
-            let place = at.field("nodeAllocatableUpdatePeriodSeconds");
-            faults.invalid(place, period.clone(), why);
+            let field_path = at.field("nodeAllocatableUpdatePeriodSeconds");
+            errors.invalid(field_path, period.clone(), why);
         }
-        faults.found()
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         // kube-apiserver misspells the first field's name in its error.
-        for (field, called) in [
+        for (field, reported) in [
             ("attachRequired", "attachedRequired"),
             ("volumeLifecycleModes", "volumeLifecycleModes"),
         ] {
             let value = &new["spec"][field];
             if *value != old["spec"][field] {
-                let place = Place::Root("spec");
-                faults.invalid(place.field(called), value.clone(), "field is immutable");
+                let field_path = FieldPath::Root("spec");
+                errors.invalid(
+                    field_path.field(reported),
+                    value.clone(),
+                    "field is immutable",
+                );
             }
         }
-        faults.found()
+        errors.into_vec()
     }
 }
 
@@ -254,60 +265,62 @@ struct Node;
 
 impl Strategy for Node {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        const LONGEST: usize = 192;
-        let mut faults = Faults::default();
+        const MAX_NODE_ID_LEN: usize = 192;
+        let mut errors = FieldErrors::default();
         let mut names = BTreeSet::new();
         let drivers = &object["spec"]["drivers"];
-        each(drivers, Place::Root("spec.drivers"), |driver, at| {
-            let (name, id) = (word(&driver["name"]), word(&driver["nodeID"]));
-            driver_name(&mut faults, at.field("name"), name);
+        each(drivers, FieldPath::Root("spec.drivers"), |driver, at| {
+            let (name, id) = (as_str(&driver["name"]), as_str(&driver["nodeID"]));
+            driver_name(&mut errors, at.field("name"), name);
             if id.is_empty() {
-                faults.required(at.field("nodeID"), "");
+                errors.required(at.field("nodeID"), "");
             }
-            if id.len() > LONGEST {
-                let why = format!("must be {LONGEST} characters or less");
-                faults.invalid(at.field("nodeID"), id, &why);
+            if id.len() > MAX_NODE_ID_LEN {
+                let why = format!("must be {MAX_NODE_ID_LEN} characters or less");
+                errors.invalid(at.field("nodeID"), id, &why);
             }
             let count = &driver["allocatable"]["count"];
-            faults.not_negative(at.field("allocatable.count"), count);
+            errors.not_negative(at.field("allocatable.count"), count);
             if !names.insert(name) {
-                faults.duplicate(at.field("name"), name);
+                errors.duplicate(at.field("name"), name);
             }
             let mut keys = BTreeSet::new();
             for key in list(&driver["topologyKeys"]) {
-                let key = word(key);
+                let key = as_str(key);
                 if key.is_empty() {
-                    faults.required(at, "");
+                    errors.required(at, "");
                 }
                 if !keys.insert(key) {
-                    faults.duplicate(at, key);
+                    errors.duplicate(at, key);
                 }
-                faults.qualified_name(at, key);
+                errors.qualified_name(at, key);
             }
         });
-        faults.found()
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
-        let without_room = |driver: &Value| {
+        let mut errors = FieldErrors::default();
+        let without_allocatable = |driver: &Value| {
             let mut driver = driver.clone();
             crate::json::drop_field(&mut driver, "allocatable");
             driver
         };
         for before in items(old, "/spec/drivers") {
             for now in items(new, "/spec/drivers") {
-                if now["name"] == before["name"] && without_room(now) != without_room(before) {
-                    let place = Place::Root("spec.drivers");
-                    faults.invalid(place, without_room(now), "field is immutable");
+                if now["name"] == before["name"]
+                    && without_allocatable(now) != without_allocatable(before)
+                {
+                    let field_path = FieldPath::Root("spec.drivers");
+                    errors.invalid(field_path, without_allocatable(now), "field is immutable");
                 }
             }
         }
-        faults.found()
+        errors.into_vec()
     }
 }
 
@@ -315,19 +328,19 @@ struct Capacity;
 
 impl Strategy for Capacity {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
-        faults.selector(Place::Root("nodeTopology"), &object["nodeTopology"]);
+        let mut errors = FieldErrors::default();
+        errors.selector(FieldPath::Root("nodeTopology"), &object["nodeTopology"]);
         let class = text(object, "/storageClassName");
-        faults.subdomain(Place::Root("storageClassName"), class);
+        errors.subdomain(FieldPath::Root("storageClassName"), class);
         if text(object, "/capacity").starts_with('-') {
             let why = "must be greater than or equal to 0";
-            faults.invalid(Place::Root("capacity"), object["capacity"].clone(), why);
+            errors.invalid(FieldPath::Root("capacity"), object["capacity"].clone(), why);
         }
-        faults.found()
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
@@ -343,38 +356,42 @@ struct Attachment;
 
 impl Strategy for Attachment {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let (spec, at, mut faults) = (&object["spec"], Place::Root("spec"), Faults::default());
-        driver_name(&mut faults, at.field("attacher"), word(&spec["attacher"]));
-        let (source, place) = (&spec["source"], at.field("source"));
+        let (spec, at, mut faults) = (
+            &object["spec"],
+            FieldPath::Root("spec"),
+            FieldErrors::default(),
+        );
+        driver_name(&mut faults, at.field("attacher"), as_str(&spec["attacher"]));
+        let (source, field_path) = (&spec["source"], at.field("source"));
         let (volume, inline) = (&source["persistentVolumeName"], &source["inlineVolumeSpec"]);
         let why = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
         match (volume.is_null(), inline.is_null()) {
-            (true, true) => faults.required(place, why),
-            (false, false) => faults.forbidden(place, why),
-            (false, true) if word(volume).is_empty() => {
+            (true, true) => faults.required(field_path, why),
+            (false, false) => faults.forbidden(field_path, why),
+            (false, true) if as_str(volume).is_empty() => {
                 let why = "must specify non empty persistentVolumeName";
-                faults.required(place.field("persistentVolumeName"), why);
+                faults.required(field_path.field("persistentVolumeName"), why);
             }
             _ => {}
         }
-        faults.subdomain(at.field("nodeName"), word(&spec["nodeName"]));
+        faults.subdomain(at.field("nodeName"), as_str(&spec["nodeName"]));
         if !volume.is_null() {
-            faults.subdomain(place.field("persistentVolumeName"), word(volume));
+            faults.subdomain(field_path.field("persistentVolumeName"), as_str(volume));
         }
         let errors = ["attachError", "detachError"];
         for error in errors {
             let code = number(object, &format!("/status/{error}/errorCode"));
             if code < 0 {
-                let place = Place::Root("status");
+                let field_path = FieldPath::Root("status");
                 let why = "must be between 0 and 2147483647, inclusive";
-                faults.invalid(place.field(error).field("errorCode"), code, why);
+                faults.invalid(field_path.field(error).field("errorCode"), code, why);
             }
         }
-        faults.found()
+        faults.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
@@ -386,36 +403,37 @@ struct AttributesClass;
 
 impl Strategy for AttributesClass {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
-        let (name, place) = (text(object, "/driverName"), Place::Root("driverName"));
+        let mut errors = FieldErrors::default();
+        let (name, field_path) = (text(object, "/driverName"), FieldPath::Root("driverName"));
         if name.is_empty() {
-            faults.required(place, "");
+            errors.required(field_path, "");
         } else {
             let name = name.to_lowercase();
-            faults.spelling(place, &name, names::qualified_name(&name));
+            errors.invalid_each(field_path, &name, names::qualified_name(&name));
         }
-        let (parameters, place) = (pairs(object, "/parameters"), Place::Root("parameters"));
+        let (parameters, field_path) =
+            (pairs(object, "/parameters"), FieldPath::Root("parameters"));
         if parameters.iter().any(|(key, _)| key.is_empty()) {
-            faults.invalid(place, "", "field can not be empty.");
+            errors.invalid(field_path, "", "field can not be empty.");
         }
         if parameters.is_empty() {
-            faults.required(place, "must contain at least one key/value pair");
+            errors.required(field_path, "must contain at least one key/value pair");
         }
-        faults.found()
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         for field in ["driverName", "parameters"] {
             if new[field] != old[field] {
                 let why = format!("updates to {field} are forbidden.");
-                faults.forbidden(Place::Root(field), &why);
+                errors.forbidden(FieldPath::Root(field), &why);
             }
         }
-        faults.found()
+        errors.into_vec()
     }
 }

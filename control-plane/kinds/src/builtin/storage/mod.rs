@@ -15,8 +15,8 @@ use super::warnings;
 use crate::{
     builtin,
     column::{age, shown},
-    field_errors::{Faults, Place, each},
-    json::{at, drop_nothing, fill, list, pairs, text, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, at, drop_empty, fill, list, pairs, text},
     print,
     validation::immutable,
 };
@@ -70,78 +70,82 @@ struct StorageClass;
 
 /// Validates `allowedTopologies`, whose terms must be unique. As in kube-apiserver, `seen` starts with one empty entry per
 /// term, so an empty term is reported as a duplicate of each of them.
-fn topologies(topologies: &Value, faults: &mut Faults) {
+fn topologies(topologies: &Value, errors: &mut FieldErrors) {
     let mut seen = vec![BTreeMap::new(); list(topologies).len()];
-    each(topologies, Place::Root("allowedTopologies"), |term, at| {
-        let (parts, place) = (
-            &term["matchLabelExpressions"],
-            at.field("matchLabelExpressions"),
-        );
-        let mut keys = BTreeMap::new();
-        each(parts, place, |part, at| {
-            let (key, place) = (word(&part["key"]), at.field("values"));
-            if list(&part["values"]).is_empty() {
-                faults.required(place, "");
-            }
-            let mut values = BTreeSet::new();
-            each(&part["values"], place, |value, at| {
-                if !values.insert(word(value)) {
-                    faults.duplicate(at, value.clone());
+    each(
+        topologies,
+        FieldPath::Root("allowedTopologies"),
+        |term, at| {
+            let (parts, field_path) = (
+                &term["matchLabelExpressions"],
+                at.field("matchLabelExpressions"),
+            );
+            let mut keys = BTreeMap::new();
+            each(parts, field_path, |part, at| {
+                let (key, field_path) = (as_str(&part["key"]), at.field("values"));
+                if list(&part["values"]).is_empty() {
+                    errors.required(field_path, "");
+                }
+                let mut values = BTreeSet::new();
+                each(&part["values"], field_path, |value, at| {
+                    if !values.insert(as_str(value)) {
+                        errors.duplicate(at, value.clone());
+                    }
+                });
+                errors.qualified_name(at.field("key"), key);
+                if keys.insert(key, values).is_some() {
+                    errors.duplicate(at.field("key"), key);
                 }
             });
-            faults.qualified_name(at.field("key"), key);
-            if keys.insert(key, values).is_some() {
-                faults.duplicate(at.field("key"), key);
+            for _ in seen.iter().filter(|known| **known == keys) {
+                errors.duplicate(field_path, "");
             }
-        });
-        for _ in seen.iter().filter(|known| **known == keys) {
-            faults.duplicate(place, "");
-        }
-        seen.push(keys);
-    });
+            seen.push(keys);
+        },
+    );
 }
 
 impl Strategy for StorageClass {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         fill(object, "reclaimPolicy", "Delete");
         fill(object, "volumeBindingMode", "Immediate");
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        const MOST_PARAMETERS: usize = 512;
-        const MOST_BYTES: usize = 256 << 10;
-        let mut faults = Faults::default();
-        match word(&object["provisioner"]) {
-            "" => faults.required(Place::Root("provisioner"), ""),
+        const MAX_PARAMETERS: usize = 512;
+        const MAX_BYTES: usize = 256 << 10;
+        let mut errors = FieldErrors::default();
+        match as_str(&object["provisioner"]) {
+            "" => errors.required(FieldPath::Root("provisioner"), ""),
             name => {
                 let wrong = names::qualified_name(&name.to_lowercase());
-                faults.spelling(Place::Root("provisioner"), &name.to_lowercase(), wrong);
+                errors.invalid_each(FieldPath::Root("provisioner"), &name.to_lowercase(), wrong);
             }
         }
-        let (parameters, at) = (pairs(object, "/parameters"), Place::Root("parameters"));
+        let (parameters, at) = (pairs(object, "/parameters"), FieldPath::Root("parameters"));
         let size = parameters
             .iter()
             .map(|(key, value)| key.len() + value.len());
-        if parameters.len() > MOST_PARAMETERS {
-            faults.too_long(at, MOST_PARAMETERS);
-        } else if size.sum::<usize>() > MOST_BYTES {
-            faults.too_long(at, MOST_BYTES);
+        if parameters.len() > MAX_PARAMETERS {
+            errors.too_long(at, MAX_PARAMETERS);
+        } else if size.sum::<usize>() > MAX_BYTES {
+            errors.too_long(at, MAX_BYTES);
         }
         if parameters.iter().any(|(key, _)| key.is_empty()) {
-            faults.invalid(at, "", "field can not be empty.");
+            errors.invalid(at, "", "field can not be empty.");
         }
         let policies = ["Delete", "Retain"];
-        faults.one_of(
-            Place::Root("reclaimPolicy"),
+        errors.one_of(
+            FieldPath::Root("reclaimPolicy"),
             &object["reclaimPolicy"],
             &policies,
         );
         let modes = ["Immediate", "WaitForFirstConsumer"];
         let mode = &object["volumeBindingMode"];
-        faults.one_of(Place::Root("volumeBindingMode"), mode, &modes);
-        topologies(&object["allowedTopologies"], &mut faults);
-        faults.found()
+        errors.one_of(FieldPath::Root("volumeBindingMode"), mode, &modes);
+        topologies(&object["allowedTopologies"], &mut errors);
+        errors.into_vec()
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {

@@ -18,7 +18,7 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::mistyped;
+use super::type_errors;
 use crate::{
     column::custom,
     json::{at, condition, items, text},
@@ -35,7 +35,7 @@ pub fn kinds() -> Vec<Kind> {
         short_names: &["hc"],
         columns: columns(),
         subresources: vec![status()],
-        strategy: Arc::new(HostedClusters),
+        strategy: Arc::new(HostedStrategy),
         ..Kind::new(
             GROUP,
             VERSION,
@@ -101,9 +101,9 @@ fn hosted_version(object: &Value) -> &str {
     })
 }
 
-struct HostedClusters;
+struct HostedStrategy;
 
-impl HostedClusters {
+impl HostedStrategy {
     /// Prunes unknown fields and returns their paths. Nulls are kept: absent, null and empty stay distinct in storage.
     fn drop_unknown<T: serde::de::DeserializeOwned>(
         object: &mut Value,
@@ -118,7 +118,7 @@ impl HostedClusters {
         let unknown = reading
             .dropped
             .into_iter()
-            .filter(|steps| !decode::reach(part, steps).is_none_or(Value::is_null))
+            .filter(|steps| !decode::value_at(part, steps).is_none_or(Value::is_null))
             .collect::<Vec<_>>();
         decode::prune(part, &unknown);
         unknown
@@ -128,7 +128,7 @@ impl HostedClusters {
     }
 }
 
-impl Strategy for HostedClusters {
+impl Strategy for HostedStrategy {
     fn prune(&self, object: &mut Value) -> Vec<String> {
         let mut dropped = super::prune_fields(object, &["spec", "status"]);
         dropped.extend(Self::drop_unknown::<HostedClusterSpec>(object, "spec"));
@@ -144,14 +144,14 @@ impl Strategy for HostedClusters {
         let mut errors = Vec::new();
         match decode::read::<HostedClusterSpec>(spec, "spec") {
             Ok(_) => errors.extend(validation::spec(spec)),
-            Err(error) => errors.extend(mistyped::<HostedClusterSpec, HostedClusterStatus>(
+            Err(error) => errors.extend(type_errors::<HostedClusterSpec, HostedClusterStatus>(
                 object, "spec", error,
             )),
         }
         if let Some(status) = object.get("status")
             && let Err(error) = decode::read::<HostedClusterStatus>(status, "status")
         {
-            errors.extend(mistyped::<HostedClusterSpec, HostedClusterStatus>(
+            errors.extend(type_errors::<HostedClusterSpec, HostedClusterStatus>(
                 object, "status", error,
             ));
         }
@@ -159,7 +159,7 @@ impl Strategy for HostedClusters {
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        validation::change(new, old)
+        validation::validate_update(new, old)
     }
 }
 

@@ -15,10 +15,10 @@ fn paths(errors: &[FieldError]) -> Vec<&str> {
 }
 
 #[test]
-fn what_is_wrong_is_named_by_its_field() {
-    let gke = |place: &Value| {
+fn errors_name_the_invalid_field() {
+    let gke = |location: &Value| {
         let mut config = json!({"imported": true, "projectID": "p", "clusterName": "c"});
-        for (field, value) in place.as_object().unwrap() {
+        for (field, value) in location.as_object().unwrap() {
             config[field] = value.clone();
         }
         json!({"spec": {"gkeConfig": config}})
@@ -94,12 +94,12 @@ fn what_is_wrong_is_named_by_its_field() {
         ("nothing", json!({}), vec!["spec"]),
     ];
     for (name, object, want) in table {
-        assert_eq!(paths(&HostedClusters.validate(&object)), want, "{name}");
+        assert_eq!(paths(&HostedStrategy.validate(&object)), want, "{name}");
     }
 }
 
 #[test]
-fn what_is_decided_at_creation_does_not_change() {
+fn create_only_fields_are_immutable() {
     let group = |role: &str| json!([{"nodegroupName": "a", "nodeRole": role}]);
     let table = [
         (
@@ -155,7 +155,7 @@ fn what_is_decided_at_creation_does_not_change() {
         let mut old = eks(&old);
         old["status"] = json!({"eksStatus": {"upstreamSpec": {"kmsKey": "upstream"}}});
         assert_eq!(
-            paths(&HostedClusters.validate_update(&eks(&new), &old)),
+            paths(&HostedStrategy.validate_update(&eks(&new), &old)),
             want,
             "{name}"
         );
@@ -165,7 +165,7 @@ fn what_is_decided_at_creation_does_not_change() {
 /// A cluster's location is immutable. After a change from a region to one of its zones the cluster would not be found, and its
 /// object could be deleted while the cluster keeps running.
 #[test]
-fn a_cluster_stays_in_its_place() {
+fn location_is_immutable() {
     let gke = json!({"projectID": "p", "clusterName": "c", "region": "europe-west1"});
     let aks = json!({"resourceGroup": "g", "clusterName": "c", "resourceLocation": "westeurope"});
     let eks = json!({"displayName": "c", "region": "eu-west-1"});
@@ -224,7 +224,7 @@ fn a_cluster_stays_in_its_place() {
         for (field, value) in changes.as_object().unwrap() {
             new[field] = value.clone();
         }
-        let errors = HostedClusters.validate_update(&of(provider, &new), &of(provider, old));
+        let errors = HostedStrategy.validate_update(&of(provider, &new), &of(provider, old));
         let want = want
             .iter()
             .map(|field| format!("spec.{}.{field}", provider.config_field()));
@@ -234,7 +234,7 @@ fn a_cluster_stays_in_its_place() {
 
 /// If a GKE cluster was created with part of `ipAllocationPolicy`, the remaining fields may be filled in later.
 #[test]
-fn the_rest_of_what_creation_decides_may_be_filled_in() {
+fn unset_create_only_fields_may_be_filled_in() {
     let of = |policy: Value| {
         json!({"spec": {"gkeConfig": {"projectID": "p", "clusterName": "c", "region": "r", "imported": false,
             "ipAllocationPolicy": policy}}})
@@ -257,45 +257,45 @@ fn the_rest_of_what_creation_decides_may_be_filled_in() {
         ),
     ];
     for (policy, want) in table {
-        let errors = HostedClusters.validate_update(&of(policy.clone()), &old);
+        let errors = HostedStrategy.validate_update(&of(policy.clone()), &old);
         assert_eq!(paths(&errors), want, "{policy}");
     }
 }
 
 #[test]
-fn what_was_not_made_here_may_be_adopted() {
-    let wanted = |imported: bool| eks(&json!({"imported": imported}));
-    let refused = vec!["spec.eksConfig.imported"];
+fn imported_may_be_set_until_the_cluster_is_created() {
+    let with_imported = |imported: bool| eks(&json!({"imported": imported}));
+    let rejected = vec!["spec.eksConfig.imported"];
     let table = [
         (false, true, json!(null), vec![]),
         (false, true, json!({"phase": "Failed"}), vec![]),
-        (false, true, json!({"created": "t"}), refused.clone()),
+        (false, true, json!({"created": "t"}), rejected.clone()),
         (
             false,
             true,
             json!({"eksStatus": {"syncedSpec": {}}}),
-            refused.clone(),
+            rejected.clone(),
         ),
-        (true, false, json!(null), refused),
+        (true, false, json!(null), rejected),
     ];
     for (before, after, status, want) in table {
-        let mut old = wanted(before);
+        let mut old = with_imported(before);
         old["status"] = status.clone();
-        let errors = HostedClusters.validate_update(&wanted(after), &old);
+        let errors = HostedStrategy.validate_update(&with_imported(after), &old);
         assert_eq!(paths(&errors), want, "{before} {after} {status}");
     }
 }
 
 #[test]
-fn absent_null_and_empty_stay_apart() {
+fn absent_null_and_empty_stay_distinct() {
     let mut object = eks(&json!({"tags": null, "loggingTypes": [], "kmsKey": "", "odd": 1}));
-    assert_eq!(HostedClusters.prune(&mut object), ["spec.eksConfig.odd"]);
+    assert_eq!(HostedStrategy.prune(&mut object), ["spec.eksConfig.odd"]);
     let config = &object["spec"]["eksConfig"];
     assert_eq!(config.get("tags"), Some(&json!(null)));
     assert_eq!(config.get("loggingTypes"), Some(&json!([])));
     assert_eq!(config.get("kmsKey"), Some(&json!("")));
     assert_eq!(config.get("subnets"), None);
-    assert!(HostedClusters.validate(&object).is_empty());
+    assert!(HostedStrategy.validate(&object).is_empty());
 }
 
 #[test]

@@ -52,13 +52,13 @@ pub fn spec(spec: &Value) -> Vec<FieldError> {
     }
     if let Some((provider, config)) = Provider::of(spec) {
         let path = format!("spec.{}", provider.config_field());
-        structure(provider.fields(), config, &path, &mut errors);
-        errors.extend(of_provider(provider, config, &path));
+        validate_fields(provider.fields(), config, &path, &mut errors);
+        errors.extend(validate_provider(provider, config, &path));
     }
     errors
 }
 
-fn structure(fields: &[Field], value: &Value, path: &str, errors: &mut Vec<FieldError>) {
+fn validate_fields(fields: &[Field], value: &Value, path: &str, errors: &mut Vec<FieldError>) {
     for field in fields {
         let (value, path) = (&value[field.name], format!("{path}.{}", field.name));
         if value.is_null() || (field.required && value == "") {
@@ -67,11 +67,17 @@ fn structure(fields: &[Field], value: &Value, path: &str, errors: &mut Vec<Field
             }
             continue;
         }
-        one(field, field.form, value, &path, errors);
+        validate_value(field, field.form, value, &path, errors);
     }
 }
 
-fn one(field: &Field, form: Form, value: &Value, path: &str, errors: &mut Vec<FieldError>) {
+fn validate_value(
+    field: &Field,
+    form: Form,
+    value: &Value,
+    path: &str,
+    errors: &mut Vec<FieldError>,
+) {
     let count = value
         .as_array()
         .map_or(0, Vec::len)
@@ -98,7 +104,7 @@ fn one(field: &Field, form: Form, value: &Value, path: &str, errors: &mut Vec<Fi
         Form::Integer | Form::Boolean => {}
         Form::Set(element) => {
             for (i, item) in value.as_array().into_iter().flatten().enumerate() {
-                one(field, *element, item, &format!("{path}[{i}]"), errors);
+                validate_value(field, *element, item, &format!("{path}[{i}]"), errors);
             }
         }
         Form::Map => {
@@ -108,12 +114,12 @@ fn one(field: &Field, form: Form, value: &Value, path: &str, errors: &mut Vec<Fi
                 }
             }
         }
-        Form::Struct(fields) | Form::Whole(fields) => structure(fields, value, path, errors),
+        Form::Struct(fields) | Form::Whole(fields) => validate_fields(fields, value, path, errors),
         Form::Keyed(key, fields) => {
             let mut seen = BTreeSet::new();
             for (i, item) in value.as_array().into_iter().flatten().enumerate() {
                 let path = format!("{path}[{i}]");
-                structure(fields, item, &path, errors);
+                validate_fields(fields, item, &path, errors);
                 if let Some(name) = item[key].as_str().filter(|name| !seen.insert(*name)) {
                     errors.push(FieldError::duplicate(format!("{path}.{key}"), &name.into()));
                 }
@@ -138,7 +144,7 @@ fn is_version(text: &str) -> bool {
 }
 
 /// Runs the provider-specific checks that the field table cannot express.
-fn of_provider(provider: Provider, config: &Value, path: &str) -> Vec<FieldError> {
+fn validate_provider(provider: Provider, config: &Value, path: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let secret = &config[provider.secret_field()];
     if let Some(name) = secret.as_str().filter(|name| !name.is_empty())
@@ -183,12 +189,12 @@ fn of_provider(provider: Provider, config: &Value, path: &str) -> Vec<FieldError
         ));
     }
     if provider == Provider::Gke {
-        let place = |field: &str| {
+        let is_set = |field: &str| {
             config[field]
                 .as_str()
-                .is_some_and(|place| !place.is_empty())
+                .is_some_and(|is_set| !is_set.is_empty())
         };
-        match (place("region"), place("zone")) {
+        match (is_set("region"), is_set("zone")) {
             (false, false) => {
                 errors.push(FieldError::required(
                     format!("{path}.region"),
@@ -213,9 +219,9 @@ fn of_provider(provider: Provider, config: &Value, path: &str) -> Vec<FieldError
 }
 
 /// Rejects changes to immutable fields. A create-only field may still be set to the value that the cloud reports.
-pub fn change(new: &Value, old: &Value) -> Vec<FieldError> {
+pub fn validate_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    let (Some((provider, wanted)), Some((before, had))) = (
+    let (Some((provider, new_config)), Some((before, old_config))) = (
         Provider::of(at(new, "/spec")),
         Provider::of(at(old, "/spec")),
     ) else {
@@ -232,24 +238,29 @@ pub fn change(new: &Value, old: &Value) -> Vec<FieldError> {
     let status = at(old, "/status");
     let upstream = &status[provider.status_field()]["upstreamSpec"];
     let path = format!("spec.{}", provider.config_field());
-    let mut had = had.clone();
-    if had["imported"] == false && wanted["imported"] == true {
+    let mut old_config = old_config.clone();
+    if old_config["imported"] == false && new_config["imported"] == true {
         let status = HostedClusterStatus::deserialize(status).unwrap_or_default();
         if !status.has_made(provider) {
             // This object has not created a cluster yet, so it may adopt an existing one instead.
-            had["imported"] = true.into();
+            old_config["imported"] = true.into();
         }
     }
-    immutable(
+    validate_immutable(
         provider.fields(),
-        [wanted, &had, upstream],
+        [new_config, &old_config, upstream],
         &path,
         &mut errors,
     );
     errors
 }
 
-fn immutable(fields: &[Field], values: [&Value; 3], path: &str, errors: &mut Vec<FieldError>) {
+fn validate_immutable(
+    fields: &[Field],
+    values: [&Value; 3],
+    path: &str,
+    errors: &mut Vec<FieldError>,
+) {
     for field in fields {
         let [new, old, upstream] = values.map(|value| &value[field.name]);
         let path = format!("{path}.{}", field.name);
@@ -269,7 +280,7 @@ fn immutable(fields: &[Field], values: [&Value; 3], path: &str, errors: &mut Vec
             continue;
         }
         match field.form {
-            Form::Struct(fields) => immutable(fields, [new, old, upstream], &path, errors),
+            Form::Struct(fields) => validate_immutable(fields, [new, old, upstream], &path, errors),
             Form::Keyed(key, fields) => {
                 for (i, item) in new.as_array().into_iter().flatten().enumerate() {
                     let same = |list: &Value| {
@@ -279,7 +290,7 @@ fn immutable(fields: &[Field], values: [&Value; 3], path: &str, errors: &mut Vec
                     if let Some(old) = same(old) {
                         let upstream = same(upstream).unwrap_or_default();
                         let path = format!("{path}[{i}]");
-                        immutable(fields, [item, &old, &upstream], &path, errors);
+                        validate_immutable(fields, [item, &old, &upstream], &path, errors);
                     }
                 }
             }

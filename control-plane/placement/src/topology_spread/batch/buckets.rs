@@ -12,8 +12,8 @@ use std::{
 
 use super::{
     classes::Classes,
-    dimension::{Dimension, NOWHERE},
-    distinct::Distinct,
+    dimension::{Dimension, NO_INDEX},
+    distinct::DistinctDomains,
 };
 
 /// The level of a class that does not depend on the dimension's counts.
@@ -23,10 +23,10 @@ pub(super) const NO_LEVEL: i64 = i64::MIN;
 #[derive(Debug)]
 pub(super) struct Group {
     /// Any class of the group, used to look up the group's domains.
-    pub example: u32,
+    pub representative: u32,
     /// The group's non-empty buckets.
     pub buckets: Vec<u32>,
-    known: HashMap<Box<[i64]>, u32>,
+    index_by_key: HashMap<Box<[i64]>, u32>,
     /// The number of scored classes that pass the fine hard dimensions.
     pub passing: usize,
 }
@@ -38,10 +38,10 @@ pub(super) struct Bucket {
     /// Whether the classes are scored (0 or 1), followed by their level in each fine dimension.
     pub(super) key: Box<[i64]>,
     /// A min-heap of (rank of the next node, class) pairs. Entries of classes that left the bucket are removed lazily.
-    pub(super) turns: BinaryHeap<Reverse<u64>>,
+    pub(super) ranks: BinaryHeap<Reverse<u64>>,
     pub classes: usize,
     /// The number of nodes with free capacity.
-    pub places: usize,
+    pub nodes: usize,
     /// Whether the bucket passes the fine hard dimensions.
     pub passes: bool,
 }
@@ -70,10 +70,10 @@ pub(super) struct Buckets {
     pub(super) bucket_of: Vec<u32>,
     pub(super) group_of: Vec<u32>,
     /// For each fine dimension, the start offset of each domain and the classes sorted by domain.
-    pub(super) residents: Vec<(Vec<u32>, Vec<u32>)>,
+    pub(super) classes_by_domain: Vec<(Vec<u32>, Vec<u32>)>,
     /// The ceilings of the fine dimensions that [`Bucket::passes`] was computed from.
     pub(super) ceilings: Vec<Option<i64>>,
-    pub distinct: Distinct,
+    pub distinct: DistinctDomains,
     pub(super) scratch: Vec<i64>,
     pub(super) moving: Vec<u32>,
     /// The number of classes and buckets visited or moved, for the work limit.
@@ -83,42 +83,42 @@ pub(super) struct Buckets {
 impl Buckets {
     /// Builds the index. `by_distinct` lists the dimensions whose weight depends on the number of feasible domains.
     pub fn new(dims: &[Dimension], classes: &Classes, by_distinct: &[usize]) -> Self {
-        let count = u32::try_from(classes.len()).unwrap_or(NOWHERE);
+        let count = u32::try_from(classes.len()).unwrap_or(NO_INDEX);
         let mut buckets = Self {
             fine: Vec::new(),
             fine_dims: Vec::new(),
             groups: Vec::new(),
             slab: Vec::new(),
             free: Vec::new(),
-            bucket_of: vec![NOWHERE; classes.len()],
+            bucket_of: vec![NO_INDEX; classes.len()],
             group_of: vec![0; classes.len()],
-            residents: Vec::new(),
+            classes_by_domain: Vec::new(),
             ceilings: Vec::new(),
-            distinct: Distinct::default(),
+            distinct: DistinctDomains::default(),
             scratch: Vec::new(),
             moving: Vec::new(),
             work: 0,
         };
         for (dim, dimension) in dims.iter().enumerate() {
-            let (starts, list) = residents(dimension.domains(), classes, dim);
-            let most = starts.windows(2).map(|at| at[1] - at[0]).max().unwrap_or(0);
+            let (starts, list) = classes_by_domain(dimension.domains(), classes, dim);
+            let largest_domain = starts.windows(2).map(|at| at[1] - at[0]).max().unwrap_or(0);
             // Per replica, a coarse dimension costs one visit per domain, and a fine one costs one move per class of a domain.
-            if most as usize > dimension.domains() {
+            if largest_domain as usize > dimension.domains() {
                 buckets.fine.push(None);
             } else {
-                buckets.fine.push(Some(buckets.residents.len()));
+                buckets.fine.push(Some(buckets.classes_by_domain.len()));
                 buckets.fine_dims.push(dim);
-                buckets.residents.push((starts, list));
+                buckets.classes_by_domain.push((starts, list));
             }
         }
         buckets.group(dims, classes, count);
         let tracked = by_distinct
             .iter()
             .filter_map(|&dim| buckets.fine[dim].map(|fine| (dim, fine, dims[dim].domains())));
-        buckets.distinct = Distinct::new(tracked.collect(), buckets.groups.len());
-        buckets.ceilings = buckets.judge(dims);
+        buckets.distinct = DistinctDomains::new(tracked.collect(), buckets.groups.len());
+        buckets.ceilings = buckets.fine_ceilings(dims);
         for class in 0..count {
-            buckets.enter(class, dims, classes);
+            buckets.insert_class(class, dims, classes);
         }
         buckets.recount(classes);
         buckets
@@ -128,7 +128,7 @@ impl Buckets {
         let coarse: Vec<usize> = (0..dims.len())
             .filter(|&dim| self.fine[dim].is_none())
             .collect();
-        let mut known: HashMap<Box<[(u32, bool)]>, u32> = HashMap::new();
+        let mut index_by_key: HashMap<Box<[(u32, bool)]>, u32> = HashMap::new();
         let mut key = Vec::new();
         for class in 0..count {
             key.clear();
@@ -136,15 +136,15 @@ impl Buckets {
                 let position = classes.position(class, dim);
                 (position.domain, position.reads)
             }));
-            let group = if let Some(&group) = known.get(key.as_slice()) {
+            let group = if let Some(&group) = index_by_key.get(key.as_slice()) {
                 group
             } else {
-                let group = u32::try_from(self.groups.len()).unwrap_or(NOWHERE);
-                known.insert(key.as_slice().into(), group);
+                let group = u32::try_from(self.groups.len()).unwrap_or(NO_INDEX);
+                index_by_key.insert(key.as_slice().into(), group);
                 self.groups.push(Group {
-                    example: class,
+                    representative: class,
                     buckets: Vec::new(),
-                    known: HashMap::new(),
+                    index_by_key: HashMap::new(),
                     passing: 0,
                 });
                 group
@@ -160,18 +160,18 @@ impl Buckets {
     /// Returns the lowest node rank in a bucket, and the class of that node.
     pub fn first(&mut self, bucket: u32, classes: &Classes) -> Option<(u32, u32)> {
         let of = &self.bucket_of;
-        let turns = &mut self.slab[bucket as usize].turns;
-        while let Some(&Reverse(entry)) = turns.peek() {
-            let (turn, class) = split(entry);
-            if of[class as usize] == bucket && classes.next(class) == Some(turn) {
-                return Some((turn, class));
+        let ranks = &mut self.slab[bucket as usize].ranks;
+        while let Some(&Reverse(entry)) = ranks.peek() {
+            let (rank, class) = split(entry);
+            if of[class as usize] == bucket && classes.next(class) == Some(rank) {
+                return Some((rank, class));
             }
-            turns.pop();
+            ranks.pop();
         }
         None
     }
 
-    pub(super) fn judge(&self, dims: &[Dimension]) -> Vec<Option<i64>> {
+    pub(super) fn fine_ceilings(&self, dims: &[Dimension]) -> Vec<Option<i64>> {
         self.fine_dims
             .iter()
             .map(|&dim| dims[dim].ceiling())
@@ -199,65 +199,65 @@ impl Buckets {
     }
 
     /// Inserts a class into the bucket for its levels, if it has free capacity.
-    pub(super) fn enter(&mut self, class: u32, dims: &[Dimension], classes: &Classes) {
-        let Some(turn) = classes.next(class) else {
+    pub(super) fn insert_class(&mut self, class: u32, dims: &[Dimension], classes: &Classes) {
+        let Some(rank) = classes.next(class) else {
             return;
         };
         self.set_key(class, dims, classes);
         let group = self.group_of[class as usize];
         let bucket = match self.groups[group as usize]
-            .known
+            .index_by_key
             .get(self.scratch.as_slice())
         {
             Some(&bucket) => bucket,
-            None => self.open(group),
+            None => self.create_bucket(group),
         };
         self.bucket_of[class as usize] = bucket;
         let entry = &mut self.slab[bucket as usize];
-        entry.turns.push(Reverse(join(turn, class)));
+        entry.ranks.push(Reverse(join(rank, class)));
         entry.classes += 1;
-        entry.places += classes.left(class);
+        entry.nodes += classes.left(class);
         if entry.passes && entry.is_scored() {
             self.groups[group as usize].passing += 1;
         }
     }
 
-    fn open(&mut self, group: u32) -> u32 {
+    fn create_bucket(&mut self, group: u32) -> u32 {
         let key: Box<[i64]> = self.scratch.as_slice().into();
         let fresh = Bucket {
             group,
             passes: Self::passes(&self.ceilings, &key),
             key: key.clone(),
-            turns: BinaryHeap::new(),
+            ranks: BinaryHeap::new(),
             classes: 0,
-            places: 0,
+            nodes: 0,
         };
         let bucket = if let Some(bucket) = self.free.pop() {
             self.slab[bucket as usize] = fresh;
             bucket
         } else {
             self.slab.push(fresh);
-            u32::try_from(self.slab.len() - 1).unwrap_or(NOWHERE)
+            u32::try_from(self.slab.len() - 1).unwrap_or(NO_INDEX)
         };
         let group = &mut self.groups[group as usize];
-        group.known.insert(key, bucket);
+        group.index_by_key.insert(key, bucket);
         group.buckets.push(bucket);
         bucket
     }
 
     /// Removes a class from its bucket. `nodes` is its number of nodes with free capacity when it was inserted.
-    pub(super) fn leave(&mut self, class: u32, places: usize) {
-        let bucket = std::mem::replace(&mut self.bucket_of[class as usize], NOWHERE);
+    pub(super) fn remove_class(&mut self, class: u32, nodes: usize) {
+        let bucket = std::mem::replace(&mut self.bucket_of[class as usize], NO_INDEX);
         let entry = &mut self.slab[bucket as usize];
         entry.classes -= 1;
-        entry.places -= places;
+        entry.nodes -= nodes;
         let group = &mut self.groups[entry.group as usize];
         if entry.passes && entry.is_scored() {
             group.passing -= 1;
         }
         if entry.classes == 0 {
-            entry.turns = BinaryHeap::new();
-            group.known.remove(&entry.key);
+            entry.ranks = BinaryHeap::new();
+            group.index_by_key.remove(&entry.key);
             if let Some(at) = group.buckets.iter().position(|&other| other == bucket) {
                 group.buckets.swap_remove(at);
             }
@@ -267,8 +267,8 @@ impl Buckets {
 }
 
 /// Returns the start offset of each domain, and the classes sorted by domain.
-fn residents(domains: usize, classes: &Classes, dim: usize) -> (Vec<u32>, Vec<u32>) {
-    let count = u32::try_from(classes.len()).unwrap_or(NOWHERE);
+fn classes_by_domain(domains: usize, classes: &Classes, dim: usize) -> (Vec<u32>, Vec<u32>) {
+    let count = u32::try_from(classes.len()).unwrap_or(NO_INDEX);
     let domain = |class: u32| {
         Some(classes.position(class, dim).domain as usize).filter(|&domain| domain < domains)
     };
@@ -295,8 +295,8 @@ pub(super) fn of_domain((starts, list): &(Vec<u32>, Vec<u32>), domain: u32) -> &
     &list[starts[at] as usize..starts[at + 1] as usize]
 }
 
-fn join(turn: u32, class: u32) -> u64 {
-    u64::from(turn) << 32 | u64::from(class)
+fn join(rank: u32, class: u32) -> u64 {
+    u64::from(rank) << 32 | u64::from(class)
 }
 
 #[expect(

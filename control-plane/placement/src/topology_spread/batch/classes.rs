@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use super::{
-    dimension::{NOWHERE, Position},
-    layout::Laid,
+    dimension::{NO_INDEX, Position},
+    layout::BatchLayout,
 };
 
 /// The classes of a batch, as flat tables indexed by class. A node is stored as its *rank* in the tie-break order.
@@ -29,47 +29,47 @@ fn key(position: Position) -> u64 {
 
 impl Classes {
     /// Partitions the nodes with free capacity into classes. `order` is the tie-break order.
-    pub fn new(laid: &Laid, order: &[u32], room: &[u64]) -> Self {
-        let dims = laid.dims.len();
-        let turns: Vec<u32> = (0..order.len())
-            .filter(|&turn| {
-                let place = order[turn] as usize;
-                room[place] > 0 && laid.candidate[place]
+    pub fn new(layout: &BatchLayout, order: &[u32], free_capacity: &[u64]) -> Self {
+        let dims = layout.dims.len();
+        let ranks: Vec<u32> = (0..order.len())
+            .filter(|&rank| {
+                let node = order[rank] as usize;
+                free_capacity[node] > 0 && layout.candidate[node]
             })
-            .map(|turn| u32::try_from(turn).unwrap_or(NOWHERE))
+            .map(|rank| u32::try_from(rank).unwrap_or(NO_INDEX))
             .collect();
-        let hard = laid
+        let hard = layout
             .dims
             .iter()
             .take_while(|dim| dim.ceiling().is_some())
             .count();
         // Soft dimensions do not apply to a node that is not scored.
-        let position = |dim: usize, place: usize| {
-            if dim >= hard && !laid.scored[place] {
+        let position = |dim: usize, node: usize| {
+            if dim >= hard && !layout.scored[node] {
                 Position {
-                    domain: NOWHERE,
+                    domain: NO_INDEX,
                     reads: false,
                     adds: false,
                 }
             } else {
-                laid.positions[dim][place]
+                layout.positions[dim][node]
             }
         };
-        let mut class_of = vec![0_u32; turns.len()];
+        let mut class_of = vec![0_u32; ranks.len()];
         let mut count = refine(&mut class_of, 1, 2, |at| {
-            u64::from(laid.scored[order[turns[at] as usize] as usize])
+            u64::from(layout.scored[order[ranks[at] as usize] as usize])
         });
         for dim in 0..dims {
-            let kinds = (laid.dims[dim].domains() as u64) << 2;
+            let kinds = (layout.dims[dim].domains() as u64) << 2;
             count = refine(&mut class_of, count, kinds, |at| {
-                key(position(dim, order[turns[at] as usize] as usize))
+                key(position(dim, order[ranks[at] as usize] as usize))
             });
         }
         let mut classes = Self {
             dims,
             positions: Vec::with_capacity(count * dims),
             scored: Vec::with_capacity(count),
-            members: vec![0; turns.len()],
+            members: vec![0; ranks.len()],
             next: vec![0; count],
             end: vec![0; count],
         };
@@ -83,15 +83,15 @@ impl Classes {
             classes.end[class] = classes.next[class];
         }
         for (at, &class) in class_of.iter().enumerate() {
-            let place = order[turns[at] as usize] as usize;
+            let node = order[ranks[at] as usize] as usize;
             let end = &mut classes.end[class as usize];
             if *end == classes.next[class as usize] && class as usize == classes.scored.len() {
                 classes
                     .positions
-                    .extend((0..dims).map(|dim| position(dim, place)));
-                classes.scored.push(laid.scored[place]);
+                    .extend((0..dims).map(|dim| position(dim, node)));
+                classes.scored.push(layout.scored[node]);
             }
-            classes.members[*end as usize] = turns[at];
+            classes.members[*end as usize] = ranks[at];
             *end += 1;
         }
         classes
@@ -142,7 +142,7 @@ fn refine(class_of: &mut [u32], count: usize, kinds: u64, kind: impl Fn(usize) -
         .filter(|&size| size <= 16 * class_of.len() + 1024);
     if let Some(size) = table {
         // The last `count` entries are for nodes that are in no domain.
-        let mut known = vec![NOWHERE; size + count];
+        let mut known = vec![NO_INDEX; size + count];
         for (at, of) in class_of.iter_mut().enumerate() {
             let class = *of as usize;
             let kind = kind(at);
@@ -152,7 +152,7 @@ fn refine(class_of: &mut [u32], count: usize, kinds: u64, kind: impl Fn(usize) -
             } else {
                 size + class
             };
-            if known[entry] == NOWHERE {
+            if known[entry] == NO_INDEX {
                 known[entry] = fresh();
             }
             *of = known[entry];

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Direction, recurrence::Recurrence};
 
 /// The sentinel for a missing domain, bucket or class.
-pub(super) const NOWHERE: u32 = u32::MAX;
+pub(super) const NO_INDEX: u32 = u32::MAX;
 
 /// Whether a dimension filters or scores nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,9 +38,9 @@ pub(super) struct Dimension {
     pub(super) counts: Vec<i64>,
     base: i64,
     /// Whether each domain is eligible, that is, included in the global minimum.
-    pub(super) in_table: Vec<bool>,
+    pub(super) eligible: Vec<bool>,
     /// Whether there are at least `minDomains` eligible domains. If not, the global minimum is 0.
-    pub(super) enough: bool,
+    pub(super) meets_min_domains: bool,
     /// The number of live eligible domains at each level.
     live: BTreeMap<i64, u32>,
     /// The lowest count among the settled eligible domains.
@@ -56,8 +56,8 @@ impl Dimension {
             role,
             counts: vec![0; domains],
             base: 0,
-            in_table: vec![false; domains],
-            enough: true,
+            eligible: vec![false; domains],
+            meets_min_domains: true,
             live: BTreeMap::new(),
             settled: None,
             readers: vec![0; domains],
@@ -74,9 +74,9 @@ impl Dimension {
             let count = self.counts[domain];
             let live = self.readers[domain] > 0;
             if live {
-                self.recurrence.join();
+                self.recurrence.add_domain();
             }
-            if self.in_table[domain] {
+            if self.eligible[domain] {
                 if live {
                     *self.live.entry(count).or_default() += 1;
                 } else {
@@ -113,12 +113,12 @@ impl Dimension {
 
     /// Returns whether `minDomains` is met, so that the global minimum follows the counts.
     pub fn has_minimum(&self) -> bool {
-        self.enough
+        self.meets_min_domains
     }
 
     /// Returns the global minimum, from which skew is measured.
     pub fn minimum(&self) -> i64 {
-        if !self.enough {
+        if !self.meets_min_domains {
             return 0;
         }
         match (self.live_minimum(), self.settled) {
@@ -128,10 +128,10 @@ impl Dimension {
     }
 
     /// Returns whether only this domain is at the global minimum, so that one more pod in it raises the minimum.
-    pub fn is_least_alone(&self, domain: u32) -> bool {
+    pub fn is_sole_minimum(&self, domain: u32) -> bool {
         let level = self.counts[domain as usize];
-        self.enough
-            && self.in_table[domain as usize]
+        self.meets_min_domains
+            && self.eligible[domain as usize]
             && level + self.base == self.minimum()
             && self.live.get(&level) == Some(&1)
             && self
@@ -140,8 +140,8 @@ impl Dimension {
     }
 
     /// Returns whether the domain is included in the global minimum.
-    pub fn is_in_table(&self, domain: u32) -> bool {
-        self.in_table[domain as usize]
+    pub fn is_eligible(&self, domain: u32) -> bool {
+        self.eligible[domain as usize]
     }
 
     /// Returns the *ceiling*: the highest level at which a node passes a hard dimension. Returns `None` for a soft one.
@@ -164,14 +164,14 @@ impl Dimension {
         if self.readers[at] == 0 {
             return;
         }
-        if self.in_table[at] {
-            self.leave(before);
+        if self.eligible[at] {
+            self.remove_live_level(before);
             *self.live.entry(before + change).or_default() += 1;
         }
-        self.recurrence.moved(domain, replicas);
+        self.recurrence.record_change(domain, replicas);
     }
 
-    fn leave(&mut self, level: i64) {
+    fn remove_live_level(&mut self, level: i64) {
         if let Some(domains) = self.live.get_mut(&level) {
             *domains -= 1;
             if *domains == 0 {
@@ -181,7 +181,7 @@ impl Dimension {
     }
 
     /// Records that a class that read the domain is full.
-    pub fn lose_reader(&mut self, domain: u32) {
+    pub fn remove_reader(&mut self, domain: u32) {
         let at = domain as usize;
         self.readers[at] -= 1;
         if self.readers[at] > 0 {
@@ -189,9 +189,9 @@ impl Dimension {
         }
         let level = self.counts[at];
         self.counts[at] += self.base;
-        self.recurrence.part();
-        if self.in_table[at] {
-            self.leave(level);
+        self.recurrence.remove_domain();
+        if self.eligible[at] {
+            self.remove_live_level(level);
             let count = level + self.base;
             self.settled = Some(self.settled.map_or(count, |least| least.min(count)));
         }
@@ -208,7 +208,7 @@ impl Dimension {
             .filter(|&domain| self.readers[domain] > 0)
             .map(|domain| {
                 (
-                    u32::try_from(domain).unwrap_or(NOWHERE),
+                    u32::try_from(domain).unwrap_or(NO_INDEX),
                     self.counts[domain],
                 )
             })

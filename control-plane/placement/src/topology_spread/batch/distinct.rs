@@ -1,44 +1,44 @@
 //! Counts the distinct domains of a fine dimension among the feasible nodes, which determines a soft constraint's weight.
 
-use super::dimension::NOWHERE;
+use super::dimension::NO_INDEX;
 
 /// The most groups that fit in a bit set. With more, domains are recounted for every decision.
-const MOST_GROUPS: usize = 128;
+const MAX_BITSET_GROUPS: usize = 128;
 
 /// For each domain, the set of groups in which it passes the fine dimensions, and the number of domains with each set. The
 /// groups that pass change with every replica, but the sets rarely do.
 #[derive(Debug, Default)]
-pub(super) struct Distinct {
-    tracked: Vec<Tracked>,
+pub(super) struct DistinctDomains {
+    tracked: Vec<TrackedDimension>,
     many_groups: bool,
 }
 
 #[derive(Debug)]
-struct Tracked {
+struct TrackedDimension {
     dim: usize,
     fine: usize,
-    sets: Vec<Set>,
+    sets: Vec<GroupSet>,
     sizes: Vec<(u128, usize)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Set {
+enum GroupSet {
     Few(u128),
     Many(Box<[u32]>),
 }
 
-impl Distinct {
+impl DistinctDomains {
     /// Creates the counter. Each entry of `tracked` is a dimension, its index among the fine ones, and its number of domains.
     pub fn new(tracked: Vec<(usize, usize, usize)>, groups: usize) -> Self {
-        let many_groups = groups > MOST_GROUPS;
+        let many_groups = groups > MAX_BITSET_GROUPS;
         let none = if many_groups {
-            Set::Many(Box::default())
+            GroupSet::Many(Box::default())
         } else {
-            Set::Few(0)
+            GroupSet::Few(0)
         };
         let tracked = tracked
             .into_iter()
-            .map(|(dim, fine, domains)| Tracked {
+            .map(|(dim, fine, domains)| TrackedDimension {
                 dim,
                 fine,
                 sets: vec![none.clone(); domains],
@@ -73,11 +73,11 @@ impl Distinct {
             return;
         };
         if many {
-            *set = Set::Many(groups.collect());
+            *set = GroupSet::Many(groups.collect());
             return;
         }
         let now = groups.fold(0_u128, |set, group| set | 1 << group);
-        let Set::Few(before) = std::mem::replace(set, Set::Few(now)) else {
+        let GroupSet::Few(before) = std::mem::replace(set, GroupSet::Few(now)) else {
             return;
         };
         if before == now {
@@ -105,9 +105,9 @@ impl Distinct {
             return (0, 0);
         };
         if self.many_groups {
-            let passes = |set: &&Set| match set {
-                Set::Many(groups) => groups.iter().any(|&group| passing[group as usize]),
-                Set::Few(_) => false,
+            let passes = |set: &&GroupSet| match set {
+                GroupSet::Many(groups) => groups.iter().any(|&group| passing[group as usize]),
+                GroupSet::Few(_) => false,
             };
             let count = tracked.sets.iter().filter(passes).count();
             return (count, tracked.sets.len() as u64);
@@ -127,4 +127,5 @@ impl Distinct {
     }
 }
 
-const _: () = assert!(MOST_GROUPS <= u128::BITS as usize && MOST_GROUPS < NOWHERE as usize);
+const _: () =
+    assert!(MAX_BITSET_GROUPS <= u128::BITS as usize && MAX_BITSET_GROUPS < NO_INDEX as usize);

@@ -1,27 +1,27 @@
 //! The main loop of a batch.
 
 use super::{
-    Direction, Placed, Request, TooMuch,
+    Direction, Placed, Request, WorkLimitExceeded,
     buckets::Buckets,
     classes::Classes,
     dimension::{Dimension, Role},
-    layout::lay,
+    layout::build_layout,
     order::Chooser,
     rounds::Rounds,
 };
 
 /// The work limit of a batch, in classes and buckets visited or moved.
-const MOST_WORK: u64 = 1 << 30;
+const MAX_WORK: u64 = 1 << 30;
 
 /// The largest replica count accepted. It exceeds any real workload and keeps sums over all nodes from overflowing.
-const MOST_REPLICAS: u64 = 1 << 36;
+const MAX_REPLICAS: u64 = 1 << 36;
 
 pub(super) struct Batch {
     pub dims: Vec<Dimension>,
     pub classes: Classes,
     pub buckets: Buckets,
     /// The number of replicas that can still be added to, or removed from, each node.
-    pub room: Vec<u64>,
+    pub free_capacity: Vec<u64>,
     by_distinct: Vec<usize>,
 }
 
@@ -30,19 +30,19 @@ pub(super) fn run(
     request: Request<'_>,
     kept: &[u64],
     direction: Direction,
-) -> Result<Placed, TooMuch> {
-    let places = request.order.len();
+) -> Result<Placed, WorkLimitExceeded> {
+    let node_count = request.order.len();
     let mut placed = Placed {
-        replicas: vec![0; places],
+        replicas: vec![0; node_count],
         unplaced: 0,
     };
-    if request.replicas > MOST_REPLICAS || kept.iter().any(|&kept| kept > MOST_REPLICAS) {
-        return Err(TooMuch {
+    if request.replicas > MAX_REPLICAS || kept.iter().any(|&kept| kept > MAX_REPLICAS) {
+        return Err(WorkLimitExceeded {
             done: 0,
             replicas: request.replicas,
         });
     }
-    if request.replicas == 0 || places == 0 {
+    if request.replicas == 0 || node_count == 0 {
         placed.unplaced = request.replicas;
         return Ok(placed);
     }
@@ -55,8 +55,8 @@ pub(super) fn run(
     let mut rounds = Rounds::new(&batch.dims, batch.classes.len());
     let mut left = request.replicas;
     while left > 0 {
-        if batch.buckets.work > MOST_WORK {
-            return Err(TooMuch {
+        if batch.buckets.work > MAX_WORK {
+            return Err(WorkLimitExceeded {
                 done: request.replicas - left,
                 replicas: request.replicas,
             });
@@ -66,17 +66,17 @@ pub(super) fn run(
             placed.unplaced = left;
             break;
         };
-        let Some(turn) = batch.classes.next(choice.class) else {
+        let Some(rank) = batch.classes.next(choice.class) else {
             placed.unplaced = left;
             break;
         };
-        let place = order[turn as usize] as usize;
-        let replicas = choice.replicas.min(left).min(batch.room[place]);
-        let filled = batch.take(choice.class, place, replicas, direction);
-        placed.replicas[place] += replicas;
+        let node = order[rank as usize] as usize;
+        let replicas = choice.replicas.min(left).min(batch.free_capacity[node]);
+        let filled = batch.apply_replicas(choice.class, node, replicas, direction);
+        placed.replicas[node] += replicas;
         left -= replicas;
         rounds.record(
-            place,
+            node,
             replicas,
             choice.by_differences,
             filled,
@@ -103,10 +103,10 @@ pub(super) fn run(
 
 impl Batch {
     fn new(request: Request<'_>, order: &[u32], kept: &[u64], direction: Direction) -> Self {
-        let laid = lay(request.axes, order.len(), kept, direction);
-        let room = request.capacity.to_vec();
-        let classes = Classes::new(&laid, order, &room);
-        let mut dims = laid.dims;
+        let layout = build_layout(request.axes, order.len(), kept, direction);
+        let free_capacity = request.capacity.to_vec();
+        let classes = Classes::new(&layout, order, &free_capacity);
+        let mut dims = layout.dims;
         let count = u32::try_from(classes.len()).unwrap_or(u32::MAX);
         for (dim, dimension) in dims.iter_mut().enumerate() {
             let readers = (0..count).map(|class| classes.position(class, dim));
@@ -129,30 +129,36 @@ impl Batch {
             dims,
             classes,
             buckets,
-            room,
+            free_capacity,
             by_distinct,
         }
     }
 
     /// Applies replicas to `node`, the next node of `class`. Returns whether that used up the node's capacity.
-    fn take(&mut self, class: u32, place: usize, replicas: u64, direction: Direction) -> bool {
+    fn apply_replicas(
+        &mut self,
+        class: u32,
+        node: usize,
+        replicas: u64,
+        direction: Direction,
+    ) -> bool {
         let count = i64::try_from(replicas).unwrap_or(i64::MAX);
         for (dimension, position) in self.dims.iter_mut().zip(self.classes.positions(class)) {
             if position.adds {
                 dimension.count(position.domain, count, direction);
             }
         }
-        let room = &mut self.room[place];
-        if *room != u64::MAX {
-            *room -= replicas;
+        let free_capacity = &mut self.free_capacity[node];
+        if *free_capacity != u64::MAX {
+            *free_capacity -= replicas;
         }
-        let filled = *room == 0;
+        let filled = *free_capacity == 0;
         self.buckets
             .update(class, filled, &self.dims, &mut self.classes);
         if filled && self.classes.next(class).is_none() {
             for (dimension, position) in self.dims.iter_mut().zip(self.classes.positions(class)) {
                 if position.reads {
-                    dimension.lose_reader(position.domain);
+                    dimension.remove_reader(position.domain);
                 }
             }
         }

@@ -2,12 +2,12 @@
 
 use super::{
     Direction,
-    dimension::{Dimension, NOWHERE, Position, Role},
+    dimension::{Dimension, NO_INDEX, Position, Role},
 };
 use crate::topology_spread::axis::{Axes, Axis, DomainId};
 
 /// The dimensions of a batch (hard ones first, in declaration order) and every node's position in each.
-pub(super) struct Laid {
+pub(super) struct BatchLayout {
     pub dims: Vec<Dimension>,
     /// The positions, indexed by dimension and then by node.
     pub positions: Vec<Vec<Position>>,
@@ -18,9 +18,14 @@ pub(super) struct Laid {
 }
 
 /// Builds the layout, counting the `kept` replicas of the workload itself on each node.
-pub(super) fn lay(axes: &Axes, places: usize, kept: &[u64], direction: Direction) -> Laid {
+pub(super) fn build_layout(
+    axes: &Axes,
+    node_count: usize,
+    kept: &[u64],
+    direction: Direction,
+) -> BatchLayout {
     let all_keys = |axes: &[Axis]| -> Vec<bool> {
-        let mut all = vec![true; places];
+        let mut all = vec![true; node_count];
         for axis in axes {
             for (all, domain) in all.iter_mut().zip(axis.domains()) {
                 *all &= domain.is_some();
@@ -32,14 +37,14 @@ pub(super) fn lay(axes: &Axes, places: usize, kept: &[u64], direction: Direction
     let scored = if axes.need_all_keys {
         all_keys(&axes.soft)
     } else {
-        vec![true; places]
+        vec![true; node_count]
     };
-    let mut laid = Laid {
+    let mut layout = BatchLayout {
         dims: Vec::new(),
         positions: Vec::new(),
         candidate: match direction {
             Direction::Add => eligible.clone(),
-            Direction::Remove => vec![true; places],
+            Direction::Remove => vec![true; node_count],
         },
         scored,
     };
@@ -58,28 +63,28 @@ pub(super) fn lay(axes: &Axes, places: usize, kept: &[u64], direction: Direction
             }
         };
         let domains = if per_node {
-            places
+            node_count
         } else {
             axis.values().len() + 1
         };
-        let missing = missing(axis);
+        let missing = missing_key_domain(axis);
         let mut dimension = Dimension::new(role, domains);
         let counted = if constraint.hard {
             &eligible
         } else {
-            &laid.scored
+            &layout.scored
         };
-        let mut positions = Vec::with_capacity(places);
-        for (place, &domain) in axis.domains().iter().enumerate() {
+        let mut positions = Vec::with_capacity(node_count);
+        for (node, &domain) in axis.domains().iter().enumerate() {
             // Hostname scoring counts a node's own pods, regardless of the node inclusion policies.
-            let takes_part = counted[place]
+            let takes_part = counted[node]
                 && if per_node {
                     domain.is_some()
                 } else {
-                    axis.takes_part[place]
+                    axis.takes_part[node]
                 };
             let at = if per_node {
-                u32::try_from(place).unwrap_or(NOWHERE)
+                u32::try_from(node).unwrap_or(NO_INDEX)
             } else {
                 domain.unwrap_or(missing)
             };
@@ -93,23 +98,24 @@ pub(super) fn lay(axes: &Axes, places: usize, kept: &[u64], direction: Direction
                 adds,
             });
             if takes_part {
-                let own = i64::try_from(kept[place]).unwrap_or(i64::MAX);
+                let own = i64::try_from(kept[node]).unwrap_or(i64::MAX);
                 let own = if adds { own } else { 0 };
                 let count = &mut dimension.counts[at as usize];
-                *count = count.saturating_add(i64::from(axis.pods[place]).saturating_add(own));
-                dimension.in_table[at as usize] = true;
+                *count = count.saturating_add(i64::from(axis.pods[node]).saturating_add(own));
+                dimension.eligible[at as usize] = true;
             }
         }
-        let table = dimension.in_table.iter().filter(|table| **table).count();
-        dimension.enough = i64::try_from(table).is_ok_and(|table| table >= constraint.min_domains);
-        laid.dims.push(dimension);
-        laid.positions.push(positions);
+        let table = dimension.eligible.iter().filter(|table| **table).count();
+        dimension.meets_min_domains =
+            i64::try_from(table).is_ok_and(|table| table >= constraint.min_domains);
+        layout.dims.push(dimension);
+        layout.positions.push(positions);
     }
-    laid
+    layout
 }
 
 /// Returns the domain for nodes without the topology key, which are counted together with the empty value.
-fn missing(axis: &Axis) -> DomainId {
+fn missing_key_domain(axis: &Axis) -> DomainId {
     let empty = axis.values().iter().position(String::is_empty);
-    DomainId::try_from(empty.unwrap_or(axis.values().len())).unwrap_or(NOWHERE)
+    DomainId::try_from(empty.unwrap_or(axis.values().len())).unwrap_or(NO_INDEX)
 }

@@ -53,7 +53,7 @@ pub struct Placed {
 #[error(
     "reached the work limit after {done} of {replicas} replicas: use fewer constraints, nodes or replicas"
 )]
-pub struct TooMuch {
+pub struct WorkLimitExceeded {
     /// The number of replicas processed before the limit was reached.
     pub done: u64,
     /// The number of replicas requested.
@@ -71,15 +71,18 @@ enum Direction {
 ///
 /// # Errors
 /// Returns [`WorkLimitExceeded`] after a fixed amount of work (about ten seconds), far more than a real fleet needs.
-pub fn place(request: Request<'_>) -> Result<Placed, TooMuch> {
-    place_beside(request, &vec![0; request.order.len()])
+pub fn place(request: Request<'_>) -> Result<Placed, WorkLimitExceeded> {
+    place_with_existing(request, &vec![0; request.order.len()])
 }
 
 /// Like [`place`], but also counts `kept`: the workload's own replicas on each node, which the axes do not include.
 ///
 /// # Errors
 /// Fails like [`place`].
-pub fn place_beside(request: Request<'_>, kept: &[u64]) -> Result<Placed, TooMuch> {
+pub fn place_with_existing(
+    request: Request<'_>,
+    kept: &[u64],
+) -> Result<Placed, WorkLimitExceeded> {
     engine::run(request, kept, Direction::Add)
 }
 
@@ -97,6 +100,6 @@ pub fn place_beside(request: Request<'_>, kept: &[u64]) -> Result<Placed, TooMuc
 ///
 /// # Errors
 /// Fails like [`place`].
-pub fn remove(request: Request<'_>, kept: &[u64]) -> Result<Placed, TooMuch> {
+pub fn remove(request: Request<'_>, kept: &[u64]) -> Result<Placed, WorkLimitExceeded> {
     engine::run(request, kept, Direction::Remove)
 }

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use super::{
     buckets::{Buckets, of_domain, split},
     classes::Classes,
-    dimension::{Dimension, NOWHERE},
+    dimension::{Dimension, NO_INDEX},
 };
 
 impl Buckets {
@@ -17,7 +17,7 @@ impl Buckets {
         for (fine, &dim) in self.fine_dims.iter().enumerate() {
             let position = classes.position(class, dim);
             if position.adds {
-                moving.extend(of_domain(&self.residents[fine], position.domain));
+                moving.extend(of_domain(&self.classes_by_domain[fine], position.domain));
             }
         }
         if filled {
@@ -29,7 +29,7 @@ impl Buckets {
         }
         self.work += moving.len() as u64;
         for &each in &moving {
-            if self.bucket_of[each as usize] == NOWHERE {
+            if self.bucket_of[each as usize] == NO_INDEX {
                 continue;
             }
             let left = classes.left(each);
@@ -43,16 +43,16 @@ impl Buckets {
                     continue;
                 }
             }
-            self.leave(each, left);
-            self.enter(each, dims, classes);
+            self.remove_class(each, left);
+            self.insert_class(each, dims, classes);
         }
         self.recount_domains(&moving, classes);
         self.moving = moving;
-        self.follow_ceilings(dims, classes);
+        self.update_ceilings(dims, classes);
     }
 
     /// Re-evaluates which buckets pass if the ceiling of a fine dimension has changed.
-    fn follow_ceilings(&mut self, dims: &[Dimension], classes: &Classes) {
+    fn update_ceilings(&mut self, dims: &[Dimension], classes: &Classes) {
         let same = self
             .fine_dims
             .iter()
@@ -61,7 +61,7 @@ impl Buckets {
         if same {
             return;
         }
-        self.ceilings = self.judge(dims);
+        self.ceilings = self.fine_ceilings(dims);
         let mut changed = Vec::new();
         for group in &mut self.groups {
             for &bucket in &group.buckets {
@@ -82,7 +82,7 @@ impl Buckets {
                 }
                 if self.distinct.is_needed() {
                     let of = &self.bucket_of;
-                    let members = entry.turns.iter().map(|&Reverse(entry)| split(entry).1);
+                    let members = entry.ranks.iter().map(|&Reverse(entry)| split(entry).1);
                     changed.extend(members.filter(|&class| of[class as usize] == bucket));
                 }
             }
@@ -98,17 +98,17 @@ impl Buckets {
         }
         let mut distinct = std::mem::take(&mut self.distinct);
         for &(dim, fine) in &distinct.dims() {
-            let mut last = NOWHERE;
+            let mut last = NO_INDEX;
             for &class in changed {
                 let domain = classes.position(class, dim).domain;
                 // Classes of one domain are often adjacent, so skip repeats.
-                if domain == NOWHERE || domain == last {
+                if domain == NO_INDEX || domain == last {
                     continue;
                 }
                 last = domain;
-                let groups = of_domain(&self.residents[fine], domain)
+                let groups = of_domain(&self.classes_by_domain[fine], domain)
                     .iter()
-                    .filter(|&&class| self.counts(class, classes))
+                    .filter(|&&class| self.is_scored_and_feasible(class, classes))
                     .map(|&class| self.group_of[class as usize]);
                 distinct.set(dim, domain, groups);
                 self.work += 1;
@@ -118,13 +118,13 @@ impl Buckets {
     }
 
     pub(super) fn recount(&mut self, classes: &Classes) {
-        let all: Vec<u32> = (0..u32::try_from(classes.len()).unwrap_or(NOWHERE)).collect();
+        let all: Vec<u32> = (0..u32::try_from(classes.len()).unwrap_or(NO_INDEX)).collect();
         self.recount_domains(&all, classes);
     }
 
     /// Returns whether a class has free capacity, is scored, and passes the fine hard dimensions.
-    fn counts(&self, class: u32, classes: &Classes) -> bool {
+    fn is_scored_and_feasible(&self, class: u32, classes: &Classes) -> bool {
         let bucket = self.bucket_of[class as usize];
-        bucket != NOWHERE && self.slab[bucket as usize].passes && classes.scored[class as usize]
+        bucket != NO_INDEX && self.slab[bucket as usize].passes && classes.scored[class as usize]
     }
 }

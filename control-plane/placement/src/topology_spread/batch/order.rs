@@ -19,20 +19,20 @@ pub(super) struct Chooser {
     pub(super) weights: Vec<f64>,
     pub(super) group_passes: Vec<bool>,
     /// The buckets that can be chosen.
-    pub(super) open: Vec<Candidate>,
+    pub(super) candidates: Vec<Candidate>,
     /// The concatenated levels of all candidates: only of soft dimensions when adding, and of all when removing.
     levels: Vec<i64>,
     pub(super) seen: Vec<Vec<u64>>,
-    pub(super) stamp: u64,
+    pub(super) generation: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidate {
     pub bucket: u32,
-    pub turn: u32,
+    pub rank: u32,
     pub class: u32,
     /// Lower is better. When adding, the rounded raw score; when removing, the hard and soft constraints whose skew grows.
-    pub worse: (i64, i64),
+    pub cost: (i64, i64),
     pub sum: f64,
     levels: usize,
 }
@@ -56,10 +56,10 @@ impl Chooser {
             soft,
             weights: vec![0.0; dims.len()],
             group_passes: Vec::new(),
-            open: Vec::new(),
+            candidates: Vec::new(),
             levels: Vec::new(),
             seen: dims.iter().map(|dim| vec![0; dim.domains()]).collect(),
-            stamp: 0,
+            generation: 0,
         }
     }
 
@@ -69,26 +69,26 @@ impl Chooser {
         classes: &Classes,
         buckets: &mut Buckets,
     ) -> Option<Choice> {
-        self.list(dims, classes, buckets);
-        let best = self.least(None)?;
-        let second = self.least(Some(best));
-        let replicas = self.run(best, second, dims, classes, buckets);
+        self.collect_candidates(dims, classes, buckets);
+        let best = self.best_candidate(None)?;
+        let second = self.best_candidate(Some(best));
+        let replicas = self.streak_length(best, second, dims, classes, buckets);
         let by_differences = self.by_differences(best, replicas, dims, classes);
         Some(Choice {
-            class: self.open[best].class,
+            class: self.candidates[best].class,
             replicas,
             by_differences,
         })
     }
 
     /// Collects the candidate buckets with their costs.
-    fn list(&mut self, dims: &[Dimension], classes: &Classes, buckets: &mut Buckets) {
+    fn collect_candidates(&mut self, dims: &[Dimension], classes: &Classes, buckets: &mut Buckets) {
         let adding = self.direction == Direction::Add;
         self.group_passes.clear();
         for group in &buckets.groups {
             let passes = !adding
                 || self.hard.iter().all(|&dim| {
-                    let position = classes.position(group.example, dim);
+                    let position = classes.position(group.representative, dim);
                     buckets.fine[dim].is_some()
                         || dims[dim]
                             .ceiling()
@@ -97,9 +97,9 @@ impl Chooser {
             self.group_passes.push(passes && !group.buckets.is_empty());
         }
         if adding && !self.soft.is_empty() {
-            self.weigh(dims, classes, buckets);
+            self.update_weights(dims, classes, buckets);
         }
-        self.open.clear();
+        self.candidates.clear();
         self.levels.clear();
         for group in 0..buckets.groups.len() {
             buckets.work += 1;
@@ -112,20 +112,20 @@ impl Chooser {
                 if adding && !buckets.bucket(bucket).passes {
                     continue;
                 }
-                let Some((turn, class)) = buckets.first(bucket, classes) else {
+                let Some((rank, class)) = buckets.first(bucket, classes) else {
                     continue;
                 };
                 let from = self.levels.len();
-                let (worse, sum) = if adding {
+                let (cost, sum) = if adding {
                     self.score(dims, classes, buckets, bucket, class)
                 } else {
-                    self.loss(dims, classes, buckets, bucket, class)
+                    self.removal_cost(dims, classes, buckets, bucket, class)
                 };
-                self.open.push(Candidate {
+                self.candidates.push(Candidate {
                     bucket,
-                    turn,
+                    rank,
                     class,
-                    worse,
+                    cost,
                     sum,
                     levels: from,
                 });
@@ -177,7 +177,7 @@ impl Chooser {
         }
     }
 
-    fn loss(
+    fn removal_cost(
         &mut self,
         dims: &[Dimension],
         classes: &Classes,
@@ -185,7 +185,7 @@ impl Chooser {
         bucket: u32,
         class: u32,
     ) -> ((i64, i64), f64) {
-        let mut worse = (0, 0);
+        let mut cost = (0, 0);
         for (dim, dimension) in dims.iter().enumerate() {
             let level = Self::level(dim, dims, classes, buckets, bucket, class);
             self.levels.push(level);
@@ -193,43 +193,45 @@ impl Chooser {
                 && dimension.has_minimum()
                 && level + dimension.base() <= dimension.minimum();
             if least && matches!(dimension.role, Role::Hard { .. }) {
-                worse.0 += 1;
+                cost.0 += 1;
             } else if least {
-                worse.1 += 1;
+                cost.1 += 1;
             }
         }
-        (worse, 0.0)
+        (cost, 0.0)
     }
 
     pub(super) fn levels_of(&self, candidate: usize) -> &[i64] {
-        let from = self.open[candidate].levels;
+        let from = self.candidates[candidate].levels;
         let until = self
-            .open
+            .candidates
             .get(candidate + 1)
             .map_or(self.levels.len(), |next| next.levels);
         &self.levels[from..until]
     }
 
     /// Compares candidates `a` and `b`, using `levels` as the levels of `a`.
-    pub(super) fn order(&self, a: usize, levels: &[i64], b: usize) -> Ordering {
-        let (first, second) = (&self.open[a], &self.open[b]);
+    pub(super) fn compare(&self, a: usize, levels: &[i64], b: usize) -> Ordering {
+        let (first, second) = (&self.candidates[a], &self.candidates[b]);
         let by_level = || match self.direction {
             Direction::Add => Ordering::Equal,
             Direction::Remove => self.levels_of(b).cmp(levels),
         };
         first
-            .worse
-            .cmp(&second.worse)
+            .cost
+            .cmp(&second.cost)
             .then_with(by_level)
-            .then(first.turn.cmp(&second.turn))
+            .then(first.rank.cmp(&second.rank))
     }
 
-    fn least(&self, but: Option<usize>) -> Option<usize> {
-        (0..self.open.len())
-            .filter(|&at| Some(at) != but)
-            .reduce(|best, at| match self.order(at, self.levels_of(at), best) {
-                Ordering::Less => at,
-                _ => best,
-            })
+    fn best_candidate(&self, except: Option<usize>) -> Option<usize> {
+        (0..self.candidates.len())
+            .filter(|&at| Some(at) != except)
+            .reduce(
+                |best, at| match self.compare(at, self.levels_of(at), best) {
+                    Ordering::Less => at,
+                    _ => best,
+                },
+            )
     }
 }

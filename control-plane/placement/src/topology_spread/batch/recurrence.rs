@@ -8,8 +8,8 @@ pub(super) struct Recurrence {
     moves: Vec<i64>,
     checkpoint: u32,
     /// The largest change of any domain. `domains_at_max` is the number of domains with that change.
-    most: i64,
-    at_most: usize,
+    max_change: i64,
+    domains_at_max: usize,
     live: usize,
 }
 
@@ -23,47 +23,47 @@ impl Recurrence {
     }
 
     /// Adds a live domain.
-    pub fn join(&mut self) {
+    pub fn add_domain(&mut self) {
         self.live += 1;
     }
 
     /// Removes a live domain. The caller must call [`Self::restart`] afterwards.
-    pub fn part(&mut self) {
+    pub fn remove_domain(&mut self) {
         self.live -= 1;
     }
 
     /// Sets a new checkpoint.
     pub fn restart(&mut self) {
         self.checkpoint += 1;
-        self.most = 0;
-        self.at_most = self.live;
+        self.max_change = 0;
+        self.domains_at_max = self.live;
     }
 
     /// Records that a live domain gained or lost `replicas` replicas.
-    pub fn moved(&mut self, domain: u32, replicas: i64) {
+    pub fn record_change(&mut self, domain: u32, replicas: i64) {
         let at = domain as usize;
         if self.since[at] != self.checkpoint {
             self.since[at] = self.checkpoint;
             self.moves[at] = 0;
         }
         self.moves[at] += replicas;
-        match self.moves[at].cmp(&self.most) {
+        match self.moves[at].cmp(&self.max_change) {
             std::cmp::Ordering::Greater => {
-                self.most = self.moves[at];
-                self.at_most = 1;
+                self.max_change = self.moves[at];
+                self.domains_at_max = 1;
             }
-            std::cmp::Ordering::Equal => self.at_most += 1,
+            std::cmp::Ordering::Equal => self.domains_at_max += 1,
             std::cmp::Ordering::Less => {}
         }
     }
 
     /// Returns the change of the live domains if it is the same for all.
-    pub fn common(&self) -> Option<i64> {
-        (self.at_most == self.live).then_some(self.most)
+    pub fn common_change(&self) -> Option<i64> {
+        (self.domains_at_max == self.live).then_some(self.max_change)
     }
 
     /// Returns the change of one domain.
-    pub fn of(&self, domain: u32) -> i64 {
+    pub fn change_of(&self, domain: u32) -> i64 {
         let at = domain as usize;
         if self.since[at] == self.checkpoint {
             self.moves[at]

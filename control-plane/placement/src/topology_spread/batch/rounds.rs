@@ -12,20 +12,20 @@
 use super::{Direction, dimension::Dimension, engine::Batch};
 
 /// The largest number of decisions in a round.
-const LONGEST: usize = 1 << 22;
+const MAX_ROUND_LENGTH: usize = 1 << 22;
 
 /// The budget of domain visits that each decision earns for [`Rounds::non_uniform_limit`].
-const CREDIT: u64 = 4;
+const SCAN_BUDGET_PER_DECISION: u64 = 4;
 
 pub(super) struct Rounds {
     /// The decisions since the checkpoint, as node and replica count.
-    taken: Vec<(usize, u64)>,
+    decisions: Vec<(usize, u64)>,
     replicas: u64,
     /// The number of decisions without a recurrence after which a new checkpoint is set.
-    patience: usize,
-    first_patience: usize,
+    window: usize,
+    initial_window: usize,
     /// The remaining budget of domain visits.
-    credit: u64,
+    scan_budget: u64,
     /// The ceiling of each dimension at the checkpoint. `minima` holds its live minimum.
     ceilings: Vec<Option<i64>>,
     minima: Vec<Option<i64>>,
@@ -36,20 +36,20 @@ pub(super) struct Rounds {
 impl Rounds {
     pub fn new(dims: &[Dimension], classes: usize) -> Self {
         let mut rounds = Self {
-            taken: Vec::new(),
+            decisions: Vec::new(),
             replicas: 0,
-            patience: 4 * classes.max(1),
-            first_patience: 4 * classes.max(1),
-            credit: 0,
+            window: 4 * classes.max(1),
+            initial_window: 4 * classes.max(1),
+            scan_budget: 0,
             ceilings: Vec::new(),
             minima: Vec::new(),
             used: Vec::new(),
         };
-        rounds.mark(dims);
+        rounds.save_checkpoint(dims);
         rounds
     }
 
-    fn mark(&mut self, dims: &[Dimension]) {
+    fn save_checkpoint(&mut self, dims: &[Dimension]) {
         self.ceilings.clear();
         self.minima.clear();
         self.ceilings.extend(dims.iter().map(ceiling));
@@ -57,18 +57,18 @@ impl Rounds {
     }
 
     fn restart(&mut self, dims: &mut [Dimension]) {
-        self.taken.clear();
+        self.decisions.clear();
         self.replicas = 0;
         for dimension in dims.iter_mut() {
             dimension.recurrence.restart();
         }
-        self.mark(dims);
+        self.save_checkpoint(dims);
     }
 
     /// Records a decision.
     pub fn record(
         &mut self,
-        place: usize,
+        node: usize,
         replicas: u64,
         by_differences: bool,
         filled: bool,
@@ -78,13 +78,13 @@ impl Rounds {
             self.restart(dims);
             return;
         }
-        if self.taken.len() >= self.patience.min(LONGEST) {
-            self.patience = self.patience.saturating_mul(2);
+        if self.decisions.len() >= self.window.min(MAX_ROUND_LENGTH) {
+            self.window = self.window.saturating_mul(2);
             self.restart(dims);
             return;
         }
-        self.taken.push((place, replicas));
-        self.credit = self.credit.saturating_add(CREDIT);
+        self.decisions.push((node, replicas));
+        self.scan_budget = self.scan_budget.saturating_add(SCAN_BUDGET_PER_DECISION);
         self.replicas += replicas;
     }
 
@@ -96,69 +96,69 @@ impl Rounds {
         left: u64,
         direction: Direction,
     ) -> u64 {
-        if self.taken.is_empty() || left == 0 {
+        if self.decisions.is_empty() || left == 0 {
             return left;
         }
         // A dimension whose domains changed unevenly needs a scan of its domains, which runs only when the budget allows.
         let moved = batch
             .dims
             .iter()
-            .filter(|dim| dim.recurrence.common().is_none());
+            .filter(|dim| dim.recurrence.common_change().is_none());
         let cost: u64 = moved.map(|dim| dim.domains() as u64).sum();
-        if cost > 0 && (direction == Direction::Remove || self.credit < cost) {
+        if cost > 0 && (direction == Direction::Remove || self.scan_budget < cost) {
             return left;
         }
-        self.credit -= cost;
+        self.scan_budget -= cost;
         let mut limit = u64::MAX;
         let mut uniform = true;
         for (dim, dimension) in batch.dims.iter().enumerate() {
-            let may = match dimension.recurrence.common() {
+            let allowed = match dimension.recurrence.common_change() {
                 Some(0) => continue,
-                Some(step) => self.uniform(dim, dimension, step, direction),
+                Some(step) => self.uniform_limit(dim, dimension, step, direction),
                 None => {
                     uniform = false;
-                    match self.judged_alike(dim, dimension) {
-                        Some(may) => may,
+                    match self.non_uniform_limit(dim, dimension) {
+                        Some(allowed) => allowed,
                         None => return left,
                     }
                 }
             };
-            limit = limit.min(may);
+            limit = limit.min(allowed);
         }
-        limit = limit.min(self.by_room(batch));
+        limit = limit.min(self.capacity_limit(batch));
         let rounds = limit.min(left / self.replicas);
         if limit == 0 {
             self.restart(&mut batch.dims);
             return left;
         }
-        for &(place, replicas) in &self.taken {
-            placed[place] += replicas * rounds;
+        for &(node, replicas) in &self.decisions {
+            placed[node] += replicas * rounds;
         }
         let mut left = left - rounds * self.replicas;
         if rounds < limit {
             // The remaining replicas are a prefix of one more round, which is within the limit.
-            for &(place, replicas) in &self.taken {
+            for &(node, replicas) in &self.decisions {
                 let replicas = replicas.min(left);
-                placed[place] += replicas;
+                placed[node] += replicas;
                 left -= replicas;
             }
             return left;
         }
         self.apply(batch, rounds, uniform, direction);
-        self.patience = self.first_patience;
+        self.window = self.initial_window;
         self.restart(&mut batch.dims);
         left
     }
 
     fn apply(&self, batch: &mut Batch, rounds: u64, uniform: bool, direction: Direction) {
-        for &(place, replicas) in &self.taken {
-            if batch.room[place] != u64::MAX {
-                batch.room[place] -= replicas * rounds;
+        for &(node, replicas) in &self.decisions {
+            if batch.free_capacity[node] != u64::MAX {
+                batch.free_capacity[node] -= replicas * rounds;
             }
         }
         let rounds = i64::try_from(rounds).unwrap_or(i64::MAX);
         for dimension in &mut batch.dims {
-            if let Some(step) = dimension.recurrence.common() {
+            if let Some(step) = dimension.recurrence.common_change() {
                 let change = step * rounds;
                 dimension.shift(match direction {
                     Direction::Add => change,
@@ -167,7 +167,7 @@ impl Rounds {
             } else {
                 let live: Vec<u32> = dimension.live_domains().map(|(domain, _)| domain).collect();
                 for domain in live {
-                    let step = dimension.recurrence.of(domain);
+                    let step = dimension.recurrence.change_of(domain);
                     dimension.count(domain, step * rounds, direction);
                 }
             }
@@ -178,23 +178,29 @@ impl Rounds {
     }
 
     /// Returns how many rounds can be applied before a node becomes full.
-    fn by_room(&mut self, batch: &Batch) -> u64 {
-        self.used.resize(batch.room.len(), 0);
+    fn capacity_limit(&mut self, batch: &Batch) -> u64 {
+        self.used.resize(batch.free_capacity.len(), 0);
         let mut limit = u64::MAX;
-        for &(place, replicas) in &self.taken {
-            if batch.room[place] != u64::MAX {
-                self.used[place] += replicas;
-                limit = limit.min((batch.room[place] - 1) / self.used[place]);
+        for &(node, replicas) in &self.decisions {
+            if batch.free_capacity[node] != u64::MAX {
+                self.used[node] += replicas;
+                limit = limit.min((batch.free_capacity[node] - 1) / self.used[node]);
             }
         }
-        for &(place, _) in &self.taken {
-            self.used[place] = 0;
+        for &(node, _) in &self.decisions {
+            self.used[node] = 0;
         }
         limit
     }
 
     /// Returns how many rounds a dimension allows whose live domains all changed by `step`.
-    fn uniform(&self, dim: usize, dimension: &Dimension, step: i64, direction: Direction) -> u64 {
+    fn uniform_limit(
+        &self,
+        dim: usize,
+        dimension: &Dimension,
+        step: i64,
+        direction: Direction,
+    ) -> u64 {
         let rounds = |distance: i64| u64::try_from(distance / step).unwrap_or(0);
         let live = dimension.live_minimum();
         let settled = dimension.settled_minimum().unwrap_or(i64::MAX);
@@ -243,13 +249,13 @@ impl Rounds {
     /// if `step` equals `rise`, if its highest count is within the lowest ceiling, or if its lowest count is above the
     /// highest ceiling. The ceiling rises equally in each round if `rise` is 0 (an unchanged domain then holds the minimum),
     /// or if domains that grow by `rise` hold the minimum throughout.
-    fn judged_alike(&self, dim: usize, dimension: &Dimension) -> Option<u64> {
+    fn non_uniform_limit(&self, dim: usize, dimension: &Dimension) -> Option<u64> {
         let (first, last) = (self.ceilings[dim]?, ceiling(dimension)?);
         let rise = last - first;
         let rounds = |distance: i64, by: i64| u64::try_from(distance / by).unwrap_or(0);
         let domains = || {
             dimension.live_domains().map(|(domain, level)| {
-                let step = dimension.recurrence.of(domain);
+                let step = dimension.recurrence.change_of(domain);
                 (domain, level + dimension.base(), step)
             })
         };
@@ -271,7 +277,7 @@ impl Rounds {
         if rise == 0 {
             return Some(limit);
         }
-        let table = || domains().filter(|&(domain, _, _)| dimension.is_in_table(domain));
+        let table = || domains().filter(|&(domain, _, _)| dimension.is_eligible(domain));
         let holds = table()
             .filter(|&(_, _, step)| step == rise)
             .map(|(_, count, _)| count)

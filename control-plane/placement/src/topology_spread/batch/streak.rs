@@ -13,15 +13,15 @@ use crate::topology_spread::score::{rounded, term};
 
 /// Score sums that differ by more than this always differ after rounding. The margin above 1 covers the floating-point
 /// error of sums up to [`MAX_EXACT_SUM`].
-const APART: f64 = 1.001;
+const MIN_SCORE_GAP: f64 = 1.001;
 
 /// The largest sum that is precise enough for [`MIN_SCORE_GAP`].
-const LARGEST_SUM: f64 = (1_u64 << 38) as f64;
+const MAX_EXACT_SUM: f64 = (1_u64 << 38) as f64;
 
 impl Chooser {
     /// Returns for how many consecutive replicas the best candidate stays the best. During that streak only its own counts
     /// change, and other candidates can only get worse.
-    pub(super) fn run(
+    pub(super) fn streak_length(
         &self,
         best: usize,
         second: Option<usize>,
@@ -29,8 +29,8 @@ impl Chooser {
         classes: &Classes,
         buckets: &Buckets,
     ) -> u64 {
-        let Candidate { class, bucket, .. } = self.open[best];
-        let mut most = u64::MAX;
+        let Candidate { class, bucket, .. } = self.candidates[best];
+        let mut max_streak = u64::MAX;
         let mut moves = false;
         for (dim, position) in classes.positions(class).iter().enumerate() {
             if !position.adds {
@@ -41,18 +41,18 @@ impl Chooser {
             match self.direction {
                 Direction::Add => {
                     if let Some(ceiling) = dimension.ceiling() {
-                        if dimension.is_least_alone(position.domain) {
+                        if dimension.is_sole_minimum(position.domain) {
                             return 1;
                         }
-                        let room = ceiling - dimension.level(position.domain) + 1;
-                        most = most.min(u64::try_from(room).unwrap_or(1));
+                        let headroom = ceiling - dimension.level(position.domain) + 1;
+                        max_streak = max_streak.min(u64::try_from(headroom).unwrap_or(1));
                     }
                 }
                 Direction::Remove => {
                     let above =
                         dimension.level(position.domain) + dimension.base() - dimension.minimum();
-                    if dimension.has_minimum() && dimension.is_in_table(position.domain) {
-                        most = most.min(u64::try_from(above).unwrap_or(1).max(1));
+                    if dimension.has_minimum() && dimension.is_eligible(position.domain) {
+                        max_streak = max_streak.min(u64::try_from(above).unwrap_or(1).max(1));
                     }
                 }
             }
@@ -64,30 +64,30 @@ impl Chooser {
             }),
             Direction::Remove => moves,
         };
-        if !ordered || most == 1 {
-            return most.max(1);
+        if !ordered || max_streak == 1 {
+            return max_streak.max(1);
         }
         if buckets.bucket(bucket).classes > 1 {
             return 1;
         }
         let Some(second) = second else {
-            return most;
+            return max_streak;
         };
         // Whether the best candidate still wins after it has received `after` replicas.
         let stays = |after: u64| self.beats(best, second, after, dims, classes);
         if !stays(1) {
             return 1;
         }
-        let (mut sure, mut open) = (1, most - 1);
-        while sure < open {
-            let middle = sure + (open - sure).div_ceil(2);
+        let (mut low, mut high) = (1, max_streak - 1);
+        while low < high {
+            let middle = low + (high - low).div_ceil(2);
             if stays(middle) {
-                sure = middle;
+                low = middle;
             } else {
-                open = middle - 1;
+                high = middle - 1;
             }
         }
-        sure + 1
+        low + 1
     }
 
     fn beats(
@@ -102,7 +102,7 @@ impl Chooser {
         let Some(after) = i64::try_from(after).ok().filter(|&after| after < 1 << 40) else {
             return false;
         };
-        let candidate = &self.open[best];
+        let candidate = &self.candidates[best];
         let positions = classes.positions(candidate.class);
         match self.direction {
             Direction::Add => {
@@ -115,8 +115,8 @@ impl Chooser {
                         sum += term(level + dims[dim].base() + more, self.weights[dim], max_skew);
                     }
                 }
-                let other = &self.open[second];
-                ((rounded(sum), 0), candidate.turn) < (other.worse, other.turn)
+                let other = &self.candidates[second];
+                ((rounded(sum), 0), candidate.rank) < (other.cost, other.rank)
             }
             Direction::Remove => {
                 let levels: Vec<i64> = self
@@ -125,7 +125,7 @@ impl Chooser {
                     .zip(positions)
                     .map(|(&level, position)| if position.adds { level - after } else { level })
                     .collect();
-                self.order(best, &levels, second) == Ordering::Less
+                self.compare(best, &levels, second) == Ordering::Less
             }
         }
     }
@@ -141,7 +141,7 @@ impl Chooser {
         if self.direction == Direction::Remove || self.soft.is_empty() {
             return true;
         }
-        let winner = &self.open[best];
+        let winner = &self.candidates[best];
         if winner.sum.is_infinite() {
             // No scored node is feasible.
             return true;
@@ -153,8 +153,8 @@ impl Chooser {
         }
         let lacks = |level: i64| level == NO_LEVEL;
         debug_assert!(dims.len() >= self.soft.len() && classes.len() > 0);
-        (0..self.open.len()).all(|at| {
-            let other = &self.open[at];
+        (0..self.candidates.len()).all(|at| {
+            let other = &self.candidates[at];
             if at == best || other.sum.is_infinite() {
                 return true;
             }
@@ -166,7 +166,7 @@ impl Chooser {
             alike
                 && (one
                     || others == levels
-                    || (other.sum - winner.sum > APART && other.sum < LARGEST_SUM))
+                    || (other.sum - winner.sum > MIN_SCORE_GAP && other.sum < MAX_EXACT_SUM))
         })
     }
 }

@@ -10,7 +10,12 @@ use crate::topology_spread::score::weight;
 
 impl Chooser {
     /// Recomputes the weights from the currently feasible nodes.
-    pub(super) fn weigh(&mut self, dims: &[Dimension], classes: &Classes, buckets: &mut Buckets) {
+    pub(super) fn update_weights(
+        &mut self,
+        dims: &[Dimension],
+        classes: &Classes,
+        buckets: &mut Buckets,
+    ) {
         let counts = |group: &Group, passes: bool| passes && group.passing > 0;
         for at in 0..self.soft.len() {
             let dim = self.soft[at];
@@ -24,7 +29,7 @@ impl Chooser {
                     .flat_map(|(group, _)| &group.buckets)
                     .map(|&bucket| buckets.bucket(bucket))
                     .filter(|bucket| bucket.passes && bucket.is_scored())
-                    .map(|bucket| bucket.places)
+                    .map(|bucket| bucket.nodes)
                     .sum()
             } else if buckets.fine[dim].is_some() {
                 let passes: Vec<bool> = buckets
@@ -37,19 +42,19 @@ impl Chooser {
                 buckets.work += work;
                 count
             } else {
-                self.stamp += 1;
+                self.generation += 1;
                 let mut count = 0;
                 for (group, &passes) in buckets.groups.iter().zip(&self.group_passes) {
                     if !counts(group, passes) {
                         continue;
                     }
-                    let domain = classes.position(group.example, dim).domain as usize;
+                    let domain = classes.position(group.representative, dim).domain as usize;
                     // The representative of a group can be a class that is not scored. It is then in no domain, and the
                     // lookup below skips it.
                     if let Some(seen) = self.seen[dim].get_mut(domain)
-                        && *seen != self.stamp
+                        && *seen != self.generation
                     {
-                        *seen = self.stamp;
+                        *seen = self.generation;
                         count += 1;
                     }
                 }

@@ -9,14 +9,14 @@ use serde::Serialize;
 use super::{
     axis::{Axes, Axis},
     constraint::{DO_NOT_SCHEDULE, SCHEDULE_ANYWAY},
-    filter::{Filter, Verdict},
+    filter::{Filter, FilterResult},
     nodes::Exclusion,
-    plan::{Plan, Wish},
+    plan::{Plan, SpreadRequest},
 };
 
 /// Details of the nodes that appear in an explanation but do not affect the plan.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Facts<'a> {
+pub struct NodeDetails<'a> {
     /// The name of each node.
     pub names: &'a [&'a str],
     /// Whether each entry is a cell that has no nodes yet. The slice may be empty.
@@ -34,7 +34,7 @@ pub struct Explanation {
     /// The number of replicas that could not be placed.
     pub unplaced: u64,
     /// A report for each node, sorted by name.
-    pub places: Vec<PlaceReport>,
+    pub places: Vec<NodeReport>,
     /// A report for each constraint: hard ones first, in declaration order.
     pub constraints: Vec<ConstraintReport>,
 }
@@ -42,7 +42,7 @@ pub struct Explanation {
 /// The state of one node or cell under a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct PlaceReport {
+pub struct NodeReport {
     /// The node's name.
     pub name: String,
     /// The planned replicas.
@@ -54,7 +54,7 @@ pub struct PlaceReport {
     pub capacity: Option<u64>,
     /// Whether the node could take one more replica, or why not.
     #[serde(flatten)]
-    pub answer: Answer,
+    pub answer: NodeOutcome,
     /// The message for `answer`.
     pub reason: String,
 }
@@ -62,7 +62,7 @@ pub struct PlaceReport {
 /// Whether a node could take one more replica, or why not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "verdict", rename_all_fields = "camelCase")]
-pub enum Answer {
+pub enum NodeOutcome {
     /// The node could take another replica.
     Open,
     /// The node has no free capacity.
@@ -137,74 +137,86 @@ pub struct DomainReport {
 }
 
 /// Explains a plan.
-pub fn explain(wish: Wish<'_>, plan: &Plan, facts: Facts<'_>) -> Explanation {
-    let filter = Filter::beside(wish.axes, &plan.replicas);
-    let places = wish
+pub fn explain(
+    spread_request: SpreadRequest<'_>,
+    plan: &Plan,
+    details: NodeDetails<'_>,
+) -> Explanation {
+    let filter = Filter::beside(spread_request.axes, &plan.replicas);
+    let node_results = spread_request
         .order
         .iter()
-        .map(|&place| place as usize)
-        .map(|place| {
-            let answer = answer(wish, plan, &filter, place);
-            let limit = wish.capacity[place];
-            PlaceReport {
-                name: facts
+        .map(|&node| node as usize)
+        .map(|node| {
+            let response = answer(spread_request, plan, &filter, node);
+            let limit = spread_request.capacity[node];
+            NodeReport {
+                name: details
                     .names
-                    .get(place)
+                    .get(node)
                     .copied()
                     .unwrap_or_default()
                     .to_owned(),
-                replicas: plan.replicas[place],
-                previous: wish.previous[place],
+                replicas: plan.replicas[node],
+                previous: spread_request.previous[node],
                 capacity: (limit != u64::MAX).then_some(limit),
-                reason: answer.to_string(),
-                answer,
+                reason: response.to_string(),
+                answer: response,
             }
         })
         .collect();
     Explanation {
-        replicas: wish.replicas,
+        replicas: spread_request.replicas,
         unplaced: plan.unplaced,
-        places,
-        constraints: wish
+        places: node_results,
+        constraints: spread_request
             .axes
             .all()
-            .map(|axis| constraint(wish.axes, axis, plan, facts))
+            .map(|axis| constraint(spread_request.axes, axis, plan, details))
             .collect(),
     }
 }
 
-fn answer(wish: Wish<'_>, plan: &Plan, filter: &Filter<'_>, place: usize) -> Answer {
-    match &wish.exclusions[place] {
-        Some(Exclusion::Affinity) => return Answer::NotAccepted,
+fn answer(
+    spread_request: SpreadRequest<'_>,
+    plan: &Plan,
+    filter: &Filter<'_>,
+    node: usize,
+) -> NodeOutcome {
+    match &spread_request.exclusions[node] {
+        Some(Exclusion::Affinity) => return NodeOutcome::NotAccepted,
         Some(Exclusion::Taint(taint)) => {
-            return Answer::Tainted {
+            return NodeOutcome::Tainted {
                 taint: taint.clone(),
             };
         }
         None => {}
     }
-    match filter.verdict(place) {
-        Verdict::UnschedulableAndUnresolvable { axis } => Answer::MissingKey {
-            topology_key: wish.axes.hard[axis].constraint.topology_key.clone(),
+    match filter.verdict(node) {
+        FilterResult::UnschedulableAndUnresolvable { axis } => NodeOutcome::MissingKey {
+            topology_key: spread_request.axes.hard[axis]
+                .constraint
+                .topology_key
+                .clone(),
         },
-        _ if plan.replicas[place] >= wish.capacity[place] => Answer::Full,
-        Verdict::Success => Answer::Open,
-        Verdict::Unschedulable(refusal) => {
-            let axis = &wish.axes.hard[refusal.axis];
-            let domain = axis.domains()[place].map(|domain| axis.values()[domain as usize].clone());
-            Answer::Skewed {
+        _ if plan.replicas[node] >= spread_request.capacity[node] => NodeOutcome::Full,
+        FilterResult::Success => NodeOutcome::Open,
+        FilterResult::Unschedulable(violation) => {
+            let axis = &spread_request.axes.hard[violation.axis];
+            let domain = axis.domains()[node].map(|domain| axis.values()[domain as usize].clone());
+            NodeOutcome::Skewed {
                 topology_key: axis.constraint.topology_key.clone(),
                 domain: domain.unwrap_or_default(),
-                count: refusal.count,
-                minimum: refusal.minimum,
-                skew: refusal.skew,
+                count: violation.count,
+                minimum: violation.minimum,
+                skew: violation.skew,
                 max_skew: axis.constraint.max_skew,
             }
         }
     }
 }
 
-fn constraint(axes: &Axes, axis: &Axis, plan: &Plan, facts: Facts<'_>) -> ConstraintReport {
+fn constraint(axes: &Axes, axis: &Axis, plan: &Plan, details: NodeDetails<'_>) -> ConstraintReport {
     let constraint = &axis.constraint;
     let mut domains: Vec<DomainReport> = axis
         .values()
@@ -224,21 +236,21 @@ fn constraint(axes: &Axes, axis: &Axis, plan: &Plan, facts: Facts<'_>) -> Constr
         &axes.soft
     };
     let needs_all = constraint.hard || axes.need_all_keys;
-    for (place, domain) in axis.domains().iter().enumerate() {
+    for (node, domain) in axis.domains().iter().enumerate() {
         let Some(domain) = domain else { continue };
         let report = &mut domains[*domain as usize];
-        let replicas = plan.replicas[place];
+        let replicas = plan.replicas[node];
         report.replicas += replicas;
         report.places += 1;
-        report.empty &= facts.empty.get(place).copied().unwrap_or(false);
-        let whole = !needs_all || kind.iter().all(|axis| axis.domains()[place].is_some());
-        if whole && axis.takes_part[place] {
+        report.empty &= details.empty.get(node).copied().unwrap_or(false);
+        let has_all_keys = !needs_all || kind.iter().all(|axis| axis.domains()[node].is_some());
+        if has_all_keys && axis.takes_part[node] {
             report.counted = true;
             let copies = if axis.counts_copies { replicas } else { 0 };
             let copies = i64::try_from(copies).unwrap_or(i64::MAX);
             report.count = report
                 .count
-                .saturating_add(copies.saturating_add(i64::from(axis.pods[place])));
+                .saturating_add(copies.saturating_add(i64::from(axis.pods[node])));
         }
     }
     let counted = || domains.iter().filter(|domain| domain.counted);
@@ -253,7 +265,7 @@ fn constraint(axes: &Axes, axis: &Axis, plan: &Plan, facts: Facts<'_>) -> Constr
         .map(|domain| domain.count - minimum)
         .max()
         .unwrap_or(0);
-    let known = facts
+    let known = details
         .known
         .and_then(|known| known.get(&constraint.topology_key));
     for value in known.into_iter().flatten() {

@@ -2,9 +2,9 @@
 
 use std::fmt::{self, Write as _};
 
-use super::{Answer, ConstraintReport, DomainReport, Explanation, PlaceReport};
+use super::{ConstraintReport, DomainReport, Explanation, NodeOutcome, NodeReport};
 
-impl fmt::Display for Answer {
+impl fmt::Display for NodeOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Open => f.write_str("had capacity for more replicas"),
@@ -37,14 +37,14 @@ impl fmt::Display for Explanation {
             write!(f, ", {} unplaced", self.unplaced)?;
         }
         writeln!(f, "\n")?;
-        table(
+        write_table(
             f,
             ["NODE", "REPLICAS", "PREVIOUS", "CAPACITY", "NEXT REPLICA"],
-            self.places.iter().map(place),
+            self.places.iter().map(node_row),
         )?;
         for constraint in &self.constraints {
             writeln!(f, "\n{constraint}")?;
-            table(
+            write_table(
                 f,
                 ["DOMAIN", "PODS", "REPLICAS", "NODES", "NOTE"],
                 constraint
@@ -75,15 +75,15 @@ impl fmt::Display for ConstraintReport {
     }
 }
 
-fn place(place: &PlaceReport) -> [String; 5] {
+fn node_row(node_row: &NodeReport) -> [String; 5] {
     [
-        place.name.clone(),
-        place.replicas.to_string(),
-        place.previous.to_string(),
-        place
+        node_row.name.clone(),
+        node_row.replicas.to_string(),
+        node_row.previous.to_string(),
+        node_row
             .capacity
             .map_or_else(|| "-".to_owned(), |capacity| capacity.to_string()),
-        place.reason.clone(),
+        node_row.reason.clone(),
     ]
 }
 
@@ -109,7 +109,7 @@ fn domain(constraint: &ConstraintReport, domain: &DomainReport) -> [String; 5] {
 }
 
 /// Writes a table whose columns are as wide as their widest entry, without trailing spaces.
-fn table<const N: usize>(
+fn write_table<const N: usize>(
     f: &mut fmt::Formatter<'_>,
     head: [&str; N],
     rows: impl Iterator<Item = [String; N]>,

@@ -2,7 +2,7 @@
 
 use std::{future::Future, time::Duration};
 
-use evenkeel_hosted::provider::Access;
+use evenkeel_hosted::provider::ClusterAccess;
 use evenkeel_shared::well_known;
 use kube::{
     Api, Client, Config,
@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 /// The timeout of one request.
-const DEADLINE: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An error in accessing the hosted cluster's API server.
 #[derive(Debug, thiserror::Error)]
@@ -22,41 +22,41 @@ pub enum MemberError {
     #[error("invalid cluster credentials from the cloud: {0}")]
     Access(String),
     #[error("{what}: {error}")]
-    Refused { what: String, error: String },
+    Request { what: String, error: String },
     #[error("{0}: the request to the hosted cluster timed out")]
-    Late(String),
+    Timeout(String),
     #[error("invalid agent manifest: {0}")]
     Manifest(String),
 }
 
 /// A client of a hosted cluster.
-pub struct Member(Client);
+pub struct MemberClient(Client);
 
-impl Member {
-    pub fn new(access: &Access) -> Result<Self, MemberError> {
-        let wrong = |why: String| MemberError::Access(why);
+impl MemberClient {
+    pub fn new(access: &ClusterAccess) -> Result<Self, MemberError> {
+        let invalid = |why: String| MemberError::Access(why);
         let url = access
             .server
             .parse::<http::Uri>()
-            .map_err(|error| wrong(error.to_string()))?;
-        let authorities = CertificateDer::pem_slice_iter(&access.ca)
+            .map_err(|error| invalid(error.to_string()))?;
+        let ca_certs = CertificateDer::pem_slice_iter(&access.ca)
             .map(|certificate| certificate.map(|certificate| certificate.to_vec()))
             .collect::<Result<Vec<_>, _>>()
-            .map_err(|_| wrong("the CA is not valid PEM".into()))?;
-        if authorities.is_empty() {
-            return Err(wrong("the CA is missing".into()));
+            .map_err(|_| invalid("the CA is not valid PEM".into()))?;
+        if ca_certs.is_empty() {
+            return Err(invalid("the CA is missing".into()));
         }
         let mut config = Config::new(url);
-        config.root_cert = Some(authorities);
-        config.connect_timeout = Some(DEADLINE);
-        config.read_timeout = Some(DEADLINE);
-        config.write_timeout = Some(DEADLINE);
+        config.root_cert = Some(ca_certs);
+        config.connect_timeout = Some(REQUEST_TIMEOUT);
+        config.read_timeout = Some(REQUEST_TIMEOUT);
+        config.write_timeout = Some(REQUEST_TIMEOUT);
         config.default_retry = false;
         config.auth_info = AuthInfo {
             token: Some(access.token.clone().into()),
             ..AuthInfo::default()
         };
-        let client = Client::try_from(config).map_err(|error| wrong(error.to_string()))?;
+        let client = Client::try_from(config).map_err(|error| invalid(error.to_string()))?;
         Ok(Self(client))
     }
 
@@ -65,8 +65,8 @@ impl Member {
         let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", "Namespace"));
         let namespaces = Api::<DynamicObject>::all_with(self.0.clone(), &kind);
         let what = "Namespace kube-system";
-        let namespace = in_time(what, false, namespaces.get("kube-system")).await?;
-        namespace.metadata.uid.ok_or_else(|| MemberError::Refused {
+        let namespace = with_timeout(what, false, namespaces.get("kube-system")).await?;
+        namespace.metadata.uid.ok_or_else(|| MemberError::Request {
             what: what.into(),
             error: "UID is missing".into(),
         })
@@ -93,22 +93,22 @@ impl Member {
             let what = format!("{} {name}", kind.kind);
             let applied = Patch::Apply(&object);
             let applied = api.patch(&name, &parameters, &applied);
-            in_time(&what, kind.kind == "Secret", applied).await?;
+            with_timeout(&what, kind.kind == "Secret", applied).await?;
         }
         Ok(())
     }
 }
 
 /// Runs a request with a timeout. If `secret` is set, an API error is reduced to its status code, so that no data leaks.
-async fn in_time<T>(
+async fn with_timeout<T>(
     what: &str,
     secret: bool,
     request: impl Future<Output = kube::Result<T>>,
 ) -> Result<T, MemberError> {
-    match tokio::time::timeout(DEADLINE, request).await {
-        Err(_) => Err(MemberError::Late(what.to_owned())),
-        Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(error)) => Err(MemberError::Refused {
+    match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
+        Err(_) => Err(MemberError::Timeout(what.to_owned())),
+        Ok(Ok(response)) => Ok(response),
+        Ok(Err(error)) => Err(MemberError::Request {
             what: what.to_owned(),
             error: match error {
                 kube::Error::Api(status) if secret => format!("rejected with HTTP {}", status.code),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use evenkeel_api::{
     kind::Kind,
     loopback::{Client, Preconditions},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_hosted::provider::{Cloud, CloudError};
 use evenkeel_shared::condition;
@@ -20,17 +20,17 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::{
-    member::{Member, MemberError},
-    step::{FAILED, INSTALL_FOR, INSTALLED, JOINED, Step, TYPE, step},
+    member::{MemberClient, MemberError},
+    step::{FAILED, INSTALLED, InstallAction, JOINED, TOKEN_TTL, TYPE, next_action},
 };
 use crate::controllers::registration::{
-    FleetView,
+    ClusterIndex,
     cluster_info::{AGENT_MANIFEST, ClusterInfo},
-    token::{Joining, NewToken, TokenError},
+    token::{JoinConfig, NewToken, TokenError},
 };
 
 /// The label on a bootstrap token's Secret that holds the UID of the HostedCluster for which it was created.
-const FOR: &str = "hosted.evenkeel.io/joins";
+const OWNER_LABEL: &str = "hosted.evenkeel.io/joins";
 
 /// The reason why an agent was not installed. It never contains a token.
 #[derive(Debug, thiserror::Error)]
@@ -42,11 +42,11 @@ enum InstallError {
     #[error(transparent)]
     Token(#[from] TokenError),
     #[error("failed to create or delete the bootstrap token's Secret: {0}")]
-    Kept(String),
+    TokenSecret(String),
     #[error("failed to read ConfigMap kube-public/cluster-info: {0}")]
     Info(String),
     #[error("Cluster {name} already exists and belongs to a different cluster, with ID {id}")]
-    Taken { name: String, id: String },
+    NameTaken { name: String, id: String },
 }
 
 /// Installs agents in hosted clusters.
@@ -58,7 +58,7 @@ pub struct Installer {
     pub secrets: Arc<Kind>,
     pub config_maps: Arc<Kind>,
     /// The registration index, which records removed clusters.
-    pub joining: Arc<FleetView>,
+    pub cluster_index: Arc<ClusterIndex>,
     /// The agent's container image.
     pub image: String,
 }
@@ -66,7 +66,7 @@ pub struct Installer {
 impl Installer {
     /// Takes the next installation step for a HostedCluster, if there is one. Returns the object if its status was updated.
     /// `connect` creates the client of its cloud.
-    pub async fn see_to(
+    pub async fn reconcile_agent(
         &self,
         object: &Value,
         connect: impl FnOnce() -> Result<Box<dyn Cloud>, CloudError>,
@@ -74,17 +74,17 @@ impl Installer {
     ) -> Option<Value> {
         let name = object["metadata"]["name"].as_str()?;
         let cluster = self.cluster_id(name);
-        let removed = self.joining.removals().of(name);
+        let removed = self.cluster_index.removals().of(name);
         let removed = removed.map(|removal| removal.asked);
-        let outcome = match step(object, cluster.as_deref(), removed, now) {
-            Step::Nothing => return None,
-            Step::Forget => self.forget(object).await.map(|()| None),
-            Step::Install => {
+        let outcome = match next_action(object, cluster.as_deref(), removed, now) {
+            InstallAction::Nothing => return None,
+            InstallAction::DeleteToken => self.delete_tokens(object).await.map(|()| None),
+            InstallAction::Install => {
                 let installed = self.install(name, object, cluster.as_deref(), connect, now);
                 installed.await.map(Some)
             }
         };
-        let wanted = match &outcome {
+        let desired = match &outcome {
             Ok(Some(_)) => {
                 let message =
                     "the agent is installed but has not joined yet; it needs a schedulable node";
@@ -100,14 +100,14 @@ impl Installer {
         let conditions = Vec::<Condition>::deserialize(&object["status"]["conditions"]);
         let mut conditions = conditions.unwrap_or_default();
         // A new token is valid for another hour, so reset `lastTransitionTime` even though the status is unchanged.
-        let again = matches!(&outcome, Ok(Some(_)));
+        let reinstalled = matches!(&outcome, Ok(Some(_)));
         conditions.retain(|condition| {
-            condition.type_ != TYPE || (condition.reason == wanted.reason && !again)
+            condition.type_ != TYPE || (condition.reason == desired.reason && !reinstalled)
         });
-        let news = condition::set(&mut conditions, wanted);
+        let changed = condition::set(&mut conditions, desired);
         if let Ok(Some(id)) = &outcome {
             object["status"]["agentInstalled"] = id.as_str().into();
-        } else if !news {
+        } else if !changed {
             return None;
         }
         object["status"]["conditions"] = serde_json::to_value(conditions).ok()?;
@@ -142,10 +142,10 @@ impl Installer {
     ) -> Result<String, InstallError> {
         let cloud = connect().map_err(InstallError::Access)?;
         let access = cloud.access().await.map_err(InstallError::Access)?;
-        let member = Member::new(&access)?;
+        let member = MemberClient::new(&access)?;
         let id = member.id().await?;
         if let Some(other) = cluster.filter(|other| *other != id) {
-            return Err(InstallError::Taken {
+            return Err(InstallError::NameTaken {
                 name: name.to_owned(),
                 id: other.to_owned(),
             });
@@ -158,41 +158,42 @@ impl Installer {
         let info = info.and_then(|info| ClusterInfo::read(&info));
         let info = info.map_err(InstallError::Info)?;
         // Delete any token that an earlier attempt left behind.
-        self.forget(object).await?;
+        self.delete_tokens(object).await?;
         let issued = NewToken {
             description: format!("installs the agent of the hosted cluster {name}"),
-            ttl: Some(INSTALL_FOR),
+            ttl: Some(TOKEN_TTL),
             cluster: Some(name.to_owned()),
         }
         .issue(now)?;
-        let unkept = |error: serde_json::Error| InstallError::Kept(error.to_string());
-        let mut secret: Value = serde_json::from_str(issued.secret()).map_err(unkept)?;
-        secret["metadata"]["labels"] = json!({FOR: object["metadata"]["uid"]});
+        let invalid_secret =
+            |error: serde_json::Error| InstallError::TokenSecret(error.to_string());
+        let mut secret: Value = serde_json::from_str(issued.secret()).map_err(invalid_secret)?;
+        secret["metadata"]["labels"] = json!({OWNER_LABEL: object["metadata"]["uid"]});
         let namespace = secret["metadata"]["namespace"].as_str().map(str::to_owned);
         self.client
             .create(&self.secrets, namespace.as_deref(), secret)
             .await
-            .map_err(|failure| InstallError::Kept(failure.message))?;
-        let joining = Joining {
+            .map_err(|failure| InstallError::TokenSecret(failure.message))?;
+        let join_config = JoinConfig {
             server: &info.server,
             token: &issued,
             ca_pin: &info.pin,
             cluster: Some(name),
             image: &self.image,
         };
-        member.apply(&joining.manifest(AGENT_MANIFEST)).await?;
+        member.apply(&join_config.manifest(AGENT_MANIFEST)).await?;
         tracing::info!(hosted = name, "agent installed");
         Ok(id)
     }
 
     /// Deletes the bootstrap tokens that were created for a HostedCluster.
-    async fn forget(&self, object: &Value) -> Result<(), InstallError> {
-        let kept = |failure: Failure| InstallError::Kept(failure.message);
+    async fn delete_tokens(&self, object: &Value) -> Result<(), InstallError> {
+        let secret_error = |failure: StatusError| InstallError::TokenSecret(failure.message);
         let uid = object["metadata"]["uid"].as_str().unwrap_or_default();
         let namespace = Some("kube-system");
-        let selector = format!("{FOR}={uid}");
+        let selector = format!("{OWNER_LABEL}={uid}");
         let tokens = self.client.list(&self.secrets, namespace, &selector);
-        for token in tokens.await.map_err(kept)? {
+        for token in tokens.await.map_err(secret_error)? {
             let name = token["metadata"]["name"].as_str().unwrap_or_default();
             let any = Preconditions::default();
             match self
@@ -200,7 +201,7 @@ impl Installer {
                 .delete(&self.secrets, namespace, name, &any)
                 .await
             {
-                Err(failure) if failure.code.as_u16() != 404 => return Err(kept(failure)),
+                Err(failure) if failure.code.as_u16() != 404 => return Err(secret_error(failure)),
                 _ => {}
             }
         }

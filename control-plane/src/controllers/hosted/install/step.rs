@@ -17,52 +17,52 @@ pub const JOINED: &str = "Joined";
 /// The reason when the installation failed.
 pub const FAILED: &str = "Failed";
 /// The lifetime of the bootstrap token. An agent that has not joined by then is reinstalled.
-pub const INSTALL_FOR: Duration = Duration::from_hours(1);
+pub const TOKEN_TTL: Duration = Duration::from_hours(1);
 
 /// The next action for a hosted cluster's agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum InstallAction {
     /// No agent is requested, or it has joined, or it still has time to join.
     Nothing,
     /// Install or reinstall the agent.
     Install,
     /// Delete the bootstrap token, because the agent has joined.
-    Forget,
+    DeleteToken,
 }
 
 /// Returns the next action for a HostedCluster. `cluster` is the ID of the Cluster with its name. `removed` is when a Cluster
 /// of that name was last deleted, which revoked all earlier tokens.
-pub fn step(
+pub fn next_action(
     object: &Value,
     cluster: Option<&str>,
     removed: Option<Timestamp>,
     now: Timestamp,
-) -> Step {
+) -> InstallAction {
     let status = &object["status"];
     let wants = object["spec"]["installAgent"] == true
         && object["metadata"]["deletionTimestamp"].is_null()
         && matches!(status["phase"].as_str(), Some("Active" | "Updating"));
     if !wants {
-        return Step::Nothing;
+        return InstallAction::Nothing;
     }
     let conditions = Vec::<Condition>::deserialize(&status["conditions"]).unwrap_or_default();
-    let standing = condition::find(&conditions, TYPE);
-    let reason = standing.map_or("", |standing| standing.reason.as_str());
+    let current = condition::find(&conditions, TYPE);
+    let reason = current.map_or("", |current| current.reason.as_str());
     let installed = status["agentInstalled"].as_str();
     if installed.is_some() && installed == cluster {
         return match reason {
-            JOINED => Step::Nothing,
-            _ => Step::Forget,
+            JOINED => InstallAction::Nothing,
+            _ => InstallAction::DeleteToken,
         };
     }
-    let fresh = standing.is_some_and(|standing| {
-        let since = standing.last_transition_time.0;
+    let fresh = current.is_some_and(|current| {
+        let since = current.last_transition_time.0;
         let age = Duration::try_from(now.duration_since(since));
-        age.is_ok_and(|age| age < INSTALL_FOR) && removed.is_none_or(|removed| since > removed)
+        age.is_ok_and(|age| age < TOKEN_TTL) && removed.is_none_or(|removed| since > removed)
     });
     match reason {
-        INSTALLED if fresh && cluster.is_none() => Step::Nothing,
-        _ => Step::Install,
+        INSTALLED if fresh && cluster.is_none() => InstallAction::Nothing,
+        _ => InstallAction::Install,
     }
 }
 
@@ -81,12 +81,12 @@ mod tests {
                 "lastTransitionTime": "2026-01-02T03:00:00Z"}]}});
         let now = at("2026-01-02T03:04:05Z");
         for (removed, want) in [
-            ("2026-01-02T02:59:59Z", Step::Nothing),
-            ("2026-01-02T03:00:00Z", Step::Install),
-            ("2026-01-02T03:01:00Z", Step::Install),
+            ("2026-01-02T02:59:59Z", InstallAction::Nothing),
+            ("2026-01-02T03:00:00Z", InstallAction::Install),
+            ("2026-01-02T03:01:00Z", InstallAction::Install),
         ] {
             assert_eq!(
-                step(&object, None, Some(at(removed)), now),
+                next_action(&object, None, Some(at(removed)), now),
                 want,
                 "{removed}"
             );
@@ -94,70 +94,70 @@ mod tests {
     }
 
     #[test]
-    fn the_agent_is_brought_once_and_again_when_it_does_not_join() {
+    fn the_agent_is_reinstalled_only_if_it_does_not_join() {
         let now: Timestamp = "2026-01-02T03:04:05Z".parse().unwrap();
         let at = |reason: &str, since: &str| json!([{"type": TYPE, "status": "True", "reason": reason, "message": "", "lastTransitionTime": since}]);
         let (lately, long_ago) = ("2026-01-02T02:30:00Z", "2026-01-02T02:00:00Z");
         let table = [
-            ("new", json!({}), None, Step::Install),
+            ("new", json!({}), None, InstallAction::Install),
             (
                 "it failed",
                 json!({"conditions": at(FAILED, lately)}),
                 None,
-                Step::Install,
+                InstallAction::Install,
             ),
             (
                 "joining",
                 json!({"agentInstalled": "i", "conditions": at(INSTALLED, lately)}),
                 None,
-                Step::Nothing,
+                InstallAction::Nothing,
             ),
             (
                 "too late",
                 json!({"agentInstalled": "i", "conditions": at(INSTALLED, long_ago)}),
                 None,
-                Step::Install,
+                InstallAction::Install,
             ),
             (
                 "it joined",
                 json!({"agentInstalled": "i", "conditions": at(INSTALLED, lately)}),
                 Some("i"),
-                Step::Forget,
+                InstallAction::DeleteToken,
             ),
             (
                 "done",
                 json!({"agentInstalled": "i", "conditions": at(JOINED, long_ago)}),
                 Some("i"),
-                Step::Nothing,
+                InstallAction::Nothing,
             ),
             (
                 "Cluster deleted",
                 json!({"agentInstalled": "i", "conditions": at(JOINED, long_ago)}),
                 None,
-                Step::Install,
+                InstallAction::Install,
             ),
             (
                 "name taken",
                 json!({"agentInstalled": "i", "conditions": at(INSTALLED, lately)}),
                 Some("j"),
-                Step::Install,
+                InstallAction::Install,
             ),
         ];
         for (name, status, cluster, want) in table {
             let mut object = json!({"spec": {"installAgent": true}, "status": status});
             object["status"]["phase"] = "Active".into();
-            assert_eq!(step(&object, cluster, None, now), want, "{name}");
+            assert_eq!(next_action(&object, cluster, None, now), want, "{name}");
             object["status"]["phase"] = "Creating".into();
             assert_eq!(
-                step(&object, cluster, None, now),
-                Step::Nothing,
+                next_action(&object, cluster, None, now),
+                InstallAction::Nothing,
                 "{name}, too early"
             );
             object["status"]["phase"] = "Active".into();
             object["spec"]["installAgent"] = false.into();
             assert_eq!(
-                step(&object, cluster, None, now),
-                Step::Nothing,
+                next_action(&object, cluster, None, now),
+                InstallAction::Nothing,
                 "{name}, not wanted"
             );
         }

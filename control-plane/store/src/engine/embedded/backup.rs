@@ -12,15 +12,15 @@ use redb::{
 
 use super::{
     layout::{self, DELETIONS, META, OBJECTS, STATE},
-    open::{self, new_file, open_file, read_error, sync_dir, write_meta},
+    open::{self, create_database, open_file, read_error, sync_dir, write_meta},
 };
 use crate::{OpenError, Revision, StoreOptions, engine::EngineError};
 
 /// The number of rows copied per commit, which bounds the memory use of a backup.
-const ROWS: usize = 500;
+const ROWS_PER_COMMIT: usize = 500;
 
 /// The page cache size of the backup file, in bytes.
-const CACHE: usize = 4 << 20;
+const CACHE_BYTES: usize = 4 << 20;
 
 /// Copies the database to a new file, which appears under its final name only when it is complete.
 pub(super) fn backup(database: &Database, to: &Path) -> Result<Revision, EngineError> {
@@ -51,19 +51,19 @@ fn partial(path: &Path) -> PathBuf {
 }
 
 fn copy(database: &Database, to: &Path) -> Result<Revision, EngineError> {
-    let copy = new_file(to, CACHE).map_err(EngineError::failed)?;
+    let copy = create_database(to, CACHE_BYTES).map_err(EngineError::failed)?;
     let snapshot = database.begin_read().map_err(EngineError::failed)?;
     let copied = || -> Result<Revision, redb::Error> {
         let meta = snapshot.open_table(META)?;
         let number = |name| {
-            open::stored_number(&meta, name)?
+            open::read_meta_u64(&meta, name)?
                 .map(Revision)
                 .ok_or_else(|| redb::Error::Corrupted(format!("the meta table has no {name}")))
         };
         let revision = number("revision")?;
-        table(&snapshot, &copy, OBJECTS)?;
-        table(&snapshot, &copy, DELETIONS)?;
-        table(&snapshot, &copy, STATE)?;
+        copy_table(&snapshot, &copy, OBJECTS)?;
+        copy_table(&snapshot, &copy, DELETIONS)?;
+        copy_table(&snapshot, &copy, STATE)?;
         // Write the metadata last, so that an incomplete copy is not a valid store.
         let transaction = copy.begin_write()?;
         write_meta(&transaction, revision, number("floor")?)?;
@@ -73,7 +73,7 @@ fn copy(database: &Database, to: &Path) -> Result<Revision, EngineError> {
     copied().map_err(EngineError::failed)
 }
 
-fn table<K: Key + 'static, V: Value + 'static>(
+fn copy_table<K: Key + 'static, V: Value + 'static>(
     snapshot: &ReadTransaction,
     copy: &Database,
     definition: TableDefinition<'_, K, V>,
@@ -85,14 +85,14 @@ fn table<K: Key + 'static, V: Value + 'static>(
         let mut count = 0;
         {
             let mut target = transaction.open_table(definition)?;
-            for row in rows.by_ref().take(ROWS) {
+            for row in rows.by_ref().take(ROWS_PER_COMMIT) {
                 let (key, value) = row?;
                 target.insert(key.value(), value.value())?;
                 count += 1;
             }
         }
         transaction.commit()?;
-        if count < ROWS {
+        if count < ROWS_PER_COMMIT {
             return Ok(());
         }
     }
@@ -106,7 +106,7 @@ pub(crate) fn verify_and_advance(
     options: &StoreOptions,
     gap: u64,
 ) -> Result<(Revision, u64), OpenError> {
-    let opened = open_file(path, CACHE, &Arc::default())?;
+    let opened = open_file(path, CACHE_BYTES, &Arc::default())?;
     let database = opened.database;
     let checked = || -> Result<u64, redb::Error> {
         let snapshot = database.begin_read()?;

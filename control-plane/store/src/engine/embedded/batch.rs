@@ -6,7 +6,7 @@ use bytes::Bytes;
 use redb::{ReadableTable as _, Table};
 
 use super::{
-    layout::{self, Head},
+    layout::{self, ObjectHeader},
     writer::Reply,
 };
 use crate::{
@@ -30,7 +30,7 @@ pub(super) struct Transaction {
 }
 
 /// The changes of one commit, with the resulting revision and deletion floor.
-pub(super) struct Made {
+pub(super) struct ChangeSet {
     pub changes: Vec<Applied>,
     pub revision: Revision,
     pub floor: u64,
@@ -38,7 +38,7 @@ pub(super) struct Made {
 }
 
 impl Batch {
-    pub fn made(&self) -> u64 {
+    pub fn committed_count(&self) -> u64 {
         self.transactions
             .iter()
             .filter(|transaction| transaction.outcome.is_ok())
@@ -46,14 +46,14 @@ impl Batch {
     }
 
     /// Replies to every request in the batch. `objects` is the concatenation of the results of all transactions.
-    pub fn answer(self, objects: Vec<Arc<Object>>) {
+    pub fn send_replies(self, objects: Vec<Arc<Object>>) {
         let mut objects = objects.into_iter();
         for transaction in self.transactions {
-            let answer = match transaction.outcome {
+            let response = match transaction.outcome {
                 Ok(count) => Ok(objects.by_ref().take(count).collect()),
                 Err(key) => Err(TransactError::Conflict(key)),
             };
-            let _ = transaction.reply.send(answer);
+            let _ = transaction.reply.send(response);
         }
         for (_, _, reply) in self.states {
             let _ = reply.send(Ok(()));
@@ -78,21 +78,21 @@ pub(super) fn apply(
     objects: &mut ObjectsTable<'_>,
     deletions: &mut DeletionsTable<'_>,
     writes: Vec<Write>,
-    made: &mut Made,
+    change_set: &mut ChangeSet,
 ) -> Result<Result<usize, crate::Key>, redb::Error> {
     let mut heads = Vec::with_capacity(writes.len());
     for write in &writes {
         let key = layout::encode_key(&write.key);
         let head = head(objects, &key)?;
-        if !write.may_follow(head.map(|head| head.revision)) {
+        if !write.precondition_holds(head.map(|head| head.revision)) {
             return Ok(Err(write.key.clone()));
         }
         heads.push((key, head));
     }
     let count = writes.len();
     for (write, (encoded, head)) in writes.into_iter().zip(heads) {
-        made.revision = made.revision.next();
-        let revision = made.revision;
+        change_set.revision = change_set.revision.next();
+        let revision = change_set.revision;
         let change = match write.change {
             Change::Put(body) => {
                 let created = head.map_or(revision, |head| head.created);
@@ -111,16 +111,19 @@ pub(super) fn apply(
                 }
             }
         };
-        made.changes.push(change);
+        change_set.changes.push(change);
     }
     Ok(Ok(count))
 }
 
-pub(super) fn head(objects: &ObjectsTable<'_>, key: &[u8]) -> Result<Option<Head>, redb::Error> {
+pub(super) fn head(
+    objects: &ObjectsTable<'_>,
+    key: &[u8],
+) -> Result<Option<ObjectHeader>, redb::Error> {
     let Some(value) = objects.get(key)? else {
         return Ok(None);
     };
-    layout::decode_head(value.value())
+    layout::decode_header(value.value())
         .map(Some)
         .map_err(|error| redb::Error::Corrupted(error.to_string()))
 }

@@ -15,19 +15,19 @@ use redb::{BackendError, DatabaseError, StorageBackend, backends::FileBackend};
 
 /// The I/O counters and fsync status of the store file.
 #[derive(Debug, Default)]
-pub(super) struct Costs {
+pub(super) struct IoStats {
     pub fsyncs: AtomicU64,
     pub written_bytes: AtomicU64,
     /// Whether an fsync has failed since the file was last rewritten in full.
-    pub unsynced: AtomicBool,
+    pub fsync_failed: AtomicBool,
     #[cfg(test)]
     pub syncs_that_fail: AtomicU64,
 }
 
 #[cfg(test)]
-impl Costs {
+impl IoStats {
     /// Injects an fsync error while `syncs_that_fail` is above zero.
-    fn pretend(&self) -> Result<(), io::Error> {
+    fn inject_sync_failure(&self) -> Result<(), io::Error> {
         let left = &self.syncs_that_fail;
         left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
             left.checked_sub(1)
@@ -39,7 +39,7 @@ impl Costs {
 /// Rewrites a file with its own content and syncs it. After a failed fsync the kernel marks the dirty pages clean, so only
 /// a new write gets them to disk; until then a power loss can undo data that reads return. Fails if the file is locked, because
 /// the rewrite could undo the writes of the lock holder.
-pub(super) fn write_again(path: &Path) -> io::Result<()> {
+pub(super) fn rewrite_in_place(path: &Path) -> io::Result<()> {
     let mut file = OpenOptions::new().read(true).write(true).open(path)?;
     // Take the same lock as redb, on platforms that have file locks. Closing the file releases it.
     if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
@@ -61,14 +61,14 @@ pub(super) fn write_again(path: &Path) -> io::Result<()> {
 #[derive(Debug)]
 pub(super) struct CountedFile {
     file: FileBackend,
-    costs: Arc<Costs>,
+    io_stats: Arc<IoStats>,
 }
 
 impl CountedFile {
-    pub fn new(file: File, costs: Arc<Costs>) -> Result<Self, DatabaseError> {
+    pub fn new(file: File, io_stats: Arc<IoStats>) -> Result<Self, DatabaseError> {
         Ok(Self {
             file: FileBackend::new(file)?,
-            costs,
+            io_stats,
         })
     }
 }
@@ -87,18 +87,18 @@ impl StorageBackend for CountedFile {
     }
 
     fn sync_data(&self) -> Result<(), io::Error> {
-        self.costs.fsyncs.fetch_add(1, Ordering::Relaxed);
+        self.io_stats.fsyncs.fetch_add(1, Ordering::Relaxed);
         let synced = self.file.sync_data();
         #[cfg(test)]
-        let synced = synced.and_then(|()| self.costs.pretend());
+        let synced = synced.and_then(|()| self.io_stats.inject_sync_failure());
         if synced.is_err() {
-            self.costs.unsynced.store(true, Ordering::Relaxed);
+            self.io_stats.fsync_failed.store(true, Ordering::Relaxed);
         }
         synced
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), io::Error> {
-        self.costs
+        self.io_stats
             .written_bytes
             .fetch_add(data.len() as u64, Ordering::Relaxed);
         self.file.write(offset, data)

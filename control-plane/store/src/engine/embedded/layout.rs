@@ -26,7 +26,7 @@ pub(super) const STATE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new(
 pub const FORMAT: u32 = 1;
 pub(super) const MAGIC: &[u8] = b"evenkeel store";
 
-const HEADER: usize = 8 + 8 + 4;
+const HEADER_LEN: usize = 8 + 8 + 4;
 
 /// A stored key or value that cannot be decoded.
 #[derive(Debug, thiserror::Error)]
@@ -35,7 +35,7 @@ pub(super) struct Malformed(pub &'static str);
 
 /// The create and modification revisions of a stored object, which a write reads without decoding the JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct ObjectHeader {
     pub created: Revision,
     pub revision: Revision,
 }
@@ -65,25 +65,25 @@ pub(super) fn decode_key(bytes: &[u8]) -> Result<Key, Malformed> {
 
 /// Returns the length of an object's encoded value.
 pub(super) fn object_len(object: &Object) -> usize {
-    HEADER + object.body().map(<[u8]>::len).iter().sum::<usize>()
+    HEADER_LEN + object.body().map(<[u8]>::len).iter().sum::<usize>()
 }
 
 /// Writes the value of an object into a buffer of [`object_len`] bytes.
 pub(super) fn encode_object(object: &Object, out: &mut [u8]) {
-    let [before, behind] = object.body();
+    let [before, after] = object.body();
     out[..8].copy_from_slice(&object.created.0.to_le_bytes());
     out[8..16].copy_from_slice(&object.revision.0.to_le_bytes());
     // The offset fits in a u32, because redb rejects values above 3 GiB.
     let version_at = u32::try_from(before.len()).unwrap_or(u32::MAX);
-    out[16..HEADER].copy_from_slice(&version_at.to_le_bytes());
-    out[HEADER..HEADER + before.len()].copy_from_slice(before);
-    out[HEADER + before.len()..].copy_from_slice(behind);
+    out[16..HEADER_LEN].copy_from_slice(&version_at.to_le_bytes());
+    out[HEADER_LEN..HEADER_LEN + before.len()].copy_from_slice(before);
+    out[HEADER_LEN + before.len()..].copy_from_slice(after);
 }
 
-pub(super) fn decode_head(value: &[u8]) -> Result<Head, Malformed> {
-    Ok(Head {
-        created: Revision(number(value, 0)?),
-        revision: Revision(number(value, 8)?),
+pub(super) fn decode_header(value: &[u8]) -> Result<ObjectHeader, Malformed> {
+    Ok(ObjectHeader {
+        created: Revision(decode_u64(value, 0)?),
+        revision: Revision(decode_u64(value, 8)?),
     })
 }
 
@@ -92,13 +92,13 @@ pub(super) fn decode_object(
     value: &[u8],
     options: &StoreOptions,
 ) -> Result<Object, Malformed> {
-    let head = decode_head(value)?;
+    let header = decode_header(value)?;
     let version_at = value
-        .get(16..HEADER)
+        .get(16..HEADER_LEN)
         .and_then(|bytes| bytes.try_into().ok())
         .map(u32::from_le_bytes)
         .ok_or(Malformed("an object is truncated"))? as usize;
-    let json = &value[HEADER..];
+    let json = &value[HEADER_LEN..];
     // The revision offset must come right after the opening brace of `metadata`.
     if version_at == 0 || json.get(version_at - 1) != Some(&b'{') {
         return Err(Malformed("an object has an invalid resourceVersion offset"));
@@ -109,7 +109,7 @@ pub(super) fn decode_object(
         version_at,
         attributes,
     };
-    Ok(Object::assemble(key, body, head.revision, head.created))
+    Ok(Object::assemble(key, body, header.revision, header.created))
 }
 
 /// Encodes a deletion: the key, then the last state with the revision of the deletion.
@@ -130,15 +130,15 @@ pub(super) fn decode_deletion(
     value: &[u8],
     options: &StoreOptions,
 ) -> Result<Arc<Object>, Malformed> {
-    const CUT: Malformed = Malformed("a deletion is truncated");
-    let (len, rest) = value.split_first_chunk::<4>().ok_or(CUT)?;
+    const TRUNCATED: Malformed = Malformed("a deletion is truncated");
+    let (len, rest) = value.split_first_chunk::<4>().ok_or(TRUNCATED)?;
     let (key, value) = rest
         .split_at_checked(u32::from_le_bytes(*len) as usize)
-        .ok_or(CUT)?;
+        .ok_or(TRUNCATED)?;
     Ok(Arc::new(decode_object(decode_key(key)?, value, options)?))
 }
 
-pub(super) fn number(value: &[u8], at: usize) -> Result<u64, Malformed> {
+pub(super) fn decode_u64(value: &[u8], at: usize) -> Result<u64, Malformed> {
     value
         .get(at..at + 8)
         .and_then(|bytes| bytes.try_into().ok())

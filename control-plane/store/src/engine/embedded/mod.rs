@@ -31,11 +31,11 @@ use redb::{Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _}
 use tokio::sync::{mpsc, oneshot};
 
 pub use self::layout::FORMAT;
-pub(crate) use self::open::{FILE_NAME, RESTORING_NAME, damaged, io_error, sync_dir};
+pub(crate) use self::open::{FILE_NAME, RESTORING_NAME, damaged_error, io_error, sync_dir};
 use self::{
-    file::Costs,
+    file::IoStats,
     layout::{DELETIONS, META, OBJECTS, STATE},
-    recovery::Home,
+    recovery::FileConfig,
     writer::{Reply, Request, Shared, Writer},
 };
 use super::{
@@ -49,7 +49,7 @@ pub struct EmbeddedEngine {
     requests: mpsc::Sender<Request>,
     writer: Thread,
     shared: Arc<Shared>,
-    costs: Arc<Costs>,
+    io_stats: Arc<IoStats>,
     closed: AtomicBool,
     options: StoreOptions,
 }
@@ -62,12 +62,14 @@ impl EmbeddedEngine {
         let path = dir.join(FILE_NAME);
         // redb can panic on a damaged file. The panic is reported as damage.
         let opened = tokio::task::spawn_blocking(move || Self::open_blocking(&dir, options)).await;
-        opened.unwrap_or_else(|panic| Err(damaged(&path, format!("it cannot be read ({panic})"))))
+        opened.unwrap_or_else(|panic| {
+            Err(damaged_error(&path, format!("it cannot be read ({panic})")))
+        })
     }
 
     fn open_blocking(dir: &Path, options: StoreOptions) -> Result<Self, OpenError> {
-        let costs = Arc::new(Costs::default());
-        let opened = open::open(dir, &options, &costs)?;
+        let io_stats = Arc::new(IoStats::default());
+        let opened = open::open(dir, &options, &io_stats)?;
         let shared = Arc::new(Shared::default());
         let database = Arc::new(opened.database);
         *shared.database.write() = Arc::downgrade(&database);
@@ -76,10 +78,10 @@ impl EmbeddedEngine {
             mpsc::channel(options.max_pending_writes.saturating_mul(2).max(16));
         let writer = Writer {
             database: Some(database),
-            home: Home {
+            file_config: FileConfig {
                 path: dir.join(FILE_NAME),
                 cache_bytes: options.engine_cache_bytes,
-                costs: Arc::clone(&costs),
+                io_stats: Arc::clone(&io_stats),
             },
             recovery_attempts: 0,
             shared: Arc::clone(&shared),
@@ -101,7 +103,7 @@ impl EmbeddedEngine {
             requests: sender,
             writer: thread.thread().clone(),
             shared,
-            costs,
+            io_stats,
             closed: AtomicBool::new(false),
             options,
         })
@@ -112,37 +114,39 @@ impl EmbeddedEngine {
         database.ok_or_else(|| self.failure().unwrap_or(EngineError::Closed))
     }
 
-    async fn ask<T, E: From<EngineError>>(
+    async fn send_request<T, E: From<EngineError>>(
         &self,
         request: impl FnOnce(Reply<T, E>) -> Request,
     ) -> Result<T, E> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.requests
             .try_send(request(reply))
-            .map_err(|error| self.unsent(&error))?;
-        answer.await.unwrap_or_else(|_| Err(self.gone().into()))
+            .map_err(|error| self.send_error(&error))?;
+        response
+            .await
+            .unwrap_or_else(|_| Err(self.writer_exit_error().into()))
     }
 
-    fn unsent(&self, error: &mpsc::error::TrySendError<Request>) -> EngineError {
+    fn send_error(&self, error: &mpsc::error::TrySendError<Request>) -> EngineError {
         match error {
             mpsc::error::TrySendError::Full(_) => EngineError::Busy,
-            mpsc::error::TrySendError::Closed(_) => self.gone(),
+            mpsc::error::TrySendError::Closed(_) => self.writer_exit_error(),
         }
     }
 
     /// Sends a request to the writer, but fails fast if the store currently rejects writes.
-    async fn ask_if_sound<T>(
+    async fn send_if_healthy<T>(
         &self,
         request: impl FnOnce(Reply<T, EngineError>) -> Request,
     ) -> Result<T, EngineError> {
         match self.failure() {
             Some(failure) => Err(failure),
-            None => self.ask(request).await,
+            None => self.send_request(request).await,
         }
     }
 
     /// Returns the reason why the writer thread has exited.
-    fn gone(&self) -> EngineError {
+    fn writer_exit_error(&self) -> EngineError {
         if self.closed.load(Ordering::Acquire) {
             return EngineError::Closed;
         }
@@ -153,7 +157,7 @@ impl EmbeddedEngine {
     }
 
     /// Runs a database read on tokio's blocking thread pool.
-    async fn blocking<T: Send + 'static>(
+    async fn read_blocking<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Database, &StoreOptions) -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T, EngineError> {
@@ -167,12 +171,12 @@ impl EmbeddedEngine {
 
 impl Engine for EmbeddedEngine {
     fn range(&self, query: RangeQuery) -> BoxFuture<'_, Result<Page, EngineError>> {
-        self.blocking(move |database, options| range(database, options, &query))
+        self.read_blocking(move |database, options| range(database, options, &query))
             .boxed()
     }
 
     fn history(&self) -> BoxFuture<'_, Result<History, EngineError>> {
-        self.blocking(history).boxed()
+        self.read_blocking(history).boxed()
     }
 
     fn follow(
@@ -199,37 +203,39 @@ impl Engine for EmbeddedEngine {
                 .shared
                 .pending_bytes
                 .fetch_add(bytes as u64, Ordering::Relaxed);
-            let room = pending < self.options.max_pending_writes as u64
+            let has_capacity = pending < self.options.max_pending_writes as u64
                 && (pending_bytes == 0
                     || pending_bytes + bytes as u64 <= self.options.max_pending_bytes as u64);
-            let (reply, answer) = oneshot::channel();
+            let (reply, response) = oneshot::channel();
             let request = Request::Transact {
                 writes,
                 bytes,
                 reply,
             };
-            let refused = if room {
+            let rejection = if has_capacity {
                 self.requests
                     .try_send(request)
                     .err()
-                    .map(|e| self.unsent(&e))
+                    .map(|e| self.send_error(&e))
             } else {
                 Some(EngineError::Busy)
             };
-            if let Some(error) = refused {
+            if let Some(error) = rejection {
                 self.shared.pending.fetch_sub(1, Ordering::Relaxed);
                 self.shared
                     .pending_bytes
                     .fetch_sub(bytes as u64, Ordering::Relaxed);
                 return Err(error.into());
             }
-            answer.await.unwrap_or_else(|_| Err(self.gone().into()))
+            response
+                .await
+                .unwrap_or_else(|_| Err(self.writer_exit_error().into()))
         }
         .boxed()
     }
 
     fn checkpoint(&self, objects: Vec<Arc<Object>>) -> BoxFuture<'_, Result<(), EngineError>> {
-        self.ask_if_sound(|reply| Request::Checkpoint { objects, reply })
+        self.send_if_healthy(|reply| Request::Checkpoint { objects, reply })
             .boxed()
     }
 
@@ -246,7 +252,7 @@ impl Engine for EmbeddedEngine {
         match name {
             Blob::State(name) => {
                 let name = name.to_string();
-                self.ask_if_sound(|reply| Request::SetState { name, value, reply })
+                self.send_if_healthy(|reply| Request::SetState { name, value, reply })
                     .boxed()
             }
             // An embedded store has no other replicas to broadcast to.
@@ -255,7 +261,7 @@ impl Engine for EmbeddedEngine {
     }
 
     fn backup(&self, to: PathBuf) -> BoxFuture<'_, Result<Revision, EngineError>> {
-        self.blocking(move |database, _| backup::backup(database, &to))
+        self.read_blocking(move |database, _| backup::backup(database, &to))
             .boxed()
     }
 
@@ -264,11 +270,11 @@ impl Engine for EmbeddedEngine {
             if self.closed.swap(true, Ordering::AcqRel) {
                 return Ok(());
             }
-            let (reply, answer) = oneshot::channel();
+            let (reply, response) = oneshot::channel();
             if self.requests.send(Request::Close { reply }).await.is_ok() {
                 // The writer may be parked in its recovery backoff.
                 self.writer.unpark();
-                let _ = answer.await;
+                let _ = response.await;
             }
             Ok(())
         }
@@ -277,13 +283,13 @@ impl Engine for EmbeddedEngine {
 
     fn failure(&self) -> Option<EngineError> {
         let failure = self.shared.failure.read().clone();
-        failure.or_else(|| self.requests.is_closed().then(|| self.gone()))
+        failure.or_else(|| self.requests.is_closed().then(|| self.writer_exit_error()))
     }
 
     fn ended(&self) -> BoxFuture<'_, EngineError> {
         async move {
             self.requests.closed().await;
-            self.gone()
+            self.writer_exit_error()
         }
         .boxed()
     }
@@ -293,8 +299,8 @@ impl Engine for EmbeddedEngine {
         Counters {
             transactions: shared.transactions.load(Ordering::Relaxed),
             commits: shared.commits.load(Ordering::Relaxed),
-            fsyncs: self.costs.fsyncs.load(Ordering::Relaxed),
-            written_bytes: self.costs.written_bytes.load(Ordering::Relaxed),
+            fsyncs: self.io_stats.fsyncs.load(Ordering::Relaxed),
+            written_bytes: self.io_stats.written_bytes.load(Ordering::Relaxed),
             checkpointed: shared.checkpointed.load(Ordering::Relaxed),
             pending: shared.pending.load(Ordering::Relaxed),
             // An embedded store has one process, so no write is ever fenced.
@@ -311,7 +317,7 @@ fn range(
 ) -> Result<Page, EngineError> {
     let transaction = database.begin_read().map_err(EngineError::failed)?;
     let meta = transaction.open_table(META).map_err(EngineError::failed)?;
-    let revision = open::stored_number(&meta, "revision")
+    let revision = open::read_meta_u64(&meta, "revision")
         .map_err(EngineError::failed)?
         .map_or(super::FIRST_REVISION, Revision);
     if let Some(at) = query.at
@@ -351,7 +357,7 @@ fn range(
 fn history(database: &Database, options: &StoreOptions) -> Result<History, EngineError> {
     let transaction = database.begin_read().map_err(EngineError::failed)?;
     let meta = transaction.open_table(META).map_err(EngineError::failed)?;
-    let floor = open::stored_number(&meta, "floor").map_err(EngineError::failed)?;
+    let floor = open::read_meta_u64(&meta, "floor").map_err(EngineError::failed)?;
     let table = transaction
         .open_table(DELETIONS)
         .map_err(EngineError::failed)?;

@@ -10,7 +10,7 @@ use std::{
 use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, StorageError, TableError};
 
 use super::{
-    file::{Costs, CountedFile},
+    file::{CountedFile, IoStats},
     layout::{self, DELETIONS, FORMAT, MAGIC, META, Malformed, OBJECTS, STATE},
 };
 use crate::{OpenError, Revision, StoreOptions, engine::FIRST_REVISION};
@@ -22,7 +22,7 @@ pub(crate) const FILE_NAME: &str = "store.redb";
 pub(crate) const RESTORING_NAME: &str = "store.redb.restoring";
 
 /// A store file that passed validation.
-pub(super) struct Opened {
+pub(super) struct OpenedFile {
     pub database: Database,
     pub revision: Revision,
     pub floor: Revision,
@@ -31,8 +31,8 @@ pub(super) struct Opened {
 pub(super) fn open(
     dir: &Path,
     options: &StoreOptions,
-    costs: &Arc<Costs>,
-) -> Result<Opened, OpenError> {
+    io_stats: &Arc<IoStats>,
+) -> Result<OpenedFile, OpenError> {
     let path = dir.join(FILE_NAME);
     if !path
         .try_exists()
@@ -40,14 +40,14 @@ pub(super) fn open(
     {
         let restoring = dir.join(RESTORING_NAME);
         if restoring.exists() {
-            return Err(damaged(
+            return Err(damaged_error(
                 &restoring,
                 "a restore into this directory was interrupted; run the restore again",
             ));
         }
-        make(dir, &path, options)?;
+        create_store(dir, &path, options)?;
     }
-    open_file(&path, options.engine_cache_bytes, costs)
+    open_file(&path, options.engine_cache_bytes, io_stats)
 }
 
 /// Opens an existing store file. It verifies the checksum of every page, so that damage is detected at startup and not later as a
@@ -55,8 +55,8 @@ pub(super) fn open(
 pub(super) fn open_file(
     path: &Path,
     cache_bytes: usize,
-    costs: &Arc<Costs>,
-) -> Result<Opened, OpenError> {
+    io_stats: &Arc<IoStats>,
+) -> Result<OpenedFile, OpenError> {
     let file = OpenOptions::new()
         .read(true)
         .write(true)
@@ -68,12 +68,12 @@ pub(super) fn open_file(
         .len();
     if len == 0 {
         // redb would initialize an empty file as a new database.
-        return Err(damaged(path, "the file is empty"));
+        return Err(damaged_error(path, "the file is empty"));
     }
-    look(path)?;
-    let database = database(path, file, cache_bytes, costs)?;
-    let (revision, floor) = check(path, &database)?;
-    Ok(Opened {
+    validate_read_only(path)?;
+    let database = database(path, file, cache_bytes, io_stats)?;
+    let (revision, floor) = validate_meta(path, &database)?;
+    Ok(OpenedFile {
         database,
         revision,
         floor,
@@ -82,11 +82,11 @@ pub(super) fn open_file(
 
 /// Rejects a foreign file or an unsupported format before anything writes to it. A file that needs crash repair cannot be opened
 /// read-only, so it is validated only after the repair.
-fn look(path: &Path) -> Result<(), OpenError> {
+fn validate_read_only(path: &Path) -> Result<(), OpenError> {
     match Database::builder().set_cache_size(0).open_read_only(path) {
-        Ok(database) => check(path, &database).map(|_| ()),
+        Ok(database) => validate_meta(path, &database).map(|_| ()),
         Err(DatabaseError::RepairAborted) => Ok(()),
-        Err(error) => Err(refused(path, error)),
+        Err(error) => Err(database_error(path, error)),
     }
 }
 
@@ -94,23 +94,24 @@ fn database(
     path: &Path,
     file: File,
     cache_bytes: usize,
-    costs: &Arc<Costs>,
+    io_stats: &Arc<IoStats>,
 ) -> Result<Database, OpenError> {
-    let file = CountedFile::new(file, Arc::clone(costs)).map_err(|error| refused(path, error))?;
+    let file = CountedFile::new(file, Arc::clone(io_stats))
+        .map_err(|error| database_error(path, error))?;
     let mut builder = Database::builder();
     builder
         .set_cache_size(cache_bytes)
         .set_check_integrity_on_open(true);
     builder
         .create_with_backend(file)
-        .map_err(|error| refused(path, error))
+        .map_err(|error| database_error(path, error))
 }
 
 /// Creates an empty store under a temporary name and links it into place, so that a crash leaves a complete file or none.
-fn make(dir: &Path, path: &Path, options: &StoreOptions) -> Result<(), OpenError> {
+fn create_store(dir: &Path, path: &Path, options: &StoreOptions) -> Result<(), OpenError> {
     std::fs::create_dir_all(dir).map_err(|source| io_error(dir, source))?;
     let new = dir.join(format!("{FILE_NAME}.new-{}", std::process::id()));
-    make_at(&new, options.engine_cache_bytes)?;
+    init_file(&new, options.engine_cache_bytes)?;
     // Unlike a rename, a hard link does not replace a store that another process created meanwhile.
     let linked = std::fs::hard_link(&new, path);
     let removed = std::fs::remove_file(&new);
@@ -122,9 +123,9 @@ fn make(dir: &Path, path: &Path, options: &StoreOptions) -> Result<(), OpenError
     sync_dir(dir)
 }
 
-fn make_at(path: &Path, cache_bytes: usize) -> Result<(), OpenError> {
-    let database = new_file(path, cache_bytes)?;
-    let made = || -> Result<(), redb::Error> {
+fn init_file(path: &Path, cache_bytes: usize) -> Result<(), OpenError> {
+    let database = create_database(path, cache_bytes)?;
+    let init_tables = || -> Result<(), redb::Error> {
         let transaction = database.begin_write()?;
         write_meta(&transaction, FIRST_REVISION, FIRST_REVISION)?;
         transaction.open_table(OBJECTS)?;
@@ -133,11 +134,11 @@ fn make_at(path: &Path, cache_bytes: usize) -> Result<(), OpenError> {
         transaction.commit()?;
         Ok(())
     };
-    made().map_err(|error| failed(path, error))
+    init_tables().map_err(|error| storage_error(path, error))
 }
 
 /// Creates an empty database, truncating any existing file.
-pub(super) fn new_file(path: &Path, cache_bytes: usize) -> Result<Database, OpenError> {
+pub(super) fn create_database(path: &Path, cache_bytes: usize) -> Result<Database, OpenError> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(true);
     #[cfg(unix)]
@@ -166,27 +167,38 @@ pub(super) fn write_meta(
 }
 
 /// Validates the magic value and the format version, and returns the stored revision and floor.
-fn check(path: &Path, database: &impl ReadableDatabase) -> Result<(Revision, Revision), OpenError> {
+fn validate_meta(
+    path: &Path,
+    database: &impl ReadableDatabase,
+) -> Result<(Revision, Revision), OpenError> {
     let transaction = database
         .begin_read()
-        .map_err(|error| failed(path, error.into()))?;
+        .map_err(|error| storage_error(path, error.into()))?;
     let meta = match transaction.open_table(META) {
         Ok(meta) => meta,
-        Err(TableError::Storage(error)) => return Err(failed(path, error.into())),
-        Err(_) => return Err(foreign(path, "the database belongs to another program")),
+        Err(TableError::Storage(error)) => return Err(storage_error(path, error.into())),
+        Err(_) => {
+            return Err(foreign_error(
+                path,
+                "the database belongs to another program",
+            ));
+        }
     };
     let value = |name| {
         meta.get(name)
             .map(|value| value.map(|value| value.value().to_vec()))
-            .map_err(|error| failed(path, error.into()))
+            .map_err(|error| storage_error(path, error.into()))
     };
     if value("magic")?.as_deref() != Some(MAGIC) {
-        return Err(foreign(path, "the database belongs to another program"));
+        return Err(foreign_error(
+            path,
+            "the database belongs to another program",
+        ));
     }
     let format = value("format")?
         .and_then(|bytes| bytes.try_into().ok())
         .map(u32::from_le_bytes)
-        .ok_or_else(|| damaged(path, "the meta table has no format version"))?;
+        .ok_or_else(|| damaged_error(path, "the meta table has no format version"))?;
     if format != FORMAT {
         return Err(OpenError::Format {
             path: path.to_owned(),
@@ -195,23 +207,23 @@ fn check(path: &Path, database: &impl ReadableDatabase) -> Result<(Revision, Rev
         });
     }
     let number = |name| {
-        stored_number(&meta, name)
-            .map_err(|error| damaged(path, error))?
+        read_meta_u64(&meta, name)
+            .map_err(|error| damaged_error(path, error))?
             .map(Revision)
-            .ok_or_else(|| damaged(path, format!("the meta table has no {name}")))
+            .ok_or_else(|| damaged_error(path, format!("the meta table has no {name}")))
     };
     Ok((number("revision")?, number("floor")?))
 }
 
 /// Reads a number from the `meta` table.
-pub(super) fn stored_number(
+pub(super) fn read_meta_u64(
     meta: &impl ReadableTable<&'static str, &'static [u8]>,
     name: &str,
 ) -> Result<Option<u64>, redb::Error> {
     let Some(value) = meta.get(name)? else {
         return Ok(None);
     };
-    layout::number(value.value(), 0)
+    layout::decode_u64(value.value(), 0)
         .map(Some)
         .map_err(|Malformed(what)| redb::Error::Corrupted(what.into()))
 }
@@ -223,29 +235,29 @@ pub(crate) fn sync_dir(dir: &Path) -> Result<(), OpenError> {
         .map_err(|source| io_error(dir, source))
 }
 
-fn refused(path: &Path, error: DatabaseError) -> OpenError {
+fn database_error(path: &Path, error: DatabaseError) -> OpenError {
     match error {
         DatabaseError::DatabaseAlreadyOpen | DatabaseError::LockProtocolMismatch => {
             OpenError::Locked {
                 path: path.to_owned(),
             }
         }
-        DatabaseError::UpgradeRequired(version) => damaged(
+        DatabaseError::UpgradeRequired(version) => damaged_error(
             path,
             format!("its redb file format {version} is older than any that Evenkeel has used"),
         ),
-        DatabaseError::Storage(error) => failed(path, error.into()),
-        other => damaged(path, other),
+        DatabaseError::Storage(error) => storage_error(path, error.into()),
+        other => damaged_error(path, other),
     }
 }
 
-fn failed(path: &Path, error: redb::Error) -> OpenError {
+fn storage_error(path: &Path, error: redb::Error) -> OpenError {
     match error {
         redb::Error::Io(source) if source.kind() == io::ErrorKind::InvalidData => {
-            foreign(path, source)
+            foreign_error(path, source)
         }
         redb::Error::Io(source) => io_error(path, source),
-        other => damaged(path, other),
+        other => damaged_error(path, other),
     }
 }
 
@@ -255,7 +267,7 @@ pub(crate) fn io_error(path: &Path, source: io::Error) -> OpenError {
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
             OpenError::NotWritable { path, source }
         }
-        io::ErrorKind::UnexpectedEof => damaged(&path, "the file is truncated"),
+        io::ErrorKind::UnexpectedEof => damaged_error(&path, "the file is truncated"),
         _ => OpenError::Io { path, source },
     }
 }
@@ -264,7 +276,7 @@ pub(crate) fn io_error(path: &Path, source: io::Error) -> OpenError {
     clippy::needless_pass_by_value,
     reason = "accepts both strings and errors, most of which are temporaries"
 )]
-pub(crate) fn damaged(path: &Path, reason: impl ToString) -> OpenError {
+pub(crate) fn damaged_error(path: &Path, reason: impl ToString) -> OpenError {
     OpenError::Damaged {
         path: path.to_owned(),
         reason: reason.to_string(),
@@ -275,7 +287,7 @@ pub(crate) fn damaged(path: &Path, reason: impl ToString) -> OpenError {
     clippy::needless_pass_by_value,
     reason = "accepts both strings and errors, most of which are temporaries"
 )]
-fn foreign(path: &Path, reason: impl ToString) -> OpenError {
+fn foreign_error(path: &Path, reason: impl ToString) -> OpenError {
     OpenError::Foreign {
         path: path.to_owned(),
         reason: reason.to_string(),
@@ -284,7 +296,7 @@ fn foreign(path: &Path, reason: impl ToString) -> OpenError {
 
 /// Converts a redb error from reading `path` into an [`OpenError`].
 pub(super) fn read_error(path: &Path, error: impl Into<redb::Error>) -> OpenError {
-    failed(path, error.into())
+    storage_error(path, error.into())
 }
 
 impl From<Malformed> for StorageError {

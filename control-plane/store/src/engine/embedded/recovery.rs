@@ -15,9 +15,9 @@ use redb::{Database, ReadableDatabase as _};
 use tokio::sync::mpsc::error::TryRecvError;
 
 use super::{
-    batch::Made,
-    file::{self, Costs},
-    open::{self, damaged, io_error, read_error},
+    batch::ChangeSet,
+    file::{self, IoStats},
+    open::{self, damaged_error, io_error, read_error},
     writer::{Reply, Request, Writer},
 };
 use crate::{
@@ -26,39 +26,42 @@ use crate::{
 };
 
 /// The backoff before the first attempt to reopen the file. It doubles until a commit succeeds.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(8);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(8);
 
 /// The path and settings needed to reopen the store file.
-pub(super) struct Home {
+pub(super) struct FileConfig {
     pub path: PathBuf,
     pub cache_bytes: usize,
-    pub costs: Arc<Costs>,
+    pub io_stats: Arc<IoStats>,
 }
 
 /// The reopened database and the state read from it.
-struct Mended {
+struct Reopened {
     database: Database,
     revision: Revision,
     floor: Revision,
     states: Vec<(Blob, Bytes)>,
 }
 
-impl Home {
+impl FileConfig {
     /// Reopens the file. Its revision must be `acknowledged` (the last successful commit) or that of the `in_doubt` commit.
-    fn open_again(
+    fn reopen(
         &self,
         acknowledged: Revision,
-        doubtful: Option<&Made>,
-    ) -> Result<Mended, OpenError> {
-        if self.costs.unsynced.load(Ordering::Relaxed) {
-            file::write_again(&self.path).map_err(|source| io_error(&self.path, source))?;
-            self.costs.unsynced.store(false, Ordering::Relaxed);
+        in_doubt: Option<&ChangeSet>,
+    ) -> Result<Reopened, OpenError> {
+        if self.io_stats.fsync_failed.load(Ordering::Relaxed) {
+            file::rewrite_in_place(&self.path).map_err(|source| io_error(&self.path, source))?;
+            self.io_stats.fsync_failed.store(false, Ordering::Relaxed);
         }
-        let opened = open::open_file(&self.path, self.cache_bytes, &self.costs)?;
-        let expected = [Some(acknowledged), doubtful.map(|made| made.revision)];
+        let opened = open::open_file(&self.path, self.cache_bytes, &self.io_stats)?;
+        let expected = [
+            Some(acknowledged),
+            in_doubt.map(|change_set| change_set.revision),
+        ];
         if !expected.contains(&Some(opened.revision)) {
-            return Err(damaged(
+            return Err(damaged_error(
                 &self.path,
                 format!(
                     "the file is at revision {}, but this process last committed revision {acknowledged}",
@@ -68,7 +71,7 @@ impl Home {
         }
         let states = || super::states(&opened.database.begin_read()?);
         let states = states().map_err(|error| read_error(&self.path, error))?;
-        Ok(Mended {
+        Ok(Reopened {
             database: opened.database,
             revision: opened.revision,
             floor: opened.floor,
@@ -79,17 +82,17 @@ impl Home {
 
 impl Writer {
     /// Retries reopening the file with backoff. Returns `false` if the store is closing or the file is unusable.
-    pub fn mend(
+    pub fn recover(
         &mut self,
         failure: &EngineError,
-        doubtful: Option<Made>,
+        in_doubt: Option<ChangeSet>,
         closing: &mut Option<Reply<(), EngineError>>,
     ) -> bool {
         self.database = None;
-        let mended = loop {
+        let reopened = loop {
             thread::park_timeout(backoff::exponential(
-                FIRST_PAUSE,
-                LONGEST_PAUSE,
+                INITIAL_BACKOFF,
+                MAX_BACKOFF,
                 self.recovery_attempts,
             ));
             self.recovery_attempts = self.recovery_attempts.saturating_add(1);
@@ -99,13 +102,13 @@ impl Writer {
                         *closing = Some(reply);
                         return false;
                     }
-                    Ok(request) => self.refuse(request, failure),
+                    Ok(request) => self.reject(request, failure),
                     Err(TryRecvError::Empty) => break,
                     Err(TryRecvError::Disconnected) => return false,
                 }
             }
-            match self.home.open_again(self.revision, doubtful.as_ref()) {
-                Ok(mended) => break mended,
+            match self.file_config.reopen(self.revision, in_doubt.as_ref()) {
+                Ok(reopened) => break reopened,
                 // A running backup may still hold the file lock.
                 Err(error @ (OpenError::Io { .. } | OpenError::Locked { .. })) => {
                     tracing::warn!(%error, "failed to reopen the store; retrying");
@@ -118,19 +121,19 @@ impl Writer {
             }
         };
         if let Some(sink) = &*self.shared.sink.read() {
-            if let Some(made) = doubtful
-                && made.revision == mended.revision
-                && !made.changes.is_empty()
+            if let Some(change_set) = in_doubt
+                && change_set.revision == reopened.revision
+                && !change_set.changes.is_empty()
             {
-                sink.apply(made.changes);
+                sink.apply(change_set.changes);
             }
-            for (name, value) in mended.states {
+            for (name, value) in reopened.states {
                 sink.set_blob(name, Some(value));
             }
         }
-        self.revision = mended.revision;
-        self.floor = mended.floor.0;
-        let database = Arc::new(mended.database);
+        self.revision = reopened.revision;
+        self.floor = reopened.floor.0;
+        let database = Arc::new(reopened.database);
         *self.shared.database.write() = Arc::downgrade(&database);
         self.database = Some(database);
         *self.shared.failure.write() = None;
@@ -167,48 +170,50 @@ mod tests {
     }
 
     /// Opens a store and returns it with the handle that injects fsync failures.
-    async fn open(dir: &Path) -> (Store, Arc<Costs>) {
+    async fn open(dir: &Path) -> (Store, Arc<IoStats>) {
         let options = StoreOptions::without_attributes();
         let engine = EmbeddedEngine::open(dir, &options).await.unwrap();
-        let costs = Arc::clone(&engine.costs);
-        let store = Store::over(Box::new(engine), &options).await.unwrap();
-        (store, costs)
+        let io_stats = Arc::clone(&engine.io_stats);
+        let store = Store::from_engine(Box::new(engine), &options)
+            .await
+            .unwrap();
+        (store, io_stats)
     }
 
-    async fn well(store: &Store) {
-        let well = async {
+    async fn until_healthy(store: &Store) {
+        let until_healthy = async {
             while store.failure().is_some() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        let waited = tokio::time::timeout(Duration::from_secs(30), well).await;
+        let waited = tokio::time::timeout(Duration::from_secs(30), until_healthy).await;
         waited.expect("the store recovers");
     }
 
     /// Writes must resume after a failed commit without a restart of the process.
     #[tokio::test]
-    async fn a_failed_commit_is_seen_as_it_came_out_and_others_follow() {
+    async fn recovery_publishes_an_in_doubt_commit_and_resumes_writes() {
         let dir = tempfile::tempdir().unwrap();
-        let (store, costs) = open(dir.path()).await;
+        let (store, io_stats) = open(dir.path()).await;
         create(&store, "before").await.unwrap();
         let (_, mut watch) = store.list_and_watch(&crate::Scope::all(Resource::new("", "things")));
 
         // The data was fully written before the fsync failed, so recovery finds the commit and publishes its event.
-        costs.syncs_that_fail.store(1, Ordering::Relaxed);
+        io_stats.syncs_that_fail.store(1, Ordering::Relaxed);
         create(&store, "doubtful").await.unwrap_err();
         create(&store, "refused").await.unwrap_err();
         assert!(store.get(&key("doubtful")).is_none());
-        well(&store).await;
+        until_healthy(&store).await;
         create(&store, "after").await.unwrap();
         for name in ["doubtful", "after"] {
             let event = watch.next().await.unwrap().unwrap();
             assert_eq!(event.object.key, key(name));
         }
 
-        costs.syncs_that_fail.store(1, Ordering::Relaxed);
+        io_stats.syncs_that_fail.store(1, Ordering::Relaxed);
         let state = Bytes::from_static(b"kept");
         store.set_state("state", state.clone()).await.unwrap_err();
-        well(&store).await;
+        until_healthy(&store).await;
         assert_eq!(store.state("state"), Some(state.clone()));
 
         let revision = store.revision();
@@ -218,16 +223,16 @@ mod tests {
             (store.revision(), store.state("state")),
             (revision, Some(state))
         );
-        let there =
+        let exists =
             ["before", "doubtful", "refused", "after"].map(|name| store.get(&key(name)).is_some());
-        assert_eq!(there, [true, true, false, true]);
+        assert_eq!(exists, [true, true, false, true]);
     }
 
     #[tokio::test]
-    async fn a_store_that_waits_for_its_disk_closes_at_once() {
+    async fn close_interrupts_the_recovery_backoff() {
         let dir = tempfile::tempdir().unwrap();
-        let (store, costs) = open(dir.path()).await;
-        costs.syncs_that_fail.store(u64::MAX, Ordering::Relaxed);
+        let (store, io_stats) = open(dir.path()).await;
+        io_stats.syncs_that_fail.store(u64::MAX, Ordering::Relaxed);
         create(&store, "a").await.unwrap_err();
         let closed = tokio::time::timeout(Duration::from_millis(900), store.close()).await;
         closed
@@ -237,15 +242,15 @@ mod tests {
 
     /// If the file was replaced, the process must exit, because only a fresh start can diagnose the file.
     #[tokio::test]
-    async fn a_file_that_is_not_what_it_was_ends_the_store() {
+    async fn a_replaced_file_fails_the_store_permanently() {
         let dir = tempfile::tempdir().unwrap();
-        let (store, costs) = open(dir.path()).await;
+        let (store, io_stats) = open(dir.path()).await;
         create(&store, "a").await.unwrap();
         let copy = dir.path().join("copy");
         std::fs::copy(dir.path().join(open::FILE_NAME), &copy).unwrap();
         create(&store, "b").await.unwrap();
         create(&store, "c").await.unwrap();
-        costs.syncs_that_fail.store(1, Ordering::Relaxed);
+        io_stats.syncs_that_fail.store(1, Ordering::Relaxed);
         create(&store, "d").await.unwrap_err();
         std::fs::rename(copy, dir.path().join(open::FILE_NAME)).unwrap();
         let ended = tokio::time::timeout(Duration::from_secs(30), store.ended()).await;

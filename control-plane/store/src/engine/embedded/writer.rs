@@ -21,11 +21,11 @@ use tokio::{
 
 use super::{
     batch,
-    batch::{Batch, Made, Transaction},
-    delay::Delay,
+    batch::{Batch, ChangeSet, Transaction},
+    delay::CommitDelay,
     layout,
     layout::{DELETIONS, META, OBJECTS, STATE},
-    recovery::Home,
+    recovery::FileConfig,
 };
 use crate::{
     Object, Revision, Write,
@@ -74,7 +74,7 @@ pub(super) struct Shared {
 pub(super) struct Writer {
     /// `None` during recovery.
     pub database: Option<Arc<Database>>,
-    pub home: Home,
+    pub file_config: FileConfig,
     /// The number of attempts to reopen the file since the last successful commit.
     pub recovery_attempts: u32,
     pub shared: Arc<Shared>,
@@ -88,10 +88,10 @@ pub(super) struct Writer {
 }
 
 /// The error of a failed commit.
-struct Failed {
+struct CommitFailure {
     cause: EngineError,
     /// The changes that may have reached the disk despite the failure.
-    doubtful: Option<Made>,
+    in_doubt: Option<ChangeSet>,
 }
 
 /// A checkpoint in progress: volatile objects that are flushed one chunk per commit.
@@ -105,7 +105,7 @@ impl Writer {
     pub fn run(mut self) {
         let mut checkpoints = VecDeque::new();
         let mut closing = None;
-        let mut delay = Delay::default();
+        let mut delay = CommitDelay::default();
         while closing.is_none() || !checkpoints.is_empty() {
             let mut batch = Batch::default();
             // Do not block on the channel while a checkpoint has chunks left.
@@ -119,30 +119,34 @@ impl Writer {
             }
             while let Some(request) = next.take() {
                 self.accept(request, &mut batch, &mut checkpoints, &mut closing);
-                if closing.is_none() && self.has_room(&batch) {
+                if closing.is_none() && self.has_capacity(&batch) {
                     next = self.requests.try_recv().ok();
                 }
             }
-            let (begun, transactions) = (Instant::now(), batch.transactions.len());
-            let Err((error, doubtful)) = self.make(batch, &mut checkpoints) else {
+            let (started, transactions) = (Instant::now(), batch.transactions.len());
+            let Err((error, in_doubt)) = self.process_batch(batch, &mut checkpoints) else {
                 #[expect(
                     clippy::disallowed_methods,
                     reason = "the commit delay is intended, and this is a dedicated thread"
                 )]
-                std::thread::sleep(delay.after(begun.elapsed(), transactions, self.requests.len()));
+                std::thread::sleep(delay.next_delay(
+                    started.elapsed(),
+                    transactions,
+                    self.requests.len(),
+                ));
                 continue;
             };
             for checkpoint in checkpoints.drain(..) {
                 let _ = checkpoint.reply.send(Err(error.clone()));
             }
-            if closing.is_some() || !self.mend(&error, doubtful, &mut closing) {
+            if closing.is_some() || !self.recover(&error, in_doubt, &mut closing) {
                 break;
             }
         }
         self.requests.close();
-        let end = self.failed().unwrap_or(EngineError::Closed);
+        let end = self.failure().unwrap_or(EngineError::Closed);
         while let Ok(request) = self.requests.try_recv() {
-            self.refuse(request, &end);
+            self.reject(request, &end);
         }
         *self.shared.sink.write() = None;
         // Release the file before replying to the close request.
@@ -152,7 +156,7 @@ impl Writer {
         }
     }
 
-    fn has_room(&self, batch: &Batch) -> bool {
+    fn has_capacity(&self, batch: &Batch) -> bool {
         batch.transactions.len() + batch.states.len() < self.max_batch_writes
             && batch.bytes < self.max_batch_bytes
     }
@@ -170,7 +174,7 @@ impl Writer {
                 bytes,
                 reply,
             } => {
-                self.taken(bytes);
+                self.release_pending(bytes);
                 batch.bytes += bytes;
                 batch.transactions.push(Transaction {
                     writes,
@@ -190,33 +194,33 @@ impl Writer {
         }
     }
 
-    fn taken(&self, bytes: usize) {
+    fn release_pending(&self, bytes: usize) {
         self.shared.pending.fetch_sub(1, Ordering::Relaxed);
         self.shared
             .pending_bytes
             .fetch_sub(bytes as u64, Ordering::Relaxed);
     }
 
-    pub fn refuse(&self, request: Request, why: &EngineError) {
+    pub fn reject(&self, request: Request, error: &EngineError) {
         match request {
             Request::Transact { bytes, reply, .. } => {
-                self.taken(bytes);
-                let _ = reply.send(Err(why.clone().into()));
+                self.release_pending(bytes);
+                let _ = reply.send(Err(error.clone().into()));
             }
             Request::SetState { reply, .. }
             | Request::Checkpoint { reply, .. }
             | Request::Close { reply } => {
-                let _ = reply.send(Err(why.clone()));
+                let _ = reply.send(Err(error.clone()));
             }
         }
     }
 
     /// Commits a batch with one checkpoint chunk and replies. An error includes the changes that may have reached the disk.
-    fn make(
+    fn process_batch(
         &mut self,
         mut batch: Batch,
         checkpoints: &mut VecDeque<Checkpoint>,
-    ) -> Result<(), (EngineError, Option<Made>)> {
+    ) -> Result<(), (EngineError, Option<ChangeSet>)> {
         let chunk: Vec<_> = checkpoints
             .front_mut()
             .map(|checkpoint| {
@@ -231,12 +235,12 @@ impl Writer {
             Ok(changes) => {
                 self.shared
                     .transactions
-                    .fetch_add(batch.made(), Ordering::Relaxed);
+                    .fetch_add(batch.committed_count(), Ordering::Relaxed);
                 let objects = match &*self.shared.sink.read() {
                     Some(sink) if !changes.is_empty() => sink.apply(changes),
                     _ => Vec::new(),
                 };
-                batch.answer(objects);
+                batch.send_replies(objects);
                 if let Some(checkpoint) =
                     checkpoints.pop_front_if(|checkpoint| checkpoint.objects.len() == 0)
                 {
@@ -244,45 +248,49 @@ impl Writer {
                 }
                 Ok(())
             }
-            Err(Failed {
+            Err(CommitFailure {
                 cause: error,
-                doubtful,
+                in_doubt,
             }) => {
                 tracing::error!(%error, "failed to commit to the store; rejecting writes until it is reopened");
                 *self.shared.failure.write() = Some(error.clone());
                 batch.fail(&error);
-                Err((error, doubtful))
+                Err((error, in_doubt))
             }
         }
     }
 
-    fn failed(&self) -> Option<EngineError> {
+    fn failure(&self) -> Option<EngineError> {
         self.shared.failure.read().clone()
     }
 
     /// Writes a batch to disk. The commit is skipped if nothing changes.
-    fn commit(&mut self, batch: &mut Batch, chunk: &[Arc<Object>]) -> Result<Vec<Applied>, Failed> {
-        let prepared = self.prepare(batch, chunk).map_err(|cause| Failed {
+    fn commit(
+        &mut self,
+        batch: &mut Batch,
+        chunk: &[Arc<Object>],
+    ) -> Result<Vec<Applied>, CommitFailure> {
+        let prepared = self.prepare(batch, chunk).map_err(|cause| CommitFailure {
             cause: EngineError::failed(cause),
-            doubtful: None,
+            in_doubt: None,
         })?;
-        let Some((transaction, made)) = prepared else {
+        let Some((transaction, change_set)) = prepared else {
             return Ok(Vec::new());
         };
         if let Err(error) = transaction.commit() {
-            return Err(Failed {
+            return Err(CommitFailure {
                 cause: EngineError::failed(error),
-                doubtful: Some(made),
+                in_doubt: Some(change_set),
             });
         }
         self.recovery_attempts = 0;
         self.shared.commits.fetch_add(1, Ordering::Relaxed);
         self.shared
             .checkpointed
-            .fetch_add(made.checkpointed, Ordering::Relaxed);
-        self.revision = made.revision;
-        self.floor = made.floor;
-        Ok(made.changes)
+            .fetch_add(change_set.checkpointed, Ordering::Relaxed);
+        self.revision = change_set.revision;
+        self.floor = change_set.floor;
+        Ok(change_set.changes)
     }
 
     /// Builds the redb transaction without committing it. Returns `None` if nothing changes.
@@ -290,13 +298,13 @@ impl Writer {
         &self,
         batch: &mut Batch,
         chunk: &[Arc<Object>],
-    ) -> Result<Option<(WriteTransaction, Made)>, redb::Error> {
+    ) -> Result<Option<(WriteTransaction, ChangeSet)>, redb::Error> {
         let database = self.database.as_ref().ok_or(redb::Error::DatabaseClosed)?;
         let transaction = database.begin_write()?;
-        let made = {
+        let change_set = {
             let mut objects = transaction.open_table(OBJECTS)?;
             let mut deletions = transaction.open_table(DELETIONS)?;
-            let mut made = Made {
+            let mut change_set = ChangeSet {
                 changes: Vec::new(),
                 revision: self.revision,
                 floor: self.floor,
@@ -307,7 +315,7 @@ impl Writer {
                     &mut objects,
                     &mut deletions,
                     std::mem::take(&mut transaction.writes),
-                    &mut made,
+                    &mut change_set,
                 )?;
             }
             for object in chunk {
@@ -316,25 +324,26 @@ impl Writer {
                 if batch::head(&objects, &key)?.is_some_and(|head| head.revision == object.revision)
                 {
                     batch::put(&mut objects, &key, object)?;
-                    made.checkpointed += 1;
+                    change_set.checkpointed += 1;
                 }
             }
             let floor = self.shared.floor.load(Ordering::Relaxed);
-            if floor > made.floor && !made.changes.is_empty() {
+            if floor > change_set.floor && !change_set.changes.is_empty() {
                 deletions.retain_in(..=floor, |_, _| false)?;
-                made.floor = floor;
+                change_set.floor = floor;
             }
-            made
+            change_set
         };
-        if made.changes.is_empty() && batch.states.is_empty() && made.checkpointed == 0 {
+        if change_set.changes.is_empty() && batch.states.is_empty() && change_set.checkpointed == 0
+        {
             transaction.abort()?;
             return Ok(None);
         }
-        if made.revision != self.revision {
+        if change_set.revision != self.revision {
             let mut meta = transaction.open_table(META)?;
-            meta.insert("revision", made.revision.0.to_le_bytes().as_slice())?;
-            if made.floor != self.floor {
-                meta.insert("floor", made.floor.to_le_bytes().as_slice())?;
+            meta.insert("revision", change_set.revision.0.to_le_bytes().as_slice())?;
+            if change_set.floor != self.floor {
+                meta.insert("floor", change_set.floor.to_le_bytes().as_slice())?;
             }
         }
         if !batch.states.is_empty() {
@@ -343,6 +352,6 @@ impl Writer {
                 states.insert(name.as_str(), &**value)?;
             }
         }
-        Ok(Some((transaction, made)))
+        Ok(Some((transaction, change_set)))
     }
 }

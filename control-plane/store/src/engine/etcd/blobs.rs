@@ -6,12 +6,12 @@ use bytes::Bytes;
 
 use super::{
     EtcdEngine,
-    client::refusal,
+    client::engine_error,
     layout::FORMAT,
     lease, proto,
     proto::{
-        Answer, Done, Op, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
-        TxnResponse,
+        HeaderResponse, Op, OpResponse, PutRequest, RangeRequest, RangeResponse, RequestOp,
+        TxnRequest, TxnResponse,
     },
     txn::compare,
 };
@@ -23,8 +23,8 @@ use crate::{
 impl EtcdEngine {
     /// Checks or writes the format version. The write also moves an empty etcd past revision 1, which is special to clients.
     pub(super) async fn check_format(&self) -> Result<(), EngineError> {
-        let known = Bytes::from_static(FORMAT.as_bytes());
-        let (found, _) = self.put_first(self.layout.format(), known).await?;
+        let supported = Bytes::from_static(FORMAT.as_bytes());
+        let (found, _) = self.put_if_absent(self.layout.format(), supported).await?;
         if found == FORMAT {
             return Ok(());
         }
@@ -38,7 +38,7 @@ impl EtcdEngine {
     }
 
     /// Stores a blob and waits until the cache has it. With a fence, the write fails if that leadership has ended.
-    pub(super) async fn keep(
+    pub(super) async fn put_blob(
         &self,
         name: Blob,
         value: Bytes,
@@ -47,35 +47,35 @@ impl EtcdEngine {
         self.check_open()?;
         let lease = match &name {
             Blob::State(_) => 0,
-            Blob::Notice(_) => self.presence.lease().await?.0,
+            Blob::Notice(_) => self.leases.lease().await?.0,
         };
         let key = self.layout.blob(&name);
         let put = PutRequest { key, value, lease };
         let revision = if let Some(fence) = fence {
-            self.put_as(&fence, put).await?
+            self.put_fenced(&fence, put).await?
         } else {
             let call = self.client.call(proto::PUT, put);
-            let done: Done = call.await.map_err(|status| refusal(&status))?;
-            proto::at(done.header.as_ref())
+            let done: HeaderResponse = call.await.map_err(|status| engine_error(&status))?;
+            proto::header_revision(done.header.as_ref())
         };
         self.wait_for(revision).await
     }
 
     /// Stores a state blob if it is absent, and returns the stored value.
-    pub(super) async fn keep_first(
+    pub(super) async fn put_state_if_absent(
         &self,
         name: Arc<str>,
         value: Bytes,
     ) -> Result<Bytes, EngineError> {
         self.check_open()?;
         let key = self.layout.blob(&Blob::State(name));
-        let (standing, revision) = self.put_first(key, value).await?;
+        let (existing, revision) = self.put_if_absent(key, value).await?;
         self.wait_for(revision).await?;
-        Ok(standing)
+        Ok(existing)
     }
 
     /// Creates a key if it is absent. Returns the stored value and its modification revision.
-    pub(super) async fn put_first(
+    pub(super) async fn put_if_absent(
         &self,
         key: Bytes,
         value: Bytes,
@@ -89,17 +89,17 @@ impl EtcdEngine {
             Some((kv.value.clone(), proto::revision(kv.mod_revision)))
         };
         // Try a plain read first, because an etcd that is over its quota rejects every transaction that contains a put.
-        let call = self.client.insist(proto::RANGE, read.clone());
-        let standing: RangeResponse = call.await.map_err(|status| refusal(&status))?;
-        if let Some(standing) = found(&standing) {
-            return Ok(standing);
+        let call = self.client.call_with_retry(proto::RANGE, read.clone());
+        let existing: RangeResponse = call.await.map_err(|status| engine_error(&status))?;
+        if let Some(existing) = found(&existing) {
+            return Ok(existing);
         }
         let put = PutRequest {
             key: key.clone(),
             value: value.clone(),
             lease: 0,
         };
-        let question = TxnRequest {
+        let request = TxnRequest {
             compare: vec![compare(key, Precondition::Absent)],
             success: vec![RequestOp {
                 op: Some(Op::Put(put)),
@@ -108,30 +108,30 @@ impl EtcdEngine {
                 op: Some(Op::Range(read)),
             }],
         };
-        let call = self.client.insist(proto::TXN, question);
-        let answer: TxnResponse = call.await.map_err(|status| refusal(&status))?;
-        let standing = answer.responses.iter().find_map(|response| {
-            let Answer::Range(range) = response.answer.as_ref()?;
+        let call = self.client.call_with_retry(proto::TXN, request);
+        let txn_response: TxnResponse = call.await.map_err(|status| engine_error(&status))?;
+        let existing = txn_response.responses.iter().find_map(|response| {
+            let OpResponse::Range(range) = response.response.as_ref()?;
             found(range)
         });
-        Ok(standing.unwrap_or((value, proto::at(answer.header.as_ref()))))
+        Ok(existing.unwrap_or((value, proto::header_revision(txn_response.header.as_ref()))))
     }
 
     /// Puts a key, unless the leadership of `fence` has ended.
-    async fn put_as(&self, fence: &Fence, put: PutRequest) -> Result<Revision, EngineError> {
-        let question = TxnRequest {
-            compare: vec![lease::holds(fence)],
+    async fn put_fenced(&self, fence: &Fence, put: PutRequest) -> Result<Revision, EngineError> {
+        let request = TxnRequest {
+            compare: vec![lease::fence_condition(fence)],
             success: vec![RequestOp {
                 op: Some(Op::Put(put)),
             }],
             failure: Vec::new(),
         };
-        let call = self.client.call(proto::TXN, question);
-        let answer: TxnResponse = call.await.map_err(|status| refusal(&status))?;
-        if answer.succeeded {
-            Ok(proto::at(answer.header.as_ref()))
+        let call = self.client.call(proto::TXN, request);
+        let txn_response: TxnResponse = call.await.map_err(|status| engine_error(&status))?;
+        if txn_response.succeeded {
+            Ok(proto::header_revision(txn_response.header.as_ref()))
         } else {
-            Err(self.comes_late(fence))
+            Err(self.reject_fenced_write(fence))
         }
     }
 }

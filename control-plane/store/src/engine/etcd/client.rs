@@ -16,43 +16,43 @@ use tonic::{
 use tonic_prost::ProstCodec;
 
 use super::{
-    EtcdOptions, Login, proto,
+    EtcdCredentials, EtcdOptions, proto,
     proto::{WatchCreate, WatchRequest, WatchResponse},
 };
 use crate::engine::EngineError;
 
-const CONNECT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The HTTP/2 keepalive interval. etcd closes connections that ping more often than every 5 s.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
-const KEEP_ALIVE_ANSWER: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The deadline for calls that etcd serves from memory (watch creation, lease renewal). It leaves time to fail over to another
 /// member and renew the lease there before the lease expires.
-const AT_ONCE: Duration = Duration::from_secs(1);
+const FAST_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay before a call is retried on the next member.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The maximum response size. It must fit a page of objects, or the thousand changes of a watch that is catching up.
-const MAX_ANSWER: usize = 256 << 20;
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 /// An etcd client that uses one endpoint until it fails and then switches to the next.
 pub struct Client {
     channels: Vec<Channel>,
     /// The index of the endpoint in use.
     current: watch::Sender<usize>,
-    login: Option<Login>,
+    login: Option<EtcdCredentials>,
     token: RwLock<Option<MetadataValue<Ascii>>>,
     deadline: Duration,
     /// The time of the last response from etcd.
-    heard: Mutex<Instant>,
+    last_response: Mutex<Instant>,
 }
 
 /// The response stream of a watch. It ends when the client fails over, because a partitioned member would stall it for long.
-pub struct Responses<'a> {
+pub struct WatchStream<'a> {
     client: &'a Client,
     index: usize,
     stream: Streaming<WatchResponse>,
 }
 
-impl Responses<'_> {
+impl WatchStream<'_> {
     /// Returns the next response. After an error the stream is finished.
     pub async fn next(&mut self) -> Result<WatchResponse, Status> {
         let mut current = self.client.current.subscribe();
@@ -66,14 +66,14 @@ impl Responses<'_> {
             response.ok_or_else(|| Status::unavailable("the server closed the watch stream"))
         });
         if response.is_err() {
-            self.leave();
+            self.fail_over();
         }
         response
     }
 
     /// Switches later calls and watches to the next endpoint.
-    pub fn leave(&self) {
-        self.client.leave(self.index);
+    pub fn fail_over(&self) {
+        self.client.fail_over(self.index);
     }
 }
 
@@ -95,12 +95,12 @@ impl Client {
             login: options.login.clone(),
             token: RwLock::default(),
             deadline: options.deadline,
-            heard: Mutex::new(Instant::now()),
+            last_response: Mutex::new(Instant::now()),
         })
     }
 
     /// Makes a unary call. It retries only after a rejected auth token, when etcd is known not to have executed the call.
-    pub async fn call<Q, A>(&self, path: &'static str, question: Q) -> Result<A, Status>
+    pub async fn call<Q, A>(&self, path: &'static str, message: Q) -> Result<A, Status>
     where
         Q: Message + Clone + 'static,
         A: Message + Default + 'static,
@@ -108,35 +108,35 @@ impl Client {
         if self.login.is_some() && self.token.read().is_none() {
             self.authenticate().await?;
         }
-        match self.once(path, question.clone()).await {
-            Err(status) if self.login.is_some() && is_token_refused(&status) => {
+        match self.call_once(path, message.clone()).await {
+            Err(status) if self.login.is_some() && is_token_rejected(&status) => {
                 self.authenticate().await?;
-                self.once(path, question).await
+                self.call_once(path, message).await
             }
-            answer => answer,
+            response => response,
         }
     }
 
     /// Makes an idempotent call for a caller that does not retry. It tries one member after another for three deadlines, which is
     /// enough to outlast an unresponsive member and an etcd leader election.
-    pub async fn insist<Q, A>(&self, path: &'static str, question: Q) -> Result<A, Status>
+    pub async fn call_with_retry<Q, A>(&self, path: &'static str, message: Q) -> Result<A, Status>
     where
         Q: Message + Clone + 'static,
         A: Message + Default + 'static,
     {
         let end = Instant::now() + self.deadline * 3;
         loop {
-            match self.call(path, question.clone()).await {
-                Err(status) if is_away(&status) && Instant::now() < end => {
-                    tokio::time::sleep(AGAIN).await;
+            match self.call(path, message.clone()).await {
+                Err(status) if is_unavailable(&status) && Instant::now() < end => {
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
-                answer => return answer,
+                response => return response,
             }
         }
     }
 
     /// Opens a watch and returns its response stream.
-    pub async fn watch(&self, create: WatchCreate) -> Result<Responses<'_>, Status> {
+    pub async fn watch(&self, create: WatchCreate) -> Result<WatchStream<'_>, Status> {
         if self.login.is_some() && self.token.read().is_none() {
             self.authenticate().await?;
         }
@@ -152,11 +152,11 @@ impl Client {
             let path = PathAndQuery::from_static(proto::WATCH);
             grpc.streaming(self.request(requests), path, codec).await
         };
-        let opened = self.within(AT_ONCE, index, open).await;
-        if opened.as_ref().is_err_and(is_token_refused) {
-            self.forget_token();
+        let opened = self.with_deadline(FAST_CALL_TIMEOUT, index, open).await;
+        if opened.as_ref().is_err_and(is_token_rejected) {
+            self.clear_token();
         }
-        Ok(Responses {
+        Ok(WatchStream {
             client: self,
             index,
             stream: opened?.into_inner(),
@@ -164,44 +164,44 @@ impl Client {
     }
 
     /// Renews a lease once and returns its remaining TTL.
-    pub async fn keep_alive(&self, lease: i64) -> Result<proto::Lease, Status> {
+    pub async fn keep_alive(&self, lease: i64) -> Result<proto::LeaseResponse, Status> {
         let (index, mut grpc) = self.grpc();
-        let requests = futures::stream::iter([proto::OfLease { id: lease }]);
+        let requests = futures::stream::iter([proto::LeaseRequest { id: lease }]);
         // The request stream can stay open: etcd responds before it reads the next request.
         let requests = requests.chain(futures::stream::pending());
         let renew = async {
             ready(&mut grpc).await?;
-            let codec = ProstCodec::<proto::OfLease, proto::Lease>::default();
+            let codec = ProstCodec::<proto::LeaseRequest, proto::LeaseResponse>::default();
             let path = PathAndQuery::from_static(proto::KEEP_ALIVE);
-            let answers = grpc.streaming(self.request(requests), path, codec).await?;
-            answers.into_inner().message().await
+            let responses = grpc.streaming(self.request(requests), path, codec).await?;
+            responses.into_inner().message().await
         };
-        let answer = self.within(AT_ONCE, index, renew).await?;
-        answer.ok_or_else(|| {
+        let response = self.with_deadline(FAST_CALL_TIMEOUT, index, renew).await?;
+        response.ok_or_else(|| {
             Status::unavailable("the lease keepalive stream closed without a response")
         })
     }
 
     /// Returns the time since the last response from etcd. A rejection counts as a response.
-    pub fn silence(&self) -> Duration {
-        self.heard.lock().elapsed()
+    pub fn time_since_response(&self) -> Duration {
+        self.last_response.lock().elapsed()
     }
 
     /// Discards the auth token, so that the next call authenticates again.
-    pub fn forget_token(&self) {
+    pub fn clear_token(&self) {
         *self.token.write() = None;
     }
 
     /// Switches from the endpoint at `index` to the next one.
-    fn leave(&self, index: usize) {
+    fn fail_over(&self, index: usize) {
         let next = (index + 1) % self.channels.len();
         self.current.send_if_modified(|current| {
             // Concurrent failures on the same endpoint advance the index only once.
-            let is_left = *current == index && next != index;
-            if is_left {
+            let switched = *current == index && next != index;
+            if switched {
                 *current = next;
             }
-            is_left
+            switched
         });
     }
 
@@ -209,13 +209,14 @@ impl Client {
         let Some(login) = &self.login else {
             return Ok(());
         };
-        let question = proto::AuthenticateRequest {
+        let message = proto::AuthenticateRequest {
             name: login.user.clone(),
             password: login.password.clone(),
         };
         *self.token.write() = None;
-        let answer: proto::AuthenticateResponse = self.once(proto::AUTHENTICATE, question).await?;
-        let token = answer
+        let response: proto::AuthenticateResponse =
+            self.call_once(proto::AUTHENTICATE, message).await?;
+        let token = response
             .token
             .parse()
             .map_err(|_| Status::unauthenticated("the server returned a malformed auth token"))?;
@@ -223,7 +224,7 @@ impl Client {
         Ok(())
     }
 
-    async fn once<Q, A>(&self, path: &'static str, question: Q) -> Result<A, Status>
+    async fn call_once<Q, A>(&self, path: &'static str, message: Q) -> Result<A, Status>
     where
         Q: Message + 'static,
         A: Message + Default + 'static,
@@ -233,37 +234,38 @@ impl Client {
             ready(&mut grpc).await?;
             let codec = ProstCodec::<Q, A>::default();
             let path = PathAndQuery::from_static(path);
-            grpc.unary(self.request(question), path, codec).await
+            grpc.unary(self.request(message), path, codec).await
         };
-        let answer = self.within(self.deadline, index, call).await;
-        answer.map(tonic::Response::into_inner)
+        let response = self.with_deadline(self.deadline, index, call).await;
+        response.map(tonic::Response::into_inner)
     }
 
     /// Runs a call with a deadline, and fails over if the endpoint is unavailable.
-    async fn within<T>(
+    async fn with_deadline<T>(
         &self,
         deadline: Duration,
         index: usize,
         call: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Status> {
-        let answer = tokio::time::timeout(deadline, call)
+        let response = tokio::time::timeout(deadline, call)
             .await
             .unwrap_or_else(|_| Err(Status::deadline_exceeded("the request timed out")));
-        match &answer {
-            Err(status) if is_away(status) => self.leave(index),
-            _ => *self.heard.lock() = Instant::now(),
+        match &response {
+            Err(status) if is_unavailable(status) => self.fail_over(index),
+            _ => *self.last_response.lock() = Instant::now(),
         }
-        answer
+        response
     }
 
     fn grpc(&self) -> (usize, Grpc<Channel>) {
         let index = *self.current.borrow();
-        let grpc = Grpc::new(self.channels[index].clone()).max_decoding_message_size(MAX_ANSWER);
+        let grpc =
+            Grpc::new(self.channels[index].clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
         (index, grpc)
     }
 
-    fn request<T>(&self, question: T) -> Request<T> {
-        let mut request = Request::new(question);
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
         let metadata = request.metadata_mut();
         // With this header, a member that has no leader returns an error instead of blocking.
         metadata.insert("hasleader", MetadataValue::from_static("true"));
@@ -281,14 +283,14 @@ async fn ready(grpc: &mut Grpc<Channel>) -> Result<(), Status> {
 }
 
 /// Returns whether the error means that the member is unavailable, as opposed to a rejected request.
-fn is_away(status: &Status) -> bool {
+fn is_unavailable(status: &Status) -> bool {
     matches!(
         status.code(),
         Code::Unavailable | Code::Unknown | Code::DeadlineExceeded | Code::Cancelled
     )
 }
 
-fn is_token_refused(status: &Status) -> bool {
+fn is_token_rejected(status: &Status) -> bool {
     // etcd returns "auth: revision in header is old" with the code InvalidArgument.
     status.code() == Code::Unauthenticated || status.message().contains("revision in header is old")
 }
@@ -303,10 +305,10 @@ fn channel(address: &str, options: &EtcdOptions) -> Result<Channel, EngineError>
     };
     let mut endpoint = Endpoint::from_shared(address.to_owned())
         .map_err(|error| failed(&error))?
-        .connect_timeout(CONNECT)
+        .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
-        .http2_keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE_ANSWER)
+        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .keep_alive_while_idle(true);
     if address.starts_with("https://") {
         let mut tls = ClientTlsConfig::new();
@@ -323,7 +325,7 @@ fn channel(address: &str, options: &EtcdOptions) -> Result<Channel, EngineError>
 }
 
 /// Converts a gRPC status into an [`EngineError`]. Only the message text distinguishes some of etcd's errors.
-pub fn refusal(status: &Status) -> EngineError {
+pub fn engine_error(status: &Status) -> EngineError {
     match (status.code(), status.message()) {
         (Code::ResourceExhausted, text) if text.contains("too many requests") => EngineError::Busy,
         // etcd itself rejects a request slightly over its limit, and its gRPC layer rejects a larger one. etcd's flags set both.
@@ -336,7 +338,7 @@ pub fn refusal(status: &Status) -> EngineError {
 }
 
 /// Returns whether etcd rejected a write because its storage quota is exceeded.
-pub fn is_full(status: &Status) -> bool {
+pub fn is_quota_exceeded(status: &Status) -> bool {
     status.code() == Code::ResourceExhausted && status.message().contains("space exceeded")
 }
 

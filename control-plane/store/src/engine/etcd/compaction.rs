@@ -8,9 +8,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     client,
-    client::{Client, refusal},
+    client::{Client, engine_error},
     proto,
-    proto::Done,
+    proto::HeaderResponse,
 };
 use crate::Revision;
 
@@ -37,7 +37,7 @@ pub struct Compactor {
     client: Arc<Client>,
     retention: Retention,
     /// The revision to compact to next, and the time at which it was recorded.
-    mark: (Option<Revision>, Instant),
+    next_target: (Option<Revision>, Instant),
     /// The bytes written since then.
     bytes: usize,
     task: Option<AbortOnDropHandle<()>>,
@@ -48,14 +48,14 @@ impl Compactor {
         Self {
             client,
             retention,
-            mark: (None, Instant::now()),
+            next_target: (None, Instant::now()),
             bytes: 0,
             task: None,
         }
     }
 
     /// Records bytes written by any replica, and compacts if the byte limit is reached.
-    pub fn wrote(&mut self, bytes: usize, newest: Revision) {
+    pub fn record_write(&mut self, bytes: usize, newest: Revision) {
         self.bytes += bytes;
         if self.bytes >= self.retention.bytes {
             self.compact(newest);
@@ -65,30 +65,30 @@ impl Compactor {
     /// Compacts if the age limit is reached.
     pub fn tick(&mut self, newest: Revision) {
         if self.retention.time.is_zero() {
-            self.mark.0 = Some(newest);
+            self.next_target.0 = Some(newest);
         }
-        if self.mark.0.is_none() || self.mark.1.elapsed() >= self.retention.time {
+        if self.next_target.0.is_none() || self.next_target.1.elapsed() >= self.retention.time {
             self.compact(newest);
         }
     }
 
     fn compact(&mut self, newest: Revision) {
         self.bytes = 0;
-        let mark = (Some(newest), Instant::now());
-        let (Some(revision), _) = std::mem::replace(&mut self.mark, mark) else {
+        let next_target = (Some(newest), Instant::now());
+        let (Some(revision), _) = std::mem::replace(&mut self.next_target, next_target) else {
             return;
         };
         let client = Arc::clone(&self.client);
         let task = tokio::spawn(async move {
-            let question = proto::CompactRequest {
-                revision: proto::signed(revision),
+            let request = proto::CompactRequest {
+                revision: proto::to_etcd_revision(revision),
             };
-            let done: Result<Done, _> = client.call(proto::COMPACT, question).await;
-            match done {
+            let result: Result<HeaderResponse, _> = client.call(proto::COMPACT, request).await;
+            match result {
                 // Another replica has already compacted this revision.
                 Err(status) if client::is_compacted(&status) => {}
                 Err(status) => {
-                    tracing::warn!(error = %refusal(&status), "failed to compact etcd");
+                    tracing::warn!(error = %engine_error(&status), "failed to compact etcd");
                 }
                 Ok(_) => tracing::debug!(%revision, "etcd compacted"),
             }

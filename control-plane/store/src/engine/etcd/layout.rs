@@ -25,7 +25,7 @@ pub const FORMAT: &str = "1";
 
 /// The key segments of the empty group and of a group literally named `core`. No real group name ends in a dot.
 const CORE: &str = "core";
-const CORE_ITSELF: &str = "core.";
+const ESCAPED_CORE: &str = "core.";
 
 /// Encodes and decodes the etcd keys under one prefix.
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ pub struct Layout {
 }
 
 /// The half-open key range `[start, end)`.
-pub struct Span {
+pub struct KeyRange {
     pub start: Bytes,
     pub end: Bytes,
 }
@@ -62,7 +62,7 @@ impl Layout {
         format!("{}/format", self.prefix).into()
     }
 
-    pub fn mark(&self) -> Bytes {
+    pub fn barrier_key(&self) -> Bytes {
         format!("{}/mark", self.prefix).into()
     }
 
@@ -71,10 +71,10 @@ impl Layout {
     }
 
     /// Returns the range of all keys under the prefix.
-    pub fn everything(&self) -> Span {
+    pub fn all_keys(&self) -> KeyRange {
         let prefix = format!("{}/", self.prefix);
-        Span {
-            end: behind(&prefix),
+        KeyRange {
+            end: prefix_end(&prefix),
             start: prefix.into(),
         }
     }
@@ -82,14 +82,14 @@ impl Layout {
     pub fn key(&self, key: &Key) -> Bytes {
         let group = match key.resource.group() {
             "" => CORE,
-            CORE => CORE_ITSELF,
+            CORE => ESCAPED_CORE,
             group => group,
         };
         let (objects, plural) = (&self.objects, key.resource.plural());
         format!("{objects}{group}/{plural}/{}", key.path).into()
     }
 
-    pub fn read_key(&self, key: &[u8]) -> Option<Key> {
+    pub fn decode_key(&self, key: &[u8]) -> Option<Key> {
         let rest = std::str::from_utf8(key).ok()?.strip_prefix(&self.objects)?;
         let (group, rest) = rest.split_once('/')?;
         let (plural, path) = rest.split_once('/')?;
@@ -98,7 +98,7 @@ impl Layout {
         }
         let group = match group {
             CORE => "",
-            CORE_ITSELF => CORE,
+            ESCAPED_CORE => CORE,
             group => group,
         };
         Some(Key {
@@ -108,14 +108,14 @@ impl Layout {
     }
 
     /// Returns the range of all object keys that sort after `after`.
-    pub fn objects(&self, after: Option<&Key>) -> Span {
+    pub fn objects(&self, after: Option<&Key>) -> KeyRange {
         let start = after.map_or_else(
             || self.objects.clone().into(),
             |after| [&self.key(after)[..], b"\0"].concat().into(),
         );
-        Span {
+        KeyRange {
             start,
-            end: behind(&self.objects),
+            end: prefix_end(&self.objects),
         }
     }
 
@@ -132,14 +132,14 @@ impl Layout {
     }
 
     /// Returns the key ranges of state blobs and of replica broadcasts.
-    pub fn blobs(&self) -> [Span; 2] {
-        [&self.state, &self.notices].map(|prefix| Span {
+    pub fn blobs(&self) -> [KeyRange; 2] {
+        [&self.state, &self.notices].map(|prefix| KeyRange {
             start: prefix.clone().into(),
-            end: behind(prefix),
+            end: prefix_end(prefix),
         })
     }
 
-    pub fn read_blob(&self, key: &[u8]) -> Option<Blob> {
+    pub fn decode_blob_key(&self, key: &[u8]) -> Option<Blob> {
         let key = std::str::from_utf8(key).ok()?;
         let state = key
             .strip_prefix(&self.state)
@@ -148,15 +148,19 @@ impl Layout {
     }
 
     /// Decodes a key-value pair into an object. The error message names the key.
-    pub fn object(&self, kv: &KeyValue, options: &StoreOptions) -> Result<Arc<Object>, String> {
-        let shown = || String::from_utf8_lossy(&kv.key).into_owned();
+    pub fn decode_object(
+        &self,
+        kv: &KeyValue,
+        options: &StoreOptions,
+    ) -> Result<Arc<Object>, String> {
+        let key_text = || String::from_utf8_lossy(&kv.key).into_owned();
         let key = self
-            .read_key(&kv.key)
-            .ok_or_else(|| format!("{} is not a valid object key", shown()))?;
-        let version_at = metadata(&kv.value).ok_or_else(|| {
+            .decode_key(&kv.key)
+            .ok_or_else(|| format!("{} is not a valid object key", key_text()))?;
+        let version_at = metadata_offset(&kv.value).ok_or_else(|| {
             format!(
                 "the value of {} is not a JSON object with metadata",
-                shown()
+                key_text()
             )
         })?;
         let attributes = (options.attributes)(&key.resource, &kv.value);
@@ -171,7 +175,7 @@ impl Layout {
 }
 
 /// Returns the first key after all keys with this prefix. Every prefix here ends in a slash, so the increment cannot overflow.
-fn behind(prefix: &str) -> Bytes {
+fn prefix_end(prefix: &str) -> Bytes {
     let mut end = prefix.as_bytes().to_vec();
     if let Some(last) = end.last_mut() {
         *last += 1;
@@ -180,7 +184,7 @@ fn behind(prefix: &str) -> Bytes {
 }
 
 /// Returns the offset after the opening brace of the top-level `metadata`, or `None` if that is missing or empty.
-fn metadata(json: &[u8]) -> Option<usize> {
+fn metadata_offset(json: &[u8]) -> Option<usize> {
     let mut depth = 0_usize;
     let mut at = 0;
     while let Some(byte) = json.get(at) {
@@ -232,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_told_apart() {
+    fn keys_round_trip_without_collisions() {
         let layout = Layout::new("/a/b/");
         let table = [
             (
@@ -254,21 +258,21 @@ mod tests {
         ];
         for (key, text) in table {
             assert_eq!(&layout.key(&key)[..], text.as_bytes());
-            assert_eq!(layout.read_key(text.as_bytes()), Some(key));
+            assert_eq!(layout.decode_key(text.as_bytes()), Some(key));
         }
         for text in [
             "/a/b/objects/core/pods",
             "/a/objects/core/pods/x",
             "/a/b/state/x",
         ] {
-            assert_eq!(layout.read_key(text.as_bytes()), None, "{text}");
+            assert_eq!(layout.decode_key(text.as_bytes()), None, "{text}");
         }
         let span = layout.objects(None);
         assert_eq!(&span.end[..], b"/a/b/objects0");
     }
 
     #[test]
-    fn the_place_of_the_revision_is_found() {
+    fn finds_the_metadata_offset() {
         let table = [
             (r#"{"metadata":{"name":"x"}}"#, Some(13)),
             (r#"{ "metadata" : { "name":"x"}}"#, Some(16)),
@@ -286,7 +290,7 @@ mod tests {
             ("", None),
         ];
         for (json, expected) in table {
-            assert_eq!(metadata(json.as_bytes()), expected, "{json}");
+            assert_eq!(metadata_offset(json.as_bytes()), expected, "{json}");
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The number of objects read per page. Nothing else bounds the size of etcd's responses.
-const PAGE: usize = 500;
+const PAGE_SIZE: usize = 500;
 
 /// Reads one page of objects.
 pub async fn page(
@@ -24,70 +24,74 @@ pub async fn page(
     options: &StoreOptions,
     query: RangeQuery,
 ) -> Result<Page, EngineError> {
-    let span = layout.objects(query.after.as_ref());
-    let question = RangeRequest {
-        key: span.start,
-        range_end: span.end,
+    let range = layout.objects(query.after.as_ref());
+    let request = RangeRequest {
+        key: range.start,
+        range_end: range.end,
         limit: i64::try_from(query.limit).unwrap_or(i64::MAX),
-        revision: query.at.map_or(0, proto::signed),
+        revision: query.at.map_or(0, proto::to_etcd_revision),
         keys_only: false,
     };
-    let answer: RangeResponse = client
-        .insist(proto::RANGE, question)
+    let response: RangeResponse = client
+        .call_with_retry(proto::RANGE, request)
         .await
         .map_err(
             |status| match query.at.filter(|_| client::is_compacted(&status)) {
                 Some(at) => EngineError::Compacted(at),
-                None => client::refusal(&status),
+                None => client::engine_error(&status),
             },
         )?;
-    let objects = answer
+    let objects = response
         .kvs
         .iter()
-        .map(|kv| layout.object(kv, options).map_err(EngineError::failed))
+        .map(|kv| {
+            layout
+                .decode_object(kv, options)
+                .map_err(EngineError::failed)
+        })
         .collect::<Result<_, _>>()?;
     Ok(Page {
         objects,
         revision: query
             .at
-            .unwrap_or_else(|| proto::at(answer.header.as_ref())),
-        more: answer.more,
+            .unwrap_or_else(|| proto::header_revision(response.header.as_ref())),
+        more: response.more,
     })
 }
 
 /// Reads all state blobs and replica broadcasts.
 pub async fn blobs(client: &Client, layout: &Layout) -> Result<Vec<(Blob, Bytes)>, EngineError> {
     let mut blobs = Vec::new();
-    for span in layout.blobs() {
-        let question = RangeRequest {
-            key: span.start,
-            range_end: span.end,
+    for range in layout.blobs() {
+        let request = RangeRequest {
+            key: range.start,
+            range_end: range.end,
             ..RangeRequest::default()
         };
-        let call = client.insist(proto::RANGE, question);
-        let answer: RangeResponse = call.await.map_err(|status| client::refusal(&status))?;
-        let read = |kv: proto::KeyValue| Some((layout.read_blob(&kv.key)?, kv.value));
-        blobs.extend(answer.kvs.into_iter().filter_map(read));
+        let call = client.call_with_retry(proto::RANGE, request);
+        let response: RangeResponse = call.await.map_err(|status| client::engine_error(&status))?;
+        let read = |kv: proto::KeyValue| Some((layout.decode_blob_key(&kv.key)?, kv.value));
+        blobs.extend(response.kvs.into_iter().filter_map(read));
     }
     Ok(blobs)
 }
 
 /// Reads all objects page by page, at the revision of the first page.
-pub struct Pages<'a> {
+pub struct ObjectPager<'a> {
     client: &'a Client,
     layout: &'a Layout,
     options: &'a StoreOptions,
     query: RangeQuery,
 }
 
-impl<'a> Pages<'a> {
+impl<'a> ObjectPager<'a> {
     pub fn new(client: &'a Client, layout: &'a Layout, options: &'a StoreOptions) -> Self {
         Self {
             client,
             layout,
             options,
             query: RangeQuery {
-                limit: PAGE,
+                limit: PAGE_SIZE,
                 ..RangeQuery::default()
             },
         }

@@ -39,24 +39,25 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub use self::compaction::Retention;
 use self::{
-    client::{Client, refusal},
+    client::{Client, engine_error},
     compaction::Compactor,
     layout::Layout,
-    lease::Presence,
-    proto::{Answer, TxnRequest, TxnResponse},
-    read_barrier::Recency,
-    txn::{compare, culprit, head, operation},
-    watch::{Feed, Seen},
+    lease::LeaseManager,
+    proto::{OpResponse, TxnRequest, TxnResponse},
+    read_barrier::ReadBarrier,
+    txn::{compare, current_revision, find_conflict, operation},
+    watch::{EtcdWatcher, WatchState},
 };
 use super::{
     Blob, Counters, Engine, EngineError, History, Page, RangeQuery, Sink, TransactError,
     leadership::{Fence, Leadership},
 };
+pub use crate::compat::engine_etcd::*;
 use crate::{Object, Revision, StoreOptions, Write};
 
 /// The maximum number of concurrent etcd transactions per process, which is enough for etcd to batch its fsyncs. More would only
 /// queue in etcd and delay lease renewals and the heartbeats that are relayed to the leader.
-const IN_FLIGHT: usize = 64;
+const MAX_IN_FLIGHT: usize = 64;
 
 /// The connection settings and key prefix for etcd.
 #[derive(Clone)]
@@ -69,7 +70,7 @@ pub struct EtcdOptions {
     pub ca: Option<Vec<u8>>,
     /// The client certificate and its private key, in PEM.
     pub identity: Option<(Vec<u8>, Vec<u8>)>,
-    pub login: Option<Login>,
+    pub login: Option<EtcdCredentials>,
     /// The timeout of one call, including the connection setup. Default 5 s.
     pub deadline: Duration,
     /// The history to keep. Compaction affects the whole etcd, including other prefixes. `None` leaves compaction to
@@ -89,7 +90,7 @@ impl fmt::Debug for EtcdOptions {
 
 /// The credentials of an etcd user.
 #[derive(Clone)]
-pub struct Login {
+pub struct EtcdCredentials {
     pub user: String,
     pub password: String,
 }
@@ -113,15 +114,15 @@ impl EtcdOptions {
 pub struct EtcdEngine {
     client: Arc<Client>,
     layout: Layout,
-    presence: Presence,
-    recency: Recency,
+    leases: LeaseManager,
+    read_barrier: ReadBarrier,
     options: StoreOptions,
     deadline: Duration,
-    seen: Arc<Seen>,
-    feed: Mutex<Option<AbortOnDropHandle<()>>>,
+    watch_state: Arc<WatchState>,
+    watch_task: Mutex<Option<AbortOnDropHandle<()>>>,
     closed: AtomicBool,
     transactions: AtomicU64,
-    late: AtomicU64,
+    fenced_writes: AtomicU64,
     in_flight: Semaphore,
 }
 
@@ -131,7 +132,7 @@ impl EtcdEngine {
         let engine = Self::new(etcd, options)?;
         engine.check_format().await?;
         // Create the barrier key now: when etcd is over its quota, the read barrier deletes the key instead of writing it.
-        let mark = engine.put_first(engine.layout.mark(), Bytes::new());
+        let mark = engine.put_if_absent(engine.layout.barrier_key(), Bytes::new());
         if let Err(error) = mark.await {
             tracing::warn!(%error, "failed to create the read barrier key in etcd; other writes may fail too");
         }
@@ -145,18 +146,18 @@ impl EtcdEngine {
             .compaction
             .map(|retention| Compactor::new(Arc::clone(&client), retention));
         Ok(Self {
-            presence: Presence::new(Arc::clone(&client), layout.clone()),
-            recency: Recency::default(),
+            leases: LeaseManager::new(Arc::clone(&client), layout.clone()),
+            read_barrier: ReadBarrier::default(),
             client,
             layout,
             options: options.clone(),
             deadline: etcd.deadline,
-            seen: Arc::new(Seen::new(compactor)),
-            feed: Mutex::default(),
+            watch_state: Arc::new(WatchState::new(compactor)),
+            watch_task: Mutex::default(),
             closed: AtomicBool::new(false),
             transactions: AtomicU64::new(0),
-            late: AtomicU64::new(0),
-            in_flight: Semaphore::new(IN_FLIGHT),
+            fenced_writes: AtomicU64::new(0),
+            in_flight: Semaphore::new(MAX_IN_FLIGHT),
         })
     }
 
@@ -169,7 +170,7 @@ impl EtcdEngine {
 
     /// Waits until the cache has reached `revision`, and fails after the call deadline.
     async fn wait_for(&self, revision: Revision) -> Result<(), EngineError> {
-        if self.shows(revision, self.deadline).await {
+        if self.reaches_within(revision, self.deadline).await {
             return Ok(());
         }
         Err(EngineError::failed(
@@ -178,8 +179,8 @@ impl EtcdEngine {
     }
 
     /// Counts a fenced write, marks the leadership as lost and returns the error for the former leader.
-    fn comes_late(&self, fence: &Fence) -> EngineError {
-        self.late.fetch_add(1, Ordering::Relaxed);
+    fn reject_fenced_write(&self, fence: &Fence) -> EngineError {
+        self.fenced_writes.fetch_add(1, Ordering::Relaxed);
         fence.lost.cancel();
         EngineError::failed("write rejected: this replica is no longer the leader")
     }
@@ -190,10 +191,13 @@ impl EtcdEngine {
         fence: Option<Fence>,
     ) -> Result<Vec<Arc<Object>>, TransactError> {
         self.check_open()?;
-        if let Some(write) = writes.iter().find(|write| !write.may_be_made()) {
+        if let Some(write) = writes.iter().find(|write| !write.is_satisfiable()) {
             return Err(TransactError::Conflict(write.key.clone()));
         }
-        let writer = self.seen.writers.join(self.options.max_pending_writes);
+        let writer = self
+            .watch_state
+            .writers
+            .register(self.options.max_pending_writes);
         let writer = writer.ok_or(EngineError::Busy)?;
         let Ok(_turn) = timeout(self.deadline, self.in_flight.acquire()).await else {
             return Err(self.failure().unwrap_or(EngineError::Busy).into());
@@ -206,12 +210,12 @@ impl EtcdEngine {
             .iter()
             .map(|write| self.layout.key(&write.key))
             .collect();
-        let question = TxnRequest {
+        let request = TxnRequest {
             compare: conditions
                 .iter()
                 .zip(&keys)
                 .map(|((_, precondition), key)| compare(key.clone(), *precondition))
-                .chain(fence.as_ref().map(lease::holds))
+                .chain(fence.as_ref().map(lease::fence_condition))
                 .collect(),
             success: writes
                 .into_iter()
@@ -221,27 +225,28 @@ impl EtcdEngine {
             failure: keys
                 .into_iter()
                 .chain(fence.as_ref().map(|fence| fence.key.clone()))
-                .map(head)
+                .map(current_revision)
                 .collect(),
         };
-        let call = self.client.call(proto::TXN, question);
-        let answer: TxnResponse = call.await.map_err(|status| refusal(&status))?;
-        if !answer.succeeded {
-            let found = answer
-                .responses
-                .iter()
-                .map(|response| match &response.answer {
-                    Some(Answer::Range(range)) => range.kvs.first(),
-                    None => None,
-                });
+        let call = self.client.call(proto::TXN, request);
+        let txn_response: TxnResponse = call.await.map_err(|status| engine_error(&status))?;
+        if !txn_response.succeeded {
+            let current_kvs =
+                txn_response
+                    .responses
+                    .iter()
+                    .map(|response| match &response.response {
+                        Some(OpResponse::Range(range)) => range.kvs.first(),
+                        None => None,
+                    });
             if let Some(fence) = fence {
-                let term = found.clone().next_back().flatten();
+                let term = current_kvs.clone().next_back().flatten();
                 if term.map(|kv| proto::revision(kv.create_revision)) != Some(fence.term) {
-                    return Err(self.comes_late(&fence).into());
+                    return Err(self.reject_fenced_write(&fence).into());
                 }
             }
-            let heads = found.map(|kv| Some(proto::revision(kv?.mod_revision)));
-            let (key, head) = culprit(&conditions, heads);
+            let heads = current_kvs.map(|kv| Some(proto::revision(kv?.mod_revision)));
+            let (key, head) = find_conflict(&conditions, heads);
             // The conflict error reports the current object from the cache, so wait until the cache has it.
             if let Some(head) = head {
                 self.wait_for(head).await?;
@@ -249,9 +254,9 @@ impl EtcdEngine {
             return Err(TransactError::Conflict(key));
         }
         self.transactions.fetch_add(1, Ordering::Relaxed);
-        let revision = proto::at(answer.header.as_ref());
+        let revision = proto::header_revision(txn_response.header.as_ref());
         self.wait_for(revision).await?;
-        writer.made(revision).ok_or_else(|| {
+        writer.committed_objects(revision).ok_or_else(|| {
             EngineError::failed(
                 "the write was committed, but its result was evicted by too many concurrent writes",
             )
@@ -283,16 +288,16 @@ impl Engine for EtcdEngine {
         sink: Arc<dyn Sink>,
         after: Revision,
     ) -> BoxFuture<'_, Result<(), EngineError>> {
-        self.seen.applied.send_replace(after);
-        let feed = Feed {
+        self.watch_state.applied.send_replace(after);
+        let watcher = EtcdWatcher {
             client: Arc::clone(&self.client),
             layout: self.layout.clone(),
             options: self.options.clone(),
             sink,
-            seen: Arc::clone(&self.seen),
-            at: after,
+            state: Arc::clone(&self.watch_state),
+            revision: after,
         };
-        *self.feed.lock() = Some(AbortOnDropHandle::new(tokio::spawn(feed.run())));
+        *self.watch_task.lock() = Some(AbortOnDropHandle::new(tokio::spawn(watcher.run())));
         ready(Ok(())).boxed()
     }
 
@@ -311,8 +316,8 @@ impl Engine for EtcdEngine {
 
     /// Runs the age-based compaction. The floor is ignored, because the cache keeps its history in memory.
     fn compact(&self, _floor: Revision) {
-        let newest = *self.seen.applied.borrow();
-        if let Some(compactor) = &mut *self.seen.compactor.lock() {
+        let newest = *self.watch_state.applied.borrow();
+        if let Some(compactor) = &mut *self.watch_state.compactor.lock() {
             compactor.tick(newest);
         }
     }
@@ -323,11 +328,11 @@ impl Engine for EtcdEngine {
         value: Bytes,
         fence: Option<Fence>,
     ) -> BoxFuture<'_, Result<(), EngineError>> {
-        self.keep(name, value, fence).boxed()
+        self.put_blob(name, value, fence).boxed()
     }
 
     fn settle(&self, name: Arc<str>, value: Bytes) -> BoxFuture<'_, Result<Bytes, EngineError>> {
-        self.keep_first(name, value).boxed()
+        self.put_state_if_absent(name, value).boxed()
     }
 
     fn is_shared(&self) -> bool {
@@ -335,7 +340,7 @@ impl Engine for EtcdEngine {
     }
 
     fn campaign<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Leadership> {
-        self.presence.campaign(name).boxed()
+        self.leases.campaign(name).boxed()
     }
 
     fn backup(&self, _to: PathBuf) -> BoxFuture<'_, Result<Revision, EngineError>> {
@@ -347,17 +352,17 @@ impl Engine for EtcdEngine {
 
     fn close(&self) -> BoxFuture<'_, Result<(), EngineError>> {
         self.closed.store(true, Ordering::Release);
-        drop(self.feed.lock().take());
-        drop(self.seen.compactor.lock().take());
+        drop(self.watch_task.lock().take());
+        drop(self.watch_state.compactor.lock().take());
         async {
-            self.presence.leave().await;
+            self.leases.revoke().await;
             Ok(())
         }
         .boxed()
     }
 
     fn failure(&self) -> Option<EngineError> {
-        let interruption = self.seen.interruption.read();
+        let interruption = self.watch_state.interruption.read();
         interruption.as_ref().map(EngineError::failed)
     }
 
@@ -366,17 +371,17 @@ impl Engine for EtcdEngine {
         Counters {
             transactions,
             commits: transactions,
-            pending: self.seen.writers.count() as u64,
-            late: self.late.load(Ordering::Relaxed),
+            pending: self.watch_state.writers.count() as u64,
+            late: self.fenced_writes.load(Ordering::Relaxed),
             ..Counters::default()
         }
     }
 
     fn confirm(&self) -> BoxFuture<'_, Result<(), EngineError>> {
-        self.recency.confirm(self).boxed()
+        self.read_barrier.wait(self).boxed()
     }
 
     fn silence(&self) -> Duration {
-        self.client.silence()
+        self.client.time_since_response()
     }
 }

@@ -78,7 +78,7 @@ pub struct DeleteRequest {
 
 /// Any response of which only the header is read.
 #[derive(Clone, PartialEq, Message)]
-pub struct Done {
+pub struct HeaderResponse {
     #[prost(message, optional, tag = "1")]
     pub header: Option<Header>,
 }
@@ -101,12 +101,12 @@ pub enum Op {
 
 #[derive(Clone, PartialEq, Message)]
 pub struct ResponseOp {
-    #[prost(oneof = "Answer", tags = "1")]
-    pub answer: Option<Answer>,
+    #[prost(oneof = "OpResponse", tags = "1")]
+    pub response: Option<OpResponse>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
-pub enum Answer {
+pub enum OpResponse {
     #[prost(message, tag = "1")]
     Range(RangeResponse),
 }
@@ -127,12 +127,12 @@ pub struct Compare {
     pub target: i32,
     #[prost(bytes = "bytes", tag = "3")]
     pub key: Bytes,
-    #[prost(oneof = "Expected", tags = "5, 6")]
-    pub expected: Option<Expected>,
+    #[prost(oneof = "CompareValue", tags = "5, 6")]
+    pub expected: Option<CompareValue>,
 }
 
 #[derive(Clone, Copy, PartialEq, Oneof)]
-pub enum Expected {
+pub enum CompareValue {
     #[prost(int64, tag = "5")]
     Create(i64),
     #[prost(int64, tag = "6")]
@@ -236,7 +236,7 @@ pub struct GrantRequest {
 
 /// The response to a lease grant or keepalive.
 #[derive(Clone, Copy, PartialEq, Message)]
-pub struct Lease {
+pub struct LeaseResponse {
     #[prost(int64, tag = "2")]
     pub id: i64,
     /// The remaining TTL in seconds, or 0 if the lease has expired.
@@ -246,22 +246,22 @@ pub struct Lease {
 
 /// The request for a lease keepalive or revocation.
 #[derive(Clone, Copy, PartialEq, Message)]
-pub struct OfLease {
+pub struct LeaseRequest {
     #[prost(int64, tag = "1")]
     pub id: i64,
 }
 
 /// Converts a store revision to etcd's signed representation.
-pub fn signed(revision: crate::Revision) -> i64 {
+pub fn to_etcd_revision(revision: crate::Revision) -> i64 {
     i64::try_from(revision.0).unwrap_or(i64::MAX)
 }
 
 /// Converts an etcd revision to a store revision.
-pub fn revision(signed: i64) -> crate::Revision {
-    crate::Revision(u64::try_from(signed).unwrap_or(0))
+pub fn revision(to_etcd_revision: i64) -> crate::Revision {
+    crate::Revision(u64::try_from(to_etcd_revision).unwrap_or(0))
 }
 
 /// Returns the revision in a response header.
-pub fn at(header: Option<&Header>) -> crate::Revision {
+pub fn header_revision(header: Option<&Header>) -> crate::Revision {
     header.map_or_else(crate::Revision::default, |header| revision(header.revision))
 }

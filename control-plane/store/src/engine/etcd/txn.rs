@@ -4,27 +4,28 @@ use bytes::Bytes;
 
 use super::{
     proto,
-    proto::{Compare, Expected, Op, PutRequest, RangeRequest, RequestOp, Target},
+    proto::{Compare, CompareValue, Op, PutRequest, RangeRequest, RequestOp, Target},
 };
 use crate::{Change, Key, Precondition, Revision};
 
 /// Returns the key whose precondition failed, and its current revision.
-pub fn culprit(
+pub fn find_conflict(
     conditions: &[(Key, Precondition)],
-    heads: impl Iterator<Item = Option<Revision>>,
+    current_revisions: impl Iterator<Item = Option<Revision>>,
 ) -> (Key, Option<Revision>) {
-    let failed = conditions
-        .iter()
-        .zip(heads)
-        .find(|((_, precondition), head)| {
-            *head
-                != match precondition {
-                    Precondition::Absent => None,
-                    Precondition::At(revision) => Some(*revision),
-                }
-        });
+    let failed =
+        conditions
+            .iter()
+            .zip(current_revisions)
+            .find(|((_, precondition), current_revision)| {
+                *current_revision
+                    != match precondition {
+                        Precondition::Absent => None,
+                        Precondition::At(revision) => Some(*revision),
+                    }
+            });
     match failed {
-        Some(((key, _), head)) => (key.clone(), head),
+        Some(((key, _), current_revision)) => (key.clone(), current_revision),
         // Unreachable in practice: etcd reads the revisions in the same transaction that it rejects, so one must differ.
         None => (conditions[0].0.clone(), None),
     }
@@ -32,8 +33,11 @@ pub fn culprit(
 
 pub fn compare(key: Bytes, precondition: Precondition) -> Compare {
     let (target, expected) = match precondition {
-        Precondition::Absent => (Target::Create, Expected::Create(0)),
-        Precondition::At(revision) => (Target::Mod, Expected::Mod(proto::signed(revision))),
+        Precondition::Absent => (Target::Create, CompareValue::Create(0)),
+        Precondition::At(revision) => (
+            Target::Mod,
+            CompareValue::Mod(proto::to_etcd_revision(revision)),
+        ),
     };
     Compare {
         target: target.into(),
@@ -56,7 +60,7 @@ pub fn operation(key: Bytes, change: Change) -> RequestOp {
 }
 
 /// Returns an operation that reads the revisions of a key without its value.
-pub fn head(key: Bytes) -> RequestOp {
+pub fn current_revision(key: Bytes) -> RequestOp {
     RequestOp {
         op: Some(Op::Range(RangeRequest {
             key,

@@ -15,10 +15,10 @@ const MAX_CHANGES: usize = 16_384;
 
 /// The pending transactions of this process, and the changes buffered for them.
 #[derive(Default)]
-pub struct Writers(Mutex<Waiting>);
+pub struct PendingWriters(Mutex<State>);
 
 #[derive(Default)]
-struct Waiting {
+struct State {
     /// The revision of the latest change when each writer registered, keyed by its sequence number.
     writers: BTreeMap<u64, Revision>,
     next: u64,
@@ -28,21 +28,21 @@ struct Waiting {
 }
 
 /// The registration of one pending transaction. Dropping it unregisters the transaction.
-pub struct Writer<'a> {
-    among: &'a Writers,
+pub struct WriterGuard<'a> {
+    writers: &'a PendingWriters,
     number: u64,
 }
 
-impl Writers {
+impl PendingWriters {
     /// Registers a writer. Returns `None` if `limit` writers are already pending.
-    pub fn join(&self, most: usize) -> Option<Writer<'_>> {
-        let waiting = &mut *self.0.lock();
-        (waiting.writers.len() < most).then(|| {
-            waiting.next += 1;
-            waiting.writers.insert(waiting.next, waiting.newest);
-            Writer {
-                among: self,
-                number: waiting.next,
+    pub fn register(&self, limit: usize) -> Option<WriterGuard<'_>> {
+        let state = &mut *self.0.lock();
+        (state.writers.len() < limit).then(|| {
+            state.next += 1;
+            state.writers.insert(state.next, state.newest);
+            WriterGuard {
+                writers: self,
+                number: state.next,
             }
         })
     }
@@ -52,44 +52,46 @@ impl Writers {
     }
 
     /// Buffers changes that the watch delivered.
-    pub fn keep(&self, changes: Vec<Arc<Object>>) {
-        let mut waiting = self.0.lock();
+    pub fn buffer_changes(&self, changes: Vec<Arc<Object>>) {
+        let mut state = self.0.lock();
         if let Some(last) = changes.last() {
-            waiting.newest = last.revision;
+            state.newest = last.revision;
         }
-        waiting.changes.extend(changes);
-        waiting.forget();
+        state.changes.extend(changes);
+        state.prune();
     }
 }
 
-impl Waiting {
+impl State {
     /// Drops changes that no pending writer can own, and the oldest transactions beyond [`MAX_CHANGES`].
-    fn forget(&mut self) {
+    fn prune(&mut self) {
         let oldest = self.writers.values().next().copied();
-        let mut past = oldest.unwrap_or(self.newest);
+        let mut cutoff = oldest.unwrap_or(self.newest);
         if let Some(beyond) = self.changes.len().checked_sub(MAX_CHANGES + 1) {
-            past = past.max(self.changes[beyond].revision);
+            cutoff = cutoff.max(self.changes[beyond].revision);
         }
-        let count = self.changes.partition_point(|one| one.revision <= past);
+        let count = self
+            .changes
+            .partition_point(|change| change.revision <= cutoff);
         self.changes.drain(..count);
     }
 }
 
-impl Writer<'_> {
+impl WriterGuard<'_> {
     /// Returns the objects of the transaction committed at `revision`, or `None` if they were evicted from the buffer.
-    pub fn made(self, revision: Revision) -> Option<Vec<Arc<Object>>> {
-        let changes = &self.among.0.lock().changes;
-        let from = changes.partition_point(|one| one.revision < revision);
-        let to = changes.partition_point(|one| one.revision <= revision);
+    pub fn committed_objects(self, revision: Revision) -> Option<Vec<Arc<Object>>> {
+        let changes = &self.writers.0.lock().changes;
+        let from = changes.partition_point(|change| change.revision < revision);
+        let to = changes.partition_point(|change| change.revision <= revision);
         (from < to).then(|| changes.range(from..to).cloned().collect())
     }
 }
 
-impl Drop for Writer<'_> {
+impl Drop for WriterGuard<'_> {
     fn drop(&mut self) {
-        let mut waiting = self.among.0.lock();
-        waiting.writers.remove(&self.number);
-        waiting.forget();
+        let mut state = self.writers.0.lock();
+        state.writers.remove(&self.number);
+        state.prune();
     }
 }
 
@@ -110,14 +112,19 @@ mod tests {
 
     /// A replica that always has a pending writer must not accumulate 16,384 writes of other replicas.
     #[test]
-    fn writers_that_overlap_keep_only_what_may_be_theirs() {
-        let writers = Writers::default();
-        let mut earlier = writers.join(2).unwrap();
+    fn overlapping_writers_buffer_only_changes_they_may_own() {
+        let writers = PendingWriters::default();
+        let mut earlier = writers.register(2).unwrap();
         for own in (2..100).step_by(2) {
-            let later = writers.join(2).unwrap();
-            assert!(writers.join(2).is_none());
-            writers.keep(vec![change(own), change(own), change(own + 1)]);
-            assert_eq!(earlier.made(Revision(own)).map(|all| all.len()), Some(2));
+            let later = writers.register(2).unwrap();
+            assert!(writers.register(2).is_none());
+            writers.buffer_changes(vec![change(own), change(own), change(own + 1)]);
+            assert_eq!(
+                earlier
+                    .committed_objects(Revision(own))
+                    .map(|all| all.len()),
+                Some(2)
+            );
             assert_eq!(writers.0.lock().changes.len(), 3);
             earlier = later;
         }
@@ -126,12 +133,12 @@ mod tests {
     }
 
     #[test]
-    fn of_too_many_changes_whole_transactions_are_forgotten() {
-        let writers = Writers::default();
-        let [first, second] = [(); 2].map(|()| writers.join(2).unwrap());
-        writers.keep(vec![change(2), change(2)]);
-        writers.keep((3..).take(MAX_CHANGES - 1).map(change).collect());
-        assert!(first.made(Revision(2)).is_none());
-        assert!(second.made(Revision(3)).is_some());
+    fn overflow_evicts_whole_transactions() {
+        let writers = PendingWriters::default();
+        let [first, second] = [(); 2].map(|()| writers.register(2).unwrap());
+        writers.buffer_changes(vec![change(2), change(2)]);
+        writers.buffer_changes((3..).take(MAX_CHANGES - 1).map(change).collect());
+        assert!(first.committed_objects(Revision(2)).is_none());
+        assert!(second.committed_objects(Revision(3)).is_some());
     }
 }

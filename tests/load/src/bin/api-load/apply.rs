@@ -2,7 +2,7 @@
 
 use evenkeel_tests::{
     harness::ControlPlane,
-    targets::{Failed, Missed},
+    targets::{LoadError, MissedTargets},
 };
 use http::Method;
 
@@ -10,7 +10,10 @@ use crate::crowd::{self, Request};
 
 const DEPLOYMENT: &str = include_str!("../../../../../control-plane/benches/deployment.json");
 
-pub async fn run(control_plane: &mut ControlPlane, flags: crowd::Flags) -> Result<Missed, Failed> {
+pub async fn run(
+    control_plane: &mut ControlPlane,
+    flags: crowd::Flags,
+) -> Result<MissedTargets, LoadError> {
     let compact = serde_json::from_str::<serde_json::Value>(DEPLOYMENT)?.to_string();
     for (what, images) in [("no change", 1), ("changed image", 2)] {
         let deployment = compact.clone();
@@ -30,5 +33,5 @@ pub async fn run(control_plane: &mut ControlPlane, flags: crowd::Flags) -> Resul
         let outcome = crowd::run(control_plane, flags, apply).await?;
         println!("applies by {} clients, {what}: {outcome}", flags.clients);
     }
-    Ok(Missed::new())
+    Ok(MissedTargets::new())
 }

@@ -3,14 +3,14 @@
 use evenkeel_tests::{
     fleet::metrics,
     harness::ControlPlane,
-    targets::{Failed, Missed},
+    targets::{LoadError, MissedTargets},
 };
 use http::Method;
 use serde_json::json;
 
 use crate::crowd::{self, Request};
 
-pub const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+pub const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 #[derive(clap::Args)]
 pub struct Flags {
@@ -26,13 +26,16 @@ pub fn request(name: &str, size: usize) -> Request {
     let map = json!({"metadata": {"name": name}, "data": {"x": "x".repeat(size)}});
     Request {
         method: Method::POST,
-        path: MAPS.into(),
+        path: CONFIG_MAPS.into(),
         content_type: "application/json",
         body: map.to_string().into(),
     }
 }
 
-pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Missed, Failed> {
+pub async fn run(
+    control_plane: &mut ControlPlane,
+    flags: &Flags,
+) -> Result<MissedTargets, LoadError> {
     let (clients, size) = (flags.crowd.clients, flags.size);
     let before = control_plane.metric(metrics::FSYNCS).await;
     let next = move |client, number| Some(request(&format!("w{client}-{number}"), size));
@@ -42,8 +45,8 @@ pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Miss
     println!("creates by {clients} clients: {outcome}");
     println!("  {fsyncs:.0} fsyncs, {per_fsync:.1} creates per fsync");
     // With several concurrent writers, group commit must put more than two creates into one fsync.
-    let is_alone = clients.get() >= 8 && per_fsync <= 2.0;
-    Ok(Missed::from_iter(is_alone.then(|| {
+    let is_unbatched = clients.get() >= 8 && per_fsync <= 2.0;
+    Ok(MissedTargets::from_iter(is_unbatched.then(|| {
         "group commit is ineffective: at most 2 creates per fsync".into()
     })))
 }

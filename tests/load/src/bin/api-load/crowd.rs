@@ -5,11 +5,11 @@ use std::{fmt, num::NonZeroUsize, sync::Arc, time::Duration};
 use bytes::Bytes;
 use evenkeel_tests::{
     fleet::{
-        gauge::{Cost, Gauge},
+        gauge::{Gauge, ResourceUsage},
         latency::Summary,
     },
     harness::ControlPlane,
-    targets::Failed,
+    targets::LoadError,
     wire::Connection,
 };
 use http::Method;
@@ -17,7 +17,7 @@ use http_body_util::BodyExt as _;
 use tokio::{task::JoinSet, time::Instant};
 
 /// Timeout of one request, including the response body.
-const PATIENCE: Duration = Duration::from_mins(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Copy, clap::Args)]
 #[group(skip)]
@@ -48,7 +48,7 @@ impl Request {
     }
 
     /// Sends the request and returns the body's size. The body is discarded, because buffering a list costs more than serving it.
-    async fn send(self, connection: &mut Connection) -> Result<usize, Failed> {
+    async fn send(self, connection: &mut Connection) -> Result<usize, LoadError> {
         let path = &self.path;
         let response = connection
             .open(self.method, path, self.content_type, self.body)
@@ -66,12 +66,12 @@ impl Request {
 }
 
 /// Latencies, throughput and control plane resource usage of one run.
-pub struct Outcome {
+pub struct RunStats {
     pub latencies: Summary,
     seconds: f64,
     /// Total size of all response bodies.
     bytes: usize,
-    cost: Cost,
+    cost: ResourceUsage,
 }
 
 /// Sends the requests that `next(client index, requests sent so far)` builds, until the duration ends or `next` returns `None`.
@@ -82,7 +82,7 @@ pub async fn run(
     control_plane: &mut ControlPlane,
     flags: Flags,
     next: impl Fn(usize, usize) -> Option<Request> + Send + Sync + 'static,
-) -> Result<Outcome, Failed> {
+) -> Result<RunStats, LoadError> {
     let mut connections = Vec::new();
     for _ in 0..flags.clients.get() {
         connections.push(control_plane.admin_endpoint().connect_wide().await?);
@@ -97,10 +97,11 @@ pub async fn run(
                 && let Some(request) = next(client, samples.len())
             {
                 let sent = Instant::now();
-                bytes += tokio::time::timeout(PATIENCE, request.send(&mut connection)).await??;
+                bytes +=
+                    tokio::time::timeout(REQUEST_TIMEOUT, request.send(&mut connection)).await??;
                 samples.push(sent.elapsed());
             }
-            Ok::<_, Failed>((samples, bytes))
+            Ok::<_, LoadError>((samples, bytes))
         });
     }
     let (mut samples, mut bytes) = (Vec::new(), 0);
@@ -109,7 +110,7 @@ pub async fn run(
         samples.extend(some);
         bytes += more;
     }
-    Ok(Outcome {
+    Ok(RunStats {
         seconds: start.elapsed().as_secs_f64(),
         cost: gauge.read(),
         latencies: Summary::of(&mut samples),
@@ -117,7 +118,7 @@ pub async fn run(
     })
 }
 
-impl fmt::Display for Outcome {
+impl fmt::Display for RunStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rate = self.latencies.count as f64 / self.seconds;
         let megabytes = self.bytes as f64 / 1e6 / self.seconds;

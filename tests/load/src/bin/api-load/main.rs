@@ -12,7 +12,7 @@ use clap::{Parser, Subcommand};
 use evenkeel_tests::{
     harness::{ControlPlane, Timings},
     targets,
-    targets::{Failed, Missed},
+    targets::{LoadError, MissedTargets},
 };
 
 #[global_allocator]
@@ -24,11 +24,11 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[command(version, about)]
 struct Flags {
     #[command(subcommand)]
-    what: What,
+    what: Benchmark,
 }
 
 #[derive(Subcommand)]
-enum What {
+enum Benchmark {
     /// Measure durable ConfigMap creates, and the number of creates per fsync.
     Create(create::Flags),
     /// Measure gets of single ConfigMaps among many, then lists of all of them.
@@ -41,15 +41,15 @@ enum What {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    targets::conclude("api-load", run(Flags::parse().what).await)
+    targets::report_outcome("api-load", run(Flags::parse().what).await)
 }
 
-async fn run(what: What) -> Result<Missed, Failed> {
+async fn run(benchmark: Benchmark) -> Result<MissedTargets, LoadError> {
     let control_plane = &mut ControlPlane::start_with(Timings::DEFAULT, &[]).await;
-    match what {
-        What::Create(flags) => create::run(control_plane, &flags).await,
-        What::Read(flags) => read::run(control_plane, &flags).await,
-        What::Apply(flags) => apply::run(control_plane, flags).await,
-        What::Watch(flags) => watch::run(control_plane, &flags).await,
+    match benchmark {
+        Benchmark::Create(flags) => create::run(control_plane, &flags).await,
+        Benchmark::Read(flags) => read::run(control_plane, &flags).await,
+        Benchmark::Apply(flags) => apply::run(control_plane, flags).await,
+        Benchmark::Watch(flags) => watch::run(control_plane, &flags).await,
     }
 }

@@ -4,11 +4,11 @@ use std::{num::NonZeroUsize, time::Duration};
 
 use evenkeel_tests::{
     harness::ControlPlane,
-    targets::{Failed, Missed},
+    targets::{LoadError, MissedTargets},
 };
 
 use crate::{
-    create::{self, MAPS},
+    create::{self, CONFIG_MAPS},
     crowd::{self, Request},
 };
 
@@ -27,7 +27,10 @@ pub struct Flags {
     size: usize,
 }
 
-pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Missed, Failed> {
+pub async fn run(
+    control_plane: &mut ControlPlane,
+    flags: &Flags,
+) -> Result<MissedTargets, LoadError> {
     let (clients, objects, size) = (flags.crowd.clients.get(), flags.objects.get(), flags.size);
     let filling = crowd::Flags {
         duration: Duration::MAX,
@@ -41,7 +44,7 @@ pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Miss
 
     let get = move |_, _| {
         let index = rand::random_range(0..objects);
-        Some(Request::get(format!("{MAPS}/m{index}")))
+        Some(Request::get(format!("{CONFIG_MAPS}/m{index}")))
     };
     let gets = crowd::run(control_plane, flags.crowd, get).await?;
     println!("gets among {objects} objects by {clients} clients: {gets}");
@@ -50,8 +53,8 @@ pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Miss
         clients: flags.listers,
         ..flags.crowd
     };
-    let list = |_, _| Some(Request::get(MAPS.into()));
+    let list = |_, _| Some(Request::get(CONFIG_MAPS.into()));
     let lists = crowd::run(control_plane, listers, list).await?;
     println!("full lists by {} clients: {lists}", flags.listers);
-    Ok(Missed::new())
+    Ok(MissedTargets::new())
 }

@@ -12,7 +12,7 @@ use std::{
 use evenkeel_tests::{
     fleet::gauge::Gauge,
     harness::{ControlPlane, eventually},
-    targets::{Failed, Missed, hold},
+    targets::{LoadError, MissedTargets, check_target},
     wire::Connection,
 };
 use http::{Method, StatusCode};
@@ -57,76 +57,79 @@ impl Flags {
 }
 
 /// Histogram buckets are 100 µs wide, up to ten seconds. One more bucket counts all longer latencies.
-const STEP: Duration = Duration::from_micros(100);
-const STEPS: usize = 100_000;
+const BUCKET_WIDTH: Duration = Duration::from_micros(100);
+const BUCKET_COUNT: usize = 100_000;
 /// The JSON that precedes a write's send time, in microseconds.
-const SENT: &[u8] = br#""sent":""#;
+const SENT_PREFIX: &[u8] = br#""sent":""#;
 /// Timeout for opening the watches before the measurement, and for receiving the last events after it.
-const PATIENCE: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Latency histogram of the events that all watchers received.
-struct Heard {
+struct EventLatencies {
     origin: Instant,
     sent: Finder<'static>,
-    steps: Vec<AtomicU64>,
+    buckets: Vec<AtomicU64>,
     count: AtomicU64,
 }
 
-impl Heard {
+impl EventLatencies {
     fn new() -> Self {
         Self {
             origin: Instant::now(),
-            sent: Finder::new(SENT),
-            steps: (0..=STEPS).map(|_| AtomicU64::new(0)).collect(),
+            sent: Finder::new(SENT_PREFIX),
+            buckets: (0..=BUCKET_COUNT).map(|_| AtomicU64::new(0)).collect(),
             count: AtomicU64::new(0),
         }
     }
 
     /// Records the events in one chunk of a watch stream. `rest` holds the incomplete last line of the previous chunk.
-    fn note(&self, rest: &mut Vec<u8>, piece: &[u8]) {
-        let (Some(first), Some(last)) = (memchr(b'\n', piece), memrchr(b'\n', piece)) else {
-            rest.extend_from_slice(piece);
+    fn record_chunk(&self, rest: &mut Vec<u8>, chunk: &[u8]) {
+        let (Some(first), Some(last)) = (memchr(b'\n', chunk), memrchr(b'\n', chunk)) else {
+            rest.extend_from_slice(chunk);
             return;
         };
-        rest.extend_from_slice(&piece[..first]);
+        rest.extend_from_slice(&chunk[..first]);
         let (now, mut count) = (self.origin.elapsed(), 0);
-        for lines in [&rest[..], &piece[first..last]] {
-            for place in self.sent.find_iter(lines) {
-                let digits = lines[place + SENT.len()..]
+        for lines in [&rest[..], &chunk[first..last]] {
+            for index in self.sent.find_iter(lines) {
+                let digits = lines[index + SENT_PREFIX.len()..]
                     .iter()
                     .take_while(|byte| byte.is_ascii_digit());
                 let sent = digits.fold(0, |number, digit| number * 10 + u64::from(digit - b'0'));
-                let late = now.saturating_sub(Duration::from_micros(sent));
-                let step = (late.as_nanos() / STEP.as_nanos()) as usize;
-                self.steps[step.min(STEPS)].fetch_add(1, Ordering::Relaxed);
+                let latency = now.saturating_sub(Duration::from_micros(sent));
+                let bucket = (latency.as_nanos() / BUCKET_WIDTH.as_nanos()) as usize;
+                self.buckets[bucket.min(BUCKET_COUNT)].fetch_add(1, Ordering::Relaxed);
                 count += 1;
             }
         }
         self.count.fetch_add(count, Ordering::Relaxed);
         rest.clear();
-        rest.extend_from_slice(&piece[last..]);
+        rest.extend_from_slice(&chunk[last..]);
     }
 
-    fn percentile(&self, share: f64) -> Duration {
+    fn percentile(&self, quantile: f64) -> Duration {
         let total = self.count.load(Ordering::Relaxed) as f64;
         let mut seen = 0;
-        for (step, count) in self.steps.iter().enumerate() {
+        for (bucket, count) in self.buckets.iter().enumerate() {
             seen += count.load(Ordering::Relaxed);
-            if seen as f64 >= total * share {
-                return STEP * u32::try_from(step + 1).unwrap_or(u32::MAX);
+            if seen as f64 >= total * quantile {
+                return BUCKET_WIDTH * u32::try_from(bucket + 1).unwrap_or(u32::MAX);
             }
         }
         Duration::MAX
     }
 }
 
-fn maps(namespace: usize) -> String {
+fn config_maps_path(namespace: usize) -> String {
     format!("/api/v1/namespaces/w{namespace}/configmaps")
 }
 
-pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Missed, Failed> {
+pub async fn run(
+    control_plane: &mut ControlPlane,
+    flags: &Flags,
+) -> Result<MissedTargets, LoadError> {
     prepare(control_plane, flags).await?;
-    let heard = Arc::new(Heard::new());
+    let latencies = Arc::new(EventLatencies::new());
     let before = control_plane.process().resident();
     let mut watches = JoinSet::new();
     let mut connections = Vec::new();
@@ -137,56 +140,56 @@ pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Miss
         if let Some(connection) = connections.last_mut() {
             let path = format!(
                 "{}?watch=true&resourceVersion=0",
-                maps(watcher % flags.namespaces)
+                config_maps_path(watcher % flags.namespaces)
             );
-            watches.spawn(watch(connection, &path, Arc::clone(&heard)).await?);
+            watches.spawn(watch(connection, &path, Arc::clone(&latencies)).await?);
         }
     }
     let open = flags.watchers as f64;
-    eventually("all watches are open", PATIENCE, async || {
+    eventually("all watches are open", TIMEOUT, async || {
         let count = control_plane.metric("evenkeel_api_watches").await;
         (count >= open)
             .then_some(())
             .ok_or_else(|| count.to_string())
     })
     .await;
-    let held = control_plane.process().resident().saturating_sub(before);
+    let watcher_bytes = control_plane.process().resident().saturating_sub(before);
 
     let gauge = Gauge::start(control_plane.process().pid());
     let begun = Instant::now();
-    let written = write(control_plane, flags, &heard).await?;
+    let written = write(control_plane, flags, &latencies).await?;
     let seconds = begun.elapsed().as_secs_f64();
     let cost = gauge.read();
     let expected = expected(flags, written);
     eventually(
         "every watcher has received every event",
-        PATIENCE,
+        TIMEOUT,
         async || {
-            let count = heard.count.load(Ordering::Relaxed);
+            let count = latencies.count.load(Ordering::Relaxed);
             (count >= expected)
                 .then_some(())
                 .ok_or_else(|| format!("{count} of {expected} events"))
         },
     )
     .await;
-    let late = heard.percentile(0.99);
+    let latency = latencies.percentile(0.99);
     println!(
-        "{} watchers in {} namespaces, {:.0} writes/s for {seconds:.0} s: {:.0} events/s, latency p50 {:?}, p99 {late:?}",
+        "{} watchers in {} namespaces, {:.0} writes/s for {seconds:.0} s: {:.0} events/s, latency p50 {:?}, p99 {latency:?}",
         flags.watchers,
         flags.namespaces,
         written as f64 / seconds,
         expected as f64 / seconds,
-        heard.percentile(0.5),
+        latencies.percentile(0.5),
     );
     println!(
         "  control plane: {:.1} kB per idle watcher, {:.0} MB resident, {:.2} cores",
-        held as f64 / 1024.0 / open,
+        watcher_bytes as f64 / 1024.0 / open,
         cost.resident_megabytes,
         cost.cores
     );
-    let [late, bar] = [late, flags.bar].map(|time| time.as_secs_f64() * 1e3);
-    let mut missed = Missed::new();
-    hold(&mut missed, "p99 event latency", late, bar);
+    let [latency, target] = [latency, flags.bar].map(|time| time.as_secs_f64() * 1e3);
+    let mut missed = MissedTargets::new();
+    check_target(&mut missed, "p99 event latency", latency, target);
     if (written as f64) < 0.99 * f64::from(flags.rate) * flags.duration.as_secs_f64() {
         missed.push(format!("the write rate was below {}/s", flags.rate));
     }
@@ -194,19 +197,19 @@ pub async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<Miss
 }
 
 /// Creates the namespaces and their objects: at least one object per writer in total, so that writers do not contend.
-async fn prepare(control_plane: &ControlPlane, flags: &Flags) -> Result<(), Failed> {
+async fn prepare(control_plane: &ControlPlane, flags: &Flags) -> Result<(), LoadError> {
     let mut connection = control_plane.admin_endpoint().connect().await?;
     for namespace in 0..flags.namespaces {
         let name = json!({"metadata": {"name": format!("w{namespace}")}});
         let objects = (0..flags.objects()).map(|index| {
             let data = json!({"x": "x".repeat(flags.size)});
             let object = json!({"metadata": {"name": format!("m{index}")}, "data": data});
-            (maps(namespace), object)
+            (config_maps_path(namespace), object)
         });
         for (path, body) in once(("/api/v1/namespaces".to_owned(), name)).chain(objects) {
-            let answer = connection.post(&path, &body).await?;
-            if answer.code != StatusCode::CREATED {
-                return Err(format!("{path}: {}", answer.text()).into());
+            let response = connection.post(&path, &body).await?;
+            if response.code != StatusCode::CREATED {
+                return Err(format!("{path}: {}", response.text()).into());
             }
         }
     }
@@ -217,8 +220,8 @@ async fn prepare(control_plane: &ControlPlane, flags: &Flags) -> Result<(), Fail
 async fn watch(
     connection: &mut Connection,
     path: &str,
-    heard: Arc<Heard>,
-) -> Result<impl Future<Output = ()> + use<>, Failed> {
+    latencies: Arc<EventLatencies>,
+) -> Result<impl Future<Output = ()> + use<>, LoadError> {
     let response = connection
         .open(Method::GET, path, "", bytes::Bytes::new())
         .await?;
@@ -229,22 +232,27 @@ async fn watch(
     Ok(async move {
         let mut rest = Vec::new();
         while let Some(Ok(frame)) = body.frame().await {
-            if let Ok(piece) = frame.into_data() {
-                heard.note(&mut rest, &piece);
+            if let Ok(chunk) = frame.into_data() {
+                latencies.record_chunk(&mut rest, &chunk);
             }
         }
     })
 }
 
 /// Writes at the configured rate, and returns the number of writes.
-async fn write(control_plane: &ControlPlane, flags: &Flags, heard: &Heard) -> Result<u64, Failed> {
+async fn write(
+    control_plane: &ControlPlane,
+    flags: &Flags,
+    latencies: &EventLatencies,
+) -> Result<u64, LoadError> {
     let end = Instant::now() + flags.duration;
     let pause = Duration::from_secs(1) * flags.writers / flags.rate;
     let next = Arc::new(AtomicU64::new(0));
     let mut writers = JoinSet::new();
     for writer in 0..flags.writers {
         let mut connection = control_plane.admin_endpoint().connect().await?;
-        let (next, namespaces, origin) = (Arc::clone(&next), flags.namespaces as u64, heard.origin);
+        let (next, namespaces, origin) =
+            (Arc::clone(&next), flags.namespaces as u64, latencies.origin);
         let object = writer as usize % flags.objects();
         let first = Instant::now() + pause * writer / flags.writers;
         writers.spawn(async move {
@@ -252,15 +260,18 @@ async fn write(control_plane: &ControlPlane, flags: &Flags, heard: &Heard) -> Re
             while Instant::now() < end {
                 ticks.tick().await;
                 let number = next.fetch_add(1, Ordering::Relaxed);
-                let path = format!("{}/m{object}", maps(usize::try_from(number % namespaces)?));
+                let path = format!(
+                    "{}/m{object}",
+                    config_maps_path(usize::try_from(number % namespaces)?)
+                );
                 let sent = origin.elapsed().as_micros().to_string();
                 let patch = json!({"data": {"sent": sent}});
-                let answer = connection.patch(&path, &patch).await?;
-                if answer.code != StatusCode::OK {
-                    return Err(format!("{path}: {}", answer.text()).into());
+                let response = connection.patch(&path, &patch).await?;
+                if response.code != StatusCode::OK {
+                    return Err(format!("{path}: {}", response.text()).into());
                 }
             }
-            Ok::<_, Failed>(())
+            Ok::<_, LoadError>(())
         });
     }
     while let Some(done) = writers.join_next().await {
@@ -273,11 +284,11 @@ async fn write(control_plane: &ControlPlane, flags: &Flags, heard: &Heard) -> Re
 fn expected(flags: &Flags, written: u64) -> u64 {
     (0..flags.namespaces)
         .map(|namespace| {
-            let share = |all: u64| {
-                let (all, parts, place) = (all, flags.namespaces as u64, namespace as u64);
-                all / parts + u64::from(place < all % parts)
+            let per_namespace = |all: u64| {
+                let (all, parts, index) = (all, flags.namespaces as u64, namespace as u64);
+                all / parts + u64::from(index < all % parts)
             };
-            share(written) * share(flags.watchers as u64)
+            per_namespace(written) * per_namespace(flags.watchers as u64)
         })
         .sum()
 }

@@ -13,9 +13,9 @@ use std::{
 };
 
 use evenkeel_tests::fleet::{
-    agent::{Fleet, Profile, Seen, Stage, live},
-    endpoint::Entrance,
-    gauge::{Cost, Gauge, file_limit},
+    agent::{AgentStats, Fleet, Profile, Stage, run_simulated_agent},
+    endpoint::FleetConnector,
+    gauge::{Gauge, ResourceUsage, file_limit},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{sync::watch, task::JoinSet, time::Instant};
@@ -24,7 +24,7 @@ use tokio::{sync::watch, task::JoinSet, time::Instant};
 const OTHER_FILES: usize = 500;
 
 /// Returns the number of agents that fit into the open file limit of one process.
-pub fn most_agents() -> usize {
+pub fn max_agents_per_process() -> usize {
     file_limit().map_or(usize::MAX, |limit| limit.saturating_sub(OTHER_FILES))
 }
 
@@ -43,23 +43,23 @@ pub struct Plan {
 }
 
 /// The running worker processes.
-pub struct Generator(Vec<Part>);
+pub struct Generator(Vec<Worker>);
 
-struct Part {
+struct Worker {
     process: Child,
     input: ChildStdin,
     gauge: Gauge,
 }
 
-fn tell(input: &mut ChildStdin, what: &impl Serialize) {
+fn send_line(input: &mut ChildStdin, what: &impl Serialize) {
     let line = serde_json::to_string(what).unwrap_or_default() + "\n";
-    let told = input.write_all(line.as_bytes());
-    told.unwrap_or_else(|error| panic!("failed to write to a load generator worker: {error}"));
+    let written = input.write_all(line.as_bytes());
+    written.unwrap_or_else(|error| panic!("failed to write to a load generator worker: {error}"));
 }
 
 impl Generator {
     pub fn start(plan: &Plan) -> Self {
-        let parts = plan.agents.div_ceil(most_agents()).max(1);
+        let parts = plan.agents.div_ceil(max_agents_per_process()).max(1);
         let start = |part: usize| {
             let own = std::env::current_exe().unwrap_or_default();
             let mut process = Command::new(own)
@@ -69,8 +69,8 @@ impl Generator {
                 .spawn()
                 .unwrap_or_else(|error| panic!("failed to start a load generator worker: {error}"));
             let mut input = process.stdin.take().expect("standard input is piped");
-            tell(&mut input, plan);
-            Part {
+            send_line(&mut input, plan);
+            Worker {
                 gauge: Gauge::start(process.id()),
                 process,
                 input,
@@ -80,27 +80,27 @@ impl Generator {
     }
 
     /// Switches all workers to `stage`.
-    pub fn turn(&mut self, stage: Stage) {
+    pub fn set_stage(&mut self, stage: Stage) {
         for part in &mut self.0 {
-            tell(&mut part.input, &stage);
+            send_line(&mut part.input, &stage);
             part.gauge = Gauge::start(part.process.id());
         }
     }
 
     /// Returns the workers' resource usage since the stage began.
-    pub fn cost(&self) -> Cost {
+    pub fn cost(&self) -> ResourceUsage {
         self.0.iter().map(|part| part.gauge.read()).sum()
     }
 
     /// Stops the workers, and returns their combined statistics.
-    pub fn end(mut self) -> Seen {
-        self.turn(Stage::Over);
-        let mut all = Seen::default();
+    pub fn end(mut self) -> AgentStats {
+        self.set_stage(Stage::Over);
+        let mut all = AgentStats::default();
         for part in self.0 {
             let output = part.process.wait_with_output();
-            let seen = output.map(|output| serde_json::from_slice(&output.stdout));
-            match seen {
-                Ok(Ok(seen)) => all.extend(seen),
+            let stats = output.map(|output| serde_json::from_slice(&output.stdout));
+            match stats {
+                Ok(Ok(stats)) => all.extend(stats),
                 failed => panic!("a load generator worker failed: {:?}", failed.err()),
             }
         }
@@ -118,7 +118,7 @@ fn read<T: DeserializeOwned>() -> Option<T> {
 /// Runs one worker process, with the agents whose index modulo `parts` is `part`.
 pub async fn part(part: usize, parts: usize) {
     let plan: Plan = read().expect("the first line of input is a plan");
-    let (stage, seen_stage) = watch::channel(Stage::Ramp);
+    let (stage, stage_receiver) = watch::channel(Stage::Ramp);
     std::thread::spawn(move || {
         while let Some(next) = read() {
             stage.send_replace(next);
@@ -129,29 +129,29 @@ pub async fn part(part: usize, parts: usize) {
     let fleet = Arc::new(Fleet {
         profile: plan.profile,
         interval: plan.interval,
-        stage: seen_stage,
+        stage: stage_receiver,
     });
-    let entrance = Entrance::new(plan.servers, &plan.data_dir);
+    let connector = FleetConnector::new(plan.servers, &plan.data_dir);
     let start = Instant::now();
     let mut tasks = JoinSet::new();
     for index in (part..plan.agents).step_by(parts) {
         let name = format!("load-{index:05}");
-        let way = entrance.way(&name, plan.interval);
+        let selector = connector.selector_for(&name, plan.interval);
         let at = start + plan.ramp.mul_f64(index as f64 / plan.agents as f64);
         // A golden-ratio sequence spreads the renewals evenly over the interval, independently of the ramp.
         let phase = (index as f64 * 0.618_033_988_749_895).fract();
         let (phase, fleet) = (plan.interval.mul_f64(phase), Arc::clone(&fleet));
         tasks.spawn(async move {
             tokio::time::sleep_until(at).await;
-            live(fleet, way, name, index, phase).await
+            run_simulated_agent(fleet, selector, name, index, phase).await
         });
         if index % 64 < parts {
             tokio::task::yield_now().await;
         }
     }
-    let mut all = Seen::default();
-    while let Some(seen) = tasks.join_next().await {
-        all.extend(seen.unwrap_or_default());
+    let mut all = AgentStats::default();
+    while let Some(stats) = tasks.join_next().await {
+        all.extend(stats.unwrap_or_default());
     }
     println!("{}", serde_json::to_string(&all).unwrap_or_default());
 }

@@ -8,11 +8,11 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Parser, Subcommand};
 use evenkeel_tests::fleet::agent::{Profile, Stage};
-use setup::Ground;
+use setup::Setup;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::{
-    generator::{Generator, Plan, most_agents},
+    generator::{Generator, Plan, max_agents_per_process},
     report::Report,
 };
 
@@ -67,7 +67,7 @@ enum Command {
 }
 
 /// Observation time after the kill. A cluster that turns Unknown because of the restart does so within this time.
-const AFTERWARDS: Duration = Duration::from_mins(1);
+const RESTART_OBSERVATION: Duration = Duration::from_mins(1);
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -95,28 +95,28 @@ async fn main() -> ExitCode {
 }
 
 /// Caps the number of agents at the open file limit. With replicas, two of them must be able to serve all agents.
-fn affordable(flags: &Flags) -> usize {
-    let most = if flags.replicas { 2 } else { 1 } * most_agents();
-    if flags.agents > most {
+fn cap_agents(flags: &Flags) -> usize {
+    let max_agents = if flags.replicas { 2 } else { 1 } * max_agents_per_process();
+    if flags.agents > max_agents {
         eprintln!(
-            "fleet-load: the open file limit (ulimit -n) allows only {most} agents instead of {}",
+            "fleet-load: the open file limit (ulimit -n) allows only {max_agents} agents instead of {}",
             flags.agents,
         );
     }
-    flags.agents.min(most)
+    flags.agents.min(max_agents)
 }
 
 async fn run(flags: &Flags) -> Option<Report> {
-    let agents = affordable(flags);
-    let mut ground = Ground::start(flags.replicas).await;
+    let agents = cap_agents(flags);
+    let mut setup = Setup::start(flags.replicas).await;
     let start = Instant::now();
     let mut generator = Generator::start(&Plan {
-        servers: ground
+        servers: setup
             .replicas
             .iter()
             .map(|replica| replica.address)
             .collect(),
-        data_dir: ground.replicas[0].data_dir(),
+        data_dir: setup.replicas[0].data_dir(),
         agents,
         profile: flags.profile,
         interval: flags.interval,
@@ -124,29 +124,29 @@ async fn run(flags: &Flags) -> Option<Report> {
     });
     sleep_until(start + flags.ramp + flags.interval * 2).await;
 
-    let meter = ground.meter().await;
-    generator.turn(Stage::Measure);
+    let meter = setup.meter().await;
+    generator.set_stage(Stage::Measure);
     sleep(flags.duration).await;
-    let (cost, own) = (ground.read(&meter).await, generator.cost());
-    let back = if flags.restart {
-        generator.turn(Stage::Trouble);
-        let end = Instant::now() + AFTERWARDS;
-        let back = ground.restart().await;
+    let (cost, own) = (setup.read(&meter).await, generator.cost());
+    let restart_time = if flags.restart {
+        generator.set_stage(Stage::Trouble);
+        let end = Instant::now() + RESTART_OBSERVATION;
+        let restart_time = setup.restart().await;
         sleep_until(end).await;
-        Some(back)
+        Some(restart_time)
     } else {
         None
     };
-    let judged_unknown = ground.silenced().await;
-    let seen = generator.end();
-    let mut report = Report::new(agents, flags.profile, flags.interval, flags.duration, seen);
+    let judged_unknown = setup.unknown_transitions().await;
+    let stats = generator.end();
+    let mut report = Report::new(agents, flags.profile, flags.interval, flags.duration, stats);
     report.control_planes = cost.control_planes;
     report.etcd = cost.etcd;
     report.writes_per_second = cost.writes_per_second;
     report.generator = own;
-    report.not_ready = ground.not_ready().await;
+    report.not_ready = setup.not_ready().await;
     report.judged_unknown = judged_unknown;
-    report.restarted_seconds = back.map(|back| back.as_secs_f64());
-    report.judge(flags.p99);
+    report.restarted_seconds = restart_time.map(|restart_time| restart_time.as_secs_f64());
+    report.check_targets(flags.p99);
     Some(report)
 }

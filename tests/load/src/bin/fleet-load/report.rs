@@ -3,8 +3,8 @@
 use std::{fmt, time::Duration};
 
 use evenkeel_tests::fleet::{
-    agent::{Profile, Seen},
-    gauge::Cost,
+    agent::{AgentStats, Profile},
+    gauge::ResourceUsage,
     latency::Summary,
 };
 use serde::Serialize;
@@ -13,7 +13,7 @@ use serde::Serialize;
 const BASE_BYTES: f64 = 100e6;
 const AGENT_BYTES: f64 = 60e3;
 /// An agent that loses its replica must renew its lease at another one within this time.
-pub const ELSEWHERE: Duration = Duration::from_secs(30);
+pub const FAILOVER_TARGET: Duration = Duration::from_secs(30);
 
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -27,9 +27,9 @@ pub struct Report {
     statuses: Summary,
     errors: usize,
     first_error: Option<String>,
-    pub control_planes: Vec<Cost>,
-    pub etcd: Option<Cost>,
-    pub generator: Cost,
+    pub control_planes: Vec<ResourceUsage>,
+    pub etcd: Option<ResourceUsage>,
+    pub generator: ResourceUsage,
     /// Disk writes: fsyncs of the embedded store, or entries of etcd's Raft log.
     pub writes_per_second: f64,
     /// Time until the killed control plane was ready again.
@@ -50,28 +50,28 @@ impl Report {
         profile: Profile,
         interval: Duration,
         measured: Duration,
-        mut seen: Seen,
+        mut stats: AgentStats,
     ) -> Self {
         Self {
             agents,
             profile,
             interval_seconds: interval.as_secs_f64(),
             measured_seconds: measured.as_secs_f64(),
-            absent: agents - seen.registered,
-            renewals: Summary::of(&mut seen.renewals),
-            statuses: Summary::of(&mut seen.statuses),
-            errors: seen.errors,
-            first_error: seen.first_error,
-            reconnects: seen.reconnects,
-            away: Summary::of(&mut seen.away),
+            absent: agents - stats.registered,
+            renewals: Summary::of(&mut stats.renewals),
+            statuses: Summary::of(&mut stats.statuses),
+            errors: stats.errors,
+            first_error: stats.first_error,
+            reconnects: stats.reconnects,
+            away: Summary::of(&mut stats.away),
             ..Self::default()
         }
     }
 
     /// Records every missed target in `missed`.
-    pub fn judge(&mut self, p99: Option<Duration>) {
+    pub fn check_targets(&mut self, p99: Option<Duration>) {
         let mut missed = Vec::new();
-        let mut bar = |broken: bool, text: String| {
+        let mut check = |broken: bool, text: String| {
             if broken {
                 missed.push(text);
             }
@@ -81,39 +81,39 @@ impl Report {
             Profile::Quiet => Duration::from_millis(100),
         };
         let p99 = p99.unwrap_or(default).as_secs_f64() * 1e3;
-        bar(
+        check(
             self.absent > 0,
             format!("{} agents did not register", self.absent),
         );
-        bar(self.renewals.count == 0, "no lease was renewed".into());
-        for (what, taken) in [
+        check(self.renewals.count == 0, "no lease was renewed".into());
+        for (what, summary) in [
             ("renewals", &self.renewals),
             ("status writes", &self.statuses),
         ] {
-            let text = format!("p99 of {what} is {:.1} ms, target {p99} ms", taken.p99);
-            bar(taken.p99 > p99, text);
+            let text = format!("p99 of {what} is {:.1} ms, target {p99} ms", summary.p99);
+            check(summary.p99 > p99, text);
         }
-        bar(self.errors > 0, format!("{} requests failed", self.errors));
-        let elsewhere = ELSEWHERE.as_secs_f64() * 1e3;
-        bar(
-            self.away.max > elsewhere,
+        check(self.errors > 0, format!("{} requests failed", self.errors));
+        let failover_ms = FAILOVER_TARGET.as_secs_f64() * 1e3;
+        check(
+            self.away.max > failover_ms,
             format!(
                 "an agent did not renew its lease for {:.1} s",
                 self.away.max / 1e3
             ),
         );
-        bar(
+        check(
             self.judged_unknown > 0.0,
             format!("{} clusters turned Unknown", self.judged_unknown),
         );
-        bar(
+        check(
             self.not_ready > 0,
             format!("{} clusters are not Ready", self.not_ready),
         );
         let allowed = (BASE_BYTES + AGENT_BYTES * self.agents as f64) / 1e6;
         for cost in &self.control_planes {
             let resident = cost.resident_megabytes;
-            bar(
+            check(
                 resident > allowed,
                 format!("{resident:.0} MB resident, target {allowed:.0} MB"),
             );

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use evenkeel_tests::{
     fleet::{
-        gauge::{Cost, Gauge},
+        gauge::{Gauge, ResourceUsage},
         metrics, objects,
     },
     harness::{ControlPlane, Ensemble, Timings, etcd::Etcd, eventually},
@@ -12,18 +12,18 @@ use evenkeel_tests::{
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use crate::report::ELSEWHERE;
+use crate::report::FAILOVER_TARGET;
 
 /// Timeout for a leader to be elected.
-const PATIENCE: Duration = Duration::from_mins(1);
+const ELECTION_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The running control plane replicas and their store.
-pub struct Ground {
+pub struct Setup {
     // Field order matters: the replicas must stop before etcd does.
     pub replicas: Vec<ControlPlane>,
     etcd: Option<Etcd>,
     /// Ready-to-Unknown transitions that killed replicas had counted; see [`unknown_transitions`](Self::unknown_transitions).
-    silenced: f64,
+    unknown_transitions: f64,
 }
 
 /// Counter values at the start of a measurement.
@@ -35,30 +35,30 @@ pub struct Meter {
 }
 
 /// Resource usage during a measurement.
-pub struct Spent {
-    pub control_planes: Vec<Cost>,
+pub struct Usage {
+    pub control_planes: Vec<ResourceUsage>,
     /// The sum over all etcd members.
-    pub etcd: Option<Cost>,
+    pub etcd: Option<ResourceUsage>,
     /// Disk writes: fsyncs of the embedded store, or entries of etcd's Raft log.
     pub writes_per_second: f64,
 }
 
-impl Ground {
+impl Setup {
     pub async fn start(several: bool) -> Self {
         if !several {
             let one = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
             return Self {
                 replicas: vec![one],
                 etcd: None,
-                silenced: 0.0,
+                unknown_transitions: 0.0,
             };
         }
         let ensemble = Ensemble::start(Timings::DEFAULT).await;
-        ensemble.leader(PATIENCE).await;
+        ensemble.leader(ELECTION_TIMEOUT).await;
         Self {
             replicas: ensemble.replicas,
             etcd: Some(ensemble.etcd),
-            silenced: 0.0,
+            unknown_transitions: 0.0,
         }
     }
 
@@ -89,10 +89,10 @@ impl Ground {
         }
     }
 
-    pub async fn read(&self, meter: &Meter) -> Spent {
+    pub async fn read(&self, meter: &Meter) -> Usage {
         let members = meter.etcd.iter().map(Gauge::read);
         let writes = self.writes().await - meter.writes;
-        Spent {
+        Usage {
             control_planes: meter.control_planes.iter().map(Gauge::read).collect(),
             etcd: self.etcd.is_some().then(|| members.sum()),
             writes_per_second: writes / meter.since.elapsed().as_secs_f64(),
@@ -101,7 +101,7 @@ impl Ground {
 
     /// Kills and restarts the leader. Returns the time from its start until it is ready.
     pub async fn restart(&mut self) -> Duration {
-        let leader = eventually("a leader is elected", PATIENCE, async || {
+        let leader = eventually("a leader is elected", ELECTION_TIMEOUT, async || {
             for (at, replica) in self.replicas.iter().enumerate() {
                 if replica.metric("evenkeel_leader").await > 0.5 {
                     return Ok(at);
@@ -110,22 +110,24 @@ impl Ground {
             Err("no replica is the leader")
         });
         let leader = leader.await;
-        self.silenced += self.replicas[leader].metric(metrics::SILENCED).await;
+        self.unknown_transitions += self.replicas[leader]
+            .metric(metrics::READY_TO_UNKNOWN)
+            .await;
         if self.replicas.len() > 1 {
             // Keep the replica down while its agents fail over, because its startup would take CPU from the other replicas.
             self.replicas[leader].kill();
-            sleep(ELSEWHERE).await;
+            sleep(FAILOVER_TARGET).await;
         }
         let begun = Instant::now();
-        self.replicas[leader].start_again().await;
+        self.replicas[leader].restart().await;
         begun.elapsed()
     }
 
     /// Counts Ready-to-Unknown transitions. Uses the metric, because a busy agent's next status write overwrites the condition.
-    pub async fn silenced(&self) -> f64 {
-        let mut all = self.silenced;
+    pub async fn unknown_transitions(&self) -> f64 {
+        let mut all = self.unknown_transitions;
         for replica in &self.replicas {
-            all += replica.metric(metrics::SILENCED).await;
+            all += replica.metric(metrics::READY_TO_UNKNOWN).await;
         }
         all
     }
@@ -143,7 +145,7 @@ impl Ground {
             let list = connection
                 .get(&path)
                 .await
-                .and_then(|answer| answer.json())
+                .and_then(|response| response.json())
                 .unwrap_or_else(|error| panic!("failed to list clusters: {error}"));
             let clusters = list["items"].as_array().into_iter().flatten();
             count += clusters.filter(|cluster| !is_ready(cluster)).count();

@@ -13,17 +13,17 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::{
-    Failed, Missed, hold,
+    LoadError, MissedTargets, check_target,
     objects::{self, NAMESPACE},
 };
 
 /// Timeout for the clusters to become Ready after their agents start.
-const JOINS: Duration = Duration::from_mins(5);
+const JOIN_TIMEOUT: Duration = Duration::from_mins(5);
 /// Timeout for one workload.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WORKLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Targets in milliseconds: p50 and p99 until the object is in the member, and p50 until its status is aggregated.
-const ARRIVED: (f64, f64) = (30.0, 100.0);
-const RETURNED: f64 = 80.0;
+const ARRIVAL_TARGETS: (f64, f64) = (30.0, 100.0);
+const STATUS_TARGET: f64 = 80.0;
 
 #[derive(clap::Args)]
 pub struct Flags {
@@ -38,7 +38,7 @@ pub struct Flags {
     pause: Duration,
 }
 
-pub async fn run(flags: &Flags) -> Result<Missed, Failed> {
+pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
     let mut control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
     let members: Vec<Target> =
         stream::iter(0..flags.agents)
@@ -53,14 +53,16 @@ pub async fn run(flags: &Flags) -> Result<Missed, Failed> {
         .map(|member| Agent::join(&control_plane, member))
         .collect();
     for member in &members {
-        control_plane.turns(&member.name, "True", JOINS).await;
+        control_plane
+            .wait_for_ready_status(&member.name, "True", JOIN_TIMEOUT)
+            .await;
     }
     let mut connection = control_plane.admin_endpoint().connect().await?;
     objects::create_namespace(&mut connection).await?;
     let mut watching = control_plane.admin_endpoint().connect().await?;
-    let mut returns = Returns {
+    let mut statuses = StatusLatencies {
         templates: Watch::open(&mut watching, &objects::deployments()).await?,
-        begun: HashMap::new(),
+        started: HashMap::new(),
         first: HashMap::new(),
         ready: HashMap::new(),
     };
@@ -74,30 +76,30 @@ pub async fn run(flags: &Flags) -> Result<Missed, Failed> {
         let placement = json!({"clusterAffinity": {"clusterNames": [member.name]}});
         let policy = objects::policy(&name, &json!({"name": name}), &placement);
         let arrival = arrival(member, &name);
-        let begun = Instant::now();
+        let started = Instant::now();
         let write = async {
             objects::create(&mut connection, &objects::deployments(), &workload).await?;
             objects::create(&mut connection, &objects::policies(), &policy).await
         };
-        returns.begun.insert(name.clone(), begun);
-        let back = returns.first(&name);
+        statuses.started.insert(name.clone(), started);
+        let back = statuses.first(&name);
         let all = async { tokio::join!(write, arrival, back) };
-        let (written, arrival, back) = tokio::time::timeout(PATIENCE, all)
+        let (written, arrival, back) = tokio::time::timeout(WORKLOAD_TIMEOUT, all)
             .await
-            .map_err(|_| format!("{name} has no aggregated status within {PATIENCE:?}"))?;
+            .map_err(|_| format!("{name} has no aggregated status within {WORKLOAD_TIMEOUT:?}"))?;
         written?;
-        arrived.push(arrival - begun);
+        arrived.push(arrival - started);
         back?;
         tokio::time::sleep(flags.pause).await;
     }
     let cost = gauge.read();
-    tokio::time::timeout(PATIENCE, returns.all_ready())
+    tokio::time::timeout(WORKLOAD_TIMEOUT, statuses.all_ready())
         .await
-        .map_err(|_| format!("not all pods are ready within {PATIENCE:?}"))??;
+        .map_err(|_| format!("not all pods are ready within {WORKLOAD_TIMEOUT:?}"))??;
     drop(agents);
 
-    let mut applied = returns.first.into_values().collect::<Vec<_>>();
-    let mut ready = returns.ready.into_values().collect::<Vec<_>>();
+    let mut applied = statuses.first.into_values().collect::<Vec<_>>();
+    let mut ready = statuses.ready.into_values().collect::<Vec<_>>();
     let [arrived, applied, ready] =
         [&mut arrived, &mut applied, &mut ready].map(|samples| Summary::of(samples));
     println!(
@@ -111,10 +113,25 @@ pub async fn run(flags: &Flags) -> Result<Missed, Failed> {
         "  control plane          {:.0} MB resident, {:.2} cores",
         cost.resident_megabytes, cost.cores
     );
-    let mut missed = Missed::new();
-    hold(&mut missed, "in the member, p50", arrived.p50, ARRIVED.0);
-    hold(&mut missed, "in the member, p99", arrived.p99, ARRIVED.1);
-    hold(&mut missed, "status aggregated, p50", applied.p50, RETURNED);
+    let mut missed = MissedTargets::new();
+    check_target(
+        &mut missed,
+        "in the member, p50",
+        arrived.p50,
+        ARRIVAL_TARGETS.0,
+    );
+    check_target(
+        &mut missed,
+        "in the member, p99",
+        arrived.p99,
+        ARRIVAL_TARGETS.1,
+    );
+    check_target(
+        &mut missed,
+        "status aggregated, p50",
+        applied.p50,
+        STATUS_TARGET,
+    );
     Ok(missed)
 }
 
@@ -133,31 +150,31 @@ fn arrival(member: &Target, name: &str) -> impl Future<Output = Instant> + use<>
 }
 
 /// Status aggregation latencies of the Deployments on the control plane, by name.
-struct Returns {
+struct StatusLatencies {
     templates: Watch,
-    begun: HashMap<String, Instant>,
+    started: HashMap<String, Instant>,
     /// Time until the first aggregated status.
     first: HashMap<String, Duration>,
     /// Time until all replicas were ready.
     ready: HashMap<String, Duration>,
 }
 
-impl Returns {
-    async fn read(&mut self) -> Result<(), Failed> {
+impl StatusLatencies {
+    async fn read(&mut self) -> Result<(), LoadError> {
         let event = self.templates.next().await?;
         let event = event.ok_or("the watch of the control plane ended")?;
         let object: &Value = &event["object"];
         let status = &object["status"];
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
         // The control plane writes no conditions of its own, so any condition comes from the member.
-        let Some(begun) = self
-            .begun
+        let Some(started) = self
+            .started
             .get(name)
             .filter(|_| !status["conditions"].is_null())
         else {
             return Ok(());
         };
-        let took = begun.elapsed();
+        let took = started.elapsed();
         self.first.entry(name.to_owned()).or_insert(took);
         if status["readyReplicas"] == object["spec"]["replicas"] {
             self.ready.entry(name.to_owned()).or_insert(took);
@@ -165,15 +182,15 @@ impl Returns {
         Ok(())
     }
 
-    async fn first(&mut self, name: &str) -> Result<(), Failed> {
+    async fn first(&mut self, name: &str) -> Result<(), LoadError> {
         while !self.first.contains_key(name) {
             self.read().await?;
         }
         Ok(())
     }
 
-    async fn all_ready(&mut self) -> Result<(), Failed> {
-        while self.ready.len() < self.begun.len() {
+    async fn all_ready(&mut self) -> Result<(), LoadError> {
+        while self.ready.len() < self.started.len() {
             self.read().await?;
         }
         Ok(())

@@ -7,7 +7,7 @@ mod scale;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use evenkeel_tests::targets::{Failed, Missed, conclude, hold};
+use evenkeel_tests::targets::{LoadError, MissedTargets, check_target, report_outcome};
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -18,11 +18,11 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[command(version, about)]
 struct Flags {
     #[command(subcommand)]
-    what: What,
+    what: Benchmark,
 }
 
 #[derive(Subcommand)]
-enum What {
+enum Benchmark {
     /// Measure the time from creating a Deployment and its policy until it is in the member, and until its status is aggregated.
     Delivery(delivery::Flags),
     /// Measure the initial placement of many workloads on many clusters, and the reconciles that one failed cluster causes.
@@ -32,8 +32,8 @@ enum What {
 #[tokio::main]
 async fn main() -> ExitCode {
     let outcome = match Flags::parse().what {
-        What::Delivery(flags) => delivery::run(&flags).await,
-        What::Scale(flags) => scale::run(&flags).await,
+        Benchmark::Delivery(flags) => delivery::run(&flags).await,
+        Benchmark::Scale(flags) => scale::run(&flags).await,
     };
-    conclude("place-load", outcome)
+    report_outcome("place-load", outcome)
 }

@@ -3,7 +3,7 @@
 use evenkeel_tests::wire::Connection;
 use serde_json::{Value, json};
 
-use crate::Failed;
+use crate::LoadError;
 
 pub const NAMESPACE: &str = "load";
 
@@ -49,16 +49,20 @@ pub fn policy(name: &str, selects: &Value, placement: &Value) -> Value {
 }
 
 /// Creates an object. The error contains the server's response.
-pub async fn create(connection: &mut Connection, path: &str, body: &Value) -> Result<(), Failed> {
-    let answer = connection.post(path, body).await?;
-    if answer.code.is_success() {
+pub async fn create(
+    connection: &mut Connection,
+    path: &str,
+    body: &Value,
+) -> Result<(), LoadError> {
+    let response = connection.post(path, body).await?;
+    if response.code.is_success() {
         Ok(())
     } else {
-        Err(format!("{path}: {}", answer.text()).into())
+        Err(format!("{path}: {}", response.text()).into())
     }
 }
 
-pub async fn create_namespace(connection: &mut Connection) -> Result<(), Failed> {
+pub async fn create_namespace(connection: &mut Connection) -> Result<(), LoadError> {
     let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}});
     create(connection, "/api/v1/namespaces", &body).await
 }

@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use evenkeel_tests::{
     fleet::{
-        agent::{Fleet, Profile, Stage, live},
-        endpoint::Entrance,
+        agent::{Fleet, Profile, Stage, run_simulated_agent},
+        endpoint::FleetConnector,
         gauge::Gauge,
         objects as wire_objects,
     },
@@ -18,20 +18,20 @@ use tokio::{
     time::Instant,
 };
 
-use crate::{Failed, Missed, hold, objects};
+use crate::{LoadError, MissedTargets, check_target, objects};
 
 /// Timeout for each stage of the run.
-const PATIENCE: Duration = Duration::from_mins(5);
+const STAGE_TIMEOUT: Duration = Duration::from_mins(5);
 /// The control plane counts as idle when it has reconciled no resource template for this long.
-const QUIET: Duration = Duration::from_secs(2);
+const IDLE_AFTER: Duration = Duration::from_secs(2);
 /// Interval between two counts of the bindings.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Number of concurrent requests while the workloads are created.
 const WRITERS: usize = 16;
 /// Target for the initial placement, in milliseconds.
-const PLACED: f64 = 2000.0;
+const PLACEMENT_TARGET: f64 = 2000.0;
 /// Target for idle CPU usage, in cores, when the only load is the clusters' lease renewals.
-const IDLE: f64 = 0.05;
+const IDLE_CPU_TARGET: f64 = 0.05;
 
 #[derive(clap::Args)]
 pub struct Flags {
@@ -64,25 +64,25 @@ fn name(index: usize) -> String {
 }
 
 fn join(control_plane: &ControlPlane, flags: &Flags) -> Agents {
-    let (stage, seen) = tokio::sync::watch::channel(Stage::Ramp);
+    let (stage, stage_receiver) = tokio::sync::watch::channel(Stage::Ramp);
     let fleet = Arc::new(Fleet {
         profile: Profile::Quiet,
         interval: Duration::from_secs(10),
-        stage: seen,
+        stage: stage_receiver,
     });
-    let entrance = Entrance::new(vec![control_plane.address], &control_plane.data_dir());
+    let connector = FleetConnector::new(vec![control_plane.address], &control_plane.data_dir());
     let mut agents = Agents {
         tasks: JoinSet::new(),
         handles: Vec::new(),
         _stage: stage,
     };
     for index in 0..flags.clusters {
-        let way = entrance.way(&name(index), fleet.interval);
+        let selector = connector.selector_for(&name(index), fleet.interval);
         let share = index as f64 / flags.clusters as f64;
         let (fleet, phase) = (Arc::clone(&fleet), fleet.interval.mul_f64(share));
         let handle = agents.tasks.spawn(async move {
             tokio::time::sleep(phase).await;
-            live(fleet, way, name(index), index, phase).await;
+            run_simulated_agent(fleet, selector, name(index), index, phase).await;
         });
         agents.handles.push(handle);
     }
@@ -90,30 +90,30 @@ fn join(control_plane: &ControlPlane, flags: &Flags) -> Agents {
 }
 
 /// Waits until no resource template has been reconciled for [`IDLE_AFTER`]. Returns when the last reconcile was observed.
-async fn at_rest(control_plane: &ControlPlane) -> Instant {
+async fn wait_until_idle(control_plane: &ControlPlane) -> Instant {
     let mut last = (Instant::now(), -1.0);
-    eventually("placement becomes idle", PATIENCE, async || {
-        let turns = control_plane
+    eventually("placement becomes idle", STAGE_TIMEOUT, async || {
+        let reconciles = control_plane
             .metric("evenkeel_propagation_turns_total")
             .await;
-        if (turns - last.1).abs() > 0.5 {
-            last = (Instant::now(), turns);
+        if (reconciles - last.1).abs() > 0.5 {
+            last = (Instant::now(), reconciles);
         }
-        if last.0.elapsed() >= QUIET {
+        if last.0.elapsed() >= IDLE_AFTER {
             Ok(())
         } else {
-            Err(format!("{turns} reconciles"))
+            Err(format!("{reconciles} reconciles"))
         }
     })
     .await;
     last.0
 }
 
-pub async fn run(flags: &Flags) -> Result<Missed, Failed> {
+pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
     let mut control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
     let agents = join(&control_plane, flags);
     let all = flags.clusters;
-    eventually("all clusters are Ready", PATIENCE, async || {
+    eventually("all clusters are Ready", STAGE_TIMEOUT, async || {
         let ready = ready(&control_plane).await?;
         if ready == all {
             Ok(())
@@ -123,25 +123,25 @@ pub async fn run(flags: &Flags) -> Result<Missed, Failed> {
     })
     .await;
     create(&control_plane, flags).await?;
-    at_rest(&control_plane).await;
+    wait_until_idle(&control_plane).await;
     let empty = control_plane.process().resident();
 
-    let mut missed = Missed::new();
-    let begun = Instant::now();
-    let placed = place(&control_plane, flags).await?;
+    let mut missed = MissedTargets::new();
+    let started = Instant::now();
+    let placed = place_workloads(&control_plane, flags).await?;
     println!(
         "{} workloads over {} clusters: placed after {:.0} ms",
         flags.workloads,
         flags.clusters,
         placed.as_secs_f64() * 1e3
     );
-    hold(
+    check_target(
         &mut missed,
         "initial placement",
         placed.as_secs_f64() * 1e3,
-        PLACED,
+        PLACEMENT_TARGET,
     );
-    let written = at_rest(&control_plane).await - begun;
+    let written = wait_until_idle(&control_plane).await - started;
     let objects = control_plane.metric("evenkeel_store_objects").await;
     let resident = control_plane.process().resident();
     println!(
@@ -158,33 +158,35 @@ pub async fn run(flags: &Flags) -> Result<Missed, Failed> {
     tokio::time::sleep(flags.rest).await;
     let cores = gauge.read().cores;
     println!("  idle: {cores:.3} cores");
-    if cores > IDLE {
-        missed.push(format!("idle: {cores:.3} cores, target {IDLE}"));
+    if cores > IDLE_CPU_TARGET {
+        missed.push(format!("idle: {cores:.3} cores, target {IDLE_CPU_TARGET}"));
     }
 
-    let held = held(&control_plane, &name(0)).await?;
+    let held = workloads_in_cluster(&control_plane, &name(0)).await?;
     let before = control_plane
         .metric("evenkeel_propagation_turns_total")
         .await;
     agents.handles[0].abort();
-    control_plane.turns(&name(0), "Unknown", PATIENCE).await;
-    at_rest(&control_plane).await;
-    let turns = control_plane
+    control_plane
+        .wait_for_ready_status(&name(0), "Unknown", STAGE_TIMEOUT)
+        .await;
+    wait_until_idle(&control_plane).await;
+    let reconciles = control_plane
         .metric("evenkeel_propagation_turns_total")
         .await
         - before;
-    println!("  a cluster with {held} workloads fails: {turns:.0} reconciles");
+    println!("  a cluster with {held} workloads fails: {reconciles:.0} reconciles");
     // Allow four per workload: one for the cluster's state change, one for the resulting write, and the same for its taint.
-    if turns > 4.0 * held as f64 + 10.0 {
+    if reconciles > 4.0 * held as f64 + 10.0 {
         missed.push(format!(
-            "{turns:.0} reconciles for the {held} workloads of a failed cluster"
+            "{reconciles:.0} reconciles for the {held} workloads of a failed cluster"
         ));
     }
 
-    let begun = Instant::now();
-    control_plane.start_again().await;
-    let up = begun.elapsed();
-    let done = at_rest(&control_plane).await - begun;
+    let started = Instant::now();
+    control_plane.restart().await;
+    let up = started.elapsed();
+    let done = wait_until_idle(&control_plane).await - started;
     println!(
         "  restart: ready after {:.1} s, all workloads reconciled after {:.1} s",
         up.as_secs_f64(),
@@ -205,7 +207,7 @@ async fn ready(control_plane: &ControlPlane) -> Result<usize, String> {
     Ok(clusters.filter(is_ready).count())
 }
 
-async fn create(control_plane: &ControlPlane, flags: &Flags) -> Result<(), Failed> {
+async fn create(control_plane: &ControlPlane, flags: &Flags) -> Result<(), LoadError> {
     let endpoint = control_plane.admin_endpoint();
     objects::create_namespace(&mut endpoint.connect().await?).await?;
     let parts = (0..WRITERS).map(|writer| {
@@ -220,7 +222,7 @@ async fn create(control_plane: &ControlPlane, flags: &Flags) -> Result<(), Faile
                 let body = objects::deployment(&format!("web-{number}"), kind, replicas);
                 objects::create(&mut connection, &objects::deployments(), &body).await?;
             }
-            Ok::<_, Failed>(())
+            Ok::<_, LoadError>(())
         }
     });
     stream::iter(parts)
@@ -231,7 +233,10 @@ async fn create(control_plane: &ControlPlane, flags: &Flags) -> Result<(), Faile
 
 /// Creates the policies, and waits until every workload has a scheduled binding. Counts the bindings with `limit=1` lists,
 /// because a watch would add the time to transfer megabytes of bindings while the Works are being written.
-async fn place(control_plane: &ControlPlane, flags: &Flags) -> Result<Duration, Failed> {
+async fn place_workloads(
+    control_plane: &ControlPlane,
+    flags: &Flags,
+) -> Result<Duration, LoadError> {
     let groups = |count: usize| json!([{"spreadByField": "cluster", "minGroups": count, "maxGroups": count}]);
     let copied = json!({"spreadConstraints": groups(flags.copies)});
     let divided = json!({
@@ -240,27 +245,27 @@ async fn place(control_plane: &ControlPlane, flags: &Flags) -> Result<Duration, 
             "weightPreference": {"dynamicWeight": "AvailableReplicas"}},
     });
     let mut connection = control_plane.admin_endpoint().connect().await?;
-    let begun = Instant::now();
+    let started = Instant::now();
     for (kind, placement) in [("copied", copied), ("divided", divided)] {
         let selects = json!({"labelSelector": {"matchLabels": {"kind": kind}}});
         let body = objects::policy(kind, &selects, &placement);
         objects::create(&mut connection, &objects::policies(), &body).await?;
     }
     let first = format!("{}?limit=1", objects::bindings());
-    let mut looks = tokio::time::interval(LOOK);
+    let mut polls = tokio::time::interval(POLL_INTERVAL);
     loop {
-        looks.tick().await;
+        polls.tick().await;
         let page = connection.get(&first).await?.json()?;
         let more = page["metadata"]["remainingItemCount"].as_u64().unwrap_or(0);
         let bound = page["items"].as_array().map_or(0, Vec::len) + usize::try_from(more)?;
         if bound >= flags.workloads {
             break;
         }
-        if begun.elapsed() > PATIENCE {
+        if started.elapsed() > STAGE_TIMEOUT {
             return Err(format!("only {bound} workloads have a binding").into());
         }
     }
-    let took = begun.elapsed();
+    let took = started.elapsed();
     let all = control_plane.object(&objects::bindings()).await?;
     for binding in all["items"].as_array().into_iter().flatten() {
         let clusters = binding["spec"]["clusters"].as_array().map_or(0, Vec::len);
@@ -277,7 +282,10 @@ async fn place(control_plane: &ControlPlane, flags: &Flags) -> Result<Duration, 
 }
 
 /// Counts the workloads that are scheduled to `cluster`.
-async fn held(control_plane: &ControlPlane, cluster: &str) -> Result<usize, Failed> {
+async fn workloads_in_cluster(
+    control_plane: &ControlPlane,
+    cluster: &str,
+) -> Result<usize, LoadError> {
     let list = control_plane.object(&objects::bindings()).await?;
     let has_it = |binding: &&Value| {
         let clusters = binding["spec"]["clusters"].as_array();

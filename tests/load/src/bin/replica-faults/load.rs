@@ -4,7 +4,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use evenkeel_tests::{
     harness::Ensemble,
-    wire::{Answer, Endpoint},
+    wire::{Endpoint, WireResponse},
 };
 use http::{StatusCode, header};
 use parking_lot::Mutex;
@@ -19,7 +19,7 @@ const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const POLICIES: &str = "/apis/policy.karmada.io/v1alpha1/namespaces/default/propagationpolicies";
 /// A read that the replica serves from its cache.
-const OLD: &str = "/api/v1/namespaces/default?resourceVersion=0";
+const CACHED_READ: &str = "/api/v1/namespaces/default?resourceVersion=0";
 
 /// The requests that a client sends.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,30 +40,30 @@ pub struct Load {
 #[derive(Default)]
 struct Shared {
     acknowledged: Vec<(&'static str, String)>,
-    odd: Vec<String>,
+    without_retry_after: Vec<String>,
     /// For each client: the time of its last successful request, and the longest gap between two successful requests.
     waits: Vec<(Task, Instant, Duration)>,
 }
 
 /// Availability and durability as the clients observed them.
-pub struct Seen {
+pub struct ClientStats {
     /// The longest gap between two acknowledged writes of one client.
-    pub unwritten: Duration,
+    pub max_write_gap: Duration,
     /// The longest gap between two successful cached reads.
-    pub unread: Duration,
+    pub max_read_gap: Duration,
     pub acknowledged: usize,
     pub lost: usize,
     /// Error responses without a `Retry-After` header.
-    pub odd: Vec<String>,
+    pub without_retry_after: Vec<String>,
 }
 
 impl Load {
     /// Starts the clients. With `with_workloads`, one more client creates Deployments, so that the controllers write too.
-    pub async fn start(ensemble: &Ensemble, places: bool) -> Self {
+    pub async fn start(ensemble: &Ensemble, with_workloads: bool) -> Self {
         let mut tasks = vec![Task::Write(CONFIG_MAPS); WRITERS];
         tasks.push(Task::Read);
-        if places {
-            place(ensemble).await;
+        if with_workloads {
+            create_policy(ensemble).await;
             tasks.push(Task::Write(DEPLOYMENTS));
         }
         let endpoints: Vec<_> = ensemble
@@ -99,17 +99,17 @@ impl Load {
     }
 
     /// Stops the clients, and checks that every acknowledged object exists.
-    pub async fn stop(mut self, ensemble: &Ensemble) -> Seen {
+    pub async fn stop(mut self, ensemble: &Ensemble) -> ClientStats {
         self.stop.cancel();
         while self.clients.join_next().await.is_some() {}
-        let mut there = HashSet::new();
+        let mut existing = HashSet::new();
         for path in [CONFIG_MAPS, DEPLOYMENTS] {
             let listed = ensemble.replicas[0].object(path).await;
             let listed =
                 listed.unwrap_or_else(|why| panic!("failed to list the written objects: {why}"));
             let items = listed["items"].as_array().into_iter().flatten();
             let names = items.filter_map(|item| item["metadata"]["name"].as_str());
-            there.extend(names.map(|name| (path, name.to_owned())));
+            existing.extend(names.map(|name| (path, name.to_owned())));
         }
         let shared = std::mem::take(&mut *self.shared.lock());
         let longest = |reads: bool| {
@@ -121,18 +121,18 @@ impl Load {
                 .unwrap_or_default()
         };
         let lost = shared.acknowledged.iter();
-        Seen {
-            unwritten: longest(false),
-            unread: longest(true),
+        ClientStats {
+            max_write_gap: longest(false),
+            max_read_gap: longest(true),
             acknowledged: shared.acknowledged.len(),
-            lost: lost.filter(|object| !there.contains(*object)).count(),
-            odd: shared.odd,
+            lost: lost.filter(|object| !existing.contains(*object)).count(),
+            without_retry_after: shared.without_retry_after,
         }
     }
 }
 
 /// Creates a policy that propagates all Deployments to member `m0`.
-async fn place(ensemble: &Ensemble) {
+async fn create_policy(ensemble: &Ensemble) {
     let policy = json!({
         "apiVersion": "policy.karmada.io/v1alpha1",
         "kind": "PropagationPolicy",
@@ -143,12 +143,12 @@ async fn place(ensemble: &Ensemble) {
         },
     });
     let endpoint = ensemble.replicas[0].admin_endpoint();
-    let answer = endpoint
+    let response = endpoint
         .once(http::Method::POST, POLICIES, Some(&policy))
         .await
         .unwrap_or_else(|error| panic!("failed to create the policy: {error}"));
-    let made = answer.code.is_success() || answer.code == StatusCode::CONFLICT;
-    assert!(made, "failed to create the policy: {}", answer.text());
+    let exists = response.code.is_success() || response.code == StatusCode::CONFLICT;
+    assert!(exists, "failed to create the policy: {}", response.text());
 }
 
 fn object(path: &str, name: &str) -> Value {
@@ -189,14 +189,14 @@ impl Client {
                     .await
                     .ok();
             }
-            let answer = match (&mut connection, self.task) {
+            let response = match (&mut connection, self.task) {
                 (None, _) => None,
-                (Some(connection), Task::Read) => connection.get(OLD).await.ok(),
+                (Some(connection), Task::Read) => connection.get(CACHED_READ).await.ok(),
                 (Some(connection), Task::Write(path)) => {
                     connection.post(path, &object(path, &name)).await.ok()
                 }
             };
-            if !self.note(name, answer) {
+            if !self.record_response(name, response) {
                 connection = None;
                 at += 1;
             }
@@ -205,15 +205,15 @@ impl Client {
     }
 
     /// Records a response, and returns whether the request succeeded.
-    fn note(&self, name: String, answer: Option<Answer>) -> bool {
-        let Some(answer) = answer else {
+    fn record_response(&self, name: String, response: Option<WireResponse>) -> bool {
+        let Some(response) = response else {
             return false;
         };
         let mut shared = self.shared.lock();
-        if !answer.code.is_success() {
-            if !answer.headers.contains_key(header::RETRY_AFTER) {
-                let odd = format!("{}: {}", answer.code, answer.text());
-                shared.odd.push(odd);
+        if !response.code.is_success() {
+            if !response.headers.contains_key(header::RETRY_AFTER) {
+                let without_retry_after = format!("{}: {}", response.code, response.text());
+                shared.without_retry_after.push(without_retry_after);
             }
             return false;
         }

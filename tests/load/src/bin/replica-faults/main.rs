@@ -9,9 +9,9 @@ use std::{process::ExitCode, time::Duration};
 use clap::{Parser, ValueEnum as _};
 use evenkeel_tests::harness::{
     Agent, ControlPlane, Ensemble, Folder, Target, Timings, fencing,
-    fencing::{Findings, Record},
+    fencing::{FencingRecorder, FencingReport},
 };
-use faults::Scene;
+use faults::Scenario;
 use tokio::time::sleep;
 
 use self::load::Load;
@@ -26,7 +26,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 struct Flags {
     /// The scenarios to run. Defaults to all of them.
     #[arg(value_enum)]
-    scenes: Vec<Scene>,
+    scenes: Vec<Scenario>,
     /// Duration of each fault.
     #[arg(long, default_value = "60s", value_parser = humantime::parse_duration)]
     lasts: Duration,
@@ -43,9 +43,9 @@ struct Flags {
 }
 
 /// Timeout for a cluster to join, and for the system to converge after faults.
-const SETTLES: Duration = Duration::from_mins(2);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_mins(2);
 /// Observation time after a fault. It exceeds the grace period, so a cluster that turns Unknown because of the fault has done so.
-const AFTERWARDS: Duration = Duration::from_secs(50);
+const FAULT_OBSERVATION: Duration = Duration::from_secs(50);
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -58,52 +58,54 @@ async fn main() -> ExitCode {
         };
     }
     let scenes = match flags.scenes.as_slice() {
-        [] => Scene::value_variants(),
+        [] => Scenario::value_variants(),
         some => some,
     };
     let clocks = Folder::new();
-    let mut etcd = faults::ETCD.to_vec();
-    if scenes.contains(&Scene::LeadersPaused) {
-        etcd.extend(fencing::talkative());
+    let mut etcd = faults::ETCD_FLAGS.to_vec();
+    if scenes.contains(&Scenario::LeadersPaused) {
+        etcd.extend(fencing::request_log_flags());
     }
     let mut ensemble = Ensemble::start_with(Timings::DEFAULT, &etcd, |at| {
-        let clock = scenes.contains(&Scene::ClockStep);
+        let clock = scenes.contains(&Scenario::ClockStep);
         let clock = clock.then(|| faults::clock(clocks.path(), at));
-        clock.map_or_else(Vec::new, |dial| dial.variables())
+        clock.map_or_else(Vec::new, |fake_clock| fake_clock.variables())
     })
     .await;
-    ensemble.leader(SETTLES).await;
+    ensemble.leader(CONVERGENCE_TIMEOUT).await;
     let _fleet = join(&ensemble, flags.agents).await;
     println!(
         "| fault | longest write gap | longest cached read gap | false Unknowns | acknowledged writes lost | acknowledged writes |"
     );
     println!("|---|---|---|---|---|---|");
     let mut is_good = true;
-    for scene in scenes {
-        let before = unknowns(&ensemble).await;
-        let is_recorded = *scene == Scene::LeadersPaused;
-        let record = is_recorded.then(|| Record::start(&ensemble.etcd));
+    for scenario in scenes {
+        let before = count_unknown_events(&ensemble).await;
+        let is_recorded = *scenario == Scenario::LeadersPaused;
+        let record = is_recorded.then(|| FencingRecorder::start(&ensemble.etcd));
         let load = Load::start(&ensemble, is_recorded).await;
         sleep(Duration::from_secs(5)).await;
-        scene.play(&mut ensemble, clocks.path(), flags.lasts).await;
-        sleep(AFTERWARDS).await;
+        scenario
+            .run(&mut ensemble, clocks.path(), flags.lasts)
+            .await;
+        sleep(FAULT_OBSERVATION).await;
         ensemble.ready().await;
-        let seen = load.stop(&ensemble).await;
-        let blamed = unknowns(&ensemble).await - before;
+        let stats = load.stop(&ensemble).await;
+        let false_unknowns = count_unknown_events(&ensemble).await - before;
         println!(
-            "| {} | {:.1} s | {:.1} s | {blamed} | {} | {} |",
-            scene.text(),
-            seen.unwritten.as_secs_f64(),
-            seen.unread.as_secs_f64(),
-            seen.lost,
-            seen.acknowledged
+            "| {} | {:.1} s | {:.1} s | {false_unknowns} | {} | {} |",
+            scenario.description(),
+            stats.max_write_gap.as_secs_f64(),
+            stats.max_read_gap.as_secs_f64(),
+            stats.lost,
+            stats.acknowledged
         );
-        for odd in &seen.odd {
+        for odd in &stats.without_retry_after {
             eprintln!("error response without Retry-After: {odd}");
         }
-        is_good &= blamed == 0 && seen.lost == 0 && seen.odd.is_empty();
+        is_good &= false_unknowns == 0 && stats.lost == 0 && stats.without_retry_after.is_empty();
         if let Some(record) = record {
-            is_good &= tell(&record.end(&ensemble.etcd).await, &ensemble).await;
+            is_good &= report_fencing(&record.end(&ensemble.etcd).await, &ensemble).await;
         }
     }
     if is_good {
@@ -114,19 +116,19 @@ async fn main() -> ExitCode {
 }
 
 /// Prints the result of the fencing check. Returns `false` if a stale leader's write or an unfenced write took effect.
-async fn tell(findings: &Findings, ensemble: &Ensemble) -> bool {
-    let mut refused = 0.0;
+async fn report_fencing(findings: &FencingReport, ensemble: &Ensemble) -> bool {
+    let mut rejected = 0.0;
     for replica in &ensemble.replicas {
-        refused += replica.metric("evenkeel_store_late_writes_total").await;
+        rejected += replica.metric("evenkeel_store_late_writes_total").await;
     }
-    let Findings {
+    let FencingReport {
         terms,
-        led,
-        late,
-        free,
+        fenced: led,
+        stale: late,
+        unfenced: free,
     } = findings;
     println!(
-        "{terms} leader changes; {led} fenced writes, {refused} stale writes rejected, {} stale writes committed",
+        "{terms} leader changes; {led} fenced writes, {rejected} stale writes rejected, {} stale writes committed",
         late.len()
     );
     for what in late {
@@ -157,13 +159,15 @@ async fn join(ensemble: &Ensemble, count: usize) -> Vec<(Target, Agent)> {
         fleet.push((target, agent));
     }
     for (target, _) in &fleet {
-        first.turns(&target.name, "True", SETTLES).await;
+        first
+            .wait_for_ready_status(&target.name, "True", CONVERGENCE_TIMEOUT)
+            .await;
     }
     fleet
 }
 
 /// Counts the `ClusterStatusUnknown` events so far.
-async fn unknowns(ensemble: &Ensemble) -> u64 {
+async fn count_unknown_events(ensemble: &Ensemble) -> u64 {
     let replica: &ControlPlane = &ensemble.replicas[0];
     let events = replica.object("/api/v1/events").await;
     let events = events.unwrap_or_else(|why| panic!("failed to list events: {why}"));

@@ -55,11 +55,11 @@ fn raw() -> Value {
     })
 }
 
-fn made(operation: &Operation) -> Result<(Call, Condition), CloudError> {
+fn build_request(operation: &Operation) -> Result<(ApiCall, Precondition), CloudError> {
     let raw = raw();
     let upstream = super::super::decode::cluster(&Value::Null, &raw);
     call(
-        From {
+        RequestContext {
             subscription: "/subscriptions/s",
             cluster: CLUSTER,
             upstream: &upstream,
@@ -70,13 +70,13 @@ fn made(operation: &Operation) -> Result<(Call, Condition), CloudError> {
 }
 
 /// Formats the method, the path relative to the cluster, and the precondition.
-fn head(call: &Call, condition: &Condition) -> String {
+fn head(call: &ApiCall, condition: &Precondition) -> String {
     let path = call.path.strip_prefix(CLUSTER).unwrap();
     let path = path.strip_suffix("?api-version=2026-05-01").unwrap();
     let condition = match condition {
-        Condition::None => "unconditional",
-        Condition::Match(etag) => etag,
-        Condition::Absent => "new",
+        Precondition::None => "unconditional",
+        Precondition::Match(etag) => etag,
+        Precondition::Absent => "new",
     };
     format!("{} {path} {condition}", call.method)
 }
@@ -103,7 +103,7 @@ fn unchanged() -> Value {
 }
 
 #[test]
-fn changes_of_a_cluster_are_put_over_all_that_there_is() {
+fn cluster_updates_preserve_all_other_fields() {
     let workspace =
         "/subscriptions/s/resourceGroups/G/providers/Microsoft.OperationalInsights/workspaces/W";
     let monitoring = json!({"monitoring": true, "logAnalyticsWorkspaceGroup": "G", "logAnalyticsWorkspaceName": "W"});
@@ -139,7 +139,7 @@ fn changes_of_a_cluster_are_put_over_all_that_there_is() {
             update("cluster", vec![change(group, monitoring)]),
             vec![(
                 "/addonProfiles/omsagent",
-                json!({"enabled": true, "config": {WORKSPACE: workspace}}),
+                json!({"enabled": true, "config": {WORKSPACE_KEY: workspace}}),
             )],
         ),
         (
@@ -165,7 +165,7 @@ fn changes_of_a_cluster_are_put_over_all_that_there_is() {
         ),
     ];
     for (operation, changes) in table {
-        let (call, condition) = made(&operation).unwrap();
+        let (call, condition) = build_request(&operation).unwrap();
         assert_eq!(head(&call, &condition), "PUT  e1", "{operation:?}");
         let mut want = unchanged();
         for (at, value) in changes {
@@ -178,7 +178,7 @@ fn changes_of_a_cluster_are_put_over_all_that_there_is() {
 }
 
 #[test]
-fn tags_and_pools() {
+fn builds_tag_and_pool_requests() {
     let config = json!({"name": "red", "count": 1, "vmSize": "Standard_B2s", "mode": "User", "nodeTaints": [], "maxSurge": "1",
         "availabilityZones": ["1"], "minCount": 1, "maxCount": null});
     let scaling = json!({"enableAutoScaling": true, "minCount": 1, "maxCount": 5});
@@ -256,14 +256,14 @@ fn tags_and_pools() {
         ),
     ];
     for (operation, line, body) in table {
-        let (call, condition) = made(&operation).unwrap();
+        let (call, condition) = build_request(&operation).unwrap();
         assert_eq!(head(&call, &condition), line, "{operation:?}");
         assert_eq!(call.body, body, "{operation:?}");
     }
 }
 
 #[test]
-fn new_clusters() {
+fn builds_create_requests() {
     let pools = json!([{"name": "sys", "count": 1}]);
     let subnet =
         "/subscriptions/s/resourceGroups/g/providers/Microsoft.Network/virtualNetworks/v/subnets/n";
@@ -340,7 +340,7 @@ fn new_clusters() {
     ];
     for (more, at, want) in table {
         let config = with(more.clone());
-        match (made(&Operation::CreateCluster { config }), want) {
+        match (build_request(&Operation::CreateCluster { config }), want) {
             (Ok((call, condition)), Ok(want)) => {
                 assert_eq!(head(&call, &condition), "PUT  new");
                 let body = call.body.unwrap();
@@ -358,7 +358,7 @@ fn new_clusters() {
 
 /// rancher-docs issue 903: the error must name the delete permission if a credential may write pools but not delete them.
 #[test]
-fn pools_need_rights_of_their_own() {
+fn pool_operations_name_pool_permissions() {
     let pools = "Microsoft.ContainerService/managedClusters/agentPools";
     let table = [
         (
@@ -373,13 +373,13 @@ fn pools_need_rights_of_their_own() {
         ),
     ];
     for (operation, right) in table {
-        let (call, _) = made(&operation).unwrap();
+        let (call, _) = build_request(&operation).unwrap();
         assert_eq!(call.action, format!("{pools}/{right}"));
     }
 }
 
 #[test]
-fn what_cannot_be_asked() {
+fn unsupported_operations_are_rejected() {
     let table = [
         update("other", vec![change("dnsPrefix", json!("x"))]),
         update("cluster", vec![change("dnsPrefix", json!("x"))]),
@@ -389,13 +389,13 @@ fn what_cannot_be_asked() {
         },
     ];
     for operation in table {
-        let error = made(&operation).expect_err("the operation is invalid");
+        let error = build_request(&operation).expect_err("the operation is invalid");
         assert_eq!(error.code, "InvalidConfig", "{operation:?}");
     }
 }
 
 #[test]
-fn every_call_of_the_table_is_known() {
+fn every_call_in_the_field_table_is_supported() {
     use evenkeel_shared::hosted::{
         aks::{AksConfig, AksNodePool},
         table::{Field, Use},
@@ -417,14 +417,14 @@ fn every_call_of_the_table_is_known() {
         // A control plane's version has an operation of its own.
         if field.group.is_none() && !field.version {
             let operation = update(call, vec![change(field.name, sample(field))]);
-            assert!(made(&operation).is_ok(), "{}", field.name);
+            assert!(build_request(&operation).is_ok(), "{}", field.name);
         }
     }
     for (field, call) in calls(AksNodePool::FIELDS) {
         if field.group.is_none() {
             let at = format!("nodePools/=blue/{}", field.name);
             let operation = update(call, vec![change(&at, sample(field))]);
-            assert!(made(&operation).is_ok(), "{}", field.name);
+            assert!(build_request(&operation).is_ok(), "{}", field.name);
         }
     }
 }

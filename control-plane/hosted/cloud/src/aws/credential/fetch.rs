@@ -10,25 +10,24 @@ use serde_json::Value;
 
 use super::source::{Authorization, Source};
 use crate::{
-    aws::{Keys, Service, client::Shared},
-    transport,
-    transport::{Kind, Secret},
-    unreadable, unusable,
+    aws::{AccessKeys, Service, client::AwsTransport},
+    invalid_credential, invalid_response, transport,
+    transport::{RequestKind, Secret},
 };
 
 /// The maximum number of bytes that are read from a token file.
-const LARGEST: u64 = 64 << 10;
+const MAX_TOKEN_BYTES: u64 = 64 << 10;
 /// The timeout of a request to the instance metadata service or a container credentials endpoint, including retries.
-const NEAR: std::time::Duration = std::time::Duration::from_secs(15);
+const METADATA_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(15);
 
 /// Fetches keys from `source`.
 pub(super) fn keys<'a>(
     source: &'a Source,
-    shared: &'a Shared,
-) -> BoxFuture<'a, Result<Keys, CloudError>> {
+    shared: &'a AwsTransport,
+) -> BoxFuture<'a, Result<AccessKeys, CloudError>> {
     Box::pin(async move {
         match source {
-            Source::Static { id, secret, token } => Ok(Keys {
+            Source::Static { id, secret, token } => Ok(AccessKeys {
                 id: id.clone(),
                 secret: secret.clone(),
                 token: token.clone(),
@@ -47,11 +46,11 @@ pub(super) fn keys<'a>(
                     ("WebIdentityToken".to_owned(), token),
                 ];
                 let action = "AssumeRoleWithWebIdentity";
-                let answer = shared
+                let response = shared
                     .query(None, Service::Sts, action, &parameters)
                     .await?;
-                let place = "/AssumeRoleWithWebIdentityResponse/AssumeRoleWithWebIdentityResult/Credentials";
-                answered(answer.pointer(place), "SecretAccessKey", "SessionToken")
+                let pointer = "/AssumeRoleWithWebIdentityResponse/AssumeRoleWithWebIdentityResult/Credentials";
+                parse_keys(response.pointer(pointer), "SecretAccessKey", "SessionToken")
             }
             Source::Role {
                 by,
@@ -71,11 +70,11 @@ pub(super) fn keys<'a>(
                 if let Some(external) = external {
                     parameters.push(("ExternalId".into(), external.clone()));
                 }
-                let answer = shared
+                let response = shared
                     .query(Some(&by), Service::Sts, "AssumeRole", &parameters)
                     .await?;
-                let place = "/AssumeRoleResponse/AssumeRoleResult/Credentials";
-                answered(answer.pointer(place), "SecretAccessKey", "SessionToken")
+                let pointer = "/AssumeRoleResponse/AssumeRoleResult/Credentials";
+                parse_keys(response.pointer(pointer), "SecretAccessKey", "SessionToken")
             }
             Source::Container { url, authorization } => {
                 let token = match authorization {
@@ -90,54 +89,59 @@ pub(super) fn keys<'a>(
                     shared.redactor.learn(token);
                     request = request.header("authorization", token);
                 }
-                let answer = near(shared, request).await?;
-                let document = serde_json::from_slice::<Value>(&answer).ok();
-                answered(document.as_ref(), "SecretAccessKey", "Token")
+                let response = call_metadata_endpoint(shared, request).await?;
+                let document = serde_json::from_slice::<Value>(&response).ok();
+                parse_keys(document.as_ref(), "SecretAccessKey", "Token")
             }
-            Source::Machine { url } => machine(url, shared).await,
+            Source::Machine { url } => fetch_from_imds(url, shared).await,
         }
     })
 }
 
 /// Fetches the instance role's keys through IMDSv2: first a session token, then the role name, then the keys.
-async fn machine(url: &str, shared: &Shared) -> Result<Keys, CloudError> {
+async fn fetch_from_imds(url: &str, shared: &AwsTransport) -> Result<AccessKeys, CloudError> {
     let session = Request::put(format!("{url}/latest/api/token"))
         .header("x-aws-ec2-metadata-token-ttl-seconds", "300");
-    let session = text(&near(shared, session).await?)?;
+    let session = text(&call_metadata_endpoint(shared, session).await?)?;
     let list = format!("{url}/latest/meta-data/iam/security-credentials/");
     let header = "x-aws-ec2-metadata-token";
-    let roles = text(&near(shared, Request::get(&list).header(header, &session)).await?)?;
+    let roles =
+        text(&call_metadata_endpoint(shared, Request::get(&list).header(header, &session)).await?)?;
     let role = roles.lines().next().unwrap_or_default().trim();
     if role.is_empty() {
-        return Err(unusable("the EC2 instance", "has no IAM role"));
+        return Err(invalid_credential("the EC2 instance", "has no IAM role"));
     }
     let one = format!("{list}{}", crate::aws::client::encode(role));
-    let answer = near(shared, Request::get(one).header(header, &session)).await?;
-    let document = serde_json::from_slice::<Value>(&answer).ok();
-    answered(document.as_ref(), "SecretAccessKey", "Token")
+    let response =
+        call_metadata_endpoint(shared, Request::get(one).header(header, &session)).await?;
+    let document = serde_json::from_slice::<Value>(&response).ok();
+    parse_keys(document.as_ref(), "SecretAccessKey", "Token")
 }
 
 /// Sends a request to the instance metadata service or a container credentials endpoint, with retries.
-async fn near(shared: &Shared, request: http::request::Builder) -> Result<Bytes, CloudError> {
+async fn call_metadata_endpoint(
+    shared: &AwsTransport,
+    request: http::request::Builder,
+) -> Result<Bytes, CloudError> {
     let request = request.body(Bytes::new()).map_err(|_| {
-        unusable(
+        invalid_credential(
             "ambient credentials",
             "the endpoint URL or token is invalid",
         )
     })?;
     let request = &request;
-    transport::call(&shared.budget, Kind::Read, NEAR, || {
-        Box::pin(once(shared, request))
+    transport::with_retries(&shared.budget, RequestKind::Read, METADATA_TIMEOUT, || {
+        Box::pin(send_once(shared, request))
     })
     .await
 }
 
-async fn once(shared: &Shared, request: &Request<Bytes>) -> Result<Bytes, CloudError> {
-    let answer = shared.http.send(request.clone()).await;
-    let answer = answer.map_err(|failure| failure.told(Kind::Read))?;
-    let status = answer.status;
+async fn send_once(shared: &AwsTransport, request: &Request<Bytes>) -> Result<Bytes, CloudError> {
+    let response = shared.http.send(request.clone()).await;
+    let response = response.map_err(|failure| failure.told(RequestKind::Read))?;
+    let status = response.status;
     if status.is_success() {
-        return Ok(answer.body);
+        return Ok(response.body);
     }
     let class = match status.as_u16() {
         429 => Class::Throttled,
@@ -150,31 +154,39 @@ async fn once(shared: &Shared, request: &Request<Bytes>) -> Result<Bytes, CloudE
         message: format!(
             "failed to get ambient credentials from the metadata or container endpoint: {status}"
         ),
-        retry_after: answer.retry_after(),
+        retry_after: response.retry_after(),
     })
 }
 
 fn text(bytes: &[u8]) -> Result<String, CloudError> {
-    String::from_utf8(bytes.to_vec()).map_err(|_| unreadable("the body is not valid UTF-8"))
+    String::from_utf8(bytes.to_vec()).map_err(|_| invalid_response("the body is not valid UTF-8"))
 }
 
 /// Reads a token from a file, up to the size limit. `name` is the environment variable that errors refer to.
 async fn read(file: &Path, name: &str) -> Result<String, CloudError> {
     use tokio::io::AsyncReadExt;
-    let cannot = |error: std::io::Error| unusable(name, &format!("cannot be read: {error}"));
-    let open = tokio::fs::File::open(file).await.map_err(cannot)?;
+    let read_error =
+        |error: std::io::Error| invalid_credential(name, &format!("cannot be read: {error}"));
+    let open = tokio::fs::File::open(file).await.map_err(read_error)?;
     let mut content = String::new();
-    let read = open.take(LARGEST).read_to_string(&mut content).await;
-    read.map_err(cannot)?;
+    let read = open
+        .take(MAX_TOKEN_BYTES)
+        .read_to_string(&mut content)
+        .await;
+    read.map_err(read_error)?;
     let content = content.trim();
     if content.is_empty() {
-        return Err(unusable(name, "is empty"));
+        return Err(invalid_credential(name, "is empty"));
     }
     Ok(content.to_owned())
 }
 
 /// Extracts keys from a response. `secret` and `token` name the fields with the secret key and the session token.
-fn answered(document: Option<&Value>, secret: &str, token: &str) -> Result<Keys, CloudError> {
+fn parse_keys(
+    document: Option<&Value>,
+    secret: &str,
+    token: &str,
+) -> Result<AccessKeys, CloudError> {
     let text = |field: &str| {
         document?
             .get(field)?
@@ -183,16 +195,16 @@ fn answered(document: Option<&Value>, secret: &str, token: &str) -> Result<Keys,
     };
     let (Some(id), Some(key), Some(session)) = (text("AccessKeyId"), text(secret), text(token))
     else {
-        return Err(unreadable(
+        return Err(invalid_response(
             "the access key id, secret key or session token is missing",
         ));
     };
     let expires = text("Expiration").map(str::parse).transpose();
-    Ok(Keys {
+    Ok(AccessKeys {
         id: id.to_owned(),
         secret: Secret::new(key),
         token: Some(Secret::new(session)),
         expires: expires
-            .map_err(|_| unreadable("the Expiration of the keys is not a valid timestamp"))?,
+            .map_err(|_| invalid_response("the Expiration of the keys is not a valid timestamp"))?,
     })
 }

@@ -10,16 +10,16 @@ use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
 
 pub use self::source::Source;
-use super::{Keys, client::Shared};
+use super::{AccessKeys, client::AwsTransport};
 
 /// Temporary keys are refreshed this long before they expire.
-const EARLY: SignedDuration = SignedDuration::from_mins(5);
+const REFRESH_MARGIN: SignedDuration = SignedDuration::from_mins(5);
 
 /// A credential source and its cached keys.
 #[derive(Debug)]
 pub struct Credential {
     source: Source,
-    last: Mutex<Option<Arc<Keys>>>,
+    last: Mutex<Option<Arc<AccessKeys>>>,
 }
 
 impl Credential {
@@ -32,19 +32,22 @@ impl Credential {
     }
 
     /// Drops rejected keys from the cache, as they may be revoked. Returns whether they were temporary, so that a retry may help.
-    pub(super) fn forget(&self, refused: &Arc<Keys>) -> bool {
+    pub(super) fn invalidate(&self, rejected: &Arc<AccessKeys>) -> bool {
         let mut last = self.last.lock();
-        if last.as_ref().is_some_and(|last| Arc::ptr_eq(last, refused)) {
+        if last
+            .as_ref()
+            .is_some_and(|last| Arc::ptr_eq(last, rejected))
+        {
             *last = None;
         }
-        refused.expires.is_some()
+        rejected.expires.is_some()
     }
 
     /// Returns valid keys, from the cache if possible. The fetch holds no lock, so concurrent callers may each fetch keys.
-    pub(super) async fn keys(&self, shared: &Shared) -> Result<Arc<Keys>, CloudError> {
+    pub(super) async fn keys(&self, shared: &AwsTransport) -> Result<Arc<AccessKeys>, CloudError> {
         let now = (shared.clock.0)();
         let last = self.last.lock().clone();
-        if let Some(keys) = last.filter(|keys| is_good(keys, now)) {
+        if let Some(keys) = last.filter(|keys| is_fresh(keys, now)) {
             return Ok(keys);
         }
         let keys = Arc::new(fetch::keys(&self.source, shared).await?);
@@ -57,9 +60,9 @@ impl Credential {
     }
 }
 
-fn is_good(keys: &Keys, now: Timestamp) -> bool {
+fn is_fresh(keys: &AccessKeys, now: Timestamp) -> bool {
     keys.expires
-        .is_none_or(|end| end.duration_since(now) > EARLY)
+        .is_none_or(|end| end.duration_since(now) > REFRESH_MARGIN)
 }
 
 #[cfg(test)]

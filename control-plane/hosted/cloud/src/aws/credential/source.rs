@@ -5,17 +5,17 @@ use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 use evenkeel_hosted::provider::CloudError;
 use http::Uri;
 
-use crate::{env::Surroundings, transport::Secret, unusable};
+use crate::{env::EnvVars, invalid_credential, transport::Secret};
 
 /// The base URL for `AWS_CONTAINER_CREDENTIALS_RELATIVE_URI`.
-const CONTAINER: &str = "http://169.254.170.2";
+const ECS_ENDPOINT: &str = "http://169.254.170.2";
 /// The EC2 instance metadata service.
 const IMDS: &str = "http://169.254.169.254";
 /// The container credentials endpoints, other than loopback, that may be called over plain HTTP: ECS, and EKS Pod Identity over
 /// IPv4 and IPv6.
-const AGENTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "fd00:ec2::23"];
+const CONTAINER_HOSTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "fd00:ec2::23"];
 /// The default role session name.
-const SESSION: &str = "evenkeel";
+const DEFAULT_SESSION_NAME: &str = "evenkeel";
 
 /// A source of AWS credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,10 +84,10 @@ impl Source {
     /// | `AWS_EXTERNAL_ID`, `AWS_ROLE_SESSION_NAME` | parameters for assuming that role |
     pub fn new(
         secret: Option<&BTreeMap<String, Vec<u8>>>,
-        surroundings: &Surroundings,
+        env: &EnvVars,
     ) -> Result<Self, CloudError> {
         let Some(data) = secret else {
-            return Self::ambient(surroundings);
+            return Self::ambient(env);
         };
         let text = |names: &[&str]| -> Result<Option<String>, CloudError> {
             let Some((name, value)) = names
@@ -96,11 +96,11 @@ impl Source {
             else {
                 return Ok(None);
             };
-            let value =
-                std::str::from_utf8(value).map_err(|_| unusable(name, "is not valid UTF-8"))?;
+            let value = std::str::from_utf8(value)
+                .map_err(|_| invalid_credential(name, "is not valid UTF-8"))?;
             let value = value.trim();
             if value.chars().any(char::is_control) {
-                return Err(unusable(name, "contains control characters"));
+                return Err(invalid_credential(name, "contains control characters"));
             }
             Ok((!value.is_empty()).then(|| value.to_owned()))
         };
@@ -117,27 +117,30 @@ impl Source {
                 secret: Secret::new(key),
                 token: token.map(Secret::new),
             },
-            (None, None) if role.is_some() => Self::ambient(surroundings)?,
-            (Some(_), None) => return Err(unusable("AWS_SECRET_ACCESS_KEY", "is missing")),
-            (None, _) => return Err(unusable("AWS_ACCESS_KEY_ID", "is missing")),
+            (None, None) if role.is_some() => Self::ambient(env)?,
+            (Some(_), None) => {
+                return Err(invalid_credential("AWS_SECRET_ACCESS_KEY", "is missing"));
+            }
+            (None, _) => return Err(invalid_credential("AWS_ACCESS_KEY_ID", "is missing")),
         };
         Ok(match role {
             Some(role) => Self::Role {
                 by: Box::new(by),
                 role,
                 external: text(&["AWS_EXTERNAL_ID"])?,
-                session: text(&["AWS_ROLE_SESSION_NAME"])?.unwrap_or_else(|| SESSION.into()),
+                session: text(&["AWS_ROLE_SESSION_NAME"])?
+                    .unwrap_or_else(|| DEFAULT_SESSION_NAME.into()),
             },
             None => by,
         })
     }
 
     /// Selects ambient credentials from the environment, in the same order as the AWS SDKs.
-    fn ambient(surroundings: &Surroundings) -> Result<Self, CloudError> {
-        let get = |name: &str| surroundings.get(name).map(str::to_owned);
+    fn ambient(env: &EnvVars) -> Result<Self, CloudError> {
+        let get = |name: &str| env.get(name).map(str::to_owned);
         if let Some(id) = get("AWS_ACCESS_KEY_ID") {
             let key = get("AWS_SECRET_ACCESS_KEY")
-                .ok_or_else(|| unusable("AWS_SECRET_ACCESS_KEY", "is missing"))?;
+                .ok_or_else(|| invalid_credential("AWS_SECRET_ACCESS_KEY", "is missing"))?;
             return Ok(Self::Static {
                 id,
                 secret: Secret::new(key),
@@ -149,15 +152,16 @@ impl Source {
             return Ok(Self::WebIdentity {
                 role,
                 file: file.into(),
-                session: get("AWS_ROLE_SESSION_NAME").unwrap_or_else(|| SESSION.into()),
+                session: get("AWS_ROLE_SESSION_NAME")
+                    .unwrap_or_else(|| DEFAULT_SESSION_NAME.into()),
             });
         }
         let container = get("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")
-            .map(|path| format!("{CONTAINER}/{}", path.trim_start_matches('/')))
+            .map(|path| format!("{ECS_ENDPOINT}/{}", path.trim_start_matches('/')))
             .or_else(|| get("AWS_CONTAINER_CREDENTIALS_FULL_URI"));
         if let Some(url) = container {
-            if !is_near(&url) {
-                return Err(unusable(
+            if !is_allowed_endpoint(&url) {
+                return Err(invalid_credential(
                     "AWS_CONTAINER_CREDENTIALS_FULL_URI",
                     "must be an https, loopback, ECS or EKS Pod Identity URL",
                 ));
@@ -171,8 +175,8 @@ impl Source {
                     .or(text.map(Authorization::Text)),
             });
         }
-        if surroundings.is_on("AWS_EC2_METADATA_DISABLED") {
-            return Err(unusable(
+        if env.is_on("AWS_EC2_METADATA_DISABLED") {
+            return Err(invalid_credential(
                 "amazonCredentialSecret",
                 "is not set, and the control plane has no ambient AWS credentials",
             ));
@@ -185,7 +189,7 @@ impl Source {
 }
 
 /// Returns whether a token may be sent to `url`: any HTTPS URL, or plain HTTP to loopback or a known container endpoint.
-fn is_near(url: &str) -> bool {
+fn is_allowed_endpoint(url: &str) -> bool {
     let Ok(uri) = url.parse::<Uri>() else {
         return false;
     };
@@ -196,7 +200,7 @@ fn is_near(url: &str) -> bool {
             let address = host.parse::<IpAddr>().ok();
             host == "localhost"
                 || address.is_some_and(|address| address.is_loopback())
-                || AGENTS.contains(&host)
+                || CONTAINER_HOSTS.contains(&host)
         }
         _ => false,
     }

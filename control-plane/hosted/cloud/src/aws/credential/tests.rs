@@ -10,17 +10,17 @@ use tokio::{
 use super::*;
 use crate::{
     aws::Endpoints,
-    env::Surroundings,
-    transport::{Http, Limits, Trust},
+    env::EnvVars,
+    transport::{HttpClient, Limits, TrustStore},
 };
 
-fn surroundings(variables: &[(&str, &str)]) -> Surroundings {
-    Surroundings::new(variables.iter().map(|(k, v)| ((*k).into(), (*v).into())))
+fn env_vars(variables: &[(&str, &str)]) -> EnvVars {
+    EnvVars::new(variables.iter().map(|(k, v)| ((*k).into(), (*v).into())))
 }
 
 /// provider-aws issue 35, Rancher issue 22812: static keys are not required when ambient credentials exist.
 #[test]
-fn forms() {
+fn selects_the_credential_source() {
     type Pairs<'a> = &'a [(&'a str, &'a str)];
     let rancher = "amazonec2credentialConfig-accessKey";
     let rancher_secret = "amazonec2credentialConfig-secretKey";
@@ -130,17 +130,17 @@ fn forms() {
                 .map(|(k, v)| ((*k).to_owned(), v.as_bytes().to_vec()));
             pairs.collect::<BTreeMap<_, _>>()
         });
-        let got = Source::new(secret.as_ref(), &surroundings(variables));
-        let got = got.map_or_else(|error| error.message, |source| form(&source));
+        let got = Source::new(secret.as_ref(), &env_vars(variables));
+        let got = got.map_or_else(|error| error.message, |source| describe_source(&source));
         assert_eq!(got, *want, "{name}");
     }
 }
 
-fn form(source: &Source) -> String {
+fn describe_source(source: &Source) -> String {
     match source {
         Source::Static { .. } => "Static".into(),
         Source::WebIdentity { .. } => "WebIdentity".into(),
-        Source::Role { by, .. } => format!("Role by {}", form(by)),
+        Source::Role { by, .. } => format!("Role by {}", describe_source(by)),
         Source::Container { .. } => "Container".into(),
         Source::Machine { .. } => "Machine".into(),
     }
@@ -151,7 +151,7 @@ async fn server() -> (String, Arc<parking_lot::Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let log = Arc::new(parking_lot::Mutex::new(Vec::new()));
-    let heard = log.clone();
+    let received = log.clone();
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut buffer = vec![0; 16 << 10];
@@ -167,12 +167,12 @@ async fn server() -> (String, Arc<parking_lot::Mutex<Vec<String>>>) {
                 text.push_str(&String::from_utf8_lossy(&buffer[..read]));
             }
             let (status, body) = reply(&text);
-            heard.lock().push(text);
-            let answer = format!(
+            received.lock().push(text);
+            let response = format!(
                 "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
                 body.len()
             );
-            let _ = stream.write_all(answer.as_bytes()).await;
+            let _ = stream.write_all(response.as_bytes()).await;
         }
     });
     (url, log)
@@ -227,7 +227,7 @@ fn is_for_keys(text: &str) -> bool {
 }
 
 #[tokio::test]
-async fn keys_are_fetched_kept_and_renewed() {
+async fn keys_are_fetched_cached_and_refreshed() {
     let (url, log) = server().await;
     let folder = std::env::temp_dir().join(format!("evenkeel-cloud-{}", std::process::id()));
     tokio::fs::create_dir_all(&folder).await.unwrap();
@@ -283,23 +283,23 @@ async fn keys_are_fetched_kept_and_renewed() {
     ));
     let clock = now.clone();
     for (name, source, want, requests) in table {
-        let surroundings = surroundings(&[("AWS_ENDPOINT_URL", &url)]);
+        let surroundings = env_vars(&[("AWS_ENDPOINT_URL", &url)]);
         let endpoints = Endpoints::new("eu-west-1", &surroundings).unwrap();
-        let http = Http::new(&Trust::new(None).unwrap(), None, Limits::default());
+        let http = HttpClient::new(&TrustStore::new(None).unwrap(), None, Limits::default());
         let clock = clock.clone();
-        let shared = Shared::new(http, endpoints, Arc::new(move || *clock.lock()));
+        let shared = AwsTransport::new(http, endpoints, Arc::new(move || *clock.lock()));
         let credential = Credential::new(source);
         *now.lock() = "2026-01-01T00:00:00Z".parse().unwrap();
         log.lock().clear();
-        let mut asked = Vec::new();
+        let mut request_counts = Vec::new();
         for time in ["00:00:00", "00:54:59", "00:55:01"] {
             *now.lock() = format!("2026-01-01T{time}Z").parse().unwrap();
             let keys = credential.keys(&shared).await.unwrap();
             assert_eq!(keys.id, want, "{name}");
-            asked.push(log.lock().len());
+            request_counts.push(log.lock().len());
         }
         assert_eq!(
-            asked,
+            request_counts,
             [requests, requests, 2 * requests],
             "{name}: keys are refreshed five minutes before they expire"
         );
@@ -321,10 +321,10 @@ async fn keys_are_fetched_kept_and_renewed() {
     let broken = Credential::new(Source::Machine {
         url: format!("{url}/elsewhere"),
     });
-    let surroundings = surroundings(&[]);
+    let surroundings = env_vars(&[]);
     let endpoints = Endpoints::new("eu-west-1", &surroundings).unwrap();
-    let http = Http::new(&Trust::new(None).unwrap(), None, Limits::default());
-    let shared = Shared::new(http, endpoints, Arc::new(move || *now.lock()));
+    let http = HttpClient::new(&TrustStore::new(None).unwrap(), None, Limits::default());
+    let shared = AwsTransport::new(http, endpoints, Arc::new(move || *now.lock()));
     let error = broken
         .keys(&shared)
         .await

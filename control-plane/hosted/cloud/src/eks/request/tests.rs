@@ -23,7 +23,7 @@ fn change(at: &str, to: Value) -> Change {
 fn update(call: &str, changes: Vec<Change>) -> Operation {
     let call = call.into();
     match changes[0].path.0.get(1) {
-        Some(Step::Key(name)) if changes[0].path.to_string().starts_with("nodeGroups") => {
+        Some(PathSegment::Key(name)) if changes[0].path.to_string().starts_with("nodeGroups") => {
             let name = name.clone();
             Operation::UpdatePool {
                 name,
@@ -36,7 +36,7 @@ fn update(call: &str, changes: Vec<Change>) -> Operation {
 }
 
 /// Formats a call as one line: action, method, path, and the body without its idempotency token.
-fn line(call: &Call) -> String {
+fn line(call: &ApiCall) -> String {
     let mut body = call.body.clone().unwrap_or_default();
     if let Some(body) = body.as_object_mut() {
         body.remove("clientRequestToken");
@@ -76,7 +76,7 @@ fn known() -> Value {
 fn lines(operation: &Operation) -> Vec<String> {
     let upstream = upstream();
     let known = known();
-    let from = From {
+    let from = RequestContext {
         name: "c",
         upstream: &upstream,
         known: &known,
@@ -84,13 +84,13 @@ fn lines(operation: &Operation) -> Vec<String> {
     };
     let calls = calls(from, operation).unwrap_or_else(|error| panic!("{error}"));
     for call in &calls {
-        let is_marked = call
+        let has_token = call
             .body
             .as_ref()
             .is_some_and(|body| body["clientRequestToken"] == "t");
         let is_of_tags = call.action.ends_with("Resource");
         assert_eq!(
-            is_marked,
+            has_token,
             call.method == Method::POST && !is_of_tags,
             "{call:?}"
         );
@@ -221,7 +221,7 @@ fn changes_become_calls() {
 }
 
 #[test]
-fn every_call_of_the_table_is_known() {
+fn every_call_in_the_field_table_is_supported() {
     use evenkeel_shared::hosted::{
         eks::{EksConfig, NodeGroup},
         table::Use,
@@ -229,7 +229,7 @@ fn every_call_of_the_table_is_known() {
     let known_elsewhere = ["version", "nodeGroups"];
     let upstream = upstream();
     let known = known();
-    let from = From {
+    let from = RequestContext {
         name: "c",
         upstream: &upstream,
         known: &known,
@@ -256,7 +256,7 @@ fn every_call_of_the_table_is_known() {
 }
 
 #[test]
-fn creations() {
+fn builds_create_requests() {
     let cluster = json!({
         "displayName": "c", "region": "r", "kubernetesVersion": "1.35", "subnets": ["s1", "s2"], "serviceRole": "role",
         "publicAccess": true, "privateAccess": true, "publicAccessSources": ["10.0.0.0/8"], "tags": {"t": "1"},
@@ -308,9 +308,9 @@ fn creations() {
 }
 
 #[test]
-fn a_group_without_subnets_is_in_those_of_its_cluster() {
+fn node_group_subnets_default_to_the_clusters() {
     let upstream = json!({"subnets": ["a", "b"]});
-    let from = From {
+    let from = RequestContext {
         name: "c",
         upstream: &upstream,
         known: &Value::Null,
@@ -328,7 +328,7 @@ fn a_group_without_subnets_is_in_those_of_its_cluster() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_its_field() {
+fn invalid_configs_are_rejected_with_the_field_name() {
     let cluster = |extra: Value| {
         let mut config = json!({"subnets": ["s"], "serviceRole": "r"});
         config
@@ -395,7 +395,7 @@ fn what_cannot_be_is_refused_with_its_field() {
         ),
     ];
     let upstream = upstream();
-    let from = From {
+    let from = RequestContext {
         name: "c",
         upstream: &upstream,
         known: &known(),

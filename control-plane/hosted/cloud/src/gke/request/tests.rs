@@ -47,11 +47,11 @@ fn raw() -> Value {
     })
 }
 
-fn made(operation: &Operation) -> Result<Call, CloudError> {
+fn build_request(operation: &Operation) -> Result<ApiCall, CloudError> {
     let raw = raw();
     let upstream = super::super::decode::cluster(&Value::Null, &raw);
     call(
-        From {
+        RequestContext {
             parent: "/v1/projects/p/locations/l",
             name: "c",
             upstream: &upstream,
@@ -62,7 +62,7 @@ fn made(operation: &Operation) -> Result<Call, CloudError> {
 }
 
 fn line(operation: &Operation) -> String {
-    let call = made(operation).unwrap_or_else(|error| panic!("{error}"));
+    let call = build_request(operation).unwrap_or_else(|error| panic!("{error}"));
     let path = call
         .path
         .strip_prefix("/v1/projects/p/locations/l/clusters")
@@ -222,7 +222,7 @@ fn changes_become_calls() {
 
 /// Errors must name `container.clusters.update`, because Google has no `container.nodePools.create` permission.
 #[test]
-fn pools_need_the_right_to_update_clusters() {
+fn pool_operations_name_the_cluster_update_permission() {
     let name = || "red".to_owned();
     let config = json!({});
     for operation in [
@@ -232,20 +232,20 @@ fn pools_need_the_right_to_update_clusters() {
         },
         Operation::DeletePool { name: name() },
     ] {
-        let call = made(&operation).unwrap();
+        let call = build_request(&operation).unwrap();
         assert_eq!(call.action, "clusters.update", "{operation:?}");
     }
 }
 
 /// The empty list of disabled authorized networks must not be adopted, or re-enabling them would lock all clients out.
 #[test]
-fn networks_that_are_switched_on_again_have_their_list() {
+fn reenabled_authorized_networks_keep_their_list() {
     let blocks = json!([{"cidrBlock": "10.0.0.0/8", "displayName": "ours"}]);
     let config = |enabled: bool| json!({"masterAuthorizedNetworks": {"enabled": enabled, "cidrBlocks": blocks}});
     let raw = json!({"masterAuthorizedNetworksConfig": {}});
     for is_on in [false, true] {
         let upstream = super::super::decode::cluster(&config(is_on), &raw);
-        let merged = merge::merge(&merge::Input {
+        let merged = merge::merge(&merge::MergeInput {
             provider: Provider::Gke,
             desired: &config(is_on),
             upstream: &upstream,
@@ -259,7 +259,7 @@ fn networks_that_are_switched_on_again_have_their_list() {
         let changes = changes.collect::<Vec<_>>();
         assert_eq!(changes.len(), usize::from(is_on));
         if is_on {
-            let from = From {
+            let from = RequestContext {
                 parent: "",
                 name: "c",
                 upstream: &upstream,
@@ -286,7 +286,7 @@ fn fields(at: &str, fields: &'static [Field], into: &mut Vec<(String, &'static s
 }
 
 #[test]
-fn every_call_of_the_table_is_known() {
+fn every_call_in_the_field_table_is_supported() {
     let mut all = Vec::new();
     fields("", GkeConfig::FIELDS, &mut all);
     fields("nodePools/=blue/", GkeNodePool::FIELDS, &mut all);
@@ -295,13 +295,13 @@ fn every_call_of_the_table_is_known() {
         if ["version", "nodePools"].contains(&call) {
             continue;
         }
-        let got = made(&update(call, vec![change(&at, json!(1))]));
+        let got = build_request(&update(call, vec![change(&at, json!(1))]));
         assert!(got.is_ok(), "{call} for {at}: {got:?}");
     }
 }
 
 #[test]
-fn creations() {
+fn builds_create_requests() {
     let config = json!({
         "projectID": "p", "zone": "europe-west1-b", "clusterName": "c", "kubernetesVersion": "1.34", "labels": {"l": "1"},
         "clusterAddons": {"httpLoadBalancing": false}, "networkPolicyEnabled": true, "loggingService": "",
@@ -316,9 +316,9 @@ fn creations() {
         \"releaseChannel\":{\"channel\":\"STABLE\"},\"resourceLabels\":{\"l\":\"1\"}}}";
     assert_eq!(line(&Operation::CreateCluster { config }), want);
     let autopilot = json!({"autopilotConfig": {"enabled": true}});
-    let made = line(&Operation::CreateCluster { config: autopilot });
+    let actual = line(&Operation::CreateCluster { config: autopilot });
     assert_eq!(
-        made,
+        actual,
         r#"POST  {"cluster":{"autopilot":{"enabled":true},"name":"c"}}"#
     );
     let table = [
@@ -333,7 +333,7 @@ fn creations() {
         ),
     ];
     for (config, want) in table {
-        let error = self::made(&Operation::CreateCluster { config }).expect_err(want);
+        let error = self::build_request(&Operation::CreateCluster { config }).expect_err(want);
         assert!(error.message.starts_with(want), "{error}");
     }
 }

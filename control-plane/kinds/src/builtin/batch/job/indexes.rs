@@ -3,13 +3,13 @@
 use serde_json::Value;
 
 /// Counts the indexes in a list. Each must be less than `completions`.
-pub fn count(text: &str, all: i64) -> Result<i64, String> {
+pub fn count(text: &str, completions: i64) -> Result<i64, String> {
     if text.is_empty() {
         return Ok(0);
     }
     let (mut total, mut previous) = (0, None);
     for part in text.split(',') {
-        let (first, last) = interval(part, all)?;
+        let (first, last) = interval(part, completions)?;
         if let Some(previous) = previous.filter(|previous| *previous >= first) {
             return Err(unordered(previous, first));
         }
@@ -20,10 +20,10 @@ pub fn count(text: &str, all: i64) -> Result<i64, String> {
 }
 
 /// Returns the first index that is in both lists. Unparsable intervals are skipped.
-pub fn common(one: &str, other: &str, all: i64) -> Option<i64> {
+pub fn first_overlap(one: &str, other: &str, completions: i64) -> Option<i64> {
     let read = |text: &str| {
         let parts = text.split(',').filter(|part| !part.is_empty());
-        let parts = parts.filter_map(|part| interval(part, all).ok());
+        let parts = parts.filter_map(|part| interval(part, completions).ok());
         parts.collect::<Vec<_>>().into_iter().peekable()
     };
     let (mut one, mut other) = (read(one), read(other));
@@ -45,14 +45,14 @@ fn unordered(previous: i64, current: i64) -> String {
 }
 
 /// Parses `3-5` or `3` into its first and last index.
-fn interval(part: &str, all: i64) -> Result<(i64, i64), String> {
+fn interval(part: &str, completions: i64) -> Result<(i64, i64), String> {
     let quoted = |text: &str| Value::from(text).to_string();
     let index = |text: &str| match text.parse::<i64>() {
         Err(_) => Err(format!(
             "cannot convert string to integer for index: {}",
             quoted(text)
         )),
-        Ok(index) if index >= all => Err(format!("too large index: {}", quoted(text))),
+        Ok(index) if index >= completions => Err(format!("too large index: {}", quoted(text))),
         Ok(index) => Ok(index),
     };
     let ends = part.split('-').collect::<Vec<_>>();
@@ -95,14 +95,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_both_is_found() {
+    fn overlaps_are_found() {
         for (one, other, found) in [
             ("1-3", "3,4", Some(3)),
             ("0,2", "1,3", None),
             ("x,2", "2", Some(2)),
             ("", "1", None),
         ] {
-            assert_eq!(common(one, other, 9), found, "{one} {other}");
+            assert_eq!(first_overlap(one, other, 9), found, "{one} {other}");
         }
     }
 }

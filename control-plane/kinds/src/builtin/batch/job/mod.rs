@@ -12,8 +12,8 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     builtin::pod_spec,
-    field_errors::{Faults, Place, each},
-    json::{drop_field, is_true, list, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, drop_field, is_true, list},
 };
 
 /// The labels that tie pods to their Job, by its UID and by its name.
@@ -21,36 +21,36 @@ pub const UID_LABELS: [&str; 2] = ["batch.kubernetes.io/controller-uid", "contro
 pub const NAME_LABELS: [&str; 2] = ["batch.kubernetes.io/job-name", "job-name"];
 
 /// Validates a Job's spec, selector and name.
-pub fn job(object: &Value, faults: &mut Faults) {
-    let (spec, at) = (&object["spec"], Place::Root("spec"));
-    self::spec(spec, at, faults);
-    selected_pods(object, faults);
-    let name = word(&object["metadata"]["name"]);
+pub fn job(object: &Value, errors: &mut FieldErrors) {
+    let (spec, at) = (&object["spec"], FieldPath::Root("spec"));
+    self::spec(spec, at, errors);
+    validate_selector(object, errors);
+    let name = as_str(&object["metadata"]["name"]);
     let count = spec["completions"].as_i64().unwrap_or_default();
     if spec["completionMode"] == "Indexed" && count > 0 {
         // Each pod's hostname is the Job's name followed by the index.
         let last = format!("{name}-{}", count - 1);
         if !evenkeel_shared::validate::names::dns_label(&last).is_empty() {
             let why = format!("will not able to create pod with invalid DNS label: {last}");
-            faults.invalid(Place::Root("metadata.name"), name, &why);
+            errors.invalid(FieldPath::Root("metadata.name"), name, &why);
         }
     }
 }
 
 /// Validates a CronJob's job template.
-pub fn template(template: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn template(template: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (spec, at) = (&template["spec"], at.field("spec"));
-    self::spec(spec, at, faults);
+    self::spec(spec, at, errors);
     if !spec["selector"].is_null() {
         let why = "`selector` will be auto-generated";
-        faults.invalid(at.field("selector"), spec["selector"].clone(), why);
+        errors.invalid(at.field("selector"), spec["selector"].clone(), why);
     }
     if spec["manualSelector"] == true {
-        faults.not_supported(at.field("manualSelector"), true, &["nil", "false"]);
+        errors.not_supported(at.field("manualSelector"), true, &["nil", "false"]);
     }
 }
 
-fn spec(spec: &Value, at: Place<'_>, faults: &mut Faults) {
+fn spec(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let counts = [
         "parallelism",
         "completions",
@@ -60,56 +60,56 @@ fn spec(spec: &Value, at: Place<'_>, faults: &mut Faults) {
         "backoffLimitPerIndex",
         "maxFailedIndexes",
     ];
-    faults.none_negative(spec, at, &counts);
+    errors.none_negative(spec, at, &counts);
     let (mode, modes) = (&spec["completionMode"], ["NonIndexed", "Indexed"]);
-    faults.one_of(at.field("completionMode"), mode, &modes);
-    indexes(spec, mode == "Indexed", at, faults);
+    errors.one_of(at.field("completionMode"), mode, &modes);
+    indexes(spec, mode == "Indexed", at, errors);
     let failure = &spec["podFailurePolicy"];
-    failure_policy(spec, at.field("podFailurePolicy"), faults);
+    failure_policy(spec, at.field("podFailurePolicy"), errors);
     let replacement: &[&str] = if failure.is_null() {
         &["Failed", "TerminatingOrFailed"]
     } else {
         &["Failed"]
     };
-    if let Some(program) = spec["managedBy"].as_str() {
-        const LONGEST: usize = 63;
+    if let Some(controller) = spec["managedBy"].as_str() {
+        const MAX_MANAGED_BY_LEN: usize = 63;
         let at = at.field("managedBy");
-        faults.domain_path(at, program);
-        if program.len() > LONGEST {
-            faults.too_long(at, LONGEST);
+        errors.domain_path(at, controller);
+        if controller.len() > MAX_MANAGED_BY_LEN {
+            errors.too_long(at, MAX_MANAGED_BY_LEN);
         }
     }
-    success_policy(spec, at.field("successPolicy"), faults);
+    success_policy(spec, at.field("successPolicy"), errors);
     let policy = &spec["podReplacementPolicy"];
-    faults.one_of(at.field("podReplacementPolicy"), policy, replacement);
+    errors.one_of(at.field("podReplacementPolicy"), policy, replacement);
     let template = at.field("template");
-    pod_spec::template_rules(&spec["template"], template, faults);
-    let restarts = word(&spec["template"]["spec"]["restartPolicy"]);
-    let place = template.field("spec.restartPolicy");
+    pod_spec::template_rules(&spec["template"], template, errors);
+    let restarts = as_str(&spec["template"]["spec"]["restartPolicy"]);
+    let field_path = template.field("spec.restartPolicy");
     match restarts {
-        "Always" | "" => faults.required(place, "valid values: \"OnFailure\", \"Never\""),
+        "Always" | "" => errors.required(field_path, "valid values: \"OnFailure\", \"Never\""),
         "OnFailure" if !failure.is_null() => {
             let why = "only \"Never\" is supported when podFailurePolicy is specified";
-            faults.invalid(place, restarts, why);
+            errors.invalid(field_path, restarts, why);
         }
         "OnFailure" | "Never" => {}
-        _ => faults.not_supported(place, restarts, &["OnFailure", "Never"]),
+        _ => errors.not_supported(field_path, restarts, &["OnFailure", "Never"]),
     }
 }
 
 /// Validates the fields that are specific to Indexed Jobs.
-fn indexes(spec: &Value, is_indexed: bool, at: Place<'_>, faults: &mut Faults) {
-    const MOST: i64 = 100_000;
-    let (per_index, most_failed) = (&spec["backoffLimitPerIndex"], &spec["maxFailedIndexes"]);
-    if !most_failed.is_null() && per_index.is_null() {
+fn indexes(spec: &Value, is_indexed: bool, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    const MAX_INDEXED: i64 = 100_000;
+    let (per_index, max_failed) = (&spec["backoffLimitPerIndex"], &spec["maxFailedIndexes"]);
+    if !max_failed.is_null() && per_index.is_null() {
         let why = "when maxFailedIndexes is specified";
-        faults.required(at.field("backoffLimitPerIndex"), why);
+        errors.required(at.field("backoffLimitPerIndex"), why);
     }
     if !is_indexed {
         for field in ["backoffLimitPerIndex", "maxFailedIndexes"] {
             if !spec[field].is_null() {
                 let why = "requires indexed completion mode";
-                faults.invalid(at.field(field), spec[field].clone(), why);
+                errors.invalid(at.field(field), spec[field].clone(), why);
             }
         }
         return;
@@ -117,63 +117,64 @@ fn indexes(spec: &Value, is_indexed: bool, at: Place<'_>, faults: &mut Faults) {
     let number = |field: &str| spec[field].as_i64();
     if spec["completions"].is_null() {
         let why = "when completion mode is Indexed";
-        faults.required(at.field("completions"), why);
+        errors.required(at.field("completions"), why);
     }
-    if let Some(parallel) = number("parallelism").filter(|parallel| *parallel > MOST) {
-        let why = format!("must be less than or equal to {MOST} when completion mode is Indexed");
-        faults.invalid(at.field("parallelism"), parallel, &why);
+    if let Some(parallel) = number("parallelism").filter(|parallel| *parallel > MAX_INDEXED) {
+        let why =
+            format!("must be less than or equal to {MAX_INDEXED} when completion mode is Indexed");
+        errors.invalid(at.field("parallelism"), parallel, &why);
     }
-    if let (Some(all), Some(failed)) = (number("completions"), most_failed.as_i64())
+    if let (Some(all), Some(failed)) = (number("completions"), max_failed.as_i64())
         && failed > all
     {
         let why = "must be less than or equal to completions";
-        faults.invalid(at.field("maxFailedIndexes"), failed, why);
+        errors.invalid(at.field("maxFailedIndexes"), failed, why);
     }
-    if let Some(failed) = most_failed.as_i64().filter(|failed| *failed > MOST) {
-        let why = format!("must be less than or equal to {MOST}");
-        faults.invalid(at.field("maxFailedIndexes"), failed, &why);
+    if let Some(failed) = max_failed.as_i64().filter(|failed| *failed > MAX_INDEXED) {
+        let why = format!("must be less than or equal to {MAX_INDEXED}");
+        errors.invalid(at.field("maxFailedIndexes"), failed, &why);
     }
-    if number("completions").is_some_and(|all| all > MOST) && !per_index.is_null() {
-        many_indexes(spec, MOST, at, faults);
+    if number("completions").is_some_and(|all| all > MAX_INDEXED) && !per_index.is_null() {
+        many_indexes(spec, MAX_INDEXED, at, errors);
     }
 }
 
 /// Applies the tighter limits for a Job with more than `many` completions and a backoff limit per index.
-fn many_indexes(spec: &Value, many: i64, at: Place<'_>, faults: &mut Faults) {
-    const MOST: i64 = 10_000;
+fn many_indexes(spec: &Value, many: i64, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    const MAX_PER_INDEX: i64 = 10_000;
     if spec["maxFailedIndexes"].is_null() {
         let why = format!("must be specified when completions is above {many}");
-        faults.required(at.field("maxFailedIndexes"), &why);
+        errors.required(at.field("maxFailedIndexes"), &why);
     }
     for field in ["parallelism", "maxFailedIndexes"] {
-        if let Some(count) = spec[field].as_i64().filter(|count| *count > MOST) {
+        if let Some(count) = spec[field].as_i64().filter(|count| *count > MAX_PER_INDEX) {
             let why = format!(
-                "must be less than or equal to {MOST} when completions are above {many} and used with backoff limit per index"
+                "must be less than or equal to {MAX_PER_INDEX} when completions are above {many} and used with backoff limit per index"
             );
-            faults.invalid(at.field(field), count, &why);
+            errors.invalid(at.field(field), count, &why);
         }
     }
 }
 
 /// Validates `successPolicy`.
-fn success_policy(spec: &Value, at: Place<'_>, faults: &mut Faults) {
-    const MOST: usize = 20;
+fn success_policy(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    const MAX_RULES: usize = 20;
     let policy = &spec["successPolicy"];
     if policy.is_null() {
         return;
     }
     if spec["completionMode"] != "Indexed" {
         let shown = policy.to_string();
-        faults.invalid_as(at, &shown, "requires indexed completion mode");
+        errors.invalid_as(at, &shown, "requires indexed completion mode");
         return;
     }
     let (rules, at) = (&policy["rules"], at.field("rules"));
     match list(rules).len() {
         0 => {
             let why = "at least one rules must be specified when the successPolicy is specified";
-            faults.required(at, why);
+            errors.required(at, why);
         }
-        count if count > MOST => faults.too_many(at, count, MOST),
+        count if count > MAX_RULES => errors.too_many(at, count, MAX_RULES),
         _ => {}
     }
     let all = spec["completions"].as_i64().unwrap_or_default();
@@ -181,17 +182,17 @@ fn success_policy(spec: &Value, at: Place<'_>, faults: &mut Faults) {
         let (count, indexes) = (&rule["succeededCount"], rule["succeededIndexes"].as_str());
         if count.is_null() && indexes.is_none() {
             let why = "at least one of succeededCount or succeededIndexes must be specified";
-            faults.required(at, why);
+            errors.required(at, why);
         }
         let listed = indexes.map(|text| {
             indexes::count(text, all).unwrap_or_else(|why| {
                 let why = format!("error parsing succeededIndexes: {why}");
-                faults.invalid(at.field("succeededIndexes"), text, &why);
+                errors.invalid(at.field("succeededIndexes"), text, &why);
                 0
             })
         });
         let at = at.field("succeededCount");
-        faults.not_negative(at, count);
+        errors.not_negative(at, count);
         let limits = [
             (Some(all), "the number of specified completions"),
             (
@@ -204,73 +205,73 @@ fn success_policy(spec: &Value, at: Place<'_>, faults: &mut Faults) {
                 && count > most
             {
                 let why = format!("must be less than or equal to {most} ({what})");
-                faults.invalid(at, count, &why);
+                errors.invalid(at, count, &why);
             }
         }
     });
 }
 
 /// Validates `podFailurePolicy`.
-fn failure_policy(spec: &Value, at: Place<'_>, faults: &mut Faults) {
+fn failure_policy(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     const ACTIONS: [&str; 4] = ["Count", "FailIndex", "FailJob", "Ignore"];
-    const MOST: usize = 20;
+    const MAX_RULES: usize = 20;
     let (rules, at) = (&spec["podFailurePolicy"]["rules"], at.field("rules"));
-    if list(rules).len() > MOST {
-        faults.too_many(at, list(rules).len(), MOST);
+    if list(rules).len() > MAX_RULES {
+        errors.too_many(at, list(rules).len(), MAX_RULES);
     }
     each(rules, at, |rule, at| {
-        let action = word(&rule["action"]);
+        let action = as_str(&rule["action"]);
         if action.is_empty() {
             let why = "valid values: [\"Count\" \"FailIndex\" \"FailJob\" \"Ignore\"]";
-            faults.required(at.field("action"), why);
+            errors.required(at.field("action"), why);
         } else if action == "FailIndex" && spec["backoffLimitPerIndex"].is_null() {
             let why = "requires the backoffLimitPerIndex to be set";
-            faults.invalid(at.field("action"), action, why);
+            errors.invalid(at.field("action"), action, why);
         } else {
-            faults.one_of(at.field("action"), &rule["action"], &ACTIONS);
+            errors.one_of(at.field("action"), &rule["action"], &ACTIONS);
         }
-        exit_codes(spec, &rule["onExitCodes"], at.field("onExitCodes"), faults);
+        exit_codes(spec, &rule["onExitCodes"], at.field("onExitCodes"), errors);
         let conditions = at.field("onPodConditions");
         let count = list(&rule["onPodConditions"]).len();
-        if count > MOST {
-            faults.too_many(conditions, count, MOST);
+        if count > MAX_RULES {
+            errors.too_many(conditions, count, MAX_RULES);
         }
         each(&rule["onPodConditions"], conditions, |condition, at| {
-            faults.qualified_name(at.field("type"), word(&condition["type"]));
-            let (status, place) = (&condition["status"], at.field("status"));
-            if word(status).is_empty() {
+            errors.qualified_name(at.field("type"), as_str(&condition["type"]));
+            let (status, field_path) = (&condition["status"], at.field("status"));
+            if as_str(status).is_empty() {
                 let why = "valid values: [\"False\" \"True\" \"Unknown\"]";
-                faults.required(place, why);
+                errors.required(field_path, why);
             } else {
-                faults.one_of(place, status, &["False", "True", "Unknown"]);
+                errors.one_of(field_path, status, &["False", "True", "Unknown"]);
             }
         });
         let by_code = !rule["onExitCodes"].is_null();
         match (by_code, !list(&rule["onPodConditions"]).is_empty()) {
             (true, true) => {
                 let why = "specifying both OnExitCodes and OnPodConditions is not supported";
-                faults.wrong(at, why);
+                errors.invalid_omitted(at, why);
             }
             (false, false) => {
                 let why = "specifying one of OnExitCodes and OnPodConditions is required";
-                faults.wrong(at, why);
+                errors.invalid_omitted(at, why);
             }
             _ => {}
         }
     });
 }
 
-fn exit_codes(spec: &Value, codes: &Value, at: Place<'_>, faults: &mut Faults) {
-    const MOST_CODES: usize = 255;
+fn exit_codes(spec: &Value, codes: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    const MAX_EXIT_CODES: usize = 255;
     if codes.is_null() {
         return;
     }
     let operator = &codes["operator"];
-    if word(operator).is_empty() {
+    if as_str(operator).is_empty() {
         let why = "valid values: [\"In\" \"NotIn\"]";
-        faults.required(at.field("operator"), why);
+        errors.required(at.field("operator"), why);
     } else {
-        faults.one_of(at.field("operator"), operator, &["In", "NotIn"]);
+        errors.one_of(at.field("operator"), operator, &["In", "NotIn"]);
     }
     if let Some(name) = codes["containerName"].as_str() {
         let pod = &spec["template"]["spec"];
@@ -279,61 +280,61 @@ fn exit_codes(spec: &Value, codes: &Value, at: Place<'_>, faults: &mut Faults) {
             .chain(list(&pod["initContainers"]));
         if !containers.any(|container| container["name"] == name) {
             let why = "must be one of the container or initContainer names in the pod template";
-            faults.invalid(at.field("containerName"), name, why);
+            errors.invalid(at.field("containerName"), name, why);
         }
     }
     let (values, at) = (&codes["values"], at.field("values"));
     match list(values).len() {
-        0 => faults.invalid(at, values.clone(), "at least one value is required"),
-        count if count > MOST_CODES => faults.too_many(at, count, MOST_CODES),
+        0 => errors.invalid(at, values.clone(), "at least one value is required"),
+        count if count > MAX_EXIT_CODES => errors.too_many(at, count, MAX_EXIT_CODES),
         _ => {}
     }
     let mut seen = BTreeSet::new();
     each(values, at, |value, at| {
         let code = value.as_i64().unwrap_or_default();
         if operator == "In" && code == 0 {
-            faults.invalid(at, code, "must not be 0 for the In operator");
+            errors.invalid(at, code, "must not be 0 for the In operator");
         }
         if !seen.insert(code) {
-            faults.duplicate(at, code);
+            errors.duplicate(at, code);
         }
     });
     if !list(values).is_sorted_by_key(|value| value.as_i64().unwrap_or_default()) {
-        faults.invalid(at, values.clone(), "must be ordered");
+        errors.invalid(at, values.clone(), "must be ordered");
     }
 }
 
 /// Validates the selector, which must be the generated one unless `manualSelector` is set.
-fn selected_pods(object: &Value, faults: &mut Faults) {
-    let (spec, at) = (&object["spec"], Place::Root("spec"));
+fn validate_selector(object: &Value, errors: &mut FieldErrors) {
+    let (spec, at) = (&object["spec"], FieldPath::Root("spec"));
     let selector = &spec["selector"];
     if selector.is_null() {
-        faults.required(at.field("selector"), "");
+        errors.required(at.field("selector"), "");
     } else if spec["manualSelector"] != true {
-        generated(object, at, faults);
+        validate_generated(object, at, errors);
     }
-    faults.selector(at.field("selector"), selector);
+    errors.selector(at.field("selector"), selector);
     if pod_spec::matches(selector, &spec["template"]) == Some(false) {
         let labels = &spec["template"]["metadata"]["labels"];
         let why = "`selector` does not match template `labels`";
-        faults.invalid(at.field("template.metadata.labels"), labels.clone(), why);
+        errors.invalid(at.field("template.metadata.labels"), labels.clone(), why);
     }
 }
 
 /// Checks that the generated selector and labels have the values that the server gives them.
-fn generated(object: &Value, at: Place<'_>, faults: &mut Faults) {
+fn validate_generated(object: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (spec, metadata) = (&object["spec"], &object["metadata"]);
     let labels = &spec["template"]["metadata"]["labels"];
     let mut expected = Map::new();
     for (names, value) in [(UID_LABELS, "uid"), (NAME_LABELS, "name")] {
-        let value = word(&metadata[value]);
+        let value = as_str(&metadata[value]);
         for name in names {
             let why = format!("must be '{value}'");
-            let place = at.field("template.metadata.labels");
+            let field_path = at.field("template.metadata.labels");
             match labels[name].as_str() {
-                None => faults.required(place.key(name), &why),
+                None => errors.required(field_path.key(name), &why),
                 Some(found) if found != value => {
-                    faults.invalid(place.key(name), labels.clone(), &why);
+                    errors.invalid(field_path.key(name), labels.clone(), &why);
                 }
                 Some(_) => {}
             }
@@ -343,13 +344,13 @@ fn generated(object: &Value, at: Place<'_>, faults: &mut Faults) {
     let pod = json!({"metadata": {"labels": expected}});
     if pod_spec::matches(&spec["selector"], &pod) == Some(false) {
         let why = "`selector` not auto-generated";
-        faults.invalid_selector(at.field("selector"), &spec["selector"], why);
+        errors.invalid_selector(at.field("selector"), &spec["selector"], why);
     }
 }
 
 /// Rejects changes to a Job's immutable fields.
-pub fn change(new: &Value, old: &Value, faults: &mut Faults) {
-    let (stored, at) = (old, Place::Root("spec"));
+pub fn validate_update(new: &Value, old: &Value, errors: &mut FieldErrors) {
+    let (stored, at) = (old, FieldPath::Root("spec"));
     let (new, old) = (&new["spec"], &old["spec"]);
     let mut fixed = vec![
         "selector",
@@ -367,44 +368,44 @@ pub fn change(new: &Value, old: &Value, faults: &mut Faults) {
     {
         let why = "can only be modified in tandem with spec.parallelism";
         let count = new["completions"].clone();
-        faults.invalid(at.field("completions"), count, why);
+        errors.invalid(at.field("completions"), count, why);
     }
     for field in fixed {
         if new[field] == old[field] {
             continue;
         }
-        let (place, why) = (at.field(field), "field is immutable");
+        let (field_path, why) = (at.field(field), "field is immutable");
         if new[field].is_object() {
-            faults.invalid_as(place, &new[field].to_string(), why);
+            errors.invalid_as(field_path, &new[field].to_string(), why);
         } else {
-            faults.invalid(place, new[field].clone(), why);
+            errors.invalid(field_path, new[field].clone(), why);
         }
     }
-    let may_move = waits(stored);
-    if fixed_template(new, may_move) != fixed_template(old, may_move) {
+    let is_suspended = is_fully_suspended(stored);
+    if immutable_template(new, is_suspended) != immutable_template(old, is_suspended) {
         let (template, at) = (&new["template"], at.field("template"));
         let why = "field is immutable";
-        if may_move {
+        if is_suspended {
             let shown = template["spec"].to_string();
-            faults.invalid_as(at.field("spec"), &shown, why);
+            errors.invalid_as(at.field("spec"), &shown, why);
         } else {
             let shown = template.to_string();
-            faults.invalid_as(at, &shown, why);
+            errors.invalid_as(at, &shown, why);
         }
     }
 }
 
 /// Returns whether a Job is suspended and has no active pods left.
-fn waits(job: &Value) -> bool {
+fn is_fully_suspended(job: &Value) -> bool {
     let status = &job["status"];
     let is_over = status["startTime"].is_null() || is_true(job, "Suspended");
     job["spec"]["suspend"] == true && is_over && status["active"].as_i64().unwrap_or_default() == 0
 }
 
 /// Returns the immutable part of the pod template. A suspended Job's pod metadata, scheduling and resources may change.
-fn fixed_template(spec: &Value, may_move: bool) -> Value {
+fn immutable_template(spec: &Value, is_suspended: bool) -> Value {
     let mut template = spec["template"].clone();
-    if !may_move {
+    if !is_suspended {
         return template;
     }
     drop_field(&mut template, "metadata");
@@ -419,7 +420,8 @@ fn fixed_template(spec: &Value, may_move: bool) -> Value {
             }
         }
         for field in ["containers", "initContainers"] {
-            crate::json::each(pod, field).for_each(|container| drop_field(container, "resources"));
+            crate::json::each_mut(pod, field)
+                .for_each(|container| drop_field(container, "resources"));
         }
     }
     template

@@ -8,17 +8,17 @@ use serde_json::Value;
 
 use super::indexes;
 use crate::{
-    field_errors::{Faults, Place, each},
-    json::{condition, is_true, list, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, condition, is_true, list},
 };
 
 /// The updated Job and the stored one.
-struct Change<'v> {
+struct StatusUpdate<'v> {
     new: &'v Value,
     old: &'v Value,
 }
 
-impl Change<'_> {
+impl StatusUpdate<'_> {
     fn has(&self, condition: &str) -> bool {
         is_true(self.new, condition)
     }
@@ -28,7 +28,7 @@ impl Change<'_> {
     }
 
     /// Returns whether the condition became True or stopped being True.
-    fn turns(&self, condition: &str) -> bool {
+    fn toggled(&self, condition: &str) -> bool {
         self.has(condition) != self.had(condition)
     }
 
@@ -37,7 +37,7 @@ impl Change<'_> {
     }
 
     /// Returns whether a status count changed. An absent count is 0.
-    fn counts_otherwise(&self, field: &str) -> bool {
+    fn count_differs(&self, field: &str) -> bool {
         count(self.new, field) != count(self.old, field)
     }
 }
@@ -51,62 +51,62 @@ fn is_finished(job: &Value) -> bool {
 }
 
 /// Validates an update of a Job's status.
-pub fn change(new: &Value, old: &Value, faults: &mut Faults) {
-    let change = Change { new, old };
-    let (status, at) = (&new["status"], Place::Root("status"));
+pub fn change(new: &Value, old: &Value, errors: &mut FieldErrors) {
+    let change = StatusUpdate { new, old };
+    let (status, at) = (&new["status"], FieldPath::Root("status"));
     let counts = ["active", "succeeded", "failed", "ready", "terminating"];
-    faults.none_negative(status, at, &counts);
-    uncounted(status, at.field("uncountedTerminatedPods"), faults);
+    errors.none_negative(status, at, &counts);
+    uncounted(status, at.field("uncountedTerminatedPods"), errors);
     for why in conditions(&change) {
-        faults.wrong(at.field("conditions"), &why);
+        errors.invalid_omitted(at.field("conditions"), &why);
     }
-    times(&change, at, faults);
-    pods(&change, at, faults);
-    listed(&change, at, faults);
+    times(&change, at, errors);
+    pods(&change, at, errors);
+    index_lists(&change, at, errors);
 }
 
 /// Validates `uncountedTerminatedPods`.
-fn uncounted(status: &Value, at: Place<'_>, faults: &mut Faults) {
+fn uncounted(status: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let pods = &status["uncountedTerminatedPods"];
     let mut seen = BTreeSet::new();
     for field in ["succeeded", "failed"] {
         each(&pods[field], at.field(field), |uid, at| {
-            if word(uid).is_empty() {
-                faults.invalid(at, "", "must not be empty");
-            } else if !seen.insert(word(uid)) {
-                faults.duplicate(at, word(uid));
+            if as_str(uid).is_empty() {
+                errors.invalid(at, "", "must not be empty");
+            } else if !seen.insert(as_str(uid)) {
+                errors.duplicate(at, as_str(uid));
             }
         });
     }
 }
 
 /// Returns the errors in the conditions that describe how a Job ends.
-fn conditions(change: &Change<'_>) -> Vec<String> {
+fn conditions(change: &StatusUpdate<'_>) -> Vec<String> {
     const COMPLETE: &str = "Complete";
     const FAILED: &str = "Failed";
     const MET: &str = "SuccessCriteriaMet";
     const TARGET: &str = "FailureTarget";
-    let (has, had, turns) = (
+    let (has, had, toggled) = (
         |condition| change.has(condition),
         |condition| change.had(condition),
-        |condition| change.turns(condition),
+        |condition| change.toggled(condition),
     );
     let has_policy = !change.new["spec"]["successPolicy"].is_null();
     let rules = [
         (
-            (turns(COMPLETE) || turns(FAILED)) && has(COMPLETE) && has(FAILED),
+            (toggled(COMPLETE) || toggled(FAILED)) && has(COMPLETE) && has(FAILED),
             "cannot set Complete=True and Failed=true conditions",
         ),
         (
-            (turns(COMPLETE) || turns(TARGET)) && has(COMPLETE) && has(TARGET),
+            (toggled(COMPLETE) || toggled(TARGET)) && has(COMPLETE) && has(TARGET),
             "cannot set Complete=True and FailureTarget=true conditions",
         ),
         (
-            (turns(FAILED) || change.differs("failedIndexes")) && has(FAILED) && !has(TARGET),
+            (toggled(FAILED) || change.differs("failedIndexes")) && has(FAILED) && !has(TARGET),
             "cannot set Failed=True condition without the FailureTarget=true condition",
         ),
         (
-            (turns(COMPLETE) || turns(MET)) && has(COMPLETE) && !has(MET),
+            (toggled(COMPLETE) || toggled(MET)) && has(COMPLETE) && !has(MET),
             "cannot set Complete=True condition without the SuccessCriteriaMet=true condition",
         ),
         (
@@ -143,7 +143,7 @@ fn conditions(change: &Change<'_>) -> Vec<String> {
 }
 
 /// Validates `startTime` and `completionTime`.
-fn times(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
+fn times(change: &StatusUpdate<'_>, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (status, before) = (&change.new["status"], &change.old["status"]);
     let (start, end) = (&status["startTime"], &status["completionTime"]);
     let (start_at, end_at) = (at.field("startTime"), at.field("completionTime"));
@@ -152,13 +152,13 @@ fn times(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
         change.differs("completionTime"),
     );
     let is_complete = change.has("Complete");
-    if change.turns("Complete") || end_differs {
+    if change.toggled("Complete") || end_differs {
         if !end.is_null() && !is_complete {
             let why = "cannot set completionTime when there is no Complete=True condition";
-            faults.invalid(end_at, end.clone(), why);
+            errors.invalid(end_at, end.clone(), why);
         }
         if end.is_null() && is_complete {
-            faults.required(end_at, "completionTime is required for Complete jobs");
+            errors.required(end_at, "completionTime is required for Complete jobs");
         }
     }
     // Both timestamps have the same format, so string order is time order.
@@ -166,36 +166,36 @@ fn times(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
         && let (Some(start), Some(end)) = (start.as_str(), end.as_str())
         && end < start
     {
-        faults.invalid(end_at, end, "must be equal to or after `startTime`");
+        errors.invalid(end_at, end, "must be equal to or after `startTime`");
     }
     if end_differs && !end.is_null() && !before["completionTime"].is_null() {
-        faults.invalid(end_at, end.clone(), "field is immutable");
+        errors.invalid(end_at, end.clone(), "field is immutable");
     }
     let spec = &change.new["spec"];
     let is_suspended = spec["suspend"] == true;
     let finishes = is_finished(change.new) != is_finished(change.old);
     let never_runs = is_suspended && spec["completions"] == 0;
     if (finishes || start_differs) && !never_runs && start.is_null() && is_finished(change.new) {
-        faults.required(start_at, "startTime is required for finished job");
+        errors.required(start_at, "startTime is required for finished job");
     }
     let resumes = change.had("Suspended")
         && condition(change.new, "Suspended").is_some_and(|found| found["status"] == "False");
     if start_differs && !resumes && !is_suspended && !before["startTime"].is_null() {
         let why = "field is immutable for unsuspended job once set";
-        faults.invalid(start_at, start.clone(), why);
+        errors.invalid(start_at, start.clone(), why);
     }
 }
 
 /// Validates the pod counts.
-fn pods(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
+fn pods(change: &StatusUpdate<'_>, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (status, spec) = (&change.new["status"], &change.new["spec"]);
     let number = |field| count(change.new, field);
     let finishes = is_finished(change.new) != is_finished(change.old);
     if is_finished(change.new) {
         for field in ["active", "terminating"] {
-            if (finishes || change.counts_otherwise(field)) && number(field) > 0 {
+            if (finishes || change.count_differs(field)) && number(field) > 0 {
                 let why = format!("{field}>0 is invalid for finished job");
-                faults.invalid(at.field(field), number(field), &why);
+                errors.invalid(at.field(field), number(field), &why);
             }
         }
         let uncounted = &status["uncountedTerminatedPods"];
@@ -205,29 +205,32 @@ fn pods(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
         if (finishes || change.differs("uncountedTerminatedPods")) && is_any {
             let shown = uncounted.to_string();
             let at = at.field("uncountedTerminatedPods");
-            faults.invalid_as(at, &shown, "must be empty for finished job");
+            errors.invalid_as(at, &shown, "must be empty for finished job");
         }
     }
-    let is_other = change.differs("ready") || change.counts_otherwise("active");
-    if is_other && number("ready") > number("active") {
+    let has_changed = change.differs("ready") || change.count_differs("active");
+    if has_changed && number("ready") > number("active") {
         let why = "cannot set more ready pods than active";
-        faults.invalid(at.field("ready"), number("ready"), why);
+        errors.invalid(at.field("ready"), number("ready"), why);
     }
     // An elastic Indexed Job may be scaled down.
     let may_shrink =
         spec["completionMode"] == "Indexed" && spec["completions"] == spec["parallelism"];
-    for (field, is_kept) in [("failed", true), ("succeeded", !may_shrink)] {
-        if is_kept && number(field) < count(change.old, field) {
+    for (field, is_monotonic) in [("failed", true), ("succeeded", !may_shrink)] {
+        if is_monotonic && number(field) < count(change.old, field) {
             let why = format!("cannot decrease the {field} counter");
-            faults.invalid(at.field(field), number(field), &why);
+            errors.invalid(at.field(field), number(field), &why);
         }
     }
 }
 
 /// Validates `completedIndexes` and `failedIndexes`.
-fn listed(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
+fn index_lists(change: &StatusUpdate<'_>, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (status, spec) = (&change.new["status"], &change.new["spec"]);
-    let (completed, failed) = (word(&status["completedIndexes"]), &status["failedIndexes"]);
+    let (completed, failed) = (
+        as_str(&status["completedIndexes"]),
+        &status["failedIndexes"],
+    );
     let (completed_at, failed_at) = (at.field("completedIndexes"), at.field("failedIndexes"));
     let all = spec["completions"].as_i64();
     let (completed_differs, failed_differs) = (
@@ -237,11 +240,11 @@ fn listed(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
     if completed_differs {
         if let Some(Err(why)) = all.map(|all| indexes::count(completed, all)) {
             let why = format!("error parsing completedIndexes: {why}");
-            faults.invalid(completed_at, completed, &why);
+            errors.invalid(completed_at, completed, &why);
         }
         if !completed.is_empty() && spec["completionMode"] != "Indexed" {
             let why = "cannot set non-empty completedIndexes when non-indexed completion mode";
-            faults.invalid(completed_at, completed, why);
+            errors.invalid(completed_at, completed, why);
         }
     }
     let Some(failed) = failed.as_str() else {
@@ -251,16 +254,16 @@ fn listed(change: &Change<'_>, at: Place<'_>, faults: &mut Faults) {
     if failed_differs {
         if !has_limit {
             let why = "cannot set non-null failedIndexes when backoffLimitPerIndex is null";
-            faults.invalid(failed_at, failed, why);
+            errors.invalid(failed_at, failed, why);
         } else if let Some(Err(why)) = all.map(|all| indexes::count(failed, all)) {
             let why = format!("error parsing failedIndexes: {why}");
-            faults.invalid(failed_at, failed, &why);
+            errors.invalid(failed_at, failed, &why);
         }
     }
     if (failed_differs || completed_differs)
-        && let Some(index) = all.and_then(|all| indexes::common(completed, failed, all))
+        && let Some(index) = all.and_then(|all| indexes::first_overlap(completed, failed, all))
     {
         let why = format!("failedIndexes and completedIndexes overlap at index: {index}");
-        faults.invalid(failed_at, failed, &why);
+        errors.invalid(failed_at, failed, &why);
     }
 }

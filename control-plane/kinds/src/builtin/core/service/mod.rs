@@ -6,7 +6,7 @@ mod validation;
 
 use evenkeel_api::{
     kind::{Column, RequestContext, Strategy},
-    status::Failure,
+    status::StatusError,
 };
 use evenkeel_shared::field::FieldError;
 use serde_json::{Value, json};
@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 use crate::{
     builtin::{load_balancer, networking::load_balancer},
     column::{age, shown, wide},
-    field_errors::{Faults, Place},
-    json::{at, child, drop_field, drop_nothing, each, fill, items, number, text},
+    field_errors::{FieldErrors, FieldPath},
+    json::{at, child, drop_empty, drop_field, each_mut, fill, items, number, text},
     print,
 };
 
@@ -56,7 +56,7 @@ pub fn columns() -> Vec<Column> {
 }
 
 fn external(object: &Value) -> String {
-    let given = print::texts(items(object, "/spec/externalIPs")).join(",");
+    let given = print::strings(items(object, "/spec/externalIPs")).join(",");
     match text(object, "/spec/type") {
         "ExternalName" => text(object, "/spec/externalName").to_owned(),
         "LoadBalancer" => {
@@ -91,7 +91,7 @@ pub struct Service;
 
 impl Strategy for Service {
     fn default(&self, object: &mut Value) {
-        drop_nothing(object);
+        drop_empty(object);
         let Some(spec) = child(object, "spec") else {
             return;
         };
@@ -105,7 +105,7 @@ impl Strategy for Service {
         } else if spec["sessionAffinity"] == "None" {
             drop_field(spec, "sessionAffinityConfig");
         }
-        for port in each(spec, "ports") {
+        for port in each_mut(spec, "ports") {
             fill(port, "protocol", "TCP");
             if port["targetPort"].is_null() || port["targetPort"] == 0 || port["targetPort"] == "" {
                 port["targetPort"] = port["port"].clone();
@@ -120,13 +120,13 @@ impl Strategy for Service {
         }
         if type_ == "LoadBalancer" {
             fill(spec, "allocateLoadBalancerNodePorts", true);
-            load_balancer::complete(object);
+            load_balancer::default_ip_mode(object);
         }
     }
 
-    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), Failure> {
+    fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
         if let Some(spec) = child(object, "spec") {
-            addresses::complete(spec);
+            addresses::default_ip_fields(spec);
         }
         fill(object, "status", json!({"loadBalancer": {}}));
         Ok(())
@@ -137,32 +137,32 @@ impl Strategy for Service {
         _: &RequestContext,
         new: &mut Value,
         old: &Value,
-    ) -> Result<(), Failure> {
-        update::follow(new, old);
+    ) -> Result<(), StatusError> {
+        update::prepare(new, old);
         Ok(())
     }
 
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
         let (spec, before) = (&new["spec"], old.map(|old| &old["spec"]));
-        let mut faults = Faults::default();
-        addresses::refused(spec, before, &mut faults);
+        let mut faults = FieldErrors::default();
+        addresses::validate_allocation(spec, before, &mut faults);
         if faults.count() > 0 {
             // An allocation error replaces all other errors, as in kube-apiserver.
-            *errors = faults.found();
+            *errors = faults.into_vec();
             return;
         }
         if let Some(before) = before {
             update::check(spec, before, &mut faults);
-            validation::class(spec, Place::Root("spec"), &mut faults);
+            validation::class(spec, FieldPath::Root("spec"), &mut faults);
         }
         validation::service(new, old, &mut faults);
-        errors.extend(faults.found());
+        errors.extend(faults.into_vec());
     }
 
     fn check_part(&self, _: &str, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
-        let mut faults = Faults::default();
-        load_balancer::of_service(new, old, &mut faults);
-        errors.extend(faults.found());
+        let mut faults = FieldErrors::default();
+        load_balancer::validate_service_status(new, old, &mut faults);
+        errors.extend(faults.into_vec());
     }
 
     fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {

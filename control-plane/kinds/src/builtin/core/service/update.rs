@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::addresses::{complete, given_ports, is_headless};
+use super::addresses::{default_ip_fields, is_headless, requested_node_ports};
 use crate::{
-    field_errors::{Faults, Place},
-    json::{child, drop_field, each, keep, list, number, word},
+    field_errors::{FieldErrors, FieldPath},
+    json::{as_str, child, copy_field, drop_field, each_mut, list, number},
 };
 
 pub fn is_external_name(spec: &Value) -> bool {
@@ -14,10 +14,10 @@ pub fn is_external_name(spec: &Value) -> bool {
 
 /// Returns whether the Service's type has node ports.
 pub fn has_node_ports(spec: &Value) -> bool {
-    ["NodePort", "LoadBalancer"].contains(&word(&spec["type"]))
+    ["NodePort", "LoadBalancer"].contains(&as_str(&spec["type"]))
 }
 
-fn is_balanced(spec: &Value) -> bool {
+fn is_load_balancer(spec: &Value) -> bool {
     spec["type"] == "LoadBalancer"
 }
 
@@ -27,46 +27,46 @@ pub fn is_exposed(spec: &Value) -> bool {
 }
 
 /// Returns whether the Service needs a `healthCheckNodePort`.
-pub fn is_checked(spec: &Value) -> bool {
-    is_balanced(spec) && spec["externalTrafficPolicy"] == "Local"
+pub fn needs_health_check(spec: &Value) -> bool {
+    is_load_balancer(spec) && spec["externalTrafficPolicy"] == "Local"
 }
 
 /// Carries over allocated values that the update omits, and drops fields that the new type does not use. A field that the
 /// update also changed is kept, so that validation rejects it.
-pub fn follow(new: &mut Value, old: &Value) {
+pub fn prepare(new: &mut Value, old: &Value) {
     let before = &old["spec"];
     let Some(spec) = child(new, "spec") else {
         return;
     };
-    stay(spec, before);
-    leave(spec, before);
-    complete(spec);
-    if !is_balanced(spec) && new["status"]["loadBalancer"].is_object() {
+    preserve_allocated(spec, before);
+    drop_old_type_fields(spec, before);
+    default_ip_fields(spec);
+    if !is_load_balancer(spec) && new["status"]["loadBalancer"].is_object() {
         new["status"]["loadBalancer"] = json!({});
     }
 }
 
 /// Carries over the cluster IPs, IP family policy and node ports that the update omits.
-fn stay(spec: &mut Value, before: &Value) {
+fn preserve_allocated(spec: &mut Value, before: &Value) {
     if !is_external_name(spec) && !is_external_name(before) {
-        if word(&spec["clusterIP"]).is_empty() {
-            keep(spec, before, "clusterIP");
+        if as_str(&spec["clusterIP"]).is_empty() {
+            copy_field(spec, before, "clusterIP");
         }
         if list(&spec["clusterIPs"]).is_empty() {
-            keep(spec, before, "clusterIPs");
+            copy_field(spec, before, "clusterIPs");
         }
         if spec["ipFamilyPolicy"].is_null() {
-            keep(spec, before, "ipFamilyPolicy");
+            copy_field(spec, before, "ipFamilyPolicy");
         }
     }
     // A change to `clusterIP` also applies to an unchanged `clusterIPs`.
     let address = spec["clusterIP"].clone();
     if address == before["clusterIP"] {
         if list(&spec["clusterIPs"]).is_empty() {
-            keep(spec, before, "clusterIPs");
+            copy_field(spec, before, "clusterIPs");
         }
     } else if spec["clusterIPs"] == before["clusterIPs"] {
-        if word(&address).is_empty() {
+        if as_str(&address).is_empty() {
             drop_field(spec, "clusterIPs");
         } else {
             spec["clusterIPs"] = json!([address]);
@@ -82,22 +82,25 @@ fn stay(spec: &mut Value, before: &Value) {
         }
     }
     if has_node_ports(spec) && has_node_ports(before) {
-        node_ports(spec, before);
+        preserve_node_ports(spec, before);
     }
-    if is_checked(spec) && is_checked(before) && number(spec, "/healthCheckNodePort") == 0 {
-        keep(spec, before, "healthCheckNodePort");
+    if needs_health_check(spec)
+        && needs_health_check(before)
+        && number(spec, "/healthCheckNodePort") == 0
+    {
+        copy_field(spec, before, "healthCheckNodePort");
     }
 }
 
 /// Carries over each omitted node port by port name, unless another port now uses it.
-fn node_ports(spec: &mut Value, before: &Value) {
-    let given = given_ports(spec);
-    for port in each(spec, "ports") {
+fn preserve_node_ports(spec: &mut Value, before: &Value) {
+    let given = requested_node_ports(spec);
+    for port in each_mut(spec, "ports") {
         if number(port, "/nodePort") != 0 {
             continue;
         }
         let mut known = list(&before["ports"]).iter();
-        let known = known.rfind(|known| word(&known["name"]) == word(&port["name"]));
+        let known = known.rfind(|known| as_str(&known["name"]) == as_str(&port["name"]));
         let known = known.map_or(0, |known| number(known, "/nodePort"));
         if known != 0 && !given.contains(&known) {
             port["nodePort"] = known.into();
@@ -106,54 +109,56 @@ fn node_ports(spec: &mut Value, before: &Value) {
 }
 
 /// Drops the unchanged fields that only the previous type uses.
-fn leave(spec: &mut Value, before: &Value) {
-    let mut gone: Vec<&[&str]> = Vec::new();
+fn drop_old_type_fields(spec: &mut Value, before: &Value) {
+    let mut obsolete: Vec<&[&str]> = Vec::new();
     if is_external_name(spec) && !is_external_name(before) {
-        gone.push(&["clusterIP", "clusterIPs"]);
-        gone.push(&["ipFamilies"]);
-        gone.push(&["ipFamilyPolicy"]);
+        obsolete.push(&["clusterIP", "clusterIPs"]);
+        obsolete.push(&["ipFamilies"]);
+        obsolete.push(&["ipFamilyPolicy"]);
     }
-    if is_balanced(before) && !is_balanced(spec) {
-        gone.push(&["allocateLoadBalancerNodePorts"]);
-        gone.push(&["loadBalancerClass"]);
+    if is_load_balancer(before) && !is_load_balancer(spec) {
+        obsolete.push(&["allocateLoadBalancerNodePorts"]);
+        obsolete.push(&["loadBalancerClass"]);
     }
-    if is_checked(before) && !is_checked(spec) {
-        gone.push(&["healthCheckNodePort"]);
+    if needs_health_check(before) && !needs_health_check(spec) {
+        obsolete.push(&["healthCheckNodePort"]);
     }
     if is_exposed(before) && !is_exposed(spec) {
-        gone.push(&["externalTrafficPolicy"]);
+        obsolete.push(&["externalTrafficPolicy"]);
     }
-    for fields in gone {
+    for fields in obsolete {
         if fields.iter().all(|field| spec[*field] == before[*field]) {
             for field in fields {
                 drop_field(spec, field);
             }
         }
     }
-    let is_same = given_ports(spec).is_subset(&given_ports(before));
+    let is_same = requested_node_ports(spec).is_subset(&requested_node_ports(before));
     if has_node_ports(before) && !has_node_ports(spec) && is_same {
-        each(spec, "ports").for_each(|port| drop_field(port, "nodePort"));
+        each_mut(spec, "ports").for_each(|port| drop_field(port, "nodePort"));
     }
 }
 
 /// Rejects changes to the cluster IPs, IP families and other immutable fields. An unset cluster IP cannot be set later either,
 /// because each member cluster has already allocated one.
-pub fn check(new: &Value, old: &Value, faults: &mut Faults) {
-    const WHY: &str = "may not change once set";
-    let at = Place::Root("spec");
-    if is_balanced(new) && is_balanced(old) && new["loadBalancerClass"] != old["loadBalancerClass"]
+pub fn check(new: &Value, old: &Value, errors: &mut FieldErrors) {
+    const IMMUTABLE: &str = "may not change once set";
+    let at = FieldPath::Root("spec");
+    if is_load_balancer(new)
+        && is_load_balancer(old)
+        && new["loadBalancerClass"] != old["loadBalancerClass"]
     {
         let class = new["loadBalancerClass"].clone();
-        faults.invalid(at.field("loadBalancerClass"), class, WHY);
+        errors.invalid(at.field("loadBalancerClass"), class, IMMUTABLE);
     }
     let health = |spec: &Value| number(spec, "/healthCheckNodePort");
-    if is_checked(new) && is_checked(old) && health(new) != health(old) {
-        faults.forbidden(at.field("healthCheckNodePort"), "field is immutable");
+    if needs_health_check(new) && needs_health_check(old) && health(new) != health(old) {
+        errors.forbidden(at.field("healthCheckNodePort"), "field is immutable");
     }
     if is_external_name(new) || is_external_name(old) || is_headless(new) && is_headless(old) {
         return;
     }
-    let place = at.field("clusterIPs");
+    let field_path = at.field("clusterIPs");
     let (now, before) = (list(&new["clusterIPs"]), list(&old["clusterIPs"]));
     let changed: Vec<usize> = if now.len() == before.len() {
         let pairs = now.iter().zip(before).enumerate();
@@ -165,20 +170,20 @@ pub fn check(new: &Value, old: &Value, faults: &mut Faults) {
         vec![0]
     };
     for index in changed {
-        faults.invalid(place.index(index), now.to_vec(), WHY);
+        errors.invalid(field_path.index(index), now.to_vec(), IMMUTABLE);
     }
     if is_headless(new) != is_headless(old) {
         return;
     }
-    let place = at.field("ipFamilies");
+    let field_path = at.field("ipFamilies");
     let (families, before) = (list(&new["ipFamilies"]), list(&old["ipFamilies"]));
     if families.len() == before.len() {
         for _ in families.iter().zip(before).filter(|(now, was)| now != was) {
-            faults.invalid(place.index(0), families.to_vec(), WHY);
+            errors.invalid(field_path.index(0), families.to_vec(), IMMUTABLE);
         }
     } else if let (Some(first), Some(was)) = (families.first(), before.first())
         && first != was
     {
-        faults.invalid(place.index(0), now.to_vec(), WHY);
+        errors.invalid(field_path.index(0), now.to_vec(), IMMUTABLE);
     }
 }

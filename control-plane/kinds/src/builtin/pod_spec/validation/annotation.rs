@@ -3,10 +3,10 @@
 
 use serde_json::Value;
 
-use super::{mount::descending, security::every_container, windows};
+use super::{mount::descending_path, security::every_container, windows};
 use crate::{
-    field_errors::{Faults, Place},
-    json::{list, pairs, word},
+    field_errors::{FieldErrors, FieldPath},
+    json::{as_str, list, pairs},
 };
 
 const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
@@ -16,37 +16,37 @@ const SECCOMP: &str = "container.seccomp.security.alpha.kubernetes.io/";
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 
 /// Validates the annotation keys and values of a pod or pod template.
-pub fn annotations(metadata: &Value, spec: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn annotations(metadata: &Value, spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     for (key, _) in pairs(metadata, "/annotations") {
-        faults.qualified_name(at, &key.to_lowercase());
+        errors.qualified_name(at, &key.to_lowercase());
     }
-    values(metadata, spec, at, faults);
+    values(metadata, spec, at, errors);
 }
 
 /// Validates the values of the well-known annotations.
-pub fn values(metadata: &Value, spec: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn values(metadata: &Value, spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     for (key, value) in pairs(metadata, "/annotations") {
-        if key == MIRROR && word(&spec["nodeName"]).is_empty() {
+        if key == MIRROR && as_str(&spec["nodeName"]).is_empty() {
             let why = "must set spec.nodeName if mirror pod annotation is set";
-            faults.invalid(at.key(key), value, why);
+            errors.invalid(at.key(key), value, why);
         }
         if key == DELETION_COST && !is_number(value) {
-            faults.invalid(at.key(key), value, "must be a 32bit integer");
+            errors.invalid(at.key(key), value, "must be a 32bit integer");
         }
         if key == SECCOMP_OF_POD || key.starts_with(SECCOMP) {
-            seccomp(value, at.field(key), faults);
+            seccomp(value, at.field(key), errors);
         }
         if let Some(container) = key.strip_prefix(APP_ARMOR) {
             let all = ["initContainers", "containers", "ephemeralContainers"];
             let mut all = all.into_iter().flat_map(|field| list(&spec[field]));
             if !all.any(|found| found["name"] == container) {
-                faults.invalid(at.key(key), container, "container not found");
+                errors.invalid(at.key(key), container, "container not found");
             }
             let is_known = ["", "runtime/default", "unconfined"].contains(&value);
             if !is_known && !value.starts_with("localhost/") {
                 let shown = Value::from(value);
                 let why = format!("invalid AppArmor profile name: {shown}");
-                faults.invalid(at.key(key), value, &why);
+                errors.invalid(at.key(key), value, &why);
             }
         }
     }
@@ -58,46 +58,46 @@ fn is_number(value: &str) -> bool {
     is_plain && value.parse::<i32>().is_ok()
 }
 
-fn seccomp(profile: &str, at: Place<'_>, faults: &mut Faults) {
+fn seccomp(profile: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if let Some(path) = profile.strip_prefix("localhost/") {
-        descending(path, at, faults);
+        descending_path(path, at, errors);
     } else if !["runtime/default", "docker/default", "unconfined"].contains(&profile) {
-        faults.invalid(at, profile, "must be a valid seccomp profile");
+        errors.invalid(at, profile, "must be a valid seccomp profile");
     }
 }
 
 /// Checks that a new pod's seccomp and AppArmor annotations match its fields. `at` is the path of the pod spec.
-pub fn profiles(metadata: &Value, spec: &Value, at: Place<'_>, faults: &mut Faults) {
-    let written = |key: &str| metadata["annotations"][key].as_str();
+pub fn profiles(metadata: &Value, spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    let annotated = |key: &str| metadata["annotations"][key].as_str();
     let (context, of_pod) = (&spec["securityContext"], at.field("securityContext"));
     same_profile(
         "seccomp",
-        written(SECCOMP_OF_POD),
+        annotated(SECCOMP_OF_POD),
         &context["seccompProfile"],
         of_pod.field("seccompProfile"),
-        faults,
+        errors,
     );
     every_container(spec, at, |container, at| {
-        let (name, own) = (word(&container["name"]), &container["securityContext"]);
+        let (name, own) = (as_str(&container["name"]), &container["securityContext"]);
         let at = at.field("securityContext");
         same_profile(
             "seccomp",
-            written(&format!("{SECCOMP}{name}")),
+            annotated(&format!("{SECCOMP}{name}")),
             &own["seccompProfile"],
             at.field("seccompProfile"),
-            faults,
+            errors,
         );
         let profile = match &own["appArmorProfile"] {
             Value::Null => &context["appArmorProfile"],
             profile => profile,
         };
-        if !windows::is_for(spec, "windows") {
+        if !windows::has_os(spec, "windows") {
             same_profile(
                 "apparmor",
-                written(&format!("{APP_ARMOR}{name}")),
+                annotated(&format!("{APP_ARMOR}{name}")),
                 profile,
                 at.field("appArmorProfile"),
-                faults,
+                errors,
             );
         }
     });
@@ -105,23 +105,23 @@ pub fn profiles(metadata: &Value, spec: &Value, at: Place<'_>, faults: &mut Faul
 
 fn same_profile(
     what: &str,
-    written: Option<&str>,
+    annotated: Option<&str>,
     profile: &Value,
-    at: Place<'_>,
-    faults: &mut Faults,
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
 ) {
-    let Some(written) = written.filter(|_| !profile.is_null()) else {
+    let Some(annotated) = annotated.filter(|_| !profile.is_null()) else {
         return;
     };
     let is_default =
-        written == "runtime/default" || what == "seccomp" && written == "docker/default";
-    let is_same = match word(&profile["type"]) {
-        "Unconfined" => written == "unconfined",
+        annotated == "runtime/default" || what == "seccomp" && annotated == "docker/default";
+    let is_same = match as_str(&profile["type"]) {
+        "Unconfined" => annotated == "unconfined",
         "RuntimeDefault" => is_default,
-        "Localhost" => match written.strip_prefix("localhost/") {
+        "Localhost" => match annotated.strip_prefix("localhost/") {
             Some(path) if profile["localhostProfile"] != path => {
                 let why = format!("{what} profile in annotation and field must match");
-                faults.forbidden(at.field("localhostProfile"), &why);
+                errors.forbidden(at.field("localhostProfile"), &why);
                 true
             }
             path => path.is_some(),
@@ -130,12 +130,12 @@ fn same_profile(
     };
     if !is_same {
         let why = format!("{what} type in annotation and field must match");
-        faults.forbidden(at.field("type"), &why);
+        errors.forbidden(at.field("type"), &why);
     }
 }
 
 /// Rejects changes to the mirror pod and AppArmor annotations.
-pub fn change(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn validate_update(new: &Value, old: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let named = |key: &str| match key {
         MIRROR => Some("mirror pod annotation"),
         _ if key.starts_with(APP_ARMOR) => Some("AppArmor annotations"),
@@ -144,12 +144,12 @@ pub fn change(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
     for (key, value) in pairs(old, "/annotations") {
         if let Some(what) = named(key).filter(|_| new["annotations"][key] != value) {
             let why = format!("may not remove or update {what}");
-            faults.forbidden(at.key(key), &why);
+            errors.forbidden(at.key(key), &why);
         }
     }
     for (key, _) in pairs(new, "/annotations") {
         if let Some(what) = named(key).filter(|_| old["annotations"][key].is_null()) {
-            faults.forbidden(at.key(key), &format!("may not add {what}"));
+            errors.forbidden(at.key(key), &format!("may not add {what}"));
         }
     }
 }

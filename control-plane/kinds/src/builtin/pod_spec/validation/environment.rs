@@ -5,12 +5,12 @@ use serde_json::Value;
 
 use super::security::every_container;
 use crate::{
-    field_errors::{Faults, Place, each},
-    json::{list, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, list},
 };
 
 /// The pod fields that an environment variable may reference.
-const SHOWN: [&str; 9] = [
+const ENV_FIELDS: [&str; 9] = [
     "metadata.name",
     "metadata.namespace",
     "metadata.uid",
@@ -23,7 +23,7 @@ const SHOWN: [&str; 9] = [
 ];
 
 /// The pod fields that kube-apiserver recognizes but does not allow in an environment variable.
-const HIDDEN: [&str; 5] = [
+const OTHER_FIELDS: [&str; 5] = [
     "metadata.annotations",
     "metadata.labels",
     "spec.restartPolicy",
@@ -32,10 +32,10 @@ const HIDDEN: [&str; 5] = [
 ];
 
 /// The divisors that a size in bytes may have.
-const SIZES: &str = "1, 1k, 1M, 1G, 1T, 1P, 1E, 1Ki, 1Mi, 1Gi, 1Ti, 1Pi, 1Ei";
+const BYTE_DIVISORS: &str = "1, 1k, 1M, 1G, 1T, 1P, 1E, 1Ki, 1Mi, 1Gi, 1Ti, 1Pi, 1Ei";
 
 /// The resources that a `resourceFieldRef` may reference.
-const AMOUNTS: [&str; 6] = [
+const RESOURCES: [&str; 6] = [
     "limits.cpu",
     "limits.ephemeral-storage",
     "limits.memory",
@@ -44,29 +44,29 @@ const AMOUNTS: [&str; 6] = [
     "requests.memory",
 ];
 
-pub fn variables(variables: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn variables(variables: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     each(variables, at, |variable, at| {
-        match word(&variable["name"]) {
-            "" => faults.required(at.field("name"), ""),
+        match as_str(&variable["name"]) {
+            "" => errors.required(at.field("name"), ""),
             name => {
                 if let Some(why) = names::variable(name) {
-                    faults.invalid(at.field("name"), name, why);
+                    errors.invalid(at.field("name"), name, why);
                 }
             }
         }
         if !variable["valueFrom"].is_null() {
-            let has_value = !word(&variable["value"]).is_empty();
+            let has_value = !as_str(&variable["value"]).is_empty();
             value_from(
                 &variable["valueFrom"],
                 has_value,
                 at.field("valueFrom"),
-                faults,
+                errors,
             );
         }
     });
 }
 
-fn value_from(from: &Value, has_value: bool, at: Place<'_>, faults: &mut Faults) {
+fn value_from(from: &Value, has_value: bool, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let known = [
         "fieldRef",
         "resourceFieldRef",
@@ -79,14 +79,14 @@ fn value_from(from: &Value, has_value: bool, at: Place<'_>, faults: &mut Faults)
     for name in &given {
         let (source, at) = (&from[*name], at.field(name));
         match *name {
-            "fieldRef" => field(source, &SHOWN, at, faults),
-            "resourceFieldRef" => amount(source, false, at, faults),
-            "fileKeyRef" => file_key(source, at, faults),
+            "fieldRef" => field_ref(source, &ENV_FIELDS, at, errors),
+            "resourceFieldRef" => resource_field_ref(source, false, at, errors),
+            "fileKeyRef" => file_key(source, at, errors),
             _ => {
-                faults.subdomain(at.field("name"), word(&source["name"]));
-                match word(&source["key"]) {
-                    "" => faults.required(at.field("key"), ""),
-                    key => faults.spelling(at.field("key"), key, names::config_key(key)),
+                errors.subdomain(at.field("name"), as_str(&source["name"]));
+                match as_str(&source["key"]) {
+                    "" => errors.required(at.field("key"), ""),
+                    key => errors.invalid_each(at.field("key"), key, names::config_key(key)),
                 }
             }
         }
@@ -99,40 +99,40 @@ fn value_from(from: &Value, has_value: bool, at: Place<'_>, faults: &mut Faults)
         1 => return,
         _ => "may not have more than one field specified at a time",
     };
-    faults.invalid(at, "", why);
+    errors.invalid(at, "", why);
 }
 
-fn file_key(source: &Value, at: Place<'_>, faults: &mut Faults) {
-    faults.needed(source, at, &["key", "volumeName", "path"]);
-    if let Some(why) = names::variable(word(&source["key"]))
+fn file_key(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    errors.require_fields(source, at, &["key", "volumeName", "path"]);
+    if let Some(why) = names::variable(as_str(&source["key"]))
         && source["key"] != ""
     {
-        faults.invalid(at.field("key"), word(&source["key"]), why);
+        errors.invalid(at.field("key"), as_str(&source["key"]), why);
     }
-    let volume = word(&source["volumeName"]);
+    let volume = as_str(&source["volumeName"]);
     if !volume.is_empty() {
-        faults.dns_label(at.field("volumeName"), volume);
+        errors.dns_label(at.field("volumeName"), volume);
     }
-    super::mount::no_steps_back(word(&source["path"]), at.field("path"), faults);
+    super::mount::no_backsteps(as_str(&source["path"]), at.field("path"), errors);
 }
 
 /// Checks that each `fileKeyRef` refers to an emptyDir volume. `at` is the path of the pod spec.
-pub fn from_files(spec: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn file_key_refs(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     every_container(spec, at, |container, at| {
         each(&container["env"], at.field("env"), |variable, at| {
             let source = &variable["valueFrom"]["fileKeyRef"];
             if source.is_null() {
                 return;
             }
-            let name = word(&source["volumeName"]);
+            let name = as_str(&source["volumeName"]);
             let at = at.field("valueFrom.fileKeyRef.volumeName");
             match list(&spec["volumes"])
                 .iter()
-                .rfind(|volume| word(&volume["name"]) == name)
+                .rfind(|volume| as_str(&volume["name"]) == name)
             {
-                None => faults.not_found(at, name),
+                None => errors.not_found(at, name),
                 Some(volume) if volume["emptyDir"].is_null() => {
-                    faults.invalid(at, name, "referenced volume must be of type emptyDir");
+                    errors.invalid(at, name, "referenced volume must be of type emptyDir");
                 }
                 Some(_) => {}
             }
@@ -141,56 +141,61 @@ pub fn from_files(spec: &Value, at: Place<'_>, faults: &mut Faults) {
 }
 
 /// Validates a `fieldRef` against the `allowed` field paths.
-pub fn field(source: &Value, shown: &[&str], at: Place<'_>, faults: &mut Faults) {
+pub fn field_ref(source: &Value, allowed: &[&str], at: FieldPath<'_>, errors: &mut FieldErrors) {
     for name in ["apiVersion", "fieldPath"] {
-        if word(&source[name]).is_empty() {
-            faults.required(at.field(name), "");
+        if as_str(&source[name]).is_empty() {
+            errors.required(at.field(name), "");
             return;
         }
     }
-    let path = word(&source["fieldPath"]);
+    let path = as_str(&source["fieldPath"]);
     let subscript = path
         .strip_suffix("']")
         .and_then(|path| path.split_once("['"));
     let problem = match subscript {
         _ if source["apiVersion"] != "v1" => {
-            let version = word(&source["apiVersion"]);
+            let version = as_str(&source["apiVersion"]);
             Some(format!("unsupported pod version: {version}"))
         }
         Some(("metadata.annotations", key)) => {
-            faults.qualified_name(at, &key.to_lowercase());
+            errors.qualified_name(at, &key.to_lowercase());
             return;
         }
         Some(("metadata.labels", key)) => {
-            faults.qualified_name(at, key);
+            errors.qualified_name(at, key);
             return;
         }
         Some(_) => Some(format!("field label does not support subscript: {path}")),
         None => {
-            let is_known = SHOWN.contains(&path) || HIDDEN.contains(&path);
+            let is_known = ENV_FIELDS.contains(&path) || OTHER_FIELDS.contains(&path);
             (!is_known).then(|| format!("field label not supported: {path}"))
         }
     };
     let at = at.field("fieldPath");
     match problem {
-        Some(why) => faults.invalid(at, path, &format!("error converting fieldPath: {why}")),
-        None if !shown.contains(&path) => faults.not_supported(at, path, shown),
+        Some(why) => errors.invalid(at, path, &format!("error converting fieldPath: {why}")),
+        None if !allowed.contains(&path) => errors.not_supported(at, path, allowed),
         None => {}
     }
 }
 
 /// Validates a `resourceFieldRef`. In a volume (`is_file`), it must name its container.
-pub fn amount(source: &Value, is_file: bool, at: Place<'_>, faults: &mut Faults) {
-    let resource = word(&source["resource"]);
+pub fn resource_field_ref(
+    source: &Value,
+    is_file: bool,
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
+) {
+    let resource = as_str(&source["resource"]);
     let is_huge = ["limits.hugepages-", "requests.hugepages-"]
         .iter()
         .any(|prefix| resource.starts_with(prefix));
-    if is_file && word(&source["containerName"]).is_empty() {
-        faults.required(at.field("containerName"), "");
+    if is_file && as_str(&source["containerName"]).is_empty() {
+        errors.required(at.field("containerName"), "");
     } else if resource.is_empty() {
-        faults.required(at.field("resource"), "");
-    } else if !AMOUNTS.contains(&resource) && !is_huge {
-        faults.not_supported(at.field("resource"), resource, &AMOUNTS);
+        errors.required(at.field("resource"), "");
+    } else if !RESOURCES.contains(&resource) && !is_huge {
+        errors.not_supported(at.field("resource"), resource, &RESOURCES);
     }
     let divisor = serde_json::from_value::<Quantity>(source["divisor"].clone());
     let Some(divisor) = divisor.ok().filter(|divisor| !divisor.is_zero()) else {
@@ -198,50 +203,50 @@ pub fn amount(source: &Value, is_file: bool, at: Place<'_>, faults: &mut Faults)
     };
     let (known, what) = match resource.split_once('.').map(|(_, resource)| resource) {
         Some("cpu") => ("1m and 1", "cpu"),
-        Some("memory") => (SIZES, "memory"),
-        Some("ephemeral-storage") => (SIZES, "local ephemeral storage"),
-        _ if is_huge => (SIZES, "hugepages"),
+        Some("memory") => (BYTE_DIVISORS, "memory"),
+        Some("ephemeral-storage") => (BYTE_DIVISORS, "local ephemeral storage"),
+        _ if is_huge => (BYTE_DIVISORS, "hugepages"),
         _ => return,
     };
     let divisor = divisor.to_string();
     let words = known.split([',', ' ']).filter(|word| *word != "and");
     if !words.into_iter().any(|word| word == divisor) {
         let why = format!("only divisor's values {known} are supported with the {what} resource");
-        faults.invalid(at.field("divisor"), resource, &why);
+        errors.invalid(at.field("divisor"), resource, &why);
     }
 }
 
 /// Validates `envFrom`.
-pub fn sources(sources: &Value, at: Place<'_>, faults: &mut Faults) {
-    each(sources, at, |source, place| {
-        let prefix = word(&source["prefix"]);
+pub fn sources(sources: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    each(sources, at, |source, field_path| {
+        let prefix = as_str(&source["prefix"]);
         if let Some(why) = names::variable(prefix).filter(|_| !prefix.is_empty()) {
-            faults.invalid(place.field("prefix"), prefix, why);
+            errors.invalid(field_path.field("prefix"), prefix, why);
         }
         let known = ["configMapRef", "secretRef"];
         let given = known.into_iter().filter(|name| !source[*name].is_null());
         let given = given.collect::<Vec<_>>();
         for name in &given {
-            let place = place.field(name);
-            match word(&source[*name]["name"]) {
-                "" => faults.required(place.field("name"), ""),
+            let field_path = field_path.field(name);
+            match as_str(&source[*name]["name"]) {
+                "" => errors.required(field_path.field("name"), ""),
                 // kube-apiserver allows a trailing dash.
-                name => faults.subdomain(place.field("name"), name.trim_end_matches('-')),
+                name => errors.subdomain(field_path.field("name"), name.trim_end_matches('-')),
             }
         }
         match given.len() {
-            0 => faults.invalid(at, "", "must specify one of: `configMapRef` or `secretRef`"),
+            0 => errors.invalid(at, "", "must specify one of: `configMapRef` or `secretRef`"),
             1 => {}
             _ => {
                 let why = "may not have more than one field specified at a time";
-                faults.invalid(at, "", why);
+                errors.invalid(at, "", why);
             }
         }
     });
 }
 
 /// The pod fields that a downward API volume may reference.
-pub const IN_FILES: [&str; 5] = [
+pub const VOLUME_FIELDS: [&str; 5] = [
     "metadata.annotations",
     "metadata.labels",
     "metadata.name",
@@ -250,21 +255,21 @@ pub const IN_FILES: [&str; 5] = [
 ];
 
 /// Validates the items of a downward API volume.
-pub fn files(items: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn downward_api_items(items: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     for file in list(items) {
-        super::source::relative(word(&file["path"]), at, faults);
+        super::source::item_path(as_str(&file["path"]), at, errors);
         let (of_pod, of_container) = (&file["fieldRef"], &file["resourceFieldRef"]);
         if !of_pod.is_null() {
-            field(of_pod, &IN_FILES, at.field("fieldRef"), faults);
+            field_ref(of_pod, &VOLUME_FIELDS, at.field("fieldRef"), errors);
             if !of_container.is_null() {
                 let why = "fieldRef and resourceFieldRef can not be specified simultaneously";
-                faults.invalid(at, "resource", why);
+                errors.invalid(at, "resource", why);
             }
         } else if of_container.is_null() {
-            faults.required(at, "one of fieldRef and resourceFieldRef is required");
+            errors.required(at, "one of fieldRef and resourceFieldRef is required");
         } else {
-            amount(of_container, true, at.field("resourceFieldRef"), faults);
+            resource_field_ref(of_container, true, at.field("resourceFieldRef"), errors);
         }
-        super::source::mode(&file["mode"], at.field("mode"), faults);
+        super::source::mode(&file["mode"], at.field("mode"), errors);
     }
 }

@@ -27,12 +27,12 @@ use evenkeel_shared::selector::LabelSelector;
 use serde_json::{Map, Value};
 
 use crate::{
-    field_errors::{Faults, Place, each},
-    json::{list, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, list},
 };
 
 /// The pod-level context that container validation needs.
-struct Pod<'v> {
+struct PodContext<'v> {
     spec: &'v Value,
     /// The valid volumes, by name.
     volumes: BTreeMap<&'v str, &'v Value>,
@@ -43,35 +43,35 @@ struct Pod<'v> {
 }
 
 /// Validates the pod template at `at`.
-pub fn template(template: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn template(template: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let metadata = &template["metadata"];
-    faults.labels(at.field("labels"), &metadata["labels"]);
+    errors.labels(at.field("labels"), &metadata["labels"]);
     let spec = &template["spec"];
-    annotation::annotations(metadata, spec, at.field("annotations"), faults);
-    check(spec, "", at.field("spec"), true, faults);
-    annotation::profiles(metadata, spec, at.field("spec"), faults);
+    annotation::annotations(metadata, spec, at.field("annotations"), errors);
+    check(spec, "", at.field("spec"), true, errors);
+    annotation::profiles(metadata, spec, at.field("spec"), errors);
     if !list(&spec["ephemeralContainers"]).is_empty() {
         let why = "ephemeral containers not allowed in pod template";
-        faults.forbidden(at.field("spec.ephemeralContainers"), why);
+        errors.forbidden(at.field("spec.ephemeralContainers"), why);
     }
 }
 
 /// Validates a Pod.
-pub fn pod(object: &Value, faults: &mut Faults) {
-    let (spec, at) = (&object["spec"], Place::Root("spec"));
-    let place = Place::Root("metadata.annotations");
-    annotation::annotations(&object["metadata"], spec, place, faults);
-    check(spec, word(&object["metadata"]["name"]), at, false, faults);
+pub fn pod(object: &Value, errors: &mut FieldErrors) {
+    let (spec, at) = (&object["spec"], FieldPath::Root("spec"));
+    let field_path = FieldPath::Root("metadata.annotations");
+    annotation::annotations(&object["metadata"], spec, field_path, errors);
+    check(spec, as_str(&object["metadata"]["name"]), at, false, errors);
     for field in ["containers", "initContainers"] {
-        images(&spec[field], at.field(field), faults);
+        images(&spec[field], at.field(field), errors);
     }
-    if word(&spec["serviceAccountName"]).is_empty() {
+    if as_str(&spec["serviceAccountName"]).is_empty() {
         each(&spec["volumes"], at.field("volumes"), |volume, at| {
             let sources = &volume["projected"]["sources"];
             each(sources, at.field("projected.sources"), |source, at| {
                 if !source["serviceAccountToken"].is_null() {
                     let why = "must not be specified when serviceAccountName is not set";
-                    faults.forbidden(at.field("serviceAccountToken"), why);
+                    errors.forbidden(at.field("serviceAccountToken"), why);
                 }
             });
         });
@@ -79,90 +79,90 @@ pub fn pod(object: &Value, faults: &mut Faults) {
 }
 
 /// Rejects images with leading or trailing whitespace.
-fn images(containers: &Value, at: Place<'_>, faults: &mut Faults) {
+fn images(containers: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     each(containers, at, |container, at| {
-        let image = word(&container["image"]);
+        let image = as_str(&container["image"]);
         if image.trim() != image {
             let why = "must not have leading or trailing whitespace";
-            faults.invalid(at.field("image"), image, why);
+            errors.invalid(at.field("image"), image, why);
         }
     });
 }
 
 /// Runs the Pod checks that apply only on create.
-pub fn new_pod(object: &Value, faults: &mut Faults) {
-    let (spec, at) = (&object["spec"], Place::Root("spec"));
+pub fn validate_create(object: &Value, errors: &mut FieldErrors) {
+    let (spec, at) = (&object["spec"], FieldPath::Root("spec"));
     if !list(&spec["ephemeralContainers"]).is_empty() {
-        faults.forbidden(at.field("ephemeralContainers"), "cannot be set on create");
+        errors.forbidden(at.field("ephemeralContainers"), "cannot be set on create");
     }
-    if !word(&spec["nodeName"]).is_empty() && !list(&spec["schedulingGates"]).is_empty() {
+    if !as_str(&spec["nodeName"]).is_empty() && !list(&spec["schedulingGates"]).is_empty() {
         let why = "cannot be set until all schedulingGates have been cleared";
-        faults.forbidden(at.field("nodeName"), why);
+        errors.forbidden(at.field("nodeName"), why);
     }
-    annotation::profiles(&object["metadata"], spec, at, faults);
+    annotation::profiles(&object["metadata"], spec, at, errors);
 }
 
 /// Validates an update of a Pod.
-pub fn change(new: &Value, old: &Value, faults: &mut Faults) {
-    annotation_change(new, old, faults);
-    update::change(&new["spec"], &old["spec"], Place::Root("spec"), faults);
+pub fn validate_update(new: &Value, old: &Value, errors: &mut FieldErrors) {
+    validate_annotation_update(new, old, errors);
+    update::change(&new["spec"], &old["spec"], FieldPath::Root("spec"), errors);
 }
 
 /// Validates a Pod's annotations on update.
-pub fn annotation_change(new: &Value, old: &Value, faults: &mut Faults) {
-    let at = Place::Root("metadata.annotations");
-    annotation::change(&new["metadata"], &old["metadata"], at, faults);
-    annotation::values(&new["metadata"], &new["spec"], at, faults);
+pub fn validate_annotation_update(new: &Value, old: &Value, errors: &mut FieldErrors) {
+    let at = FieldPath::Root("metadata.annotations");
+    annotation::validate_update(&new["metadata"], &old["metadata"], at, errors);
+    annotation::values(&new["metadata"], &new["spec"], at, errors);
 }
 
-fn check(spec: &Value, name: &str, at: Place<'_>, is_template: bool, faults: &mut Faults) {
-    let volumes = volume::volumes(&spec["volumes"], name, is_template, at, faults);
+fn check(spec: &Value, name: &str, at: FieldPath<'_>, is_template: bool, errors: &mut FieldErrors) {
+    let volumes = volume::volumes(&spec["volumes"], name, is_template, at, errors);
     let claims = list(&spec["resourceClaims"]).iter();
-    let pod = Pod {
+    let pod = PodContext {
         spec,
         volumes,
-        claims: claims.map(|claim| word(&claim["name"])).collect(),
+        claims: claims.map(|claim| as_str(&claim["name"])).collect(),
         is_template,
     };
-    resource::claims(&spec["resourceClaims"], at.field("resourceClaims"), faults);
-    container::containers(&pod, at, faults);
-    container::init_containers(&pod, at, faults);
-    container::ephemeral_containers(&pod, at, faults);
-    resource::of_pod(spec, at.field("resources"), faults);
-    host::network(&pod, at, faults);
+    resource::claims(&spec["resourceClaims"], at.field("resourceClaims"), errors);
+    container::containers(&pod, at, errors);
+    container::init_containers(&pod, at, errors);
+    container::ephemeral_containers(&pod, at, errors);
+    resource::of_pod(spec, at.field("resources"), errors);
+    host::network(&pod, at, errors);
     let restarts = &spec["restartPolicy"];
     let known = ["Always", "OnFailure", "Never"];
-    faults.word_of(at.field("restartPolicy"), restarts, &known);
-    security::of_pod(spec, at, faults);
-    scheduling::scheduling(spec, at, faults);
-    host::names(spec, at, faults);
-    environment::from_files(spec, at, faults);
+    errors.required_one_of(at.field("restartPolicy"), restarts, &known);
+    security::of_pod(spec, at, errors);
+    scheduling::scheduling(spec, at, errors);
+    host::names(spec, at, errors);
+    environment::file_key_refs(spec, at, errors);
 }
 
 /// Checks that a workload's selector is not empty and matches its template's labels. `kind` appears in the error message.
 /// Returns whether the selector parses.
-pub fn selected(object: &Value, kind: &str, faults: &mut Faults) -> bool {
-    let (spec, at) = (&object["spec"], Place::Root("spec"));
-    let (selector, place) = (&spec["selector"], at.field("selector"));
+pub fn validate_selector(object: &Value, kind: &str, errors: &mut FieldErrors) -> bool {
+    let (spec, at) = (&object["spec"], FieldPath::Root("spec"));
+    let (selector, field_path) = (&spec["selector"], at.field("selector"));
     let is_empty = |part: &str| match &selector[part] {
         Value::Object(labels) => labels.is_empty(),
         part => list(part).is_empty(),
     };
-    let before = faults.count();
-    faults.selector(place, selector);
-    if faults.count() > before {
+    let before = errors.count();
+    errors.selector(field_path, selector);
+    if errors.count() > before {
         return false;
     }
     if !selector.is_null() && is_empty("matchLabels") && is_empty("matchExpressions") {
         let why = format!("empty selector is invalid for {kind}");
-        faults.invalid(place, selector.clone(), &why);
+        errors.invalid(field_path, selector.clone(), &why);
         return true;
     }
     let matches = matches(selector, &spec["template"]);
     if matches == Some(false) {
         let labels = &spec["template"]["metadata"]["labels"];
         let why = "`selector` does not match template `labels`";
-        faults.invalid(at.field("template.metadata.labels"), labels.clone(), why);
+        errors.invalid(at.field("template.metadata.labels"), labels.clone(), why);
     }
     matches.is_some()
 }

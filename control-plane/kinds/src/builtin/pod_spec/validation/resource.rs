@@ -7,11 +7,11 @@ use serde_json::Value;
 
 use super::windows;
 use crate::{
-    field_errors::{Faults, Place, each},
-    json::{list, quantity, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, list, quantity},
 };
 
-const NATIVE: [&str; 20] = [
+const STANDARD_RESOURCES: [&str; 20] = [
     "configmaps",
     "cpu",
     "ephemeral-storage",
@@ -35,7 +35,7 @@ const NATIVE: [&str; 20] = [
 ];
 
 /// Resources whose quantities must be integers.
-const COUNTED: [&str; 9] = [
+const INTEGER_RESOURCES: [&str; 9] = [
     "configmaps",
     "persistentvolumeclaims",
     "pods",
@@ -80,48 +80,48 @@ pub fn may_be_overcommitted(name: &str) -> bool {
 }
 
 /// Validates a resource name and returns whether it is valid.
-pub fn name(name: &str, at: Place<'_>, faults: &mut Faults) -> bool {
+pub fn name(name: &str, at: FieldPath<'_>, errors: &mut FieldErrors) -> bool {
     let wrong = names::qualified_name(name);
-    let is_spelled = wrong.is_empty();
-    faults.spelling(at, name, wrong);
+    let is_well_formed = wrong.is_empty();
+    errors.invalid_each(at, name, wrong);
     let is_known = name.contains('/')
-        || NATIVE.contains(&name)
+        || STANDARD_RESOURCES.contains(&name)
         || is_huge_page(name)
         || name.starts_with("requests.hugepages-");
-    if is_spelled && !is_known {
+    if is_well_formed && !is_known {
         let why = "must be a standard resource type or fully qualified";
-        faults.invalid(at, name, why);
+        errors.invalid(at, name, why);
     }
-    is_spelled && is_known
+    is_well_formed && is_known
 }
 
 /// Validates a resource name in a container.
-pub fn container_name(resource: &str, at: Place<'_>, faults: &mut Faults) {
-    name(resource, at, faults);
+pub fn container_name(resource: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    name(resource, at, errors);
     if !resource.contains('/') {
         let known = ["cpu", "memory", "ephemeral-storage"];
         if !known.contains(&resource) && !is_huge_page(resource) {
             let why = "must be a standard resource for containers";
-            faults.invalid(at, resource, why);
+            errors.invalid(at, resource, why);
         }
     } else if !is_native(resource) && !is_extended(resource) {
         let why = "doesn't follow extended resource name standard";
-        faults.invalid(at, resource, why);
+        errors.invalid(at, resource, why);
     }
 }
 
 /// Checks that a quantity is not negative, and is an integer for countable resources.
-pub fn amount(resource: &str, value: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn amount(resource: &str, value: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let Some(amount) = quantity(value) else {
         return;
     };
     if amount.nanos() < 0 {
         let why = "must be greater than or equal to 0";
-        faults.invalid(at, value.clone(), why);
+        errors.invalid(at, value.clone(), why);
     }
-    let is_counted = COUNTED.contains(&resource) || is_extended(resource);
+    let is_counted = INTEGER_RESOURCES.contains(&resource) || is_extended(resource);
     if is_counted && amount.milli_value() % 1000 != 0 {
-        faults.invalid(at, value.clone(), "must be an integer");
+        errors.invalid(at, value.clone(), "must be an integer");
     }
 }
 
@@ -129,18 +129,18 @@ pub fn amount(resource: &str, value: &Value, at: Place<'_>, faults: &mut Faults)
 pub fn of_container(
     resources: &Value,
     claims: &BTreeSet<&str>,
-    at: Place<'_>,
-    faults: &mut Faults,
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
 ) {
-    requirements(resources, container_name, at, faults);
+    requirements(resources, container_name, at, errors);
     let mut used = BTreeSet::new();
     each(&resources["claims"], at.field("claims"), |claim, at| {
-        let (name, request) = (word(&claim["name"]), word(&claim["request"]));
+        let (name, request) = (as_str(&claim["name"]), as_str(&claim["request"]));
         if name.is_empty() {
-            faults.required(at, "");
+            errors.required(at, "");
             return;
         }
-        claimed(name, request, &mut used, at, faults);
+        record_claim_use(name, request, &mut used, at, errors);
         if !claims.contains(name) {
             let names = claims.iter().copied().collect::<Vec<_>>().join(", ");
             let known = match names.as_str() {
@@ -148,69 +148,69 @@ pub fn of_container(
                 names => format!(": {names}"),
             };
             let why = format!("must be one of the names in pod.spec.resourceClaims{known}");
-            faults.not_found_as(at, name, &why);
+            errors.not_found_as(at, name, &why);
         }
     });
 }
 
 /// Rejects duplicate uses of a claim. A container uses either the whole claim or distinct requests of it.
-fn claimed(
+fn record_claim_use(
     name: &str,
     request: &str,
     used: &mut BTreeSet<String>,
-    at: Place<'_>,
-    faults: &mut Faults,
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
 ) {
     if used.contains(name) {
-        faults.duplicate(at, name);
+        errors.duplicate(at, name);
     } else if request.is_empty() {
         let parts = format!("{name}/");
         for _ in used.iter().filter(|part| part.starts_with(&parts)) {
-            faults.duplicate(at, name);
+            errors.duplicate(at, name);
         }
         used.insert(name.to_owned());
     } else {
-        faults.dns_label(at.field("request"), request);
+        errors.dns_label(at.field("request"), request);
         let part = format!("{name}/{request}");
         if !used.insert(part.clone()) {
-            faults.duplicate(at, part);
+            errors.duplicate(at, part);
         }
     }
 }
 
 /// Validates pod-level resources.
-pub fn of_pod(spec: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn of_pod(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let resources = &spec["resources"];
     if resources.is_null() {
         return;
     }
-    if windows::is_for(spec, "windows") {
-        faults.forbidden(at, "may not be set for a windows pod");
+    if windows::has_os(spec, "windows") {
+        errors.forbidden(at, "may not be set for a windows pod");
         return;
     }
     if !resources["claims"].is_null() {
         let why = "claims may not be set for Resources at pod-level";
-        faults.forbidden(at.field("claims"), why);
+        errors.forbidden(at.field("claims"), why);
     }
-    let pod_name = |resource: &str, at: Place<'_>, faults: &mut Faults| {
+    let pod_name = |resource: &str, at: FieldPath<'_>, errors: &mut FieldErrors| {
         let is_known = ["cpu", "memory"].contains(&resource) || is_huge_page(resource);
-        if name(resource, at, faults) && !is_known {
-            faults.not_supported(at, resource, &["cpu", "hugepages-", "memory"]);
+        if name(resource, at, errors) && !is_known {
+            errors.not_supported(at, resource, &["cpu", "hugepages-", "memory"]);
         }
     };
-    requirements(resources, pod_name, at, faults);
-    enough(spec, at, faults);
+    requirements(resources, pod_name, at, errors);
+    covers_containers(spec, at, errors);
 }
 
 /// Checks that the pod-level resources cover those of the containers.
-fn enough(spec: &Value, at: Place<'_>, faults: &mut Faults) {
+fn covers_containers(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let amounts = |holder: &Value, field: &str| {
         let amounts = holder["resources"][field].clone();
         serde_json::from_value::<BTreeMap<String, Quantity>>(amounts).unwrap_or_default()
     };
     for (field, what) in [("requests", "requests"), ("limits", "limits")] {
         let of_pod = amounts(spec, field);
-        let all = together(spec, |container| amounts(container, field));
+        let all = aggregate(spec, |container| amounts(container, field));
         for (name, needed) in all {
             // Container limits may add up to more than the pod's, except for huge pages, which cannot be overcommitted.
             let counts = field == "requests" || is_huge_page(&name);
@@ -219,7 +219,7 @@ fn enough(spec: &Value, at: Place<'_>, faults: &mut Faults) {
                     "must be greater than or equal to aggregate container {what} of {needed}"
                 );
                 let at = at.field(field);
-                faults.invalid(at.key(&name), given.to_string(), &why);
+                errors.invalid(at.key(&name), given.to_string(), &why);
             }
         }
     }
@@ -232,7 +232,7 @@ fn enough(spec: &Value, at: Place<'_>, faults: &mut Faults) {
                 if let Some(most) = limits.get(&name).filter(|most| limit > **most) {
                     let why = format!("must be less than or equal to pod limits of {most}");
                     let at = at.key(&name);
-                    faults.invalid(at.field("limits"), limit.to_string(), &why);
+                    errors.invalid(at.field("limits"), limit.to_string(), &why);
                 }
             }
         },
@@ -241,7 +241,7 @@ fn enough(spec: &Value, at: Place<'_>, faults: &mut Faults) {
 
 /// Aggregates container resources: the larger of the sum of all regular containers and sidecars, and the peak of any init
 /// container plus the sidecars that started before it.
-fn together(
+fn aggregate(
     spec: &Value,
     of: impl Fn(&Value) -> BTreeMap<String, Quantity>,
 ) -> BTreeMap<String, Quantity> {
@@ -251,7 +251,7 @@ fn together(
             *sum = sum.plus(*amount);
         }
     }
-    let (mut all, mut beside, mut most) = Default::default();
+    let (mut all, mut sidecars, mut peak) = Default::default();
     for container in list(&spec["containers"]) {
         add(&mut all, &of(container));
     }
@@ -259,19 +259,19 @@ fn together(
         let mut own = of(container);
         if container["restartPolicy"] == "Always" {
             add(&mut all, &own);
-            add(&mut beside, &own);
-            own.clone_from(&beside);
+            add(&mut sidecars, &own);
+            own.clone_from(&sidecars);
         } else {
-            add(&mut own, &beside);
+            add(&mut own, &sidecars);
         }
-        grow(&mut most, own);
+        merge_max(&mut peak, own);
     }
-    grow(&mut all, most);
+    merge_max(&mut all, peak);
     all
 }
 
 /// Sets each quantity to the maximum of itself and its counterpart in `others`.
-fn grow(amounts: &mut BTreeMap<String, Quantity>, others: BTreeMap<String, Quantity>) {
+fn merge_max(amounts: &mut BTreeMap<String, Quantity>, others: BTreeMap<String, Quantity>) {
     for (name, other) in others {
         let amount = amounts.entry(name).or_insert(other);
         if *amount < other {
@@ -281,32 +281,32 @@ fn grow(amounts: &mut BTreeMap<String, Quantity>, others: BTreeMap<String, Quant
 }
 
 /// Validates pod overhead.
-pub fn overhead(amounts: &Value, at: Place<'_>, faults: &mut Faults) {
-    let place = at.field("limits");
+pub fn overhead(amounts: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    let field_path = at.field("limits");
     for (resource, value) in amounts.as_object().into_iter().flatten() {
-        container_name(resource, place.key(resource), faults);
-        amount(resource, value, place.key(resource), faults);
+        container_name(resource, field_path.key(resource), errors);
+        amount(resource, value, field_path.key(resource), errors);
     }
 }
 
 fn requirements(
     resources: &Value,
-    check_name: impl Fn(&str, Place<'_>, &mut Faults),
-    at: Place<'_>,
-    faults: &mut Faults,
+    check_name: impl Fn(&str, FieldPath<'_>, &mut FieldErrors),
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
 ) {
     let (limits, limits_at) = (&resources["limits"], at.field("limits"));
     let (requests, requests_at) = (&resources["requests"], at.field("requests"));
     for (amounts, at) in [(limits, limits_at), (requests, requests_at)] {
         for (name, value) in amounts.as_object().into_iter().flatten() {
-            check_name(name, at.key(name), faults);
-            amount(name, value, at.key(name), faults);
+            check_name(name, at.key(name), errors);
+            amount(name, value, at.key(name), errors);
             if is_huge_page(name)
                 && let Some(pages) = quantity(value)
                 && !is_whole_pages(name, &pages)
             {
                 let why = format!("{pages} is not positive integer multiple of {name}");
-                faults.invalid(at.key(name), pages.to_string(), &why);
+                errors.invalid(at.key(name), pages.to_string(), &why);
             }
         }
     }
@@ -315,41 +315,41 @@ fn requirements(
         let may_differ = may_be_overcommitted(name);
         if limit.is_null() && !may_differ {
             let why = "Limit must be set for non overcommitable resources";
-            faults.required(limits_at, why);
+            errors.required(limits_at, why);
         }
-        let (Some(asked), Some(most)) = (quantity(value), quantity(limit)) else {
+        let (Some(requested), Some(most)) = (quantity(value), quantity(limit)) else {
             continue;
         };
-        let relation = if asked.nanos() != most.nanos() && !may_differ {
+        let relation = if requested.nanos() != most.nanos() && !may_differ {
             "equal to"
-        } else if asked.nanos() > most.nanos() {
+        } else if requested.nanos() > most.nanos() {
             "less than or equal to"
         } else {
             continue;
         };
         let why = format!("must be {relation} {name} limit of {most}");
-        faults.invalid(requests_at, asked.to_string(), &why);
+        errors.invalid(requests_at, requested.to_string(), &why);
     }
-    let has = |wanted: fn(&str) -> bool| {
+    let has = |predicate: fn(&str) -> bool| {
         let amounts = [limits, requests].into_iter().filter_map(Value::as_object);
-        amounts.flatten().any(|(name, _)| wanted(name))
+        amounts.flatten().any(|(name, _)| predicate(name))
     };
     if has(is_huge_page) && !has(|name| ["cpu", "memory"].contains(&name)) {
-        faults.forbidden(at, "HugePages require cpu or memory");
+        errors.forbidden(at, "HugePages require cpu or memory");
     }
 }
 
 /// Validates `spec.resourceClaims`.
-pub fn claims(claims: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn claims(claims: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let mut names = BTreeSet::new();
     each(claims, at, |claim, at| {
-        let name = word(&claim["name"]);
+        let name = as_str(&claim["name"]);
         if name.is_empty() {
-            faults.required(at.field("name"), "");
+            errors.required(at.field("name"), "");
         } else if names.insert(name) {
-            faults.dns_label(at.field("name"), name);
+            errors.dns_label(at.field("name"), name);
         } else {
-            faults.duplicate(at.field("name"), name);
+            errors.duplicate(at.field("name"), name);
         }
         let sources = ["resourceClaimName", "resourceClaimTemplateName"];
         let given = sources.into_iter().filter(|field| !claim[*field].is_null());
@@ -362,10 +362,10 @@ pub fn claims(claims: &Value, at: Place<'_>, faults: &mut Faults) {
             }
         };
         if !why.is_empty() {
-            faults.invalid_as(at, &claim.to_string(), why);
+            errors.invalid_as(at, &claim.to_string(), why);
         }
         for field in given {
-            faults.subdomain(at.field(field), word(&claim[field]));
+            errors.subdomain(at.field(field), as_str(&claim[field]));
         }
     });
 }
@@ -379,9 +379,14 @@ mod tests {
     #[test]
     fn requests_stay_within_limits() {
         let found = |resources: Value| {
-            let mut faults = Faults::default();
-            of_container(&resources, &BTreeSet::new(), Place::Root("r"), &mut faults);
-            let texts = faults.found().into_iter().map(|fault| fault.to_string());
+            let mut errors = FieldErrors::default();
+            of_container(
+                &resources,
+                &BTreeSet::new(),
+                FieldPath::Root("r"),
+                &mut errors,
+            );
+            let texts = errors.into_vec().into_iter().map(|fault| fault.to_string());
             texts.collect::<Vec<_>>()
         };
         assert!(found(json!({"limits": {"cpu": "1", "x.io/gpu": "1"}, "requests": {"cpu": "1000m", "x.io/gpu": "1"}})).is_empty());

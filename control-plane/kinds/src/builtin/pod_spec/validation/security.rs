@@ -4,91 +4,91 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{mount::descending, windows};
+use super::{mount::descending_path, windows};
 use crate::{
-    field_errors::{Faults, Place, each},
-    json::{list, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, list},
 };
 
 /// The highest user or group ID.
-const LAST_ID: i64 = i32::MAX as i64;
+const MAX_ID: i64 = i32::MAX as i64;
 
-fn ids(context: &Value, at: Place<'_>, fields: &[&str], faults: &mut Faults) {
+fn ids(context: &Value, at: FieldPath<'_>, fields: &[&str], errors: &mut FieldErrors) {
     for field in fields {
-        faults.within(at.field(field), &context[*field], 0, LAST_ID);
+        errors.in_range(at.field(field), &context[*field], 0, MAX_ID);
     }
 }
 
 /// Validates a container's security context. `spec` is the pod spec.
-pub fn of_container(spec: &Value, context: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn of_container(spec: &Value, context: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if context.is_null() {
         return;
     }
-    ids(context, at, &["runAsUser", "runAsGroup"], faults);
+    ids(context, at, &["runAsUser", "runAsGroup"], errors);
     let proc_mount = &context["procMount"];
     let known = ["Default", "Unmasked"];
-    faults.one_of(at.field("procMount"), proc_mount, &known);
+    errors.one_of(at.field("procMount"), proc_mount, &known);
     if proc_mount == "Unmasked" && spec["hostUsers"] != false {
         let why = "`hostUsers` must be false to use `Unmasked`";
-        faults.invalid(at.field("procMount"), "Unmasked", why);
+        errors.invalid(at.field("procMount"), "Unmasked", why);
     }
-    profiles(context, at, faults);
+    profiles(context, at, errors);
     windows::options(
         &context["windowsOptions"],
         at.field("windowsOptions"),
-        faults,
+        errors,
     );
     if context["allowPrivilegeEscalation"] == false {
         let shown = || context.to_string();
         if context["privileged"] == true {
             let why = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true";
-            faults.invalid_as(at, &shown(), why);
+            errors.invalid_as(at, &shown(), why);
         }
         for _ in list(&context["capabilities"]["add"])
             .iter()
             .filter(|name| **name == "CAP_SYS_ADMIN")
         {
             let why = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
-            faults.invalid_as(at, &shown(), why);
+            errors.invalid_as(at, &shown(), why);
         }
     }
 }
 
 /// Validates a pod's security context and related fields. `at` is the path of the pod spec.
-pub fn of_pod(spec: &Value, at: Place<'_>, faults: &mut Faults) {
-    host_users(spec, at, faults);
-    operating_system(spec, at, faults);
-    windows::host_process(spec, at, faults);
+pub fn of_pod(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    host_users(spec, at, errors);
+    operating_system(spec, at, errors);
+    windows::host_process(spec, at, errors);
     let (context, at) = (&spec["securityContext"], at.field("securityContext"));
     if context.is_null() {
         return;
     }
-    ids(context, at, &["fsGroup", "runAsUser", "runAsGroup"], faults);
+    ids(context, at, &["fsGroup", "runAsUser", "runAsGroup"], errors);
     let groups = at.field("supplementalGroups");
     each(&context["supplementalGroups"], groups, |group, at| {
-        faults.within(at, group, 0, LAST_ID);
+        errors.in_range(at, group, 0, MAX_ID);
     });
     if spec["shareProcessNamespace"] == true && spec["hostPID"] == true {
         let why = "ShareProcessNamespace and HostPID cannot both be enabled";
-        faults.invalid(at.field("shareProcessNamespace"), true, why);
+        errors.invalid(at.field("shareProcessNamespace"), true, why);
     }
-    sysctls(spec, &context["sysctls"], at.field("sysctls"), faults);
+    sysctls(spec, &context["sysctls"], at.field("sysctls"), errors);
     for (field, known) in [
         ("fsGroupChangePolicy", &["Always", "OnRootMismatch"][..]),
         ("supplementalGroupsPolicy", &["Merge", "Strict"]),
         ("seLinuxChangePolicy", &["Recursive"]),
     ] {
-        faults.one_of(at.field(field), &context[field], known);
+        errors.one_of(at.field(field), &context[field], known);
     }
-    profiles(context, at, faults);
+    profiles(context, at, errors);
     windows::options(
         &context["windowsOptions"],
         at.field("windowsOptions"),
-        faults,
+        errors,
     );
 }
 
-fn profiles(context: &Value, at: Place<'_>, faults: &mut Faults) {
+fn profiles(context: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     const TYPES: [&str; 3] = ["Localhost", "RuntimeDefault", "Unconfined"];
     for (field, what) in [
         ("seccompProfile", "seccomp"),
@@ -98,49 +98,49 @@ fn profiles(context: &Value, at: Place<'_>, faults: &mut Faults) {
         if profile.is_null() {
             continue;
         }
-        let type_ = word(&profile["type"]);
+        let type_ = as_str(&profile["type"]);
         if type_.is_empty() {
             let why = format!("type is required when {field} is set");
-            faults.required(at.field("type"), &why);
+            errors.required(at.field("type"), &why);
         } else {
-            faults.one_of(at.field("type"), &profile["type"], &TYPES);
+            errors.one_of(at.field("type"), &profile["type"], &TYPES);
         }
         let (local, at) = (&profile["localhostProfile"], at.field("localhostProfile"));
         match (type_, local.as_str()) {
             ("Localhost", Some(path)) if field == "seccompProfile" => {
-                descending(path, at, faults);
+                descending_path(path, at, errors);
             }
             ("Localhost", Some(name)) if name.trim() != name => {
-                faults.invalid(at, name, "must not be padded with whitespace");
+                errors.invalid(at, name, "must not be padded with whitespace");
             }
             ("Localhost", None | Some("")) => {
                 let why = format!("must be set when {what} type is Localhost");
-                faults.required(at, &why);
+                errors.required(at, &why);
             }
             ("Localhost", Some(_)) | (_, None) => {}
             (_, Some(name)) => {
                 let why = format!("can only be set when {what} type is Localhost");
                 if field == "seccompProfile" {
-                    faults.invalid_as(at, &profile.to_string(), &why);
+                    errors.invalid_as(at, &profile.to_string(), &why);
                 } else if TYPES.contains(&type_) {
-                    faults.invalid(at, name, &why);
+                    errors.invalid(at, name, &why);
                 }
             }
         }
     }
 }
 
-fn sysctls(spec: &Value, sysctls: &Value, at: Place<'_>, faults: &mut Faults) {
+fn sysctls(spec: &Value, sysctls: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let mut names = BTreeSet::new();
     each(sysctls, at, |sysctl, at| {
-        let (name, at) = (word(&sysctl["name"]), at.field("name"));
+        let (name, at) = (as_str(&sysctl["name"]), at.field("name"));
         if name.is_empty() {
-            faults.required(at, "");
+            errors.required(at, "");
         } else if !is_sysctl(name) {
             let why = "must have at most 253 characters and match regex ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
-            faults.invalid(at, name, why);
+            errors.invalid(at, name, why);
         } else if !names.insert(name) {
-            faults.duplicate(at, name);
+            errors.duplicate(at, name);
         }
         let dotted = name.replace('/', ".");
         let of_network = dotted.starts_with("net.");
@@ -154,7 +154,7 @@ fn sysctls(spec: &Value, sysctls: &Value, at: Place<'_>, faults: &mut Faults) {
         ] {
             if is_shared {
                 let why = format!("may not be specified when '{what}' is true");
-                faults.invalid(at, name, &why);
+                errors.invalid(at, name, &why);
             }
         }
     });
@@ -172,7 +172,7 @@ fn is_sysctl(name: &str) -> bool {
 }
 
 /// Rejects host namespaces and volume devices in a pod with its own user namespace (`hostUsers: false`).
-fn host_users(spec: &Value, at: Place<'_>, faults: &mut Faults) {
+fn host_users(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if spec["hostUsers"] != false {
         return;
     }
@@ -182,12 +182,12 @@ fn host_users(spec: &Value, at: Place<'_>, faults: &mut Faults) {
         ("hostIPC", "HostIPC"),
     ] {
         if spec[field] == true {
-            faults.forbidden(at.field(shown), "when `hostUsers` is false");
+            errors.forbidden(at.field(shown), "when `hostUsers` is false");
         }
     }
     every_container(spec, at, |container, at| {
         if !list(&container["volumeDevices"]).is_empty() {
-            faults.forbidden(at.field("volumeDevices"), "when `hostUsers` is false");
+            errors.forbidden(at.field("volumeDevices"), "when `hostUsers` is false");
         }
     });
 }
@@ -195,8 +195,8 @@ fn host_users(spec: &Value, at: Place<'_>, faults: &mut Faults) {
 /// Calls `check` with each init, regular and ephemeral container. `at` is the path of the pod spec.
 pub fn every_container<'v>(
     spec: &'v Value,
-    at: Place<'_>,
-    mut check: impl FnMut(&'v Value, Place<'_>),
+    at: FieldPath<'_>,
+    mut check: impl FnMut(&'v Value, FieldPath<'_>),
 ) {
     for field in ["initContainers", "containers", "ephemeralContainers"] {
         each(&spec[field], at.field(field), &mut check);
@@ -204,11 +204,12 @@ pub fn every_container<'v>(
 }
 
 /// Rejects fields that the operating system in `spec.os` does not support.
-fn operating_system(spec: &Value, at: Place<'_>, faults: &mut Faults) {
-    const OF_POD: [&str; 4] = ["hostUsers", "hostPID", "hostIPC", "shareProcessNamespace"];
+fn operating_system(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    const LINUX_SPEC_FIELDS: [&str; 4] =
+        ["hostUsers", "hostPID", "hostIPC", "shareProcessNamespace"];
     // For these fields, false is the same as unset.
-    const SWITCHES: [&str; 2] = ["hostPID", "hostIPC"];
-    const OF_CONTEXT: [&str; 11] = [
+    const PLAIN_BOOLS: [&str; 2] = ["hostPID", "hostIPC"];
+    const LINUX_POD_CONTEXT: [&str; 11] = [
         "appArmorProfile",
         "seLinuxOptions",
         "seccompProfile",
@@ -221,7 +222,7 @@ fn operating_system(spec: &Value, at: Place<'_>, faults: &mut Faults) {
         "supplementalGroupsPolicy",
         "seLinuxChangePolicy",
     ];
-    const OF_CONTAINER: [&str; 10] = [
+    const LINUX_CONTAINER_CONTEXT: [&str; 10] = [
         "appArmorProfile",
         "seLinuxOptions",
         "seccompProfile",
@@ -237,20 +238,20 @@ fn operating_system(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     if system.is_null() {
         return;
     }
-    let mut none_of = |holder: &Value, at: Place<'_>, fields: &[&str], why: &str| {
+    let mut forbid = |holder: &Value, at: FieldPath<'_>, fields: &[&str], why: &str| {
         for field in fields {
-            let is_off = holder[*field] == false && SWITCHES.contains(field);
+            let is_off = holder[*field] == false && PLAIN_BOOLS.contains(field);
             if !holder[*field].is_null() && !is_off {
-                faults.forbidden(at.field(field), why);
+                errors.forbidden(at.field(field), why);
             }
         }
     };
     let context = &spec["securityContext"];
-    match word(&system["name"]) {
-        "" => faults.required(at.field("os.name"), ""),
+    match as_str(&system["name"]) {
+        "" => errors.required(at.field("os.name"), ""),
         "linux" => {
             let why = "windows options cannot be set for a linux pod";
-            none_of(
+            forbid(
                 context,
                 at.field("securityContext"),
                 &["windowsOptions"],
@@ -258,18 +259,28 @@ fn operating_system(spec: &Value, at: Place<'_>, faults: &mut Faults) {
             );
             every_container(spec, at, |container, at| {
                 let at = at.field("securityContext");
-                none_of(&container["securityContext"], at, &["windowsOptions"], why);
+                forbid(&container["securityContext"], at, &["windowsOptions"], why);
             });
         }
         "windows" => {
             let why = "cannot be set for a windows pod";
-            none_of(spec, at, &OF_POD, why);
-            none_of(context, at.field("securityContext"), &OF_CONTEXT, why);
+            forbid(spec, at, &LINUX_SPEC_FIELDS, why);
+            forbid(
+                context,
+                at.field("securityContext"),
+                &LINUX_POD_CONTEXT,
+                why,
+            );
             every_container(spec, at, |container, at| {
                 let at = at.field("securityContext");
-                none_of(&container["securityContext"], at, &OF_CONTAINER, why);
+                forbid(
+                    &container["securityContext"],
+                    at,
+                    &LINUX_CONTAINER_CONTEXT,
+                    why,
+                );
             });
         }
-        other => faults.not_supported(at.field("os"), other, &["linux", "windows"]),
+        other => errors.not_supported(at.field("os"), other, &["linux", "windows"]),
     }
 }

@@ -4,92 +4,92 @@ use serde_json::{Value, json};
 
 use super::scheduling::tolerations;
 use crate::{
-    field_errors::{Faults, Place, each},
-    json::{changed_fields, drop_field, keep, list, number, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, changed_fields, copy_field, drop_field, list, number},
 };
 
-pub fn change(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn change(new: &Value, old: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     for field in ["containers", "initContainers"] {
         if list(&new[field]).len() != list(&old[field]).len() {
             let why = "pod updates may not add or remove containers";
-            faults.forbidden(at.field(field), why);
+            errors.forbidden(at.field(field), why);
             return;
         }
         // kube-apiserver validates the images twice on update.
-        super::images(&new[field], at.field(field), faults);
+        super::images(&new[field], at.field(field), errors);
         each(&new[field], at.field(field), |container, at| {
-            if word(&container["image"]).is_empty() {
-                faults.required(at.field("image"), "");
+            if as_str(&container["image"]).is_empty() {
+                errors.required(at.field("image"), "");
             }
         });
     }
     let (deadline, before) = (&new["activeDeadlineSeconds"], &old["activeDeadlineSeconds"]);
-    let place = at.field("activeDeadlineSeconds");
+    let field_path = at.field("activeDeadlineSeconds");
     match (deadline.as_i64(), before.as_i64()) {
         (Some(deadline), _) if !(0..=i64::from(i32::MAX)).contains(&deadline) => {
-            faults.within(place, &deadline.into(), 0, i32::MAX.into());
+            errors.in_range(field_path, &deadline.into(), 0, i32::MAX.into());
             return;
         }
         (Some(deadline), Some(before)) if deadline > before => {
             let why = "must be less than or equal to previous value";
-            faults.invalid(place, deadline, why);
+            errors.invalid(field_path, deadline, why);
             return;
         }
         (None, Some(_)) => {
             let why = "must not update from a positive integer to nil value";
-            faults.invalid(place, Value::Null, why);
+            errors.invalid(field_path, Value::Null, why);
         }
         _ => {}
     }
-    let lasting = |toleration: &Value| {
+    let without_seconds = |toleration: &Value| {
         let mut toleration = toleration.clone();
         drop_field(&mut toleration, "tolerationSeconds");
         toleration
     };
     let now = list(&new["tolerations"])
         .iter()
-        .map(lasting)
+        .map(without_seconds)
         .collect::<Vec<_>>();
-    let is_kept = |toleration: &Value| now.contains(&lasting(toleration));
+    let is_kept = |toleration: &Value| now.contains(&without_seconds(toleration));
     if list(&old["tolerations"]).iter().all(is_kept) {
-        tolerations(&new["tolerations"], at.field("tolerations"), faults);
+        tolerations(&new["tolerations"], at.field("tolerations"), errors);
     } else {
         let why = "existing toleration can not be modified except its tolerationSeconds";
-        faults.forbidden(at.field("tolerations"), why);
+        errors.forbidden(at.field("tolerations"), why);
     }
     each(
         &new["schedulingGates"],
         at.field("schedulingGates"),
         |gate, at| {
             if !list(&old["schedulingGates"]).contains(gate) {
-                let name = word(&gate["name"]);
+                let name = as_str(&gate["name"]);
                 let why =
                     format!("only deletion is allowed, but found new scheduling gate '{name}'");
-                faults.forbidden(at.field("name"), &why);
+                errors.forbidden(at.field("name"), &why);
             }
         },
     );
     let is_gated = !list(&old["schedulingGates"]).is_empty();
     if is_gated {
-        narrower(new, old, at, faults);
+        validate_narrowing(new, old, at, errors);
     }
-    let is = following(new, old, is_gated);
+    let is = revert_mutable_fields(new, old, is_gated);
     if is != *old {
         let change = changed_fields(old, &is);
         let why = format!(
             "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)\n{change}"
         );
-        faults.forbidden(at, &why);
+        errors.forbidden(at, &why);
     }
 }
 
 /// Checks that an update of a pod with scheduling gates only narrows its node selector and node affinity.
-fn narrower(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
+fn validate_narrowing(new: &Value, old: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (selector, before) = (&new["nodeSelector"], &old["nodeSelector"]);
     let mut labels = before.as_object().into_iter().flatten();
     if labels.any(|(name, value)| selector[name.as_str()] != *value) {
         let why = "only additions to spec.nodeSelector are allowed (no mutations or deletions)";
-        faults.invalid(at.field("nodeSelector"), selector.clone(), why);
+        errors.invalid(at.field("nodeSelector"), selector.clone(), why);
     }
     let terms = |spec: &Value| {
         let nodes = &spec["affinity"]["nodeAffinity"];
@@ -107,7 +107,7 @@ fn narrower(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
             format!("[{all}]")
         };
         let why = "no additions/deletions to non-empty NodeSelectorTerms list are allowed";
-        faults.invalid_as(at, &all, why);
+        errors.invalid_as(at, &all, why);
         return;
     }
     for (index, (term, before)) in list(&now).iter().zip(list(&before)).enumerate() {
@@ -119,23 +119,23 @@ fn narrower(new: &Value, old: &Value, at: Place<'_>, faults: &mut Faults) {
         });
         if !is_kept {
             let why = "only additions are allowed (no mutations or deletions)";
-            faults.invalid_as(at.index(index), &shown(term), why);
+            errors.invalid_as(at.index(index), &shown(term), why);
         }
     }
 }
 
 /// Returns the new spec with all permitted changes reverted. A gated pod may also change its node selector and node affinity.
-fn following(new: &Value, old: &Value, is_gated: bool) -> Value {
+fn revert_mutable_fields(new: &Value, old: &Value, is_gated: bool) -> Value {
     let mut spec = new.clone();
     let gated: &[&str] = if is_gated { &["nodeSelector"] } else { &[] };
     let always = ["activeDeadlineSeconds", "tolerations", "schedulingGates"];
     for field in always.iter().chain(gated) {
-        keep(&mut spec, old, field);
+        copy_field(&mut spec, old, field);
     }
     if number(old, "/terminationGracePeriodSeconds") < 0
         && spec["terminationGracePeriodSeconds"] == 1
     {
-        keep(&mut spec, old, "terminationGracePeriodSeconds");
+        copy_field(&mut spec, old, "terminationGracePeriodSeconds");
     }
     let nodes = &old["affinity"]["nodeAffinity"];
     if is_gated && new["affinity"]["nodeAffinity"] != *nodes {
@@ -143,7 +143,7 @@ fn following(new: &Value, old: &Value, is_gated: bool) -> Value {
             .get_mut("affinity")
             .filter(|affinity| affinity.is_object())
         {
-            Some(affinity) => keep(affinity, &old["affinity"], "nodeAffinity"),
+            Some(affinity) => copy_field(affinity, &old["affinity"], "nodeAffinity"),
             None => spec["affinity"] = json!({"nodeAffinity": nodes}),
         }
         if old["affinity"].is_null() && spec["affinity"] == json!({}) {
@@ -152,9 +152,9 @@ fn following(new: &Value, old: &Value, is_gated: bool) -> Value {
     }
     for field in ["containers", "initContainers"] {
         let before = list(&old[field]);
-        let containers = crate::json::each(&mut spec, field);
+        let containers = crate::json::each_mut(&mut spec, field);
         for (container, before) in containers.zip(before) {
-            keep(container, before, "image");
+            copy_field(container, before, "image");
         }
     }
     spec

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::source::{self, Check};
 use crate::{
-    field_errors::{Faults, Place, each},
-    json::{list, word},
+    field_errors::{FieldErrors, FieldPath, each},
+    json::{as_str, list},
 };
 
 /// A volume source type: its field, kube-apiserver's name for it in the "more than 1 volume type" error, its name in the paths
@@ -37,21 +37,21 @@ const SOURCES: [Source; 29] = [
     same("nfs", source::nfs),
     same("iscsi", source::iscsi),
     same("glusterfs", |source, at, faults| {
-        faults.needed(source, at, &["endpoints", "path"]);
+        faults.require_fields(source, at, &["endpoints", "path"]);
     }),
     same("flocker", source::flocker),
     same("persistentVolumeClaim", |source, at, faults| {
-        faults.needed(source, at, &["claimName"]);
+        faults.require_fields(source, at, &["claimName"]);
     }),
     same("rbd", |source, at, faults| {
-        faults.needed(source, at, &["monitors", "image"]);
+        faults.require_fields(source, at, &["monitors", "image"]);
     }),
     same("cinder", |source, at, faults| {
-        faults.needed(source, at, &["volumeID"]);
+        faults.require_fields(source, at, &["volumeID"]);
         source::secret_name(source, at, faults);
     }),
     Source("cephfs", "cephFS", "cephfs", |source, at, faults| {
-        faults.needed(source, at, &["monitors"]);
+        faults.require_fields(source, at, &["monitors"]);
     }),
     same("quobyte", source::quobyte),
     Source("downwardAPI", "downwarAPI", "downwardAPI", source::downward),
@@ -59,22 +59,22 @@ const SOURCES: [Source; 29] = [
     same("flexVolume", source::flex),
     same("configMap", source::config_map),
     same("azureFile", |source, at, faults| {
-        faults.needed(source, at, &["secretName", "shareName"]);
+        faults.require_fields(source, at, &["secretName", "shareName"]);
     }),
     same("vsphereVolume", |source, at, faults| {
-        faults.needed(source, at, &["volumePath"]);
+        faults.require_fields(source, at, &["volumePath"]);
     }),
     same("photonPersistentDisk", |source, at, faults| {
-        faults.needed(source, at, &["pdID"]);
+        faults.require_fields(source, at, &["pdID"]);
     }),
     same("portworxVolume", |source, at, faults| {
-        faults.needed(source, at, &["volumeID"]);
+        faults.require_fields(source, at, &["volumeID"]);
     }),
     same("azureDisk", source::azure_disk),
     same("storageos", source::storage_os),
     same("projected", source::projected),
     same("scaleIO", |source, at, faults| {
-        faults.needed(source, at, &["gateway", "system", "volumeName"]);
+        faults.require_fields(source, at, &["gateway", "system", "volumeName"]);
     }),
     same("csi", source::csi),
     same("ephemeral", source::ephemeral),
@@ -85,12 +85,12 @@ pub fn volumes<'v>(
     volumes: &'v Value,
     pod: &str,
     is_template: bool,
-    at: Place<'_>,
-    faults: &mut Faults,
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
 ) -> BTreeMap<&'v str, &'v Value> {
-    let mut good = BTreeMap::new();
+    let mut valid = BTreeMap::new();
     // The claim of an ephemeral volume is named `POD-VOLUME`.
-    let is_made = |claim: &str| {
+    let is_ephemeral_claim = |claim: &str| {
         let claim = claim
             .strip_prefix(pod)
             .and_then(|rest| rest.strip_prefix('-'));
@@ -100,55 +100,61 @@ pub fn volumes<'v>(
                 .any(|volume| !volume["ephemeral"].is_null() && volume["name"].as_str() == claim)
     };
     each(volumes, at.field("volumes"), |volume, at| {
-        let before = faults.count();
-        sources(volume, is_template, at, faults);
-        let name = word(&volume["name"]);
-        named(volume, name, pod, at.field("name"), faults);
+        let before = errors.count();
+        sources(volume, is_template, at, errors);
+        let name = as_str(&volume["name"]);
+        derived_names(volume, name, pod, at.field("name"), errors);
         if name.is_empty() {
-            faults.required(at.field("name"), "");
+            errors.required(at.field("name"), "");
         } else {
-            faults.dns_label(at.field("name"), name);
+            errors.dns_label(at.field("name"), name);
         }
-        if good.contains_key(name) {
-            faults.duplicate(at.field("name"), name);
+        if valid.contains_key(name) {
+            errors.duplicate(at.field("name"), name);
         }
-        if faults.count() == before {
-            good.insert(name, volume);
+        if errors.count() == before {
+            valid.insert(name, volume);
         }
-        let claim = word(&volume["persistentVolumeClaim"]["claimName"]);
-        if !claim.is_empty() && is_made(claim) {
+        let claim = as_str(&volume["persistentVolumeClaim"]["claimName"]);
+        if !claim.is_empty() && is_ephemeral_claim(claim) {
             let why = "must not reference a PVC that gets created for an ephemeral volume";
-            faults.invalid(at.field("persistentVolumeClaim.claimName"), claim, why);
+            errors.invalid(at.field("persistentVolumeClaim.claimName"), claim, why);
         }
     });
-    good
+    valid
 }
 
 /// Validates the names derived from a volume's name: an ephemeral volume's claim, and the iSCSI name and portal.
-fn named(volume: &Value, name: &str, pod: &str, at: Place<'_>, faults: &mut Faults) {
+fn derived_names(
+    volume: &Value,
+    name: &str,
+    pod: &str,
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
+) {
     if !volume["ephemeral"].is_null() && !pod.is_empty() && !name.is_empty() {
         let claim = format!("{pod}-{name}");
         for why in names::subdomain(&claim) {
-            faults.invalid(at, name, &format!("PVC name \"{claim}\": {why}"));
+            errors.invalid(at, name, &format!("PVC name \"{claim}\": {why}"));
         }
     }
     let (disk, longest) = (&volume["iscsi"], 64);
-    let portal = word(&disk["targetPortal"]);
+    let portal = as_str(&disk["targetPortal"]);
     if !disk["initiatorName"].is_null() && name.len() + 1 + portal.len() > longest {
-        faults.invalid(at, name, source::LONG_PORTAL);
+        errors.invalid(at, name, source::LONG_PORTAL);
     }
 }
 
 /// Validates a PersistentVolume's source, which is inline in its spec. `at` is the path of the spec.
-pub fn persistent(spec: &Value, at: Place<'_>, faults: &mut Faults) {
-    let is_given = one_source(spec, at, faults, source::persistent::differing);
+pub fn persistent(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    let is_given = one_source(spec, at, errors, source::persistent::check_for);
     let local = &spec["local"];
     if !local.is_null() {
         let at = at.field("local");
         if is_given {
-            faults.forbidden(at, "may not specify more than 1 volume type");
+            errors.forbidden(at, "may not specify more than 1 volume type");
         } else {
-            source::persistent::local(local, at, faults);
+            source::persistent::local(local, at, errors);
         }
     }
 }
@@ -157,41 +163,41 @@ pub fn persistent(spec: &Value, at: Place<'_>, faults: &mut Faults) {
 /// of a source type.
 fn one_source(
     volume: &Value,
-    at: Place<'_>,
-    faults: &mut Faults,
-    differing: fn(&str) -> Option<Check>,
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
+    check_for: fn(&str) -> Option<Check>,
 ) -> bool {
     let mut is_given = false;
-    for Source(field, repeated, place, check) in &SOURCES {
+    for Source(field, repeated, field_path, check) in &SOURCES {
         let source = &volume[*field];
         if source.is_null() {
             continue;
         }
         if is_given {
             let why = "may not specify more than 1 volume type";
-            faults.forbidden(at.field(repeated), why);
+            errors.forbidden(at.field(repeated), why);
         } else {
-            let check = differing(field).unwrap_or(*check);
-            check(source, at.field(place), faults);
+            let check = check_for(field).unwrap_or(*check);
+            check(source, at.field(field_path), errors);
         }
         is_given = true;
     }
     is_given
 }
 
-fn sources(volume: &Value, is_template: bool, at: Place<'_>, faults: &mut Faults) {
-    let mut is_given = one_source(volume, at, faults, |_| None);
+fn sources(volume: &Value, is_template: bool, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    let mut is_given = one_source(volume, at, errors, |_| None);
     let image = &volume["image"];
     if !image.is_null() {
         if is_given {
             let why = "may not specify more than 1 volume type";
-            faults.forbidden(at.field("image"), why);
+            errors.forbidden(at.field("image"), why);
         } else {
-            source::image(image, is_template, at.field("image"), faults);
+            source::image(image, is_template, at.field("image"), errors);
         }
         is_given = true;
     }
     if !is_given {
-        faults.required(at, "must specify a volume type");
+        errors.required(at, "must specify a volume type");
     }
 }

@@ -4,37 +4,37 @@ use serde_json::Value;
 
 use super::security::every_container;
 use crate::{
-    field_errors::{Faults, Place},
-    json::word,
+    field_errors::{FieldErrors, FieldPath},
+    json::as_str,
 };
 
 /// Validates the `windowsOptions` of a security context.
-pub fn options(options: &Value, at: Place<'_>, faults: &mut Faults) {
-    const MOST_KIB: usize = 64;
+pub fn options(options: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    const MAX_KIB: usize = 64;
     if let Some(name) = options["gmsaCredentialSpecName"].as_str() {
-        faults.subdomain(at.field("gmsaCredentialSpecName"), name);
+        errors.subdomain(at.field("gmsaCredentialSpecName"), name);
     }
     if let Some(credential) = options["gmsaCredentialSpec"].as_str() {
         let at = at.field("gmsaCredentialSpec");
         if credential.is_empty() {
             let why = "gmsaCredentialSpec cannot be an empty string";
-            faults.invalid(at, credential, why);
-        } else if credential.len() > MOST_KIB * 1024 {
-            let why = format!("gmsaCredentialSpec size must be under {MOST_KIB} KiB");
-            faults.invalid(at, credential, &why);
+            errors.invalid(at, credential, why);
+        } else if credential.len() > MAX_KIB * 1024 {
+            let why = format!("gmsaCredentialSpec size must be under {MAX_KIB} KiB");
+            errors.invalid(at, credential, &why);
         }
     }
     if let Some(name) = options["runAsUserName"].as_str() {
         for why in user_name(name) {
-            faults.invalid(at.field("runAsUserName"), name, &why);
+            errors.invalid(at.field("runAsUserName"), name, &why);
         }
     }
 }
 
 /// Returns the errors in a user name of the form `USER` or `DOMAIN\USER`.
 fn user_name(name: &str) -> Vec<String> {
-    const LONGEST_DOMAIN: usize = 256;
-    const LONGEST_USER: usize = 104;
+    const MAX_DOMAIN_LEN: usize = 256;
+    const MAX_USER_LEN: usize = 104;
     let whole = |why: &str| vec![format!("runAsUserName cannot {why}")];
     if name.is_empty() {
         return whole("be an empty string");
@@ -49,9 +49,9 @@ fn user_name(name: &str) -> Vec<String> {
     };
     let mut wrong = Vec::new();
     if let Some(domain) = domain {
-        if domain.len() >= LONGEST_DOMAIN {
+        if domain.len() >= MAX_DOMAIN_LEN {
             wrong.push(format!(
-                "Domain length must be under {LONGEST_DOMAIN} characters"
+                "Domain length must be under {MAX_DOMAIN_LEN} characters"
             ));
         }
         if !is_net_bios(domain) && !is_dns(domain) {
@@ -61,9 +61,9 @@ fn user_name(name: &str) -> Vec<String> {
     if user.is_empty() {
         wrong.push("User cannot be empty".into());
     } else {
-        if user.len() > LONGEST_USER {
+        if user.len() > MAX_USER_LEN {
             wrong.push(format!(
-                "User length must not be longer than {LONGEST_USER} characters"
+                "User length must not be longer than {MAX_USER_LEN} characters"
             ));
         }
         if user.chars().all(|letter| matches!(letter, '.' | ' ')) {
@@ -95,7 +95,7 @@ fn is_dns(domain: &str) -> bool {
 }
 
 /// Checks that either all containers or none are HostProcess containers, and that they use the host network.
-pub fn host_process(spec: &Value, at: Place<'_>, faults: &mut Faults) {
+pub fn host_process(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let of = |holder: &Value| holder["securityContext"]["windowsOptions"]["hostProcess"].as_bool();
     let of_pod = of(spec);
     let (mut all, mut on_host) = (0, 0);
@@ -108,7 +108,7 @@ pub fn host_process(spec: &Value, at: Place<'_>, faults: &mut Faults) {
                 "pod hostProcess value must be identical if both are specified, was {of_pod}"
             );
             let at = at.field("securityContext.windowsOptions.hostProcess");
-            faults.invalid(at, own, &why);
+            errors.invalid(at, own, &why);
         }
         all += 1;
         on_host += i32::from(own.or(of_pod) == Some(true));
@@ -118,17 +118,17 @@ pub fn host_process(spec: &Value, at: Place<'_>, faults: &mut Faults) {
     }
     if on_host != all {
         let why = "If pod contains any hostProcess containers then all containers must be HostProcess containers";
-        faults.invalid(at, "", why);
+        errors.invalid(at, "", why);
     }
     if spec["hostNetwork"] != true {
         let why = "hostNetwork must be true if pod contains any hostProcess containers";
-        faults.invalid(at.field("hostNetwork"), false, why);
+        errors.invalid(at.field("hostNetwork"), false, why);
     }
 }
 
 /// Returns whether `spec.os.name` is `system`.
-pub fn is_for(spec: &Value, system: &str) -> bool {
-    word(&spec["os"]["name"]) == system
+pub fn has_os(spec: &Value, system: &str) -> bool {
+    as_str(&spec["os"]["name"]) == system
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use evenkeel_tests::{
     harness::Ensemble,
-    wire::{Answer, Connection, Endpoint},
+    wire::{Connection, Endpoint, WireResponse},
 };
 use http::{Method, StatusCode};
 use serde_json::Value;
@@ -46,29 +46,37 @@ impl Client {
     }
 
     /// Fails over to the next replica.
-    pub async fn leave(&mut self) {
+    pub async fn fail_over(&mut self) {
         self.connection = None;
         self.at += 1;
         sleep(PAUSE).await;
     }
 
-    async fn ask(&mut self, method: Method, path: &str, content: &str, body: Bytes) -> Answer {
+    async fn send_with_retry(
+        &mut self,
+        method: Method,
+        path: &str,
+        content: &str,
+        body: Bytes,
+    ) -> WireResponse {
         loop {
             if let Some(connection) = self.connected().await {
                 let sent = connection.send(method.clone(), path, content, body.clone());
-                let answer = sent.await.ok();
-                if let Some(answer) = answer.filter(|answer| !is_passing(answer.code)) {
-                    return answer;
+                let response = sent.await.ok();
+                if let Some(response) = response.filter(|response| !is_transient(response.code)) {
+                    return response;
                 }
             }
-            self.leave().await;
+            self.fail_over().await;
         }
     }
 
     /// Gets an object or a list. Returns `None` if it does not exist or the request is rejected.
     pub async fn get(&mut self, path: &str) -> Option<Value> {
-        let answer = self.ask(Method::GET, path, "", Bytes::new()).await;
-        answer.json().ok().filter(|_| answer.code.is_success())
+        let response = self
+            .send_with_retry(Method::GET, path, "", Bytes::new())
+            .await;
+        response.json().ok().filter(|_| response.code.is_success())
     }
 
     /// Creates or updates an object with server-side apply. The error is the server's response.
@@ -76,20 +84,24 @@ impl Client {
         let path = format!("{path}?fieldManager=soak&force=true");
         let content = "application/apply-patch+yaml";
         let body = object.to_string().into();
-        let answer = self.ask(Method::PATCH, &path, content, body).await;
-        let done = answer.code.is_success();
-        done.then_some(()).ok_or_else(|| answer.text())
+        let response = self
+            .send_with_retry(Method::PATCH, &path, content, body)
+            .await;
+        let done = response.code.is_success();
+        done.then_some(()).ok_or_else(|| response.text())
     }
 
     /// Deletes an object or a collection. A missing object is not an error.
     pub async fn delete(&mut self, path: &str) -> Result<(), String> {
-        let answer = self.ask(Method::DELETE, path, "", Bytes::new()).await;
-        let done = answer.code.is_success() || answer.code == StatusCode::NOT_FOUND;
-        done.then_some(()).ok_or_else(|| answer.text())
+        let response = self
+            .send_with_retry(Method::DELETE, path, "", Bytes::new())
+            .await;
+        let done = response.code.is_success() || response.code == StatusCode::NOT_FOUND;
+        done.then_some(()).ok_or_else(|| response.text())
     }
 }
 
 /// Returns whether a request with this response status should be retried.
-fn is_passing(code: StatusCode) -> bool {
+fn is_transient(code: StatusCode) -> bool {
     code.is_server_error() || [StatusCode::TOO_MANY_REQUESTS, StatusCode::CONFLICT].contains(&code)
 }

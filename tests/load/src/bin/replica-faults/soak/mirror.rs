@@ -15,7 +15,7 @@ use tokio::task::AbortHandle;
 use super::client::Client;
 
 /// Timeout for the cache to catch up with the server.
-const CATCHES_UP: Duration = Duration::from_secs(30);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Resource versions, by namespace and name.
 type Versions = BTreeMap<(String, String), String>;
@@ -50,14 +50,14 @@ impl Mirror {
     /// Starts to list and watch `path` at replica `first`.
     pub fn start(ensemble: &Ensemble, first: usize, path: &str) -> Self {
         let versions = Arc::<Mutex<Versions>>::default();
-        let (known, listed) = (Arc::clone(&versions), path.to_owned());
+        let (cached, listed) = (Arc::clone(&versions), path.to_owned());
         let mut client = Client::new(ensemble, first);
         let task = tokio::spawn(async move {
-            let mut at = None;
+            let mut resume_version = None;
             loop {
                 // The reason that a watch ended is irrelevant, because the next one resumes from its last resource version.
-                let _ = follow(&mut client, &listed, &known, &mut at).await;
-                client.leave().await;
+                let _ = list_and_watch(&mut client, &listed, &cached, &mut resume_version).await;
+                client.fail_over().await;
             }
         });
         Self {
@@ -68,58 +68,58 @@ impl Mirror {
     }
 
     /// Waits until the cache equals a list from `replica`. The error describes the difference.
-    pub async fn agrees(&self, replica: &ControlPlane) -> Result<(), String> {
-        within(CATCHES_UP, async || {
-            let there = versions_of(&replica.object(&self.path).await?);
-            let known = self.versions.lock().clone();
-            if known == there {
+    pub async fn wait_until_synced(&self, replica: &ControlPlane) -> Result<(), String> {
+        within(SYNC_TIMEOUT, async || {
+            let actual = versions_of(&replica.object(&self.path).await?);
+            let cached = self.versions.lock().clone();
+            if cached == actual {
                 return Ok(());
             }
-            let differs = |(name, version): &(_, _)| known.get(*name) != Some(*version);
-            let missing = there.iter().find(differs);
-            let (path, known, there) = (&self.path, known.len(), there.len());
+            let differs = |(name, version): &(_, _)| cached.get(*name) != Some(*version);
+            let missing = actual.iter().find(differs);
+            let (path, cached, actual) = (&self.path, cached.len(), actual.len());
             Err(format!(
-                "the watcher of {path} has {known} objects and the server {there}; missing or stale: {missing:?}"
+                "the watcher of {path} has {cached} objects and the server {actual}; missing or stale: {missing:?}"
             ))
         })
         .await
     }
 }
 
-async fn follow(
+async fn list_and_watch(
     client: &mut Client,
     path: &str,
-    known: &Mutex<Versions>,
-    at: &mut Option<String>,
+    cached: &Mutex<Versions>,
+    resume_version: &mut Option<String>,
 ) -> Result<(), WireError> {
-    if at.is_none() {
+    if resume_version.is_none() {
         let Some(list) = client.get(path).await else {
             return Ok(());
         };
-        *known.lock() = versions_of(&list);
-        *at = list["metadata"]["resourceVersion"].as_str().map(Into::into);
+        *cached.lock() = versions_of(&list);
+        *resume_version = list["metadata"]["resourceVersion"].as_str().map(Into::into);
     }
-    let (Some(connection), Some(from)) = (client.connected().await, at.clone()) else {
+    let (Some(connection), Some(from)) = (client.connected().await, resume_version.clone()) else {
         return Ok(());
     };
     let path = format!("{path}?resourceVersion={from}&allowWatchBookmarks=true");
     let watch = Watch::open(connection, &path).await;
-    if matches!(watch, Err(WireError::Refused(StatusCode::GONE))) {
-        *at = None;
+    if matches!(watch, Err(WireError::Rejected(StatusCode::GONE))) {
+        *resume_version = None;
     }
     let mut watch = watch?;
     while let Some(event) = watch.next().await? {
         let (name, version) = version_of(&event["object"]);
         match event["type"].as_str() {
-            Some("ADDED" | "MODIFIED") => drop(known.lock().insert(name, version.clone())),
-            Some("DELETED") => drop(known.lock().remove(&name)),
+            Some("ADDED" | "MODIFIED") => drop(cached.lock().insert(name, version.clone())),
+            Some("DELETED") => drop(cached.lock().remove(&name)),
             Some("BOOKMARK") => {}
             _ => {
-                *at = None;
+                *resume_version = None;
                 return Ok(());
             }
         }
-        *at = Some(version);
+        *resume_version = Some(version);
     }
     Ok(())
 }

@@ -13,8 +13,8 @@ use std::{sync::Arc, time::Duration};
 
 use evenkeel_tests::{
     fleet::{
-        agent::{Fleet, Profile, Stage, live},
-        endpoint::Entrance,
+        agent::{Fleet, Profile, Stage, run_simulated_agent},
+        endpoint::FleetConnector,
         objects::CLUSTERS,
     },
     harness::{Agent, Ensemble, Fault, Target, Timings, ensemble::SIZE, wait::within},
@@ -30,63 +30,71 @@ use tokio_util::sync::CancellationToken;
 use self::{
     client::Client,
     mirror::Mirror,
-    resources::{Reading, Vitals},
-    workloads::{NAMESPACE, Owner, Wishes, are_met, deployments, policies},
+    resources::{ResourceMonitor, Sample},
+    workloads::{
+        DesiredWorkloads, NAMESPACE, WorkloadClient, check_convergence, deployments, policies,
+    },
 };
-use crate::{SETTLES, join, unknowns};
+use crate::{CONVERGENCE_TIMEOUT, count_unknown_events, join};
 
 /// Number of clients that change workloads.
-const OWNERS: usize = 6;
+const WORKLOAD_CLIENTS: usize = 6;
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Interval at which the workloads' Events are deleted. With their one-hour TTL, memory would not level off within a run.
-const FORGETS: Duration = Duration::from_mins(1);
+const EVENT_CLEANUP_INTERVAL: Duration = Duration::from_mins(1);
 /// The number of files that a replica may have open at the end, beyond those it had before any client connected.
 const SPARE_FILES: usize = 4;
 
 type Members = Vec<(Target, Agent)>;
 
 /// Runs the test with `agents` real agents and `fleet` simulated ones. Returns `false` if a target is missed.
-pub async fn run(lasts: Duration, agents: usize, fleet: usize) -> bool {
+pub async fn run(duration: Duration, agents: usize, fleet: usize) -> bool {
     let etcd = ["--pre-vote"];
     let mut ensemble = Ensemble::start_with(Timings::DEFAULT, &etcd, |_| Vec::new()).await;
-    ensemble.leader(SETTLES).await;
-    let alone = files(&mut ensemble);
+    ensemble.leader(CONVERGENCE_TIMEOUT).await;
+    let initial_files = files(&mut ensemble);
     let mut members = join(&ensemble, agents).await;
-    let (stage, fleet) = populate(&ensemble, fleet);
+    let (stage, fleet) = start_simulated_agents(&ensemble, fleet);
     sleep(INTERVAL * 3).await;
-    let blamed = unknowns(&ensemble).await;
+    let false_unknowns = count_unknown_events(&ensemble).await;
 
     let stop = CancellationToken::new();
     let mut namespace = Client::new(&ensemble, 0);
     let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}});
     let path = format!("/api/v1/namespaces/{NAMESPACE}");
-    let made = namespace.apply(&path, &body).await;
-    made.unwrap_or_else(|why| panic!("failed to create the namespace: {why}"));
+    let created = namespace.apply(&path, &body).await;
+    created.unwrap_or_else(|why| panic!("failed to create the namespace: {why}"));
     let names: Vec<_> = members
         .iter()
         .map(|(member, _)| member.name.clone())
         .collect();
     let mut owners = JoinSet::new();
-    for number in 0..OWNERS {
-        owners.spawn(Owner::new(&ensemble, number, &names).run(stop.clone()));
+    for number in 0..WORKLOAD_CLIENTS {
+        owners.spawn(WorkloadClient::new(&ensemble, number, &names).run(stop.clone()));
     }
-    let forgetting = tokio::spawn(stop.clone().run_until_cancelled_owned(forget(namespace)));
+    let event_cleanup = tokio::spawn(
+        stop.clone()
+            .run_until_cancelled_owned(delete_events(namespace)),
+    );
     let mirrors = watch(&ensemble);
-    let vitals = Vitals::start(processes(&mut ensemble, &mut members));
+    let monitor = ResourceMonitor::start(processes(&mut ensemble, &mut members));
 
-    let begun = Instant::now();
-    let end = begun + lasts;
+    let started = Instant::now();
+    let end = started + duration;
     let interrupted = tokio::spawn(tokio::signal::ctrl_c());
     let mut faults = 0;
     while Instant::now() < end && !interrupted.is_finished() {
-        trouble(&mut ensemble).await;
+        inject_random_faults(&mut ensemble).await;
         faults += 2;
-        vitals.follow(&processes(&mut ensemble, &mut members));
+        monitor.update_pids(&processes(&mut ensemble, &mut members));
     }
     ensemble.ready().await;
-    println!("after {:.1} minutes:", begun.elapsed().as_secs_f64() / 60.0);
+    println!(
+        "after {:.1} minutes:",
+        started.elapsed().as_secs_f64() / 60.0
+    );
     let mut missed = Vec::new();
-    for (name, [before, after], grew) in vitals.growth() {
+    for (name, [before, after], grew) in monitor.growth() {
         println!(
             "{name}: {:.1} MB and {} files in the third quarter, {:.1} MB and {} files in the last",
             before.megabytes, before.files, after.megabytes, after.files
@@ -99,43 +107,44 @@ pub async fn run(lasts: Duration, agents: usize, fleet: usize) -> bool {
     }
 
     stop.cancel();
-    let (mut wishes, mut changes) = (Wishes::new(), 0);
+    let (mut desired, mut changes) = (DesiredWorkloads::new(), 0);
     while let Some(owner) = owners.join_next().await {
         let owner = owner.unwrap_or_else(|error| panic!("a workload client failed: {error}"));
         changes += owner.changes;
-        wishes.extend(owner.wishes);
+        desired.extend(owner.desired);
         missed.extend(owner.lost);
     }
-    let _ = forgetting.await;
+    let _ = event_cleanup.await;
     let targets: Vec<_> = members.iter().map(|(member, _)| member).collect();
-    let met = within(SETTLES, async || {
-        are_met(&ensemble, &targets, &wishes).await
+    let converged = within(CONVERGENCE_TIMEOUT, async || {
+        check_convergence(&ensemble, &targets, &desired).await
     })
     .await;
-    missed.extend(met.err());
-    let blamed = unknowns(&ensemble).await - blamed;
+    missed.extend(converged.err());
+    let false_unknowns = count_unknown_events(&ensemble).await - false_unknowns;
     println!(
-        "{faults} faults, {changes} workload changes, {} workloads remain; {blamed} transitions to Unknown",
-        wishes.len()
+        "{faults} faults, {changes} workload changes, {} workloads remain; {false_unknowns} transitions to Unknown",
+        desired.len()
     );
-    if blamed > 0 {
+    if false_unknowns > 0 {
         missed.push("a healthy cluster turned Unknown".to_owned());
     }
 
     stage.send_replace(Stage::Over);
     fleet.join_all().await;
     for mirror in &mirrors {
-        missed.extend(mirror.agrees(&ensemble.replicas[0]).await.err());
+        missed.extend(mirror.wait_until_synced(&ensemble.replicas[0]).await.err());
     }
     drop((mirrors, members));
-    let left = within(SETTLES, async || {
+    let left = within(CONVERGENCE_TIMEOUT, async || {
         let now = files(&mut ensemble);
         let are_closed = now
             .iter()
-            .zip(&alone)
+            .zip(&initial_files)
             .all(|(now, then)| *now <= then + SPARE_FILES);
-        let text =
-            format!("open files without clients: {now:?} at the end, {alone:?} at the start");
+        let text = format!(
+            "open files without clients: {now:?} at the end, {initial_files:?} at the start"
+        );
         are_closed.then(|| println!("{text}")).ok_or(text)
     });
     missed.extend(left.await.err());
@@ -148,7 +157,7 @@ pub async fn run(lasts: Duration, agents: usize, fleet: usize) -> bool {
 /// Counts the open files of each replica.
 fn files(ensemble: &mut Ensemble) -> Vec<usize> {
     let replicas = ensemble.replicas.iter_mut();
-    let readings = replicas.filter_map(|replica| Reading::of(replica.process().pid()));
+    let readings = replicas.filter_map(|replica| Sample::of(replica.process().pid()));
     readings.map(|reading| reading.files).collect()
 }
 
@@ -167,24 +176,27 @@ fn processes(ensemble: &mut Ensemble, members: &mut Members) -> Vec<(String, u32
 }
 
 /// Starts `count` simulated agents without member clusters.
-fn populate(ensemble: &Ensemble, count: usize) -> (tokio::sync::watch::Sender<Stage>, JoinSet<()>) {
-    let (stage, seen) = tokio::sync::watch::channel(Stage::Ramp);
+fn start_simulated_agents(
+    ensemble: &Ensemble,
+    count: usize,
+) -> (tokio::sync::watch::Sender<Stage>, JoinSet<()>) {
+    let (stage, stage_receiver) = tokio::sync::watch::channel(Stage::Ramp);
     let fleet = Arc::new(Fleet {
         profile: Profile::Busy,
         interval: INTERVAL,
-        stage: seen,
+        stage: stage_receiver,
     });
     let servers = ensemble.replicas.iter().map(|replica| replica.address);
-    let entrance = Entrance::new(servers.collect(), &ensemble.replicas[0].data_dir());
+    let connector = FleetConnector::new(servers.collect(), &ensemble.replicas[0].data_dir());
     let mut tasks = JoinSet::new();
     for index in 0..count {
         let name = format!("load-{index:04}");
-        let way = entrance.way(&name, INTERVAL);
+        let selector = connector.selector_for(&name, INTERVAL);
         let phase = INTERVAL.mul_f64(index as f64 / count as f64);
         let fleet = Arc::clone(&fleet);
         tasks.spawn(async move {
             sleep(phase).await;
-            live(fleet, way, name, index, phase).await;
+            run_simulated_agent(fleet, selector, name, index, phase).await;
         });
     }
     (stage, tasks)
@@ -200,15 +212,15 @@ fn watch(ensemble: &Ensemble) -> Vec<Mirror> {
         "/api/v1/events".to_owned(),
         CLUSTERS.to_owned(),
     ];
-    let places = (0..SIZE).flat_map(|first| paths.iter().map(move |path| (first, path)));
-    places
+    let pairs = (0..SIZE).flat_map(|first| paths.iter().map(move |path| (first, path)));
+    pairs
         .map(|(first, path)| Mirror::start(ensemble, first, path))
         .collect()
 }
 
-async fn forget(mut client: Client) {
+async fn delete_events(mut client: Client) {
     loop {
-        sleep(FORGETS).await;
+        sleep(EVENT_CLEANUP_INTERVAL).await;
         // If the request fails, the next one deletes the remaining Events.
         let _ = client
             .delete(&format!("/api/v1/namespaces/{NAMESPACE}/events"))
@@ -218,25 +230,25 @@ async fn forget(mut client: Client) {
 
 /// Injects one fault into a replica and one into an etcd member, and then recovers from both. The first replica is never
 /// killed, so that its memory can be observed over the whole run.
-async fn trouble(ensemble: &mut Ensemble) {
+async fn inject_random_faults(ensemble: &mut Ensemble) {
     let [replica, member] = [0, 1].map(|_| rand::random_range(0..SIZE));
-    let of_replica = [
+    let replica_faults = [
         Fault::ReplicaPaused(replica),
         Fault::ReplicaCutOff(replica),
         Fault::ReplicaKilled(replica),
     ];
-    let of_replica = if replica == 0 {
-        &of_replica[..2]
+    let replica_faults = if replica == 0 {
+        &replica_faults[..2]
     } else {
-        &of_replica
+        &replica_faults
     };
-    let of_member = [
+    let etcd_faults = [
         Fault::MemberKilled(member),
         Fault::MemberPaused(member),
         Fault::MemberUnplugged(member),
     ];
     let pause = |seconds| sleep(Duration::from_secs_f64(rand::random_range(seconds)));
-    let mut faults: Vec<_> = [of_replica, &of_member]
+    let mut faults: Vec<_> = [replica_faults, &etcd_faults]
         .iter()
         .filter_map(|faults| faults.choose(&mut rand::rng()).copied())
         .collect();
@@ -245,11 +257,11 @@ async fn trouble(ensemble: &mut Ensemble) {
     }
     for fault in &faults {
         pause(1.0..10.0).await;
-        ensemble.strike(*fault);
+        ensemble.inject(*fault);
     }
     for fault in &faults {
         pause(1.0..10.0).await;
-        ensemble.mend(*fault);
+        ensemble.recover(*fault);
     }
     pause(5.0..15.0).await;
 }

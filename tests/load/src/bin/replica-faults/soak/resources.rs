@@ -9,21 +9,21 @@ use tokio::task::AbortHandle;
 /// Sampling interval.
 const PERIOD: Duration = Duration::from_secs(10);
 /// Number of samples between two printed lines, which makes one line per minute.
-const LINE: u32 = 6;
+const SAMPLES_PER_LINE: u32 = 6;
 /// Allowed memory growth from the third quarter of a run to the last: a fraction, plus megabytes.
-const GROWTH: (f64, f64) = (0.05, 3.0);
+const ALLOWED_GROWTH: (f64, f64) = (0.05, 3.0);
 /// Additional megabytes allowed per additional connection, because faults move agents between replicas.
-const CONNECTION: f64 = 0.065;
+const MEGABYTES_PER_CONNECTION: f64 = 0.065;
 
 /// The resident memory and open files of a process at one time.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Reading {
+pub struct Sample {
     pub process: u32,
     pub megabytes: f64,
     pub files: usize,
 }
 
-impl Reading {
+impl Sample {
     /// Samples a process. Returns `None` if it has exited.
     pub fn of(process: u32) -> Option<Self> {
         let files = std::fs::read_dir(format!("/proc/{process}/fd")).ok()?;
@@ -38,28 +38,28 @@ impl Reading {
 struct Series {
     name: String,
     process: u32,
-    readings: Vec<Reading>,
+    samples: Vec<Sample>,
 }
 
 /// Samples a set of processes periodically, until it is dropped.
-pub struct Vitals {
+pub struct ResourceMonitor {
     all: Arc<Mutex<Vec<Series>>>,
     task: AbortHandle,
 }
 
-impl Drop for Vitals {
+impl Drop for ResourceMonitor {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl Vitals {
+impl ResourceMonitor {
     /// Starts to sample `processes`. Call [`update_pids`](Self::update_pids) after any of them restarts.
     pub fn start(processes: Vec<(String, u32)>) -> Self {
         let series = processes.into_iter().map(|(name, process)| Series {
             name,
             process,
-            readings: Vec::new(),
+            samples: Vec::new(),
         });
         let all = Arc::new(Mutex::new(series.collect::<Vec<_>>()));
         let read = Arc::clone(&all);
@@ -70,10 +70,10 @@ impl Vitals {
                 ticks.tick().await;
                 let mut all = read.lock();
                 for series in all.iter_mut() {
-                    series.readings.extend(Reading::of(series.process));
+                    series.samples.extend(Sample::of(series.process));
                 }
-                if count % LINE == 0 {
-                    println!("{}:{}", count / LINE, line(&all));
+                if count % SAMPLES_PER_LINE == 0 {
+                    println!("{}:{}", count / SAMPLES_PER_LINE, line(&all));
                 }
             }
         });
@@ -84,21 +84,26 @@ impl Vitals {
     }
 
     /// Updates the process IDs. `processes` must be in the same order as at the start.
-    pub fn follow(&self, processes: &[(String, u32)]) {
+    pub fn update_pids(&self, processes: &[(String, u32)]) {
         for (series, (_, process)) in self.all.lock().iter_mut().zip(processes) {
             series.process = *process;
         }
     }
 
     /// Returns, for each process that ran through the second half, the medians of its two quarters and whether memory grew.
-    pub fn growth(&self) -> Vec<(String, [Reading; 2], bool)> {
+    pub fn growth(&self) -> Vec<(String, [Sample; 2], bool)> {
         let all = self.all.lock();
         let grown = all.iter().filter_map(|series| {
-            let [before, after] = quarters(&series.readings)?;
-            let (share, more) = GROWTH;
+            let [before, after] = quarters(&series.samples)?;
+            let (fraction, more) = ALLOWED_GROWTH;
             let connections = after.files.saturating_sub(before.files) as f64;
-            let most = before.megabytes * (1.0 + share) + more + connections * CONNECTION;
-            Some((series.name.clone(), [before, after], after.megabytes > most))
+            let limit =
+                before.megabytes * (1.0 + fraction) + more + connections * MEGABYTES_PER_CONNECTION;
+            Some((
+                series.name.clone(),
+                [before, after],
+                after.megabytes > limit,
+            ))
         });
         grown.collect()
     }
@@ -107,7 +112,7 @@ impl Vitals {
 fn line(all: &[Series]) -> String {
     let mut line = String::new();
     for series in all {
-        if let Some(last) = series.readings.last() {
+        if let Some(last) = series.samples.last() {
             // Writing to a String cannot fail.
             let _ = write!(
                 line,
@@ -120,18 +125,18 @@ fn line(all: &[Series]) -> String {
 }
 
 /// Returns the medians of the last two quarters, or `None` if the process restarted during them.
-fn quarters(readings: &[Reading]) -> Option<[Reading; 2]> {
-    let second = &readings[readings.len() / 2..];
+fn quarters(samples: &[Sample]) -> Option<[Sample; 2]> {
+    let second = &samples[samples.len() / 2..];
     let process = second.last()?.process;
-    if second.iter().any(|reading| reading.process != process) {
+    if second.iter().any(|sample| sample.process != process) {
         return None;
     }
-    let median = |readings: &[Reading]| {
-        let mut megabytes: Vec<_> = readings.iter().map(|reading| reading.megabytes).collect();
-        let mut files: Vec<_> = readings.iter().map(|reading| reading.files).collect();
+    let median = |samples: &[Sample]| {
+        let mut megabytes: Vec<_> = samples.iter().map(|sample| sample.megabytes).collect();
+        let mut files: Vec<_> = samples.iter().map(|sample| sample.files).collect();
         megabytes.sort_by(f64::total_cmp);
         files.sort_unstable();
-        Some(Reading {
+        Some(Sample {
             process,
             megabytes: *megabytes.get(megabytes.len() / 2)?,
             files: *files.get(files.len() / 2)?,
@@ -147,13 +152,13 @@ mod tests {
 
     #[test]
     fn the_second_half_of_one_process_is_compared() {
-        let readings = |all: &[(u32, f64)]| {
-            let reading = |(process, megabytes): &(u32, f64)| Reading {
+        let samples = |all: &[(u32, f64)]| {
+            let sample = |(process, megabytes): &(u32, f64)| Sample {
                 process: *process,
                 megabytes: *megabytes,
                 files: 10,
             };
-            all.iter().map(reading).collect::<Vec<_>>()
+            all.iter().map(sample).collect::<Vec<_>>()
         };
         for (name, given, expected) in [
             ("none", vec![], None),
@@ -183,8 +188,8 @@ mod tests {
                 None,
             ),
         ] {
-            let found = quarters(&readings(&given));
-            let found = found.map(|found| found.map(|reading| reading.megabytes));
+            let found = quarters(&samples(&given));
+            let found = found.map(|found| found.map(|sample| sample.megabytes));
             assert_eq!(found, expected, "{name}");
         }
     }

@@ -15,11 +15,11 @@ use super::client::Client;
 
 pub const NAMESPACE: &str = "soak";
 /// Number of workloads per client.
-const OWN: usize = 10;
+const WORKLOADS_PER_CLIENT: usize = 10;
 /// Pause between two changes of one client, in milliseconds.
 const PAUSE: std::ops::Range<u64> = 200..1_500;
 /// Timeout for a deleted object to disappear. A deletion must not wait for any other component.
-const GOES: Duration = Duration::from_mins(1);
+const DELETION_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Returns the API path of the test's Deployments.
 pub fn deployments() -> String {
@@ -32,7 +32,7 @@ pub fn policies() -> String {
 
 /// The desired state of a workload.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wish {
+pub struct DesiredWorkload {
     replicas: u64,
     /// The member clusters that the policy selects.
     members: Vec<String>,
@@ -41,9 +41,9 @@ pub struct Wish {
 }
 
 /// The workloads that must exist, by name.
-pub type Wishes = BTreeMap<String, Wish>;
+pub type DesiredWorkloads = BTreeMap<String, DesiredWorkload>;
 
-impl Wish {
+impl DesiredWorkload {
     fn any(members: &[String]) -> Self {
         let count = rand::random_range(1..=3);
         let mut members = members.iter().cloned().sample(&mut rand::rng(), count);
@@ -101,35 +101,38 @@ impl Wish {
     }
 
     /// Returns whether the replica counts per member match the desired state.
-    fn is_met(&self, copies: &BTreeMap<&str, u64>) -> bool {
-        let is_here = |member: &&str| self.members.iter().any(|wanted| wanted == member);
-        copies.keys().all(is_here)
-            && copies.values().sum::<u64>() == self.total()
-            && (self.is_divided || copies.values().all(|replicas| *replicas == self.replicas))
+    fn is_satisfied_by(&self, member_replicas: &BTreeMap<&str, u64>) -> bool {
+        let is_here = |member: &&str| self.members.iter().any(|selected| selected == member);
+        member_replicas.keys().all(is_here)
+            && member_replicas.values().sum::<u64>() == self.total()
+            && (self.is_divided
+                || member_replicas
+                    .values()
+                    .all(|replicas| *replicas == self.replicas))
     }
 }
 
 /// One client and its workloads.
-pub struct Owner {
+pub struct WorkloadClient {
     number: usize,
     members: Vec<String>,
     client: Client,
     /// Checks, starting at another replica, that acknowledged writes are visible.
-    witness: Client,
-    pub wishes: Wishes,
+    verifier: Client,
+    pub desired: DesiredWorkloads,
     pub changes: usize,
     /// Errors, including acknowledged writes that were not visible afterwards.
     pub lost: Vec<String>,
 }
 
-impl Owner {
+impl WorkloadClient {
     pub fn new(ensemble: &Ensemble, number: usize, members: &[String]) -> Self {
         Self {
             number,
             members: members.to_vec(),
             client: Client::new(ensemble, number),
-            witness: Client::new(ensemble, number + 1),
-            wishes: Wishes::new(),
+            verifier: Client::new(ensemble, number + 1),
+            desired: DesiredWorkloads::new(),
             changes: 0,
             lost: Vec::new(),
         }
@@ -138,15 +141,19 @@ impl Owner {
     /// Makes one random change after another until `stop` is cancelled. A change in progress is completed.
     pub async fn run(mut self, stop: CancellationToken) -> Self {
         while !stop.is_cancelled() {
-            let name = format!("web-{}-{}", self.number, rand::random_range(0..OWN));
-            let is_there = self.wishes.contains_key(&name);
-            let done = if is_there && rand::random_ratio(1, 4) {
-                self.wishes.remove(&name);
+            let name = format!(
+                "web-{}-{}",
+                self.number,
+                rand::random_range(0..WORKLOADS_PER_CLIENT)
+            );
+            let exists = self.desired.contains_key(&name);
+            let done = if exists && rand::random_ratio(1, 4) {
+                self.desired.remove(&name);
                 self.delete(&name).await
             } else {
-                let wish = Wish::any(&self.members);
-                self.wishes.insert(name.clone(), wish.clone());
-                self.apply(&name, &wish).await
+                let workload = DesiredWorkload::any(&self.members);
+                self.desired.insert(name.clone(), workload.clone());
+                self.apply(&name, &workload).await
             };
             self.changes += 1;
             self.lost.extend(done.err());
@@ -155,20 +162,20 @@ impl Owner {
         self
     }
 
-    async fn apply(&mut self, name: &str, wish: &Wish) -> Result<(), String> {
+    async fn apply(&mut self, name: &str, workload: &DesiredWorkload) -> Result<(), String> {
         let path = format!("{}/{name}", deployments());
-        self.client.apply(&path, &wish.deployment(name)).await?;
+        self.client.apply(&path, &workload.deployment(name)).await?;
         let policy = format!("{}/{name}", policies());
-        self.client.apply(&policy, &wish.policy(name)).await?;
-        let seen = self.witness.get(&path).await;
+        self.client.apply(&policy, &workload.policy(name)).await?;
+        let seen = self.verifier.get(&path).await;
         let replicas = seen
             .as_ref()
             .and_then(|seen| seen["spec"]["replicas"].as_u64());
-        if replicas == Some(wish.replicas) {
+        if replicas == Some(workload.replicas) {
             return Ok(());
         }
         Err(format!(
-            "{name}: {wish:?} was acknowledged, but a read returned {seen:?}"
+            "{name}: {workload:?} was acknowledged, but a read returned {seen:?}"
         ))
     }
 
@@ -177,9 +184,9 @@ impl Owner {
         for path in &paths {
             self.client.delete(path).await?;
         }
-        let end = Instant::now() + GOES;
+        let end = Instant::now() + DELETION_TIMEOUT;
         for path in &paths {
-            while let Some(left) = self.witness.get(path).await {
+            while let Some(left) = self.verifier.get(path).await {
                 if Instant::now() > end {
                     return Err(format!("a deleted object still exists: {left}"));
                 }
@@ -196,43 +203,50 @@ fn replicas_of(object: &Value) -> Option<(&str, u64)> {
 }
 
 /// Checks that the control plane and every member have exactly the desired workloads.
-pub async fn are_met(
+pub async fn check_convergence(
     ensemble: &Ensemble,
     members: &[&Target],
-    wishes: &Wishes,
+    desired: &DesiredWorkloads,
 ) -> Result<(), String> {
     let templates = ensemble.replicas[0].object(&deployments()).await?;
     let templates = templates["items"].as_array().into_iter().flatten();
     let templates: BTreeMap<_, _> = templates
         .filter_map(|one| Some((replicas_of(one)?.0, one)))
         .collect();
-    let mut copies: BTreeMap<String, BTreeMap<&str, u64>> = BTreeMap::new();
+    let mut member_replicas: BTreeMap<String, BTreeMap<&str, u64>> = BTreeMap::new();
     for member in members {
         let listed = Objects(member.client.clone()).list(&deployments()).await;
-        for copy in listed.map_err(|error| error.to_string())? {
-            if let Some((name, replicas)) = replicas_of(&copy) {
-                let copies = copies.entry(name.to_owned()).or_default();
-                copies.insert(&member.name, replicas);
+        for member_object in listed.map_err(|error| error.to_string())? {
+            if let Some((name, replicas)) = replicas_of(&member_object) {
+                let member_replicas = member_replicas.entry(name.to_owned()).or_default();
+                member_replicas.insert(&member.name, replicas);
             }
         }
     }
-    if let Some(name) = templates.keys().find(|name| !wishes.contains_key(**name)) {
+    if let Some(name) = templates.keys().find(|name| !desired.contains_key(**name)) {
         return Err(format!("{name} was deleted, but still exists"));
     }
-    if let Some((name, copies)) = copies.iter().find(|(name, _)| !wishes.contains_key(*name)) {
-        return Err(format!("{name} was deleted, but still runs in {copies:?}"));
+    if let Some((name, member_replicas)) = member_replicas
+        .iter()
+        .find(|(name, _)| !desired.contains_key(*name))
+    {
+        return Err(format!(
+            "{name} was deleted, but still runs in {member_replicas:?}"
+        ));
     }
-    for (name, wish) in wishes {
+    for (name, workload) in desired {
         let template = templates.get(name.as_str());
         let template = template.ok_or_else(|| format!("{name} is lost"))?;
-        let found = copies.get(name).cloned().unwrap_or_default();
-        if !wish.is_met(&found) {
-            return Err(format!("{name} should be {wish:?}, but runs in {found:?}"));
+        let found = member_replicas.get(name).cloned().unwrap_or_default();
+        if !workload.is_satisfied_by(&found) {
+            return Err(format!(
+                "{name} should be {workload:?}, but runs in {found:?}"
+            ));
         }
         let ready = template["status"]["readyReplicas"].as_u64();
-        if ready != Some(wish.total()) {
+        if ready != Some(workload.total()) {
             return Err(format!(
-                "{name} should be {wish:?}, but reports {ready:?} ready replicas"
+                "{name} should be {workload:?}, but reports {ready:?} ready replicas"
             ));
         }
     }

@@ -2,45 +2,45 @@
 
 use serde_json::Value;
 
-use super::{Check, no_steps_back, qualified_disk, storage_os};
+use super::{Check, iscsi_name_error, no_backsteps, storage_os};
 use crate::{
     builtin::pod_spec::validation::host::driver,
-    field_errors::{Faults, Place},
-    json::word,
+    field_errors::{FieldErrors, FieldPath},
+    json::as_str,
 };
 
 /// Returns the PersistentVolume check for a source, or `None` if it is the same as in a pod.
-pub fn differing(source: &str) -> Option<Check> {
+pub fn check_for(source: &str) -> Option<Check> {
     Some(match source {
         "csi" => csi,
         "iscsi" => iscsi,
         "glusterfs" => glusterfs,
         "azureFile" => azure_file,
-        "cinder" => |source, at, faults| {
-            faults.needed(source, at, &["volumeID"]);
-            secret(source, at, faults);
+        "cinder" => |source, at, errors| {
+            errors.require_fields(source, at, &["volumeID"]);
+            secret(source, at, errors);
         },
-        "storageos" => |source, at, faults| {
-            storage_os(source, at, faults);
+        "storageos" => |source, at, errors| {
+            storage_os(source, at, errors);
             let secret = &source["secretRef"];
             if !secret.is_null() {
-                faults.needed(secret, at.field("secretRef"), &["namespace"]);
+                errors.require_fields(secret, at.field("secretRef"), &["namespace"]);
             }
         },
         _ => return None,
     })
 }
 
-fn secret(source: &Value, at: Place<'_>, faults: &mut Faults) {
+fn secret(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let secret = &source["secretRef"];
     if !secret.is_null() {
-        faults.needed(secret, at.field("secretRef"), &["name", "namespace"]);
+        errors.require_fields(secret, at.field("secretRef"), &["name", "namespace"]);
     }
 }
 
-fn csi(source: &Value, at: Place<'_>, faults: &mut Faults) {
-    driver(word(&source["driver"]), at.field("driver"), faults);
-    faults.needed(source, at, &["volumeHandle"]);
+fn csi(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    driver(as_str(&source["driver"]), at.field("driver"), errors);
+    errors.require_fields(source, at, &["volumeHandle"]);
     for field in [
         "controllerPublishSecretRef",
         "controllerExpandSecretRef",
@@ -51,56 +51,56 @@ fn csi(source: &Value, at: Place<'_>, faults: &mut Faults) {
         if secret.is_null() {
             continue;
         }
-        faults.needed(secret, at, &["name", "namespace"]);
-        let (name, namespace) = (word(&secret["name"]), word(&secret["namespace"]));
+        errors.require_fields(secret, at, &["name", "namespace"]);
+        let (name, namespace) = (as_str(&secret["name"]), as_str(&secret["namespace"]));
         if !name.is_empty() {
-            faults.subdomain(at.field("name"), name);
+            errors.subdomain(at.field("name"), name);
         }
         if !namespace.is_empty() {
-            faults.dns_label(at.field("namespace"), namespace);
+            errors.dns_label(at.field("namespace"), namespace);
         }
     }
 }
 
-fn iscsi(source: &Value, at: Place<'_>, faults: &mut Faults) {
-    faults.needed(source, at, &["targetPortal", "iqn"]);
-    for (field, place) in [("iqn", "iqn"), ("initiatorName", "initiatorname")] {
-        let name = word(&source[field]);
-        if !name.is_empty() && qualified_disk(name).is_some() {
-            faults.invalid(at.field(place), name, "must be valid format");
+fn iscsi(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    errors.require_fields(source, at, &["targetPortal", "iqn"]);
+    for (field, field_path) in [("iqn", "iqn"), ("initiatorName", "initiatorname")] {
+        let name = as_str(&source[field]);
+        if !name.is_empty() && iscsi_name_error(name).is_some() {
+            errors.invalid(at.field(field_path), name, "must be valid format");
         }
     }
-    super::login(source, at, faults);
+    super::lun_and_chap(source, at, errors);
     let secret = &source["secretRef"];
     if !secret.is_null() {
-        faults.needed(secret, at.field("secretRef"), &["name"]);
+        errors.require_fields(secret, at.field("secretRef"), &["name"]);
     }
 }
 
-fn glusterfs(source: &Value, at: Place<'_>, faults: &mut Faults) {
-    faults.needed(source, at, &["endpoints", "path"]);
+fn glusterfs(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    errors.require_fields(source, at, &["endpoints", "path"]);
     let at = at.field("endpointsNamespace");
     match source["endpointsNamespace"].as_str() {
         None => {}
         Some("") => {
             let why = "if the endpointnamespace is set, it must be a valid namespace name";
-            faults.invalid(at, "", why);
+            errors.invalid(at, "", why);
         }
-        Some(namespace) => faults.dns_label(at, namespace),
+        Some(namespace) => errors.dns_label(at, namespace),
     }
 }
 
-fn azure_file(source: &Value, at: Place<'_>, faults: &mut Faults) {
-    faults.needed(source, at, &["secretName", "shareName"]);
+fn azure_file(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    errors.require_fields(source, at, &["secretName", "shareName"]);
     if source["secretNamespace"] == "" {
-        faults.required(at.field("secretNamespace"), "");
+        errors.required(at.field("secretNamespace"), "");
     }
 }
 
 /// Validates a `local` volume source.
-pub fn local(source: &Value, at: Place<'_>, faults: &mut Faults) {
-    match word(&source["path"]) {
-        "" => faults.required(at.field("path"), ""),
-        path => no_steps_back(path, at.field("path"), faults),
+pub fn local(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+    match as_str(&source["path"]) {
+        "" => errors.required(at.field("path"), ""),
+        path => no_backsteps(path, at.field("path"), errors),
     }
 }
