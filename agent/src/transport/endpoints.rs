@@ -30,7 +30,7 @@ const MAX_REDIAL_FACTOR: u32 = 4;
 pub struct Servers {
     /// The URLs from `--server`. There is at least one.
     pub primary: Vec<Uri>,
-    /// The URLs that are used only while no primary server is available.
+    /// The URLs that are used while every primary server is avoided after a failure.
     pub fallback: Vec<Uri>,
     /// The cluster name, which determines the agent's order of the servers.
     pub cluster: String,

@@ -94,7 +94,7 @@ impl FieldErrors {
         self.push(error);
     }
 
-    /// Adds an Invalid error that prints `shown` instead of the value's JSON, as kube-apiserver does for its Go types.
+    /// Adds an Invalid error that prints `shown` instead of the value's JSON.
     pub fn invalid_as(&mut self, at: FieldPath<'_>, shown: &str, why: &str) {
         let mut error = FieldError::invalid(at.to_string(), &Value::Null, why);
         error.message = format!("Invalid value: {shown}");
@@ -102,15 +102,6 @@ impl FieldErrors {
             error.message = format!("{}: {why}", error.message);
         }
         self.push(error);
-    }
-
-    /// Adds an Invalid error for a label selector, printing `matchLabels` before `matchExpressions`.
-    pub fn invalid_selector(&mut self, at: FieldPath<'_>, selector: &Value, why: &str) {
-        let parts = ["matchLabels", "matchExpressions"].map(|part| (part, &selector[part]));
-        let parts = parts.iter().filter(|(_, value)| !value.is_null());
-        let parts = parts.map(|(part, value)| format!("\"{part}\":{value}"));
-        let shown = format!("{{{}}}", parts.collect::<Vec<_>>().join(","));
-        self.invalid_as(at, &shown, why);
     }
 
     /// Adds an Invalid error that omits the value.

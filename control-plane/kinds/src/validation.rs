@@ -22,7 +22,7 @@ pub fn immutable(new: &Value, old: &Value, paths: &[&str]) -> Vec<FieldError> {
             continue;
         }
         if now["matchLabels"].is_object() || now["matchExpressions"].is_array() {
-            errors.invalid_selector(field_path, now, why);
+            errors.invalid_as(field_path, &now.to_string(), why);
         } else {
             errors.invalid(field_path, now.clone(), why);
         }

@@ -5,10 +5,7 @@ use std::{fmt::Debug, hash::Hash, sync::Arc};
 use evenkeel_store::{Event, Resource, Store};
 use futures::StreamExt;
 use tokio::{sync::oneshot, time::Instant};
-use tokio_util::{
-    sync::CancellationToken,
-    task::{AbortOnDropHandle, TaskTracker},
-};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::Instrument;
 
 use crate::{Informer, Metrics, ReconcileResult, Update, WorkQueue, queue};
@@ -95,8 +92,10 @@ impl Runtime {
                 }
             }
         });
-        // An error means that the runtime has stopped, and so will the caller.
-        let _ = is_synced.await;
+        // After a panic of `handle` the caller's cache is incomplete, so the caller must not go on.
+        if is_synced.await.is_err() {
+            self.stop.cancelled().await;
+        }
     }
 
     async fn run<C: Controller>(self, controller: Arc<C>) {
@@ -104,17 +103,20 @@ impl Runtime {
         // Each reconcile is a task of its own. Many of them use all processors, and a panic fails only one key.
         let reconcile = |key: C::Key| {
             let span = tracing::info_span!("reconcile", controller = C::NAME, ?key);
-            let (controller, started) = (Arc::clone(&controller), Instant::now());
-            let task = async move { controller.reconcile(key).await };
-            let task = AbortOnDropHandle::new(tokio::spawn(task.instrument(span)));
-            let runtime = &self;
+            let (controller, stop) = (Arc::clone(&controller), self.stop.clone());
+            let task = async move {
+                tokio::select! {
+                    result = controller.reconcile(key) => Some(result),
+                    () = stop.cancelled(), if C::CANCEL_ON_STOP => None,
+                }
+            };
+            let (task, started) = (tokio::spawn(task.instrument(span)), Instant::now());
+            let metrics = &self.metrics;
             async move {
-                let result = tokio::select! {
-                    result = task => result.unwrap_or(ReconcileResult::Failed),
-                    () = runtime.stop.cancelled(), if C::CANCEL_ON_STOP => ReconcileResult::Done,
-                };
-                runtime.metrics.observe(C::NAME, result, started.elapsed());
-                result
+                let result = task.await.unwrap_or(Some(ReconcileResult::Failed));
+                let result =
+                    result.inspect(|result| metrics.observe(C::NAME, *result, started.elapsed()));
+                result.unwrap_or(ReconcileResult::Done)
             }
         };
         let (depth, priority) = (self.metrics.depth(C::NAME), |key: &C::Key| {

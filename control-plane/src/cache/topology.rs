@@ -7,7 +7,7 @@ use evenkeel_hosted::cells::{self, cells};
 use evenkeel_placement::topology::{Cell, Topology};
 use evenkeel_runtime::Runtime;
 use evenkeel_shared::{hosted::Provider, topology::ClusterTopologySpec};
-use evenkeel_store::{Key, Object, Resource, Store};
+use evenkeel_store::{Event, Key, Object, Resource, Store};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -28,15 +28,14 @@ fn hosted() -> Resource {
 /// so that no workload is scheduled without its clusters' topologies.
 pub async fn start(runtime: &Runtime, fleet: &Arc<Fleet>) {
     for resource in [topology_resource(), hosted()] {
-        let topologies = Topologies {
+        let topologies = Arc::new(Topologies {
             store: runtime.store.clone(),
             fleet: Arc::clone(fleet),
-        };
-        runtime
-            .watch(resource, move |event| {
-                topologies.refresh(event.object.key.name());
-            })
-            .await;
+        });
+        let all = Arc::clone(&topologies);
+        let changed = move |event: &Event| topologies.refresh(event.object.key.name());
+        let resync = move || all.fleet.names().iter().for_each(|name| all.refresh(name));
+        runtime.watch_with_resync(resource, changed, resync).await;
     }
 }
 

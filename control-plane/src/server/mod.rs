@@ -77,9 +77,9 @@ pub enum ServeError {
     Store(#[from] OpenError),
     #[error("--store: {0}")]
     Etcd(OpenError),
-    #[error("certificates: {0}")]
+    #[error("failed to set up the CA and the serving certificate: {0}")]
     Pki(#[from] PkiError),
-    #[error("certificates: {0}")]
+    #[error("failed to load or publish the CA that replicas share in etcd: {0}")]
     SharedCa(#[from] SharedCaError),
     #[error("failed to create system namespaces, RBAC defaults or signing keys: {}", .0.message)]
     Prerequisites(Box<StatusError>),
@@ -89,7 +89,7 @@ pub enum ServeError {
     Trust(#[from] TrustError),
     #[error("HTTPS_PROXY: {0}")]
     Proxy(#[from] ProxyError),
-    #[error("the kind {0} is not served")]
+    #[error("failed to start the controllers: the kind {0} is not registered, which is a bug")]
     MissingKind(&'static str),
     #[error("failed to accept connections: {0}")]
     Accept(io::Error),

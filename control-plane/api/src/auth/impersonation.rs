@@ -50,39 +50,11 @@ pub fn requested_user(headers: &HeaderMap) -> Result<Option<UserInfo>, StatusErr
         return Ok(None);
     }
     if user.name.is_empty() {
-        return Err(StatusError::bad_request(format!(
-            "requested {} without impersonating a user name",
-            format_go_user(&user)
-        )));
+        return Err(StatusError::bad_request(
+            "requested groups, a UID or extra fields without impersonating a user name",
+        ));
     }
     Ok(Some(user))
-}
-
-/// Formats a user without a name in Go syntax, as kube-apiserver's error message does.
-fn format_go_user(user: &UserInfo) -> String {
-    let texts = |texts: &[String]| {
-        let texts = texts.iter().map(|text| format!("{text:?}"));
-        format!("[]string{{{}}}", texts.collect::<Vec<_>>().join(", "))
-    };
-    let groups = if user.groups.is_empty() {
-        "[]string(nil)".into()
-    } else {
-        texts(&user.groups)
-    };
-    let extra = if user.extra.is_empty() {
-        "map[string][]string(nil)".into()
-    } else {
-        let extra = user.extra.iter();
-        let extra = extra.map(|(key, values)| format!("{key:?}:{}", texts(values)));
-        format!(
-            "map[string][]string{{{}}}",
-            extra.collect::<Vec<_>>().join(", ")
-        )
-    };
-    format!(
-        "&user.DefaultInfo{{Name:\"\", UID:{:?}, Groups:{groups}, Extra:{extra}}}",
-        user.uid
-    )
 }
 
 /// Splits the user name of a service account into namespace and name.

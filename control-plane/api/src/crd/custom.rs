@@ -154,7 +154,7 @@ fn lookup_pointer<'v>(
                 Some(value) => current = value,
                 None => return Ok(None),
             },
-            other => return Err((other, "map[string]interface{}")),
+            other => return Err((other, "an object")),
         }
     }
     Ok(Some(current))

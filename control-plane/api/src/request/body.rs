@@ -108,30 +108,7 @@ fn as_yaml(text: &[u8]) -> Result<Value, String> {
         read => read,
     }
     .map(|Untrusted(value)| value)
-    .map_err(|error| format!("yaml: {}", translate_yaml_error(&error.to_string())))
-}
-
-/// Rewrites a YAML parse error in the wording of go-yaml, where an equivalent exists.
-fn translate_yaml_error(text: &str) -> String {
-    let unclosed = |bracket: &str| {
-        let position = text.strip_prefix(&format!("unclosed bracket '{bracket}' at line "))?;
-        position.split(',').next()
-    };
-    for (open, close) in [("[", "]"), ("{", "}")] {
-        if let Some(line) = unclosed(open) {
-            return format!("line {line}: did not find expected ',' or '{close}'");
-        }
-    }
-    let misplaced = "mapping values are not allowed in this context";
-    if let Some(position) = text.strip_prefix(misplaced) {
-        let line = position.strip_prefix(" at line ");
-        let line = line.and_then(|position| position.split(',').next());
-        return match line.filter(|line| *line != "1") {
-            Some(line) => format!("line {line}: {misplaced}"),
-            None => misplaced.to_owned(),
-        };
-    }
-    text.to_owned()
+    .map_err(|error| format!("yaml: {error}"))
 }
 
 /// Returns go-yaml's error message for duplicate keys. It names all duplicates of single-line JSON, and otherwise the first.

@@ -1,4 +1,5 @@
-//! The three-way merge decision for one leaf.
+//! The three-way merge of one leaf: the config and the cloud are each compared with the last synced value.
+//! The parent module applies this to a whole config.
 
 /// The action that the merge takes for a leaf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ pub enum ImageError {
     Image(String),
     #[error("unsupported image component {0:?}")]
     Component(String),
-    #[error("unsupported operator {0:?}")]
+    #[error("imageOverrider has the unsupported operator {0:?}: use add, remove or replace")]
     Operator(String),
 }
 

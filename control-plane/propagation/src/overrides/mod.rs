@@ -101,7 +101,7 @@ pub enum OverriderError {
     Image(#[from] ImageError),
     #[error("the value at {0:?} is not a string")]
     NotString(String),
-    #[error("unsupported operator {0:?}")]
+    #[error("an overrider has the unsupported operator {0:?}")]
     Operator(String),
     #[error("the value at {0:?} is not a valid JSON or YAML document: {1}")]
     Document(String, String),

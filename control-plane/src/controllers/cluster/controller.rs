@@ -121,8 +121,10 @@ impl evenkeel_runtime::Controller for Controller {
                     .add_all(names::cluster_of_namespace(event.object.key.name()).map(Arc::from));
             }
         };
+        let (fleet, all) = (Arc::clone(&self.fleet), queue.clone());
+        let resync = move || all.add_all(fleet.names());
         runtime
-            .watch(self.kinds.namespaces.resource(), namespace_changed)
+            .watch_with_resync(self.kinds.namespaces.resource(), namespace_changed, resync)
             .await;
         queue
     }

@@ -24,18 +24,19 @@ pub async fn serve(runtime: &Runtime, registry: &Registry) -> Result<(), &'stati
         .find_kind("work.karmada.io", ResourceBinding::KIND)
         .ok_or(ResourceBinding::KIND)?
         .resource();
-    let derivation = |api| -> Arc<dyn VirtualResource> {
+    let decisions_in = |api| -> Arc<dyn VirtualResource> {
         Arc::new(Decisions {
             bindings: bindings.clone(),
             inventories: Arc::clone(&inventories),
             api,
         })
     };
-    let of_inventory = derivation(DecisionApi::ClusterInventory);
+    let inventory_decisions = decisions_in(DecisionApi::ClusterInventory);
     registry.register(evenkeel_kinds::decisions(
-        &of_inventory,
-        derivation(DecisionApi::OpenClusterManagement),
+        &inventory_decisions,
+        decisions_in(DecisionApi::OpenClusterManagement),
     ));
+    // The decisions name ClusterProfiles in the inventory namespaces, so each replica tracks those namespaces.
     let namespace_changed = move |event: &Event| {
         inventories.set(event.object.key.name(), is_inventory(event));
     };

@@ -13,6 +13,7 @@ use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{identity::cluster_of_user, well_known::CONTROL_PLANE_MANAGER};
 use evenkeel_store::{Event, EventKind};
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -54,6 +55,7 @@ pub async fn run(registration: Registration, stop: CancellationToken) {
         registration,
         requests: Arc::clone(requests),
         secrets: Arc::clone(secrets),
+        changes: Mutex::default(),
     };
     let runtime = controller
         .registration
@@ -68,15 +70,16 @@ struct Controller {
     registration: Registration,
     requests: Arc<Kind>,
     secrets: Arc<Kind>,
+    changes: Mutex<Vec<Event>>,
 }
 
 /// What the controller reconciles.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Item {
-    /// The CertificateSigningRequest of this name.
-    Request(String),
-    /// All bootstrap tokens.
-    Tokens,
+    /// The changes of requests, in the order of their writes: the first request for a cluster name claims it.
+    Changes,
+    /// All requests and bootstrap tokens, periodically.
+    Resync,
 }
 
 impl evenkeel_runtime::Controller for Controller {
@@ -87,17 +90,11 @@ impl evenkeel_runtime::Controller for Controller {
 
     async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Self::Key> {
         let queue = WorkQueue::default();
-        queue.add(Item::Tokens);
-        let (this, changes) = (Arc::clone(self), queue.clone());
-        // Claims are recorded here, in the order of the writes, so that no request is approved before an earlier claim is known.
+        queue.add(Item::Resync);
+        let (this, changed) = (Arc::clone(self), queue.clone());
         let request_changed = move |event: &Event| {
-            let name = event.object.key.name();
-            if event.kind == EventKind::Deleted {
-                this.registration.fleet.release(name);
-            } else if let Ok(request) = serde_json::from_slice(&event.object.json) {
-                this.record_claim(&request);
-            }
-            changes.add(Item::Request(name.to_owned()));
+            this.changes.lock().push(event.clone());
+            changed.add(Item::Changes);
         };
         runtime
             .watch(self.requests.resource(), request_changed)
@@ -106,31 +103,43 @@ impl evenkeel_runtime::Controller for Controller {
     }
 
     async fn reconcile(&self, item: Item) -> ReconcileResult {
-        match item {
-            Item::Tokens => self.remove_expired_tokens().await,
-            Item::Request(name) => {
-                match self
-                    .registration
-                    .client
-                    .get(&self.requests, None, &name)
-                    .await
-                {
-                    Ok(request) => self.advance(request).await,
-                    Err(error) if error.code.as_u16() == 404 => {
-                        self.registration.fleet.release(&name);
-                        return ReconcileResult::Done;
-                    }
-                    Err(error) => {
-                        tracing::warn!(error = %error.message, "failed to read a certificate signing request");
-                    }
-                }
+        if item == Item::Resync {
+            self.resync().await;
+            return ReconcileResult::RequeueAfter(RESYNC_PERIOD);
+        }
+        let changes = std::mem::take(&mut *self.changes.lock());
+        for event in changes {
+            if event.kind == EventKind::Deleted {
+                self.registration.fleet.release(event.object.key.name());
+            } else if let Ok(request) = serde_json::from_slice(&event.object.json) {
+                self.advance(request).await;
             }
         }
-        ReconcileResult::RequeueAfter(RESYNC_PERIOD)
+        ReconcileResult::Done
     }
 }
 
 impl Controller {
+    /// Retries the requests that failed, and deletes old requests and expired tokens.
+    async fn resync(&self) {
+        match self
+            .registration
+            .client
+            .list(&self.requests, None, "")
+            .await
+        {
+            Ok(requests) => {
+                for request in requests {
+                    self.advance(request).await;
+                }
+            }
+            Err(error) => {
+                tracing::warn!(error = %error.message, "failed to list certificate signing requests");
+            }
+        }
+        self.remove_expired_tokens().await;
+    }
+
     /// Takes every step that a request allows now.
     async fn advance(&self, mut object: Value) {
         for _ in 0..MAX_STEPS {
@@ -203,7 +212,7 @@ impl Controller {
                 tracing::info!(
                     request = name,
                     cluster,
-                    maker = requester,
+                    requester,
                     why,
                     "certificate request approved"
                 );
@@ -212,12 +221,7 @@ impl Controller {
             Action::Deny(why) => {
                 self.add_condition(object, "approval", "Denied", "Refused", &why)
                     .await?;
-                tracing::warn!(
-                    request = name,
-                    maker = requester,
-                    why,
-                    "certificate request denied"
-                );
+                tracing::warn!(request = name, requester, why, "certificate request denied");
                 Ok(None)
             }
             Action::Sign => {
@@ -231,14 +235,14 @@ impl Controller {
                     Ok(pem) => {
                         let status = json!({"certificate": BASE64_STANDARD.encode(pem)});
                         self.patch(object, "status", status).await?;
-                        tracing::info!(request = name, maker = requester, "certificate issued");
+                        tracing::info!(request = name, requester, "certificate issued");
                     }
                     Err(why) => {
                         self.add_condition(object, "status", "Failed", "SigningFailed", &why)
                             .await?;
                         tracing::warn!(
                             request = name,
-                            maker = requester,
+                            requester,
                             why,
                             "failed to sign certificate"
                         );

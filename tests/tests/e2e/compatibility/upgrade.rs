@@ -110,11 +110,13 @@ async fn assert_unchanged(fixture: &Fixture, control_plane: &ControlPlane, prefi
 
 /// Lists the recorded values that `current` lacks. New fields are compatible, and so is a change of wording.
 fn compare(path: &str, recorded: &Value, current: &Value, differences: &mut Vec<String>) {
-    const VOLATILE: [&str; 6] = [
+    const VOLATILE: [&str; 7] = [
         ".metadata.resourceVersion",
         ".metadata.managedFields",
         ".status.lastRefreshTime",
         ".message",
+        // A condition gets a new update time with a new message. Its transition time must stay.
+        ".lastUpdateTime",
         // This kubeconfig holds the address of the server, whose port is a new one.
         "/cluster-info.data.kubeconfig",
         // The timer goes on, which `assert_failover_timer_continues` checks.

@@ -100,10 +100,10 @@ impl HttpResponse {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransportError {
     /// The connection could not be opened, so the request was not sent.
-    #[error("failed to connect: {0}")]
+    #[error("failed to connect to the cloud endpoint: {0}")]
     Unreached(String),
     /// The request timed out.
-    #[error("no response within {0:?}")]
+    #[error("the cloud endpoint sent no response within {0:?}")]
     Late(Duration),
     /// The connection failed after it had been opened.
     #[error("the connection failed during the request: {0}")]

@@ -48,7 +48,7 @@ fn has_selector(
     }
     let is_parsed = pod_spec::validate_selector(object, kind, errors);
     if !is_parsed {
-        errors.invalid_selector(at, &spec["selector"], why);
+        errors.invalid_as(at, &spec["selector"].to_string(), why);
     }
     is_parsed
 }

@@ -344,7 +344,7 @@ fn validate_generated(object: &Value, at: FieldPath<'_>, errors: &mut FieldError
     let pod = json!({"metadata": {"labels": expected}});
     if pod_spec::matches(&spec["selector"], &pod) == Some(false) {
         let why = "`selector` not auto-generated";
-        errors.invalid_selector(at.field("selector"), &spec["selector"], why);
+        errors.invalid_as(at.field("selector"), &spec["selector"].to_string(), why);
     }
 }
 

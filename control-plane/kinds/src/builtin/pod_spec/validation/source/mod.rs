@@ -448,7 +448,7 @@ fn trust_bundle(bundle: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
             }
             if !selector.is_null() {
                 let why = "labelSelector must be unset if name is specified";
-                errors.invalid_selector(field_path, selector, why);
+                errors.invalid_as(field_path, &selector.to_string(), why);
             }
         }
         (None, Some(signer)) => {
