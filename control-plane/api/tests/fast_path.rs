@@ -81,6 +81,14 @@ fn write() -> impl Strategy<Value = (String, &'static str, Value)> {
     )
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the server stamps field managers with the wall clock"
+)]
+fn current_second() -> i64 {
+    jiff::Timestamp::now().as_second()
+}
+
 #[tokio::main(flavor = "current_thread")]
 async fn run(writes: Vec<(String, &str, Value)>) {
     let server = crate::small::builder()
@@ -103,6 +111,7 @@ async fn run(writes: Vec<(String, &str, Value)>) {
     .await;
     assert_eq!(code, StatusCode::CREATED);
     for (path, type_, body) in writes {
+        let second = current_second();
         let (expected_code, full) =
             patch(&server, &format!("{path}&dryRun=All"), type_, &body).await;
         let (code, fast) = patch(&server, &path, type_, &body).await;
@@ -110,7 +119,8 @@ async fn run(writes: Vec<(String, &str, Value)>) {
             (code, normalize(fast.clone())),
             (expected_code, normalize(full.clone()))
         );
-        if full == last {
+        // In another second than its dry run, a write can give a field manager a new time.
+        if full == last && current_second() == second {
             assert_eq!(fast, last, "a no-op must not be stored");
         }
         if code.is_success() {
@@ -121,7 +131,7 @@ async fn run(writes: Vec<(String, &str, Value)>) {
 
 proptest! {
     #[test]
-    fn the_short_way_ends_where_the_whole_one_does(writes in prop::collection::vec(write(), 1..24)) {
+    fn the_fast_path_has_the_result_of_the_full_path(writes in prop::collection::vec(write(), 1..24)) {
         run(writes);
     }
 }

@@ -184,7 +184,7 @@ proptest! {
 
     /// A manager that applies an empty configuration owns no fields.
     #[test]
-    fn what_is_left_out_is_released(own in config(), other in config()) {
+    fn an_omitted_field_is_released(own in config(), other in config()) {
         let live = force_apply(None, &other, "other", 0);
         let live = force_apply(Some(&live), &own, "own", 1);
         let nothing = value!({"apiVersion": "x.io/v1", "kind": "X", "metadata": {"name": "x"}});

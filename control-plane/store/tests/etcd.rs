@@ -305,14 +305,16 @@ async fn a_full_etcd_rejects_writes_and_still_serves_reads() {
         CommitError::Unavailable(why) => assert!(why.contains("space exceeded"), "{why}"),
         other => panic!("{other:?}"),
     }
-    assert_eq!(store.get(&a).expect("the object exists").revision, at);
     // The read barrier must work when etcd is over its quota, also if another prefix filled it.
     for store in [&store, &reader, &reader] {
         store.catch_up().await.expect("the read barrier succeeds");
     }
+    // etcd may apply the write that it reports as exceeding the quota, so the outcome of that write is unknown.
+    let stored = store.get(&a).expect("the object exists").revision;
+    assert!(stored >= at, "an acknowledged write is lost");
     // A control plane must also be able to start.
     let again = Store::open_etcd(&full, options()).await.expect("opened");
-    assert_eq!(again.get(&a).expect("the object exists").revision, at);
+    assert_eq!(again.get(&a).expect("the object exists").revision, stored);
     again.catch_up().await.expect("the read barrier succeeds");
 }
 

@@ -45,7 +45,14 @@ impl ApiServer {
 
     /// Runs kubectl, asserts that it succeeds, and returns its warnings.
     pub async fn run_with(&self, arguments: &str, manifests: &str) -> String {
-        let printed = self.try_with(arguments, manifests).await;
+        let mut printed = self.try_with(arguments, manifests).await;
+        // `kubectl replace` reads the resourceVersion first, and a controller may write the status before the replacement.
+        for _ in 0..5 {
+            if !printed.stderr.contains("the object has been modified") {
+                break;
+            }
+            printed = self.try_with(arguments, manifests).await;
+        }
         assert_eq!(
             printed.code,
             Some(0),
