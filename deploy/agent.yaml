@@ -1,5 +1,5 @@
 # The Evenkeel agent in a member cluster. `evenkeel-control-plane token create --manifest` prints this file with its
-# placeholders filled in; docs/operations/agent.md says what it may do and how to allow it less.
+# placeholders filled in; docs/operations/agent.md describes its permissions and how to narrow them.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -15,7 +15,7 @@ metadata:
   namespace: evenkeel-system
 automountServiceAccountToken: false
 ---
-# Some clusters, those of GKE among them, take pods of this priority outside kube-system only where a quota speaks of them.
+# GKE and some other clusters admit pods of this priority outside kube-system only if a quota names the priority class.
 apiVersion: v1
 kind: ResourceQuota
 metadata:
@@ -30,7 +30,7 @@ spec:
         operator: In
         values: ["system-cluster-critical"]
 ---
-# What every agent needs, whatever it delivers: the member's health, size and APIs, its autoscalers, and why pods do not run.
+# Every agent reads the member's health, capacity and APIs, its autoscalers, and the reasons why pods do not run.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -65,8 +65,8 @@ subjects:
     name: evenkeel-agent
     namespace: evenkeel-system
 ---
-# What it may bring to the member: any kind, because policies may name any kind. That makes it as good as an administrator of
-# the member, so it may also place any RBAC (escalate, bind). To allow less, replace the rules of this role
+# The agent may deliver any kind, because policies may name any kind. That makes it an administrator of
+# the member, so it may also place any RBAC (escalate, bind). To narrow that, replace the rules of this role
 # (deploy/examples/agent-narrow-role.yaml has one for applications only).
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -90,7 +90,7 @@ subjects:
     name: evenkeel-agent
     namespace: evenkeel-system
 ---
-# Its own key and certificate.
+# The agent stores its key and certificate in one Secret.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -116,7 +116,7 @@ subjects:
     name: evenkeel-agent
     namespace: evenkeel-system
 ---
-# Made here, filled by the agent: so it needs no right to create Secrets.
+# This Secret is created empty, so that the agent needs no permission to create Secrets.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -124,7 +124,7 @@ metadata:
   namespace: evenkeel-system
 type: Opaque
 ---
-# To enrol with. The agent reads it again when its cluster was removed from the fleet.
+# The bootstrap token. The agent reads it again to rejoin after its cluster was removed from the fleet.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -179,7 +179,7 @@ spec:
           ports:
             - name: health
               containerPort: 10357
-          # Alive as long as it answers: a control plane that is away is no reason to restart it.
+          # Liveness does not depend on the control plane, because a restart would not make it reachable.
           livenessProbe:
             httpGet:
               path: /healthz
@@ -211,5 +211,5 @@ spec:
           secret:
             secretName: evenkeel-agent-token
             optional: true
-            # 0440; versions of YAML differ in what an octal number is.
+            # This is 0440. YAML 1.1 and 1.2 write octal numbers differently.
             defaultMode: 288

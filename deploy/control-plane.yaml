@@ -1,5 +1,5 @@
-# Three control planes in a Kubernetes cluster, on an etcd of your own. docs/operations/high-availability.md says what to set first: the
-# name that agents dial (--advertise), the etcd (--store), and the Secret with what etcd wants to see.
+# Three control plane replicas in a Kubernetes cluster, on your own etcd. First set the name that agents dial (--advertise), the
+# etcd (--store) and the Secret with the etcd credentials. See docs/operations/high-availability.md.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -8,7 +8,7 @@ metadata:
     app.kubernetes.io/part-of: evenkeel
     pod-security.kubernetes.io/enforce: restricted
 ---
-# It asks nothing of the cluster that it runs in, and so has no rights there and no token.
+# The control plane does not call the cluster that it runs in, so it has no permissions there and no token.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -25,9 +25,9 @@ metadata:
     app.kubernetes.io/name: evenkeel-control-plane
     app.kubernetes.io/part-of: evenkeel
 spec:
-  # TLS ends in the pods: agents show client certificates.
+  # TLS must end in the pods, because agents authenticate with client certificates.
   type: LoadBalancer
-  # So that limits count by the client's address where there is no name.
+  # This keeps the client's address, by which anonymous requests are rate limited.
   externalTrafficPolicy: Local
   selector:
     app.kubernetes.io/name: evenkeel-control-plane
@@ -43,7 +43,7 @@ metadata:
   namespace: evenkeel
 spec:
   maxUnavailable: 1
-  # One that is not ready serves nobody: it does not keep a node from being drained.
+  # A replica that is not ready serves no requests, so it does not block a drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
@@ -78,7 +78,7 @@ spec:
     rollingUpdate:
       maxSurge: 1
       maxUnavailable: 0
-  # Agents of the one before have come back when the next one goes.
+  # The agents of one replica have time to reconnect before the next replica is replaced.
   minReadySeconds: 15
   selector:
     matchLabels:
@@ -92,7 +92,7 @@ spec:
       serviceAccountName: evenkeel-control-plane
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # 5 s until nobody is sent here any more, 20 s for requests, 10 s for controllers.
+      # This allows 5 s to leave the Service, 20 s for requests and 10 s for controllers.
       terminationGracePeriodSeconds: 45
       topologySpreadConstraints:
         - maxSkew: 1
@@ -139,7 +139,7 @@ spec:
               scheme: HTTPS
             periodSeconds: 2
             failureThreshold: 60
-          # Alive as long as it answers: an etcd that is away is no reason to restart it.
+          # Liveness does not depend on etcd, because a restart would not make it reachable.
           livenessProbe:
             httpGet:
               path: /livez
@@ -160,7 +160,7 @@ spec:
             preStop:
               sleep:
                 seconds: 5
-          # For a thousand busy agents; about 100 kB more for each further one.
+          # This suffices for 1,000 busy agents. Add about 100 kB for each further agent.
           resources:
             requests:
               cpu: 250m
@@ -179,7 +179,7 @@ spec:
               mountPath: /etc/evenkeel/etcd
               readOnly: true
       volumes:
-        # Keys and certificates, which each replica makes anew or takes from etcd. Memory: they are on no disk.
+        # Each replica generates its keys and certificates or loads them from etcd. They stay in memory.
         - name: data
           emptyDir:
             medium: Memory
@@ -187,5 +187,5 @@ spec:
         - name: etcd
           secret:
             secretName: evenkeel-etcd
-            # 0440; versions of YAML differ in what an octal number is.
+            # This is 0440. YAML 1.1 and 1.2 write octal numbers differently.
             defaultMode: 288

@@ -77,7 +77,7 @@ finish() {
     local code=$?
     trap - EXIT INT TERM
     if $placed && [ -n "$kubeconfig" ]; then
-        say "Taking the demo out of ${clusters[*]}"
+        say "Removing the demo from ${clusters[*]}"
         clear_up || echo "The agents did not finish: look at the namespace shop in ${clusters[*]}." >&2
     fi
     if [ "$code" != 0 ] && [ "$code" != 130 ]; then
@@ -118,9 +118,9 @@ await() {
     shift 2
     until "$@" >/dev/null 2>&1; do
         for name in "${!pids[@]}"; do
-            kill -0 "${pids[$name]}" 2>/dev/null || fail "$name has ended"
+            kill -0 "${pids[$name]}" 2>/dev/null || fail "$name exited"
         done
-        [ $SECONDS -lt $end ] || fail "$what: not in time"
+        [ $SECONDS -lt $end ] || fail "timed out waiting until $what"
         sleep 0.2
     done
 }
@@ -210,7 +210,7 @@ if [ -n "$kubeconfig" ]; then
         (umask 077; kubectl config view --kubeconfig "$kubeconfig" --context "$context" --minify --flatten --raw >"$work/$name.kubeconfig") ||
             fail "$kubeconfig has no context $context"
         # A cluster is told by this, whatever it is called: it is one member, and has one agent.
-        uid=$(member "$name" get namespace kube-system -o "jsonpath={.metadata.uid}") || fail "the cluster of context $context does not answer"
+        uid=$(member "$name" get namespace kube-system -o "jsonpath={.metadata.uid}") || fail "the cluster of context $context is unreachable"
         if [ -n "${known[$uid]:-}" ]; then
             echo "The context $context leads to the same cluster as ${known[$uid]}, which joins once."
             continue
@@ -244,7 +244,7 @@ start_agent() {
         --health-bind "127.0.0.1:$(free_port)" "${agent_timings[@]}"
 }
 
-say "Joining them, each with a token of its own"
+say "Joining each cluster with its own bootstrap token"
 for name in "${clusters[@]}"; do
     line=$("$bin/evenkeel-control-plane" token create --data-dir "$data_dir" --cluster-name "$name" | grep -m1 'evenkeel-agent ')
     printf '%s\n' "$line" | sed -E 's/(--token[= ])[^ ]+/\1…/'
@@ -321,13 +321,13 @@ if [ -z "$kubeconfig" ]; then
 fi
 await 30 "the status is back" aggregated ${#clusters[@]}
 
-say "Where it went, and what came back"
+say "The placement and the aggregated status"
 show hub get deployments,resourcebindings -n shop
 show hub get works -A
 say "Ready pods by cluster and zone"
 zones "${clusters[@]}"
 
-say "A cluster in GKE, as a simulated cloud has it"
+say "A hosted cluster in a simulated GKE"
 hub apply -f - <<MANIFESTS
 apiVersion: hosted.evenkeel.io/v1alpha1
 kind: HostedCluster
@@ -345,32 +345,32 @@ spec:
 MANIFESTS
 hosted() { hub get hostedcluster lisbon -o "jsonpath=$1"; }
 is_hosted() { [ "$(hosted "$1")" = "$2" ]; }
-await 30 "lisbon is in step with its cloud" is_hosted '{.status.conditions[?(@.type=="Synced")].status}' True
+await 30 "lisbon is in sync with its cloud" is_hosted '{.status.conditions[?(@.type=="Synced")].status}' True
 show hub get hostedclusters
 
-say "Somebody adds a label in the cloud's console: it is taken over"
+say "A label that is added in the cloud's console is adopted"
 cloud edit lisbon /resourceLabels/cost '"42"'
-await 20 "the console's label is taken over" is_hosted '{.spec.gkeConfig.labels.cost}' 42
+await 20 "the console's label is adopted" is_hosted '{.spec.gkeConfig.labels.cost}' 42
 echo "Its labels here: $(hosted '{.spec.gkeConfig.labels}')"
 
-say "Two people change the same label, one in the console and one here: nobody's edit is lost, and both are shown"
+say "One label is changed both in the console and in the spec: the conflict is shown, and neither edit is lost"
 # The console's takes until it is told to be over, so that the two meet on every machine.
 cloud edit lisbon /resourceLabels/team '"ops"' --takes 1h
 hub patch hostedcluster lisbon --type=merge -p '{"spec":{"gkeConfig":{"labels":{"team":"web"}}}}'
 cloud finish lisbon
-await 20 "the conflict is held" is_hosted '{.status.conflicts[*].path}' 'labels[team]'
+await 20 "the conflict is reported" is_hosted '{.status.conflicts[*].path}' 'labels[team]'
 echo "In conflict: $(hosted '{range .status.conflicts[*]}{.path} is "{.desired}" here and "{.upstream}" in the cloud{end}')"
 show hub get hostedclusters
 
 last=${clusters[-1]}
-say "Stopping the agent of $last: nothing is heard of it"
+say "Stopping the agent of $last: its heartbeats stop"
 kill "${pids[agent-$last]}"
 wait "${pids[agent-$last]}" 2>/dev/null || true
 unset "pids[agent-$last]"
 stopped=$SECONDS
 await 40 "$last turns Unknown" condition "$last" Unknown
 stopped=$((SECONDS - stopped))
-await 10 "the event of it" told "$last" ClusterStatusUnknown
+await 10 "the event is recorded" told "$last" ClusterStatusUnknown
 show hub get clusters
 echo "Unknown $stopped s after the agent was stopped (by default it would be 40 to 50 s)."
 show hub get events -A --field-selector "involvedObject.kind=Cluster,involvedObject.name=$last"
@@ -382,13 +382,13 @@ if [ -z "$kubeconfig" ]; then
     show hub get events -n shop --field-selector involvedObject.kind=Deployment
 fi
 
-say "Starting it again"
+say "Restarting the agent of $last"
 start_agent "$last"
 await 40 "$last turns True" condition "$last" True
 show hub get clusters
 
 if $once; then
-    say "All of it as it should be."
+    say "The demo passed."
     exit 0
 fi
 path=
@@ -410,6 +410,6 @@ USE
 while true; do
     wait -n || true
     for name in "${!pids[@]}"; do
-        kill -0 "${pids[$name]}" 2>/dev/null || fail "$name has ended"
+        kill -0 "${pids[$name]}" 2>/dev/null || fail "$name exited"
     done
 done

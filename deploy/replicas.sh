@@ -97,9 +97,9 @@ await() {
     shift 2
     until "$@" >/dev/null 2>&1; do
         for name in "${!pids[@]}"; do
-            kill -0 "${pids[$name]}" 2>/dev/null || fail "$name has ended"
+            kill -0 "${pids[$name]}" 2>/dev/null || fail "$name exited"
         done
-        [ $SECONDS -lt $end ] || fail "$what: not in time"
+        [ $SECONDS -lt $end ] || fail "timed out waiting until $what"
         sleep 0.2
     done
 }
@@ -149,39 +149,39 @@ leader() {
     return 1
 }
 
-say "Starting three members of etcd, and three control planes on them"
+say "Starting three etcd members and three control plane replicas"
 for n in "${numbers[@]}"; do start_member "$n"; done
 for n in "${numbers[@]}"; do start_replica "$n"; done
 for n in "${numbers[@]}"; do
     await 60 "replica $n is ready" ready "$n"
     echo "replica $n: https://$(replica "$n")"
 done
-await 30 "one leads" leader
+await 30 "a replica is the leader" leader
 first=$(leader)
 echo "Replica $first leads."
 
 if $once; then
-    say "What one writes, another shows"
+    say "Writing through one replica and reading through another"
     through 1 create configmap seen --from-literal=by=one
     through 2 get configmap seen
     through 3 delete configmap seen
 
-    say "Killing the replica that leads, and a member of etcd"
+    say "Killing the leader and one etcd member"
     killed=$SECONDS
     stop "replica-$first"
     stop "etcd-$first"
-    await 30 "another one leads" leader
+    await 30 "another replica is the leader" leader
     second=$(leader)
     echo "Replica $second leads, after $((SECONDS - killed)) s."
     through "$second" create configmap goes-on
 
-    say "Starting both again"
+    say "Restarting both"
     start_member "$first"
     start_replica "$first"
     await 60 "replica $first is ready again" ready "$first"
     through "$first" get configmap goes-on
-    ! leads "$first" || fail "two lead"
-    say "All of it as it should be."
+    ! leads "$first" || fail "two replicas are the leader"
+    say "The replicas passed all checks."
     exit 0
 fi
 cat <<USE
@@ -204,7 +204,7 @@ while [ ${#pids[@]} -gt 0 ]; do
     wait -n || true
     for name in "${!pids[@]}"; do
         if ! kill -0 "${pids[$name]}" 2>/dev/null; then
-            echo "$name has ended."
+            echo "$name exited."
             unset "pids[$name]"
         fi
     done

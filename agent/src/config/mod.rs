@@ -127,7 +127,13 @@ pub fn read_file(path: &std::path::Path) -> Result<Flags, ConfigError> {
     }) {
         return Ok(Flags::default());
     }
-    serde_saphyr::from_str(&text).map_err(|error| invalid(error.to_string()))
+    serde_saphyr::from_str(&text).map_err(|error| invalid(describe_yaml_error(&error)))
+}
+
+/// Describes a YAML error in the words of the file's author, with its line.
+fn describe_yaml_error(error: &serde_saphyr::Error) -> String {
+    let message = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
+    message.replace("expected sequence start", "expected a list, such as [a, b]")
 }
 
 fn invalid<T>(

@@ -7,7 +7,10 @@ use evenkeel_propagation::skipped::SkippedNamespaces;
 
 use super::{
     flags::ServeFlags,
-    settings::{MAX_FAILOVER, MAX_FILE_BYTES, MIN_FAILOVER, SettingsError, invalid_flag},
+    settings::{
+        MAX_FAILOVER, MAX_FILE_BYTES, MIN_FAILOVER, SettingsError, describe_yaml_error,
+        invalid_flag,
+    },
 };
 
 /// The default of `--rebalance-after`.
@@ -29,7 +32,7 @@ pub fn defaults(flags: &ServeFlags) -> Result<Defaults, SettingsError> {
     }
     let given: DefaultConstraints = match serde_saphyr::from_str(&text) {
         Ok(given) => given,
-        Err(error) => return invalid(error.to_string()),
+        Err(error) => return invalid(describe_yaml_error(&error)),
     };
     given.read(Defaults::fleet(), "").or_else(|errors| {
         let errors = errors.iter();

@@ -162,7 +162,13 @@ fn read_config_file(path: &PathBuf) -> Result<ServeFlags, SettingsError> {
     if text.trim().is_empty() {
         return Ok(ServeFlags::default());
     }
-    serde_saphyr::from_str(&text).map_err(|error| malformed(error.to_string()))
+    serde_saphyr::from_str(&text).map_err(|error| malformed(describe_yaml_error(&error)))
+}
+
+/// Describes a YAML error in the words of the file's author, with its line.
+pub(super) fn describe_yaml_error(error: &serde_saphyr::Error) -> String {
+    let message = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
+    message.replace("expected sequence start", "expected a list, such as [a, b]")
 }
 
 fn ca_files(flags: &ServeFlags) -> Result<Option<CaFiles>, SettingsError> {

@@ -34,11 +34,22 @@ pub enum AssignmentError {
     #[error("{0}.")]
     Groups(#[from] SelectError),
     /// The replicas cannot be divided.
-    #[error("{0}")]
+    #[error("{}", describe(.0))]
     Division(#[from] DivisionError),
     /// No replica can be placed under the topology spread constraints.
     #[error("{0}")]
     Spread(UnplacedReplicas),
+}
+
+/// Describes a failed division for the binding's status. The error's own text is Karmada's, which names no cause.
+fn describe(error: &DivisionError) -> String {
+    match error {
+        DivisionError::NotEnough { available, .. } => format!(
+            "insufficient capacity: the free CPU, memory and other requested resources of the eligible clusters hold only \
+             {available} of the replicas to be placed."
+        ),
+        other => other.to_string(),
+    }
 }
 
 /// An assignment of replicas to clusters.

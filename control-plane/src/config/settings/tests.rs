@@ -162,6 +162,30 @@ fn flags_override_the_config_file() {
 }
 
 #[test]
+fn a_malformed_config_file_is_described_for_its_author() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("config.yaml");
+    for (text, expected) in [
+        ("advertise: localhost\n", "expected a list, such as [a, b]"),
+        (
+            "failover: true\nfailover: false\n",
+            "`failover` is not allowed",
+        ),
+        (
+            "failover: true\n---\nfailover: false\n",
+            "only single YAML document",
+        ),
+    ] {
+        std::fs::write(&path, text).unwrap();
+        let error = resolve(&[&format!("--config={}", path.display())]).unwrap_err();
+        assert!(
+            error.contains(expected) && error.contains("line"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
 fn every_flag_of_every_command_has_a_variable() {
     use clap::CommandFactory as _;
     let mut commands = vec![Cli::command()];
