@@ -1,6 +1,7 @@
 //! The integration tests of this crate. They are one binary, because linking dominates the build time of a test binary.
 
 mod audit;
+mod compat;
 mod crds;
 mod fast_path;
 mod gc;
