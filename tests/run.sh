@@ -222,10 +222,11 @@ semver() {
         (cd "$folder/source" && rustdoc_json "$folder/target" "${crates[@]}")
         cp -r "$folder/target/doc" "$folder/release"
     fi
-    rustdoc_json "$target" "${crates[@]}"
+    # In the usual target directory, RUSTC_BOOTSTRAP would make the next build start over.
+    rustdoc_json "$folder/current" "${crates[@]}"
     for crate in "${crates[@]}"; do
         cargo semver-checks --release-type minor --baseline-rustdoc "$folder/release/evenkeel_$crate.json" \
-            --current-rustdoc "$target/doc/evenkeel_$crate.json" >"$work/semver.log" && continue
+            --current-rustdoc "$folder/current/doc/evenkeel_$crate.json" >"$work/semver.log" && continue
         # The checker cannot follow an alias into another crate. control-plane/api/tests/compat.rs uses those aliases instead.
         local findings moved='control-plane/api/src/(object/parse|object/bounds|show/jsonpath)\.rs'
         findings=$(sed -n '/^Failed in:/,/^$/s/^  //p' "$work/semver.log")
