@@ -208,7 +208,7 @@ pub const CASES: &[Case] = &[
         script: r#"
             $ kubectl create configmap a
             configmap/a created
-            $ kubectl get cm -w --output-watch-events --field-selector metadata.name=a > seen & until grep -q ADDED seen; do sleep 0.05; done
+            $ kubectl get cm -w --output-watch-events --field-selector metadata.name=a > seen & until grep -qs ADDED seen; do sleep 0.05; done
             > kubectl label cm a x=1; kubectl delete cm a; until grep -q DELETED seen; do sleep 0.05; done; kill %1; cat seen
             configmap/a labeled
             configmap "a" deleted
@@ -216,10 +216,10 @@ pub const CASES: &[Case] = &[
             ADDED a 0 [..]
             MODIFIED a 0 [..]
             DELETED a 0 [..]
-            $ kubectl get cm --watch-only --field-selector metadata.name=b --no-headers > seen & pid=$!
+            $ : > seen; kubectl get cm --watch-only --field-selector metadata.name=b --no-headers > seen & pid=$!
             > until grep -q b seen; do kubectl create configmap b > /dev/null 2>&1 || kubectl delete cm b > /dev/null; done; kill $pid; head -1 seen
             b 0 [..]
-            $ kubectl create configmap c; kubectl get cm c -w -o jsonpath='{.metadata.name} {.metadata.labels}{"\n"}' > seen & until grep -q c seen; do sleep 0.05; done; kubectl label cm c k=1; until grep -q k seen; do sleep 0.05; done; kill %1; cat seen
+            $ : > seen; kubectl create configmap c; kubectl get cm c -w -o jsonpath='{.metadata.name} {.metadata.labels}{"\n"}' > seen & until grep -q c seen; do sleep 0.05; done; kubectl label cm c k=1; until grep -q k seen; do sleep 0.05; done; kill %1; cat seen
             configmap/c created
             configmap/c labeled
             c
