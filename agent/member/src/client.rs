@@ -15,16 +15,16 @@ pub enum RequestError {
     #[error("{} ({} {})", .0.message, .0.code, .0.reason)]
     Refused(Box<Status>),
     /// A connection or transport error prevented a response.
-    #[error("no response: {0}")]
+    #[error("no response from the API server: {0}")]
     Silent(String),
     /// The request timed out.
-    #[error("no response within {}", humantime::format_duration(*.0))]
+    #[error("no response from the API server within {}", humantime::format_duration(*.0))]
     Late(Duration),
     /// The request could not be encoded, or the response could not be decoded or was too large.
-    #[error("invalid request or response: {0}")]
+    #[error("failed to encode the request or read the API server's response: {0}")]
     Garbled(String),
     /// API discovery failed for this group, so the request path is unknown.
-    #[error("API discovery is incomplete for group {0:?}")]
+    #[error("API discovery is incomplete for group {0:?}; check that its APIService is available")]
     Unread(String),
 }
 

@@ -23,7 +23,7 @@ pub enum PathError {
     #[error("unterminated {0}")]
     Unterminated(&'static str),
     /// A character is not allowed at its position.
-    #[error("unrecognized character in action: {0:?}")]
+    #[error("unexpected character {0:?}")]
     Unexpected(char),
     /// A list index is not an integer.
     #[error("invalid array index {0}")]

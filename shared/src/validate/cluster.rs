@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::{api::core::v1::Taint, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 
-use super::{Word, invalid_values, names, to_json, url};
+use super::{StringEnum, invalid_values, names, to_json, url};
 use crate::{
     cluster::{Cluster, ClusterSpec, LocalSecretReference, ResourceModel, SyncMode},
     field::FieldError,

@@ -68,9 +68,12 @@ pub fn binding(spec: &ResourceBindingSpec) -> Vec<FieldError> {
                 errors.push(FieldError::required(format!("{path}.{field}"), ""));
             }
         }
-        errors.extend(known(task.purge_mode.as_ref(), format!("{path}.purgeMode")));
+        errors.extend(unsupported_value(
+            task.purge_mode.as_ref(),
+            format!("{path}.purgeMode"),
+        ));
     }
-    errors.extend(known(
+    errors.extend(unsupported_value(
         spec.conflict_resolution.as_ref(),
         "spec.conflictResolution",
     ));
@@ -81,7 +84,7 @@ pub fn binding(spec: &ResourceBindingSpec) -> Vec<FieldError> {
 }
 
 /// A string enum that preserves unknown values.
-pub(crate) trait Word {
+pub(crate) trait StringEnum {
     fn known(&self) -> bool;
     fn text(&self) -> &str;
     fn all() -> &'static [&'static str];
@@ -89,7 +92,7 @@ pub(crate) trait Word {
 
 macro_rules! word {
     ($($type:ty),* $(,)?) => { $(
-        impl Word for $type {
+        impl StringEnum for $type {
             fn known(&self) -> bool { self.is_known() }
             fn text(&self) -> &str { self.as_str() }
             fn all() -> &'static [&'static str] { Self::KNOWN }
@@ -114,7 +117,10 @@ word!(
 );
 
 /// Returns an "Unsupported value" error if an enum field is set to an unknown value.
-pub(crate) fn known<W: Word>(word: Option<&W>, path: impl Into<String>) -> Option<FieldError> {
+pub(crate) fn unsupported_value<W: StringEnum>(
+    word: Option<&W>,
+    path: impl Into<String>,
+) -> Option<FieldError> {
     let word = word.filter(|word| !word.known())?;
     Some(FieldError::not_supported(
         path,

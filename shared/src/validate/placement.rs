@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{NodeSelectorRequirement, TopologySpreadConstraint};
 
-use super::{invalid_values, known, names, to_json};
+use super::{invalid_values, names, to_json, unsupported_value};
 use crate::{
     field::FieldError,
     placement::{
@@ -48,17 +48,17 @@ pub fn placement(placement: &Placement, path: &str) -> Vec<FieldError> {
     }
     if let Some(scheduling) = &placement.replica_scheduling {
         let path = format!("{path}.replicaScheduling");
-        errors.extend(known(
+        errors.extend(unsupported_value(
             scheduling.replica_scheduling_type.as_ref(),
             format!("{path}.replicaSchedulingType"),
         ));
-        errors.extend(known(
+        errors.extend(unsupported_value(
             scheduling.replica_division_preference.as_ref(),
             format!("{path}.replicaDivisionPreference"),
         ));
         if let Some(weights) = &scheduling.weight_preference {
             let path = format!("{path}.weightPreference");
-            errors.extend(known(
+            errors.extend(unsupported_value(
                 weights.dynamic_weight.as_ref(),
                 format!("{path}.dynamicWeight"),
             ));
@@ -75,7 +75,7 @@ pub fn placement(placement: &Placement, path: &str) -> Vec<FieldError> {
         let path = format!("{path}.topologySpreadConstraints[{i}]");
         errors.extend(topology(constraint, &path));
     }
-    errors.extend(known(
+    errors.extend(unsupported_value(
         placement.rebalance.as_ref(),
         format!("{path}.rebalance"),
     ));
@@ -218,7 +218,7 @@ fn spread(constraints: &[SpreadConstraint], path: &str) -> Vec<FieldError> {
         if let Some(field) = &constraint.spread_by_field {
             fields.push(field);
         }
-        errors.extend(known(
+        errors.extend(unsupported_value(
             constraint.spread_by_field.as_ref(),
             format!("{path}.spreadByField"),
         ));

@@ -1,6 +1,6 @@
 //! Validation of propagation policies and taint policies.
 
-use super::{invalid_values, known, names, placement, to_json};
+use super::{invalid_values, names, placement, to_json, unsupported_value};
 use crate::{
     field::FieldError,
     policy::{
@@ -52,18 +52,24 @@ pub fn propagation_policy(spec: &PropagationSpec, namespace: &str) -> Vec<FieldE
             detail,
         ));
     }
-    errors.extend(known(spec.preemption.as_ref(), "spec.preemption"));
-    errors.extend(known(
+    errors.extend(unsupported_value(
+        spec.preemption.as_ref(),
+        "spec.preemption",
+    ));
+    errors.extend(unsupported_value(
         spec.conflict_resolution.as_ref(),
         "spec.conflictResolution",
     ));
-    errors.extend(known(
+    errors.extend(unsupported_value(
         spec.activation_preference.as_ref(),
         "spec.activationPreference",
     ));
     if let Some(priority) = &spec.schedule_priority {
         let path = "spec.schedulePriority.priorityClassSource";
-        errors.extend(known(priority.priority_class_source.as_ref(), path));
+        errors.extend(unsupported_value(
+            priority.priority_class_source.as_ref(),
+            path,
+        ));
     }
     errors
 }
@@ -104,7 +110,7 @@ fn failover(failover: &FailoverBehavior) -> Vec<FieldError> {
         errors.extend(self::application(application));
     }
     if let Some(cluster) = &failover.cluster {
-        errors.extend(known(
+        errors.extend(unsupported_value(
             cluster.purge_mode.as_ref(),
             "spec.failover.cluster.purgeMode",
         ));
@@ -152,7 +158,7 @@ fn application(application: &ApplicationFailoverBehavior) -> Vec<FieldError> {
             "must be greater than 0",
         ));
     }
-    errors.extend(known(
+    errors.extend(unsupported_value(
         application.purge_mode.as_ref(),
         format!("{path}.purgeMode"),
     ));

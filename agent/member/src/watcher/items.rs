@@ -51,7 +51,7 @@ impl ListSplitter {
             self.step(*byte);
             if self.item.len() > self.max_bytes || self.envelope.len() > self.max_bytes {
                 return Err(format!(
-                    "a list item has more than {} bytes",
+                    "an object in the list response exceeds the limit of {} bytes",
                     self.max_bytes
                 ));
             }

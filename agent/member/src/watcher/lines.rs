@@ -27,7 +27,7 @@ impl LineSplitter {
         self.start = 0;
         if self.buffer.len() + bytes.len() > self.max_bytes {
             return Err(format!(
-                "a watch event has more than {} bytes",
+                "a watch event exceeds the limit of {} bytes",
                 self.max_bytes
             ));
         }

@@ -58,7 +58,7 @@ fn envelope(body: &[u8]) -> Result<Result<Envelope<'_>, String>, WireError> {
             (3, WireValue::Bytes(bytes)) if !bytes.is_empty() => {
                 let encoding = text(bytes);
                 return Ok(Err(format!(
-                    "the content encoding {encoding:?} is not supported"
+                    "the protobuf content encoding {encoding:?} is not supported"
                 )));
             }
             _ => {}

@@ -16,11 +16,11 @@ pub(super) enum WireValue<'a> {
 /// The reason why bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum WireError {
-    #[error("the message ends in the middle of a field")]
+    #[error("malformed protobuf body: a message ends in the middle of a field")]
     Truncated,
-    #[error("a varint has more than 64 bits")]
+    #[error("malformed protobuf body: a varint has more than 64 bits")]
     VarintOverflow,
-    #[error("a field has the unknown wire type {0}")]
+    #[error("malformed protobuf body: a field has the unknown wire type {0}")]
     UnknownType(u64),
 }
 

@@ -64,7 +64,7 @@ impl Query {
             None => Ok(None),
             Some(value) => value.parse().map(Some).map_err(|_| {
                 StatusError::bad_request(format!(
-                    "strconv.ParseInt: parsing {}: invalid syntax",
+                    "invalid {name} {}: must be an integer",
                     quote(value)
                 ))
             }),
@@ -83,18 +83,12 @@ impl Query {
         let is_number = |letter: char| letter.is_ascii_digit() || letter == '.';
         while !rest.is_empty() {
             let unit = rest.trim_start_matches(is_number);
-            if unit.len() == rest.len() {
-                return Err(format!("time: invalid duration {}", quote(text)));
-            }
+            let has_number = unit.len() < rest.len();
             rest = unit.trim_start_matches(|letter| !is_number(letter));
             let unit = &unit[..unit.len() - rest.len()];
-            if unit.is_empty() {
-                return Err(format!("time: missing unit in duration {}", quote(text)));
-            }
-            if !["ns", "us", "µs", "μs", "ms", "s", "m", "h"].contains(&unit) {
+            if !has_number || !["ns", "us", "µs", "μs", "ms", "s", "m", "h"].contains(&unit) {
                 return Err(format!(
-                    "time: unknown unit {} in duration {}",
-                    quote(unit),
+                    "{name} must be a duration such as 30s or 1m30s, not {}",
                     quote(text)
                 ));
             }
@@ -389,12 +383,12 @@ mod tests {
             (
                 "limit=abc",
                 false,
-                "strconv.ParseInt: parsing \"abc\": invalid syntax",
+                "invalid limit \"abc\": must be an integer",
             ),
             (
                 "timeoutSeconds=30s",
                 false,
-                "strconv.ParseInt: parsing \"30s\": invalid syntax",
+                "invalid timeoutSeconds \"30s\": must be an integer",
             ),
             (
                 "resourceVersionMatch=Exact&resourceVersion=0",

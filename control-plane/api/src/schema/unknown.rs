@@ -9,7 +9,7 @@ const MAX_REPORTED_FIELDS: usize = 512;
 
 /// Drops the fields that a built-in kind's schema lacks, except in the object's own `metadata`, and returns their paths in order.
 /// Untyped values keep all their fields.
-pub(crate) fn drop(ty: &TypeRef, object: &mut Value) -> Vec<String> {
+pub(crate) fn prune(ty: &TypeRef, object: &mut Value) -> Vec<String> {
     let mut dropped = Vec::new();
     let ty = ty.ty();
     if let (Some(map), Some(fields)) = (ty.map(), object.as_object_mut())
@@ -92,7 +92,7 @@ mod tests {
             "apiVersion": "v1", "kind": "Thing", "metadata": {"odd": 1}, "other": 1,
             "spec": {"size": 1, "labels": {"a": "b"}, "parts": [{"name": "a"}, {"nome": "b"}], "free": {"x": {"y": 1}}, "sise": 2}});
         assert_eq!(
-            drop(&ty, &mut object),
+            prune(&ty, &mut object),
             ["other", "spec.parts[1].nome", "spec.sise"]
         );
         assert_eq!(
@@ -102,6 +102,6 @@ mod tests {
                 "spec": {"size": 1, "labels": {"a": "b"}, "parts": [{"name": "a"}, {}], "free": {"x": {"y": 1}}}})
         );
         let mut free = json!({"apiVersion": "v1", "kind": "Any", "x": 1});
-        assert_eq!(drop(&TypeRef::untyped(), &mut free), Vec::<String>::new());
+        assert_eq!(prune(&TypeRef::untyped(), &mut free), Vec::<String>::new());
     }
 }

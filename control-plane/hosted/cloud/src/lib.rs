@@ -52,7 +52,7 @@ pub(crate) fn invalid_request(error: &http::Error) -> CloudError {
     CloudError {
         class: Class::Invalid,
         code: "request".into(),
-        message: error.to_string(),
+        message: format!("failed to build the request to the cloud: {error}"),
         retry_after: None,
     }
 }

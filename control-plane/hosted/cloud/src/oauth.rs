@@ -90,8 +90,7 @@ async fn send_once(
     request: &Request<Bytes>,
     redactor: &Redactor,
 ) -> Result<Value, CloudError> {
-    let response = http.send(request.clone()).await;
-    let response = response.map_err(|failure| failure.told(RequestKind::Read))?;
+    let response = http.send_as(RequestKind::Read, request.clone()).await?;
     let document = serde_json::from_slice::<Value>(&response.body).unwrap_or_default();
     let status = response.status;
     if status.is_success() {

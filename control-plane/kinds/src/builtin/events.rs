@@ -341,12 +341,12 @@ fn common(object: &Value, reporting: &str) -> Vec<FieldError> {
         text(object, "/metadata/namespace"),
         text(object, "/involvedObject/namespace"),
     );
-    let is_old = at(object, "/eventTime").is_null();
+    let is_legacy_event = at(object, "/eventTime").is_null();
     // Events about cluster-scoped objects must be in `default`, or also in `kube-system` if they have an `eventTime`.
     let fits = match (about, namespace) {
         ("", "" | "default") => true,
-        ("", namespace) => !is_old && namespace == "kube-system",
-        (about, namespace) => !is_old || about == namespace,
+        ("", namespace) => !is_legacy_event && namespace == "kube-system",
+        (about, namespace) => !is_legacy_event || about == namespace,
     };
     if !fits {
         errors.push(FieldError::invalid(
@@ -355,7 +355,7 @@ fn common(object: &Value, reporting: &str) -> Vec<FieldError> {
             "does not match event.namespace",
         ));
     }
-    if is_old {
+    if is_legacy_event {
         return errors;
     }
     let component = text(object, "/reportingComponent");

@@ -101,7 +101,9 @@ pub enum OverriderError {
     Image(#[from] ImageError),
     #[error("the value at {0:?} is not a string")]
     NotString(String),
-    #[error("an overrider has the unsupported operator {0:?}")]
+    #[error("the {field} field of container {container:?} is not a list")]
+    NotList { container: String, field: String },
+    #[error("an overrider has the unsupported operator {0:?}: use add, remove or replace")]
     Operator(String),
     #[error("the value at {0:?} is not a valid JSON or YAML document: {1}")]
     Document(String, String),
@@ -109,7 +111,9 @@ pub enum OverriderError {
     Undecodable(String),
     #[error("after the patch at {0:?}, the manifest or its metadata is not an object")]
     NotAnObject(String),
-    #[error("it could add more than {MAX_WEIGHT} bytes to the containers")]
+    #[error(
+        "image, command and args overriders could add more than {MAX_WEIGHT} bytes to the containers"
+    )]
     TooLarge,
     #[error("it changes the object's {0}, which only a ClusterOverridePolicy may do")]
     Identity(&'static str),
@@ -304,8 +308,11 @@ fn words(
         if container[field].is_null() {
             container[field] = json!([]);
         }
-        let not_text = || OverriderError::NotString(format!("{path}/{field}"));
-        let words = container[field].as_array_mut().ok_or_else(not_text)?;
+        let not_list = || OverriderError::NotList {
+            container: overrider.container_name.clone(),
+            field: field.to_owned(),
+        };
+        let words = container[field].as_array_mut().ok_or_else(not_list)?;
         match &overrider.operator {
             Some(OverriderOperator::Add) => {
                 words.extend(overrider.value.iter().map(|word| word.as_str().into()));

@@ -18,9 +18,9 @@ pub enum PatchError {
     InvalidPointer(String),
     #[error("path {0:?} does not exist")]
     Missing(String),
-    #[error("the root can only be replaced by an object or a list")]
+    #[error("the root (an empty path) can only be replaced by an object or a list")]
     InvalidRoot,
-    #[error("a path must not have more than {MAX_DEPTH} segments")]
+    #[error("an overrider's path must not have more than {MAX_DEPTH} segments")]
     TooDeep,
     #[error("the field name {RESERVED} is reserved")]
     Reserved,

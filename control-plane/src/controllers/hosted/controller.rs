@@ -104,7 +104,7 @@ impl evenkeel_runtime::Controller for Controller {
         let (this, changes) = (Arc::clone(self), queue.clone());
         let secret_changed = move |event: &Event| {
             let key = &event.object.key;
-            changes.add_all(this.states.users(&SecretName {
+            changes.add_all(this.states.clusters_by_secret(&SecretName {
                 namespace: key.namespace().unwrap_or_default().to_owned(),
                 name: key.name().to_owned(),
             }));
@@ -160,13 +160,13 @@ impl Controller {
         };
         let status = &value["status"];
         let refreshed = status["lastRefreshTime"].as_str();
-        let conflicts = status["conflicts"].as_array().map_or(0, Vec::len);
+        let conflicting_fields = status["conflicts"].as_array().map_or(0, Vec::len);
         self.states.put(
             &name,
             &value["metadata"]["uid"].as_str().unwrap_or_default().into(),
             cloud_ref,
             refreshed.and_then(|time| time.parse().ok()),
-            conflicts,
+            conflicting_fields,
             (self.clock)(),
         );
         Some(name)
@@ -274,7 +274,10 @@ impl Controller {
         let (outcome, result) = tokio::time::timeout(RECONCILE_TIMEOUT, pass)
             .await
             .unwrap_or_else(|_| {
-                let message = format!("timed out after {} s", RECONCILE_TIMEOUT.as_secs());
+                let message = format!(
+                    "the reconcile timed out after {} s",
+                    RECONCILE_TIMEOUT.as_secs()
+                );
                 (
                     reconcile::ReconcileOutcome::default(),
                     Err(WriteError::Failed(message)),

@@ -59,7 +59,10 @@ impl InstrumentedCloud {
             Err(CloudError {
                 class,
                 code: "timeout".into(),
-                message: format!("no response within {} s", CALL_TIMEOUT.as_secs()),
+                message: format!(
+                    "no response from the cloud to {call} within {} s",
+                    CALL_TIMEOUT.as_secs()
+                ),
                 retry_after: None,
             })
         });

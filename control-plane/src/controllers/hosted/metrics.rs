@@ -156,7 +156,9 @@ impl Collector for StateCollector {
             };
             let gauge = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
             clusters.get_or_create(&by).set(gauge(sum.clusters));
-            conflicts.get_or_create(&by).set(gauge(sum.conflicts));
+            conflicts
+                .get_or_create(&by)
+                .set(gauge(sum.conflicting_fields));
             let age = i64::try_from(sum.oldest.as_secs()).unwrap_or(i64::MAX);
             ages.get_or_create(&by).set(age);
         }

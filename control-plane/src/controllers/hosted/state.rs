@@ -37,14 +37,14 @@ struct ClusterEntry {
     state: Option<SyncState>,
     /// When the cloud was last read, or when the cluster was first seen.
     refreshed: Timestamp,
-    conflicts: usize,
+    conflicting_fields: usize,
 }
 
 /// The totals for the clusters of one provider.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProviderTotals {
     pub clusters: usize,
-    pub conflicts: usize,
+    pub conflicting_fields: usize,
     /// The longest time since any of the clusters was refreshed.
     pub oldest: Duration,
 }
@@ -57,7 +57,7 @@ pub struct SyncStates(Mutex<Inner>);
 struct Inner {
     entries: HashMap<Arc<str>, ClusterEntry>,
     slots: Slots,
-    users: HashMap<SecretName, BTreeSet<Arc<str>>>,
+    clusters_by_secret: HashMap<SecretName, BTreeSet<Arc<str>>>,
 }
 
 impl Inner {
@@ -67,11 +67,11 @@ impl Inner {
         };
         self.slots.remove(&known.uid);
         if let Some(secret) = &known.cloud_ref.secret
-            && let Some(users) = self.users.get_mut(secret)
+            && let Some(clusters) = self.clusters_by_secret.get_mut(secret)
         {
-            users.remove(name);
-            if users.is_empty() {
-                self.users.remove(secret);
+            clusters.remove(name);
+            if clusters.is_empty() {
+                self.clusters_by_secret.remove(secret);
             }
         }
     }
@@ -90,7 +90,7 @@ impl SyncStates {
         uid: &Arc<str>,
         cloud_ref: CloudRef,
         refreshed: Option<Timestamp>,
-        conflicts: usize,
+        conflicting_fields: usize,
         now: Timestamp,
     ) {
         let mut inner = self.0.lock();
@@ -103,15 +103,15 @@ impl SyncStates {
         inner.remove(name);
         inner.slots.put(uid);
         if let Some(secret) = &cloud_ref.secret {
-            let users = inner.users.entry(secret.clone()).or_default();
-            users.insert(Arc::clone(name));
+            let clusters = inner.clusters_by_secret.entry(secret.clone()).or_default();
+            clusters.insert(Arc::clone(name));
         }
         let known = ClusterEntry {
             uid: Arc::clone(uid),
             cloud_ref,
             state,
             refreshed: seen.max(refreshed).unwrap_or(now),
-            conflicts,
+            conflicting_fields,
         };
         inner.entries.insert(Arc::clone(name), known);
     }
@@ -127,10 +127,10 @@ impl SyncStates {
     }
 
     /// Returns the clusters whose config names this Secret.
-    pub fn users(&self, secret: &SecretName) -> Vec<Arc<str>> {
+    pub fn clusters_by_secret(&self, secret: &SecretName) -> Vec<Arc<str>> {
         let inner = self.0.lock();
-        let users = inner.users.get(secret);
-        users.map_or_else(Vec::new, |users| users.iter().cloned().collect())
+        let clusters = inner.clusters_by_secret.get(secret);
+        clusters.map_or_else(Vec::new, |clusters| clusters.iter().cloned().collect())
     }
 
     /// Returns the state of a cluster. A cluster that is seen for the first time is scheduled for its slot, or for now if it is
@@ -184,7 +184,7 @@ impl SyncStates {
         for known in self.0.lock().entries.values() {
             let sum = totals.entry(known.cloud_ref.provider).or_default();
             sum.clusters += 1;
-            sum.conflicts += known.conflicts;
+            sum.conflicting_fields += known.conflicting_fields;
             let age = now.duration_since(known.refreshed);
             sum.oldest = sum.oldest.max(age.try_into().unwrap_or_default());
         }

@@ -15,7 +15,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(150);
 /// The reason why no client can be built for a cluster. It never includes a Secret's content.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectionError {
-    #[error("spec.{0} is empty")]
+    #[error("spec.{0} is required in Push mode")]
     Empty(&'static str),
     #[error("spec.{field}: {why}")]
     Url { field: &'static str, why: String },
@@ -31,7 +31,7 @@ pub enum ConnectionError {
         key: &'static str,
         why: &'static str,
     },
-    #[error("failed to create a client: {0}")]
+    #[error("failed to create a client for spec.apiEndpoint: {0}")]
     Client(String),
 }
 

@@ -32,12 +32,12 @@ fn spec_errors_name_the_field() {
         (
             "no endpoint",
             |spec| spec.api_endpoint.clear(),
-            "spec.apiEndpoint is empty",
+            "spec.apiEndpoint is required in Push mode",
         ),
         (
             "no secret",
             |spec| spec.secret_ref = None,
-            "spec.secretRef is empty",
+            "spec.secretRef is required in Push mode",
         ),
         (
             "no URL",

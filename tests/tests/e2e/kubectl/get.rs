@@ -155,7 +155,7 @@ pub const CASES: &[Case] = &[
             configmap/b
             $ kubectl get cm -l 'tier in (' -o name
             ? 1
-            Error from server (BadRequest): Unable to find "/v1, Resource=configmaps" that match label selector "tier in (", field selector "": unable to parse requirement: found '', expected: ',', ')' or identifier
+            Error from server (BadRequest): Unable to find "/v1, Resource=configmaps" that match label selector "tier in (", field selector "": invalid labelSelector "tier in (": unable to parse requirement: found '', expected: ',', ')' or identifier
             $ kubectl get cm --field-selector metadata.name=a -o name
             configmap/a
             $ kubectl get cm --field-selector metadata.name=a,metadata.namespace!=$NS -o name

@@ -153,7 +153,7 @@ impl TokenRequest {
         let Some((kind, plural)) = found else {
             let (group, version) = version.rsplit_once('/').unwrap_or(("", &version));
             return Err(StatusError::bad_request(format!(
-                "cannot bind token to object of type {group}/{version}, Kind={kind}"
+                "cannot bind token to object of type {group}/{version}, Kind={kind}: spec.boundObjectRef must be a v1 Pod, Secret or Node"
             )));
         };
         let namespace = (*kind != "Node").then_some(kubernetes_claims.namespace.as_str());

@@ -219,7 +219,7 @@ async fn invalid_token_requests_are_rejected() {
             "robot",
             bound("ConfigMap", "p", ""),
             400,
-            "cannot bind token to object of type /v1, Kind=ConfigMap",
+            "cannot bind token to object of type /v1, Kind=ConfigMap: spec.boundObjectRef must be a v1 Pod, Secret or Node",
         ),
     ] {
         let error = fixture.request_token(account, &spec).unwrap_err();

@@ -286,7 +286,7 @@ fn errors_include_the_field_path() {
         (
             "core.v1.Secret",
             vec![0x0a],
-            "the message ends in the middle of a field",
+            "malformed protobuf body: a message ends in the middle of a field",
         ),
         (
             "core.v1.Secret",

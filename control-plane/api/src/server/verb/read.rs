@@ -52,22 +52,16 @@ pub(crate) fn revision(text: &str) -> Result<Option<Revision>, StatusError> {
     }
     match text.parse() {
         Ok(revision) => Ok(Some(Revision(revision))),
-        Err(_) => Err(StatusError::bare_internal(format!(
-            "resourceVersion: Invalid value: {}: {}",
-            serde_json::Value::from(text),
-            parse_error_message(text)
-        ))),
+        Err(_) => Err(invalid_revision("resourceVersion", text)),
     }
 }
 
-/// Returns the message of kube-apiserver for a resourceVersion that is not a number.
-pub(crate) fn parse_error_message(text: &str) -> String {
-    let why = if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        "value out of range"
-    } else {
-        "invalid syntax"
-    };
-    format!("strconv.ParseUint: parsing {}: {why}", quote(text))
+/// Returns the error for a resourceVersion that is not a number. Its code is 500, as in kube-apiserver.
+pub(crate) fn invalid_revision(field: &str, text: &str) -> StatusError {
+    StatusError::bare_internal(format!(
+        "{field}: Invalid value: {}: must be an unsigned 64-bit integer",
+        quote(text)
+    ))
 }
 
 /// Waits until the store has reached `revision`. Fails with 504 on timeout.

@@ -20,10 +20,13 @@ pub(crate) struct Selectors {
 
 impl Selectors {
     pub fn parse(options: &ListOptions, kind: &Kind) -> Result<Self, StatusError> {
+        let invalid = |parameter: &str, selector: &str, why: &str| {
+            StatusError::bad_request(format!("invalid {parameter} {selector:?}: {why}"))
+        };
         let labels = LabelSelector::parse(&options.label_selector)
-            .map_err(|error| StatusError::bad_request(error.0))?;
+            .map_err(|error| invalid("labelSelector", &options.label_selector, &error.0))?;
         let fields = FieldSelector::parse(&options.field_selector)
-            .map_err(|error| StatusError::bad_request(error.0))?;
+            .map_err(|error| invalid("fieldSelector", &options.field_selector, &error.0))?;
         for term in &fields.terms {
             let path = term.path.as_str();
             if matches!(path, "metadata.name" | "metadata.namespace")

@@ -35,7 +35,7 @@ pub(crate) fn prune_unknown_fields(
     if let Some(message) = kind.builtin_message() {
         unknown.extend(builtin::read(message, object)?);
     } else if let Some(schema) = kind.schema.as_ref().filter(|_| kind.builtin) {
-        unknown.extend(unknown::drop(schema, object));
+        unknown.extend(unknown::prune(schema, object));
         patch::check_types(schema, object).map_err(TypeMismatch::new)?;
     }
     unknown.extend(kind.strategy.prune(object));
@@ -301,7 +301,7 @@ pub(crate) fn expected_revision(object: &Value) -> Result<Option<Revision>, Stat
         text => text
             .parse()
             .map(|revision| Some(Revision(revision)))
-            .map_err(|_| StatusError::bare_internal(read::parse_error_message(text))),
+            .map_err(|_| read::invalid_revision("metadata.resourceVersion", text)),
     }
 }
 

@@ -118,8 +118,7 @@ impl AwsTransport {
             let now = (self.clock.0)();
             request = sign::sign_request(request, keys, service, self.endpoints.region(), now)?;
         }
-        let response = self.http.send(request).await;
-        let response = response.map_err(|failure| failure.told(kind))?;
+        let response = self.http.send_as(kind, request).await?;
         if response.status.is_success() {
             return Ok(response);
         }

@@ -173,8 +173,7 @@ impl Azure {
         permission: &str,
         condition: &Precondition,
     ) -> Result<HttpResponse, CloudError> {
-        let response = self.http.send(request.clone()).await;
-        let response = response.map_err(|failure| failure.told(kind))?;
+        let response = self.http.send_as(kind, request.clone()).await?;
         if response.status.is_success() {
             return Ok(response);
         }

@@ -322,8 +322,7 @@ impl Credential {
         );
         let request = Request::get(url).body(Bytes::new());
         let request = request.map_err(|_| invalid_response("failed to discover the tenant id"))?;
-        let response = context.http.send(request).await;
-        let response = response.map_err(|failure| failure.told(RequestKind::Read))?;
+        let response = context.http.send_as(RequestKind::Read, request).await?;
         let discovered = tenant_from_challenge(response.header("www-authenticate"));
         let tenant = discovered.map(str::to_owned).ok_or_else(|| {
             invalid_credential(

@@ -109,7 +109,7 @@ pub enum TransportError {
     #[error("the connection failed during the request: {0}")]
     Broken(String),
     /// The response body exceeds the size limit.
-    #[error("the response is larger than {0} bytes")]
+    #[error("the response exceeds the limit of {0} bytes")]
     TooLarge(usize),
 }
 
@@ -178,6 +178,19 @@ impl HttpClient {
         tokio::time::timeout(limits.attempt, exchange)
             .await
             .unwrap_or(Err(TransportError::Late(limits.attempt)))
+    }
+
+    /// Like [`Self::send`], but fails with a [`CloudError`] that names the host.
+    pub(crate) async fn send_as(
+        &self,
+        kind: RequestKind,
+        request: Request<Bytes>,
+    ) -> Result<HttpResponse, CloudError> {
+        let host = request.uri().host().unwrap_or_default().to_owned();
+        self.send(request).await.map_err(|failure| CloudError {
+            message: format!("{host}: {failure}"),
+            ..failure.told(kind)
+        })
     }
 }
 

@@ -126,7 +126,7 @@ fn descriptor(text: &str) -> Result<(), String> {
         Ok(())
     } else {
         Err(format!(
-            "failed to parse duration {text}: time: invalid duration {span:?}"
+            "@every needs a duration such as 1h30m, not {span:?}"
         ))
     }
 }
@@ -214,9 +214,9 @@ impl Field {
 }
 
 fn number(text: &str) -> Result<u32, String> {
-    let value = text.parse::<i64>().map_err(|_| {
-        format!("failed to parse int from {text}: strconv.Atoi: parsing {text:?}: invalid syntax")
-    })?;
+    let value = text
+        .parse::<i64>()
+        .map_err(|_| format!("expected a number, found {text:?}"))?;
     if value < 0 {
         return Err(format!("negative number ({value}) not allowed: {text}"));
     }
@@ -249,7 +249,7 @@ mod tests {
             ("@never", "unrecognized descriptor: @never"),
             (
                 "@every day",
-                "failed to parse duration @every day: time: invalid duration \"day\"",
+                "@every needs a duration such as 1h30m, not \"day\"",
             ),
             ("60 * * * *", "end of range (60) above maximum (59): 60"),
             ("* * 0 * *", "beginning of range (0) below minimum (1): 0"),
@@ -263,10 +263,7 @@ mod tests {
                 "*/0 * * * *",
                 "step of range should be a positive number: */0",
             ),
-            (
-                "x * * * *",
-                "failed to parse int from x: strconv.Atoi: parsing \"x\": invalid syntax",
-            ),
+            ("x * * * *", "expected a number, found \"x\""),
         ] {
             assert_eq!(
                 check(schedule),

@@ -192,7 +192,7 @@ fn log_options(name: &str, parameters: Parameters<'_>) -> Result<(), StatusError
         };
         let Ok(number) = value.parse::<i64>() else {
             return Err(StatusError::bad_request(format!(
-                "strconv.ParseInt: parsing {}: invalid syntax",
+                "invalid {field} {}: must be an integer",
                 Value::from(value)
             )));
         };
@@ -251,7 +251,7 @@ mod tests {
                 "-1",
                 "PodLogOptions \"p\" is invalid: tailLines: Invalid value: -1: must be greater than or equal to 0",
             ),
-            ("x", "strconv.ParseInt: parsing \"x\": invalid syntax"),
+            ("x", "invalid tailLines \"x\": must be an integer"),
         ] {
             let parameter = |name: &str| (name == "tailLines").then(|| value.to_owned());
             let got = (LOG.check)("p", &parameter);

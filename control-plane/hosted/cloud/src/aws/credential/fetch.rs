@@ -137,8 +137,10 @@ async fn call_metadata_endpoint(
 }
 
 async fn send_once(shared: &AwsTransport, request: &Request<Bytes>) -> Result<Bytes, CloudError> {
-    let response = shared.http.send(request.clone()).await;
-    let response = response.map_err(|failure| failure.told(RequestKind::Read))?;
+    let response = shared
+        .http
+        .send_as(RequestKind::Read, request.clone())
+        .await?;
     let status = response.status;
     if status.is_success() {
         return Ok(response.body);

@@ -25,14 +25,14 @@ pub fn options(options: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
         }
     }
     if let Some(name) = options["runAsUserName"].as_str() {
-        for why in user_name(name) {
+        for why in user_name_errors(name) {
             errors.invalid(at.field("runAsUserName"), name, &why);
         }
     }
 }
 
 /// Returns the errors in a user name of the form `USER` or `DOMAIN\USER`.
-fn user_name(name: &str) -> Vec<String> {
+fn user_name_errors(name: &str) -> Vec<String> {
     const MAX_DOMAIN_LEN: usize = 256;
     const MAX_USER_LEN: usize = 104;
     let whole = |why: &str| vec![format!("runAsUserName cannot {why}")];
@@ -98,7 +98,7 @@ fn is_dns(domain: &str) -> bool {
 pub fn host_process(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let of = |holder: &Value| holder["securityContext"]["windowsOptions"]["hostProcess"].as_bool();
     let of_pod = of(spec);
-    let (mut all, mut on_host) = (0, 0);
+    let (mut all, mut host_process_count) = (0, 0);
     every_container(spec, at, |container, at| {
         let own = of(container);
         if let (Some(own), Some(of_pod)) = (own, of_pod)
@@ -111,12 +111,12 @@ pub fn host_process(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
             errors.invalid(at, own, &why);
         }
         all += 1;
-        on_host += i32::from(own.or(of_pod) == Some(true));
+        host_process_count += i32::from(own.or(of_pod) == Some(true));
     });
-    if on_host == 0 {
+    if host_process_count == 0 {
         return;
     }
-    if on_host != all {
+    if host_process_count != all {
         let why = "If pod contains any hostProcess containers then all containers must be HostProcess containers";
         errors.invalid(at, "", why);
     }
@@ -148,7 +148,7 @@ mod tests {
             ("a/b", 1),
             ("a\tb", 1),
         ] {
-            assert_eq!(user_name(name).len(), wrong, "{name:?}");
+            assert_eq!(user_name_errors(name).len(), wrong, "{name:?}");
         }
     }
 }
