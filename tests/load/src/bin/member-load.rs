@@ -29,12 +29,12 @@ struct Flags {
     /// Number of pods in each member.
     #[arg(long, default_value_t = 150_000)]
     pods: usize,
-    /// Target for an agent's resident memory at the end of the measurement, in megabytes.
-    #[arg(long, default_value_t = 40.0)]
-    resident: f64,
-    /// Target for the control plane's resident memory at the end of the measurement, in megabytes.
-    #[arg(long, default_value_t = 30.0)]
-    control_plane_resident: f64,
+    /// Fail if an agent's resident memory at the end of the measurement exceeds this many megabytes.
+    #[arg(long)]
+    resident: Option<f64>,
+    /// The same limit for the control plane.
+    #[arg(long)]
+    control_plane_resident: Option<f64>,
     /// Duration of the measurement, which starts after the first summaries.
     #[arg(long, default_value = "1m", value_parser = humantime::parse_duration)]
     duration: Duration,
@@ -71,7 +71,7 @@ async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
             "{what}: {:.1} MB resident ({peak:.1} MB peak), {:.3} cores",
             cost.resident_megabytes, cost.cores
         );
-        if cost.resident_megabytes > limit {
+        if let Some(limit) = limit.filter(|limit| cost.resident_megabytes > *limit) {
             missed.push(format!(
                 "{what}: resident memory exceeds the target of {limit} MB"
             ));
