@@ -3,7 +3,7 @@
 use evenkeel_member::client::{ApiClient, RequestError};
 use evenkeel_shared::{
     cluster::{Cluster, ClusterSpec, SyncMode},
-    identity::REMOVED,
+    identity::{IGNORED_SPEC_ANNOTATION, REMOVED},
 };
 use serde_json::{Map, Value, json};
 
@@ -70,7 +70,8 @@ enum RegistrationAction {
     Reject(String),
 }
 
-/// Plans the registration. Fields whose flags are unset keep their current values.
+/// Plans the registration. Fields whose flags are unset keep their current values. After the first registration the control plane
+/// ignores the others too, and records them in an annotation.
 fn plan_registration(
     existing: Option<&Cluster>,
     registration: &Registration,
@@ -100,11 +101,8 @@ fn plan_registration(
         }
     };
     text("id", &spec.id, Some(&registration.id));
-    text(
-        "apiEndpoint",
-        &spec.api_endpoint,
-        Some(&registration.endpoint),
-    );
+    let endpoint = spec.id.is_empty().then_some(&registration.endpoint);
+    text("apiEndpoint", &spec.api_endpoint, endpoint);
     text("provider", &spec.provider, registration.provider.as_ref());
     text("region", &spec.region, registration.region.as_ref());
     if registration
@@ -120,11 +118,24 @@ fn plan_registration(
     if spec.sync_mode != Some(SyncMode::Pull) {
         patch.insert("syncMode".to_owned(), json!(SyncMode::Pull));
     }
-    if patch.is_empty() {
-        RegistrationAction::Keep
-    } else {
+    if !patch.is_empty() {
         RegistrationAction::Patch(json!({ "spec": patch }))
+    } else if ignored_spec(existing).is_some() {
+        RegistrationAction::Patch(
+            json!({"metadata": {"annotations": {IGNORED_SPEC_ANNOTATION: null}}}),
+        )
+    } else {
+        RegistrationAction::Keep
     }
+}
+
+/// Returns the agent's settings that the control plane has ignored, as JSON.
+fn ignored_spec(cluster: &Cluster) -> Option<&String> {
+    cluster
+        .metadata
+        .annotations
+        .as_ref()?
+        .get(IGNORED_SPEC_ANNOTATION)
 }
 
 /// Returns the member's cluster ID, which is the UID of its kube-system namespace.
@@ -173,7 +184,25 @@ pub async fn register(
             .create(CLUSTERS_PATH, &cluster)
             .await
             .map_err(to_error),
-        RegistrationAction::Patch(patch) => control.merge(&path, &patch).await.map_err(to_error),
+        RegistrationAction::Patch(patch) => {
+            let cluster: Cluster = control.merge(&path, &patch).await.map_err(to_error)?;
+            if let Some(ignored) = ignored_spec(&cluster) {
+                let ClusterSpec {
+                    provider,
+                    region,
+                    zones,
+                    ..
+                } = &cluster.spec;
+                tracing::warn!(
+                    ignored,
+                    provider,
+                    region,
+                    ?zones,
+                    "the agent's flags differ from its Cluster and are ignored; only an administrator can change the provider, region and zones"
+                );
+            }
+            Ok(cluster)
+        }
         RegistrationAction::Keep => Ok(existing.unwrap_or_default()),
         RegistrationAction::Reject(other) => Err(RegisterError::NameConflict {
             name: registration.name.clone(),

@@ -41,6 +41,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// The backoff between the Cluster's disappearance and the next registration, so that a deliberate removal is recorded first.
 const INITIAL_REREGISTER_DELAY: Duration = Duration::from_secs(10);
 const MAX_REREGISTER_DELAY: Duration = Duration::from_mins(5);
+/// The control plane's CA is checked for a rotation once in this many status periods, by default every minute.
+const CA_CHECK_STATUS_PERIODS: u32 = 6;
 /// The file with the pod's namespace, which holds the identity Secret.
 const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
 
@@ -146,6 +148,7 @@ async fn run_agent(
         cluster: settings.cluster.clone(),
         token: settings.token.clone(),
         trust: settings.trust.clone(),
+        pending_key: Arc::default(),
         readiness: Arc::clone(readiness),
     };
     let mut identity = identity::load_or_bootstrap(&bootstrapper, &store).await?;
@@ -171,6 +174,7 @@ async fn run_agent(
             bootstrapper.clone(),
             store.clone(),
             channel.clone(),
+            settings.timings.status_frequency * CA_CHECK_STATUS_PERIODS,
         ));
         let mut tasks = JoinSet::new();
         tasks.spawn(channel.clone().run_failback());

@@ -39,3 +39,8 @@ impl Stopwatch {
         self.origin.elapsed()
     }
 }
+
+/// Returns the start of the second after `now`. Certificate times are whole seconds, so this is later than any issued so far.
+pub fn next_second(now: jiff::Timestamp) -> jiff::Timestamp {
+    jiff::Timestamp::from_second(now.as_second() + 1).unwrap_or(now)
+}

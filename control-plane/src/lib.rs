@@ -7,7 +7,7 @@
 //! - [`config`]: the flags of `serve` and their validation
 //! - [`server`]: start-up, shutdown, leader election, metrics and the audit log
 //! - [`auth`]: authentication, the authorizers for agents and bootstrap tokens, and the RBAC defaults
-//! - [`admission`]: deletion protection, and warnings about policies
+//! - [`admission`]: the permissions that policies and Secret references need, deletion protection, and warnings
 //! - [`pki`]: the CA, the serving certificate and the admin kubeconfig
 //! - [`controllers`]: one module per controller
 //! - [`cache`]: the in-memory caches of clusters and their topology

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 use evenkeel_control_plane::{
-    cli::{Cli, Command, backup, migrate, token},
+    cli::{Cli, Command, backup, ca, encryption, migrate, restore, revoke, token},
     config::{ServeFlags, Settings},
     server::{ControlPlane, log, open_files},
 };
@@ -49,30 +49,20 @@ fn report_failure(error: &dyn std::error::Error) -> ExitCode {
 }
 
 async fn run(cli: Cli) -> Outcome {
-    match cli.command {
-        None => serve(cli.serve).await,
-        Some(Command::Serve(flags)) => serve(*flags).await,
-        Some(Command::Token(command)) => {
-            println!("{}", token::run(&command).await?);
-            Ok(())
-        }
-        Some(Command::Backup(flags)) => {
-            println!("{}", backup::backup(&flags).await?);
-            Ok(())
-        }
-        Some(Command::Restore(flags)) => {
-            println!("{}", backup::restore(&flags)?);
-            Ok(())
-        }
-        Some(Command::Migrate(command)) => {
-            println!("{}", migrate::run(&command).await?);
-            Ok(())
-        }
-        Some(Command::Version) => {
-            println!("{}", Cli::command().render_version().trim_end());
-            Ok(())
-        }
-    }
+    let output = match cli.command {
+        None => return serve(cli.serve).await,
+        Some(Command::Serve(flags)) => return serve(*flags).await,
+        Some(Command::Token(command)) => token::run(&command).await?,
+        Some(Command::Revoke(flags)) => revoke::run(&flags).await?,
+        Some(Command::Ca(command)) => ca::run(&command).await?,
+        Some(Command::Encryption(command)) => encryption::run(&command).await?,
+        Some(Command::Backup(flags)) => backup::backup(&flags).await?,
+        Some(Command::Restore(flags)) => restore::run(&flags).await?,
+        Some(Command::Migrate(command)) => migrate::run(&command).await?,
+        Some(Command::Version) => Cli::command().render_version().trim_end().to_owned(),
+    };
+    println!("{output}");
+    Ok(())
 }
 
 async fn serve(flags: ServeFlags) -> Outcome {

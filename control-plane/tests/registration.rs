@@ -31,7 +31,7 @@ struct Fixture {
     server: Arc<Server>,
     store: Store,
     access: AuthChains,
-    pki: Pki,
+    pki: Arc<Pki>,
     _data: tempfile::TempDir,
     stop: CancellationToken,
 }
@@ -49,14 +49,6 @@ impl Fixture {
         let store = Store::in_memory(StoreOptions::new(evenkeel_kinds::attributes()));
         let stop = CancellationToken::new();
         let clock: Clock = Arc::new(wall);
-        let mut access = AuthChains::new(&store, &clock, &stop);
-        let registry = Registry::new(evenkeel_kinds::kubernetes());
-        registry.register(std::mem::take(&mut access.reviews));
-        let mut builder = Server::builder(store.clone(), Arc::new(registry));
-        for admission in &access.admissions {
-            builder = builder.admission(Arc::clone(admission));
-        }
-        let server = builder.namespaces(Resource::new("", "namespaces")).build();
         let data = tempfile::tempdir().unwrap();
         let pki = Pki::open(
             &PkiOptions {
@@ -68,6 +60,15 @@ impl Fixture {
             wall(),
         )
         .unwrap();
+        let pki = Arc::new(pki);
+        let mut access = AuthChains::new(&store, &pki, &clock, &stop);
+        let registry = Registry::new(evenkeel_kinds::kubernetes());
+        registry.register(std::mem::take(&mut access.reviews));
+        let mut builder = Server::builder(store.clone(), Arc::new(registry));
+        for admission in &access.admissions {
+            builder = builder.admission(Arc::clone(admission));
+        }
+        let server = builder.namespaces(Resource::new("", "namespaces")).build();
         let follow = std::mem::replace(&mut access.informers, Box::pin(std::future::ready(())));
         tokio::spawn(follow);
         let fixture = Self {
@@ -87,7 +88,7 @@ impl Fixture {
         .unwrap();
         let dependencies = Registration {
             client: fixture.admin(),
-            ca: Arc::clone(fixture.pki.ca()),
+            pki: Arc::clone(&fixture.pki),
             fleet: Arc::clone(&fixture.access.fleet),
             lifetimes: Lifetimes::default(),
             clock,
@@ -128,6 +129,7 @@ impl Fixture {
             description: String::new(),
             ttl: Some(Duration::from_hours(1)),
             cluster: cluster.map(Into::into),
+            ..NewToken::default()
         }
         .issue(wall())
         .unwrap();
@@ -286,11 +288,8 @@ async fn a_token_registers_its_cluster_and_the_agent_renews() {
         .unwrap();
     assert_eq!(agent.name, "system:karmada:agent:north");
     assert_eq!(agent.groups, [AGENTS_GROUP]);
-    // A bound token may register its cluster again, for an agent that has lost its key.
-    fixture
-        .request_agent_identity(&bearer, "north")
-        .await
-        .unwrap();
+    let second = fixture.request_agent_identity(&bearer, "north").await;
+    assert!(second.unwrap_err().contains("the token is spent"));
     let gone = fixture
         .request_agent_identity(&agent, "north")
         .await
@@ -311,9 +310,11 @@ async fn a_token_registers_its_cluster_and_the_agent_renews() {
 #[tokio::test]
 async fn a_certificate_issued_after_a_removal_is_valid() {
     let fixture = Fixture::new().await;
-    let bearer = fixture.bearer(Some("north")).await;
     let agent = "system:karmada:agent:north";
-    let ask = async || fixture.certificate(&bearer, agent, AGENTS_GROUP).await;
+    let ask = async || {
+        let bearer = fixture.bearer(Some("north")).await;
+        fixture.certificate(&bearer, agent, AGENTS_GROUP).await
+    };
     let before = ask().await.unwrap();
     assert!(fixture.authenticate(&before).is_in(AGENTS_GROUP));
 

@@ -41,3 +41,11 @@ pub fn agent_cluster<'a>(user: &'a str, groups: &[String]) -> Option<&'a str> {
 pub fn is_agent(user: &str, groups: &[String]) -> bool {
     agent_cluster(user, groups).is_some()
 }
+
+/// The path at which the control plane serves its trusted CAs, as `{"certificates": PEM}`. The first one signs new
+/// certificates.
+pub const CA_BUNDLE_PATH: &str = "/evenkeel/ca-bundle";
+
+/// On a Cluster: the fields of its spec that the agent is configured to set to other values, as a JSON object. They are the
+/// administrator's after the first registration, so the agent's values are ignored.
+pub const IGNORED_SPEC_ANNOTATION: &str = "agent.evenkeel.io/ignored-spec";

@@ -3,7 +3,7 @@
 //! This crate does no I/O, never blocks and never reads a clock.
 //!
 //! - API types: [`cluster`], [`hosted`], [`work`], [`binding`], [`policy`], [`placement`], [`overrides`], [`topology`],
-//!   [`explanation`] and [`rebalancer`], with their schemas in [`openapi`].
+//!   [`explanation`], [`restriction`], [`quota`] and [`rebalancer`], with their schemas in [`openapi`].
 //! - Names: [`names`] of derived objects, [`well_known`] labels, annotations and conditions, and the [`identity`] of agents.
 //! - Decoding and validation: [`json`], [`decode`], [`validate`] and [`field`] errors.
 //! - Helpers: [`condition`], [`taint`], [`quantity`], [`selector`], [`job`], [`backoff`] and API server [`health`].
@@ -32,7 +32,9 @@ pub mod overrides;
 pub mod placement;
 pub mod policy;
 pub mod quantity;
+pub mod quota;
 pub mod rebalancer;
+pub mod restriction;
 pub mod selector;
 pub mod taint;
 pub mod topology;

@@ -11,6 +11,7 @@ pub use crate::compat::topology::*;
 use crate::{
     cluster::ResourceList,
     field::FieldError,
+    validate::capacity,
     wire::{object, wire},
 };
 
@@ -79,7 +80,23 @@ pub fn validate(spec: &ClusterTopologySpec) -> Vec<FieldError> {
         ));
     }
     for (at, cell) in spec.cells.iter().enumerate().take(MAX_CELLS) {
-        let path = format!("spec.cells[{at}].name");
+        let field = |name: &str| format!("spec.cells[{at}].{name}");
+        errors.extend(capacity::count(
+            field("nodes"),
+            cell.nodes.into(),
+            capacity::MAX_NODES,
+        ));
+        errors.extend(capacity::count(
+            field("ready"),
+            cell.ready.into(),
+            capacity::MAX_NODES,
+        ));
+        errors.extend(capacity::allocatable(
+            &field("allocatable"),
+            &cell.allocatable,
+        ));
+        errors.extend(capacity::non_negative(&field("requested"), &cell.requested));
+        let path = field("name");
         if cell.name.is_empty() {
             errors.push(FieldError::required(path, ""));
         } else if spec.cells[..at].iter().any(|other| other.name == cell.name) {

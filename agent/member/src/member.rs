@@ -20,7 +20,7 @@ use crate::{
         pod_locations::PodLocationIndex,
         report,
         report::StatusReport,
-        summary::{node_summary, resource_summary},
+        summary::{node_summary, plausible, resource_summary},
         topology::TopologyReporter,
         watchers::{CacheHandle, ClusterState, DiscoveryState, NodeSink, PodSink, run_discovery},
     },
@@ -153,7 +153,8 @@ impl StatusSource {
             version: served.version,
             apis: served.known.then(|| served.catalogue.enablements()),
             nodes: synced.then(|| node_summary(&cache)),
-            resources: synced.then(|| resource_summary(&cache, &cluster.spec.resource_models)),
+            resources: synced
+                .then(|| plausible(resource_summary(&cache, &cluster.spec.resource_models))),
         }
     }
 }

@@ -5,12 +5,14 @@ use std::{sync::Arc, time::Duration};
 use evenkeel_member::{backoff::Backoff, client::ApiClient, clock};
 use http::HeaderValue;
 use jiff::Timestamp;
+use parking_lot::Mutex;
+use rcgen::KeyPair;
 
-use super::{Identity, IdentityError, IdentityStore, certificates, discover, request};
+use super::{Identity, IdentityError, IdentityStore, ca_bundle, certificates, discover, request};
 use crate::{
     config::{TokenSource, TrustAnchor, check_token},
     readiness::Readiness,
-    transport::{Channel, Credentials, Servers, client_config, matches_pin},
+    transport::{Channel, Credentials, Servers, client_config},
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -25,6 +27,8 @@ pub struct Bootstrapper {
     pub token: Option<TokenSource>,
     pub trust: Option<TrustAnchor>,
     pub readiness: Arc<Readiness>,
+    /// The key of the last attempt, in PEM. A token is spent by its first key, so a retry must ask for the same one.
+    pub pending_key: Arc<Mutex<Option<String>>>,
 }
 
 /// The action to take at startup, given the stored identity.
@@ -45,12 +49,7 @@ fn startup_action(
     let Some(stored) = stored else {
         return StartupAction::Bootstrap;
     };
-    let is_trusted = pin.is_none_or(|pin| {
-        certificates(&stored.ca_pem)
-            .unwrap_or_default()
-            .iter()
-            .any(|certificate| matches_pin(certificate, pin).unwrap_or(false))
-    });
+    let is_trusted = pin.is_none_or(|pin| ca_bundle::descends_from(&stored.ca_pem, pin));
     if is_trusted && stored.not_after > now {
         StartupAction::UseStored
     } else if has_token || !is_trusted {
@@ -146,6 +145,7 @@ impl Bootstrapper {
     async fn bootstrap_and_save(&self, store: &IdentityStore) -> Result<Identity, IdentityError> {
         let identity = self.bootstrap().await?;
         store.save(&identity).await?;
+        self.pending_key.lock().take();
         tracing::info!(cluster = self.cluster, until = %identity.not_after, "client certificate issued");
         Ok(identity)
     }
@@ -171,7 +171,10 @@ impl Bootstrapper {
         };
         let channel = Channel::new(&self.servers, credentials, Arc::clone(&self.readiness));
         let caller = ApiClient::new(channel.client(), REQUEST_TIMEOUT);
-        let client = request::certificate(&caller, &self.cluster).await?;
+        let pending = self.pending_key.lock().clone();
+        let key = pending.map_or_else(KeyPair::generate, |pem| KeyPair::from_pem(&pem))?;
+        *self.pending_key.lock() = Some(key.serialize_pem());
+        let client = request::certificate(&caller, &self.cluster, &key).await?;
         Identity::new(ca_pem, client, &self.cluster)
     }
 

@@ -1,9 +1,10 @@
 //! The agent's identity: its private key, its client certificate and the control plane's CA.
 //!
 //! The agent obtains it with a bootstrap token ([`bootstrap`]), persists it ([`IdentityStore`]), and rotates the certificate
-//! ([`renew`]). After the cluster was removed from the fleet, the agent needs a new token ([`rejoin`]).
+//! ([`renew`]) and the CA ([`ca_bundle`]). After the cluster was removed from the fleet, the agent needs a new token ([`rejoin`]).
 
 mod bootstrap;
+mod ca_bundle;
 mod discover;
 mod rejoin;
 mod renew;

@@ -107,6 +107,7 @@ mod tests {
             cluster: "m1".to_owned(),
             token,
             trust: None,
+            pending_key: Arc::default(),
             readiness: Arc::new(Readiness::new(Metrics::default())),
         };
         Rejoiner::new(bootstrapper, IdentityStore::Directory(PathBuf::new()))

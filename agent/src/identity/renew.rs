@@ -1,11 +1,14 @@
-//! Rotates the client certificate before it expires, without interrupting requests in flight.
+//! Rotates the client certificate before it expires or when the CA changes, without interrupting requests in flight.
 
 use std::{convert::Infallible, time::Duration};
 
 use evenkeel_member::{backoff::Backoff, client::ApiClient, clock};
+use evenkeel_shared::identity::CA_BUNDLE_PATH;
 use jiff::{SignedDuration, Timestamp};
+use rcgen::KeyPair;
+use serde_json::Value;
 
-use super::{Bootstrapper, Identity, IdentityError, IdentityStore, request};
+use super::{Bootstrapper, Identity, IdentityError, IdentityStore, ca_bundle, request};
 use crate::{metrics, transport::Channel};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -35,51 +38,92 @@ fn min_renewal_delay(not_before: Timestamp, not_after: Timestamp, now: Timestamp
     (left / 4).clamp(MIN_RENEWAL_DELAY, MAX_SLEEP)
 }
 
-/// Rotates the certificate until the task is aborted.
+/// Rotates the certificate until the task is aborted. `ca_period` is the interval at which the control plane's CAs are read.
 pub async fn rotate_certificate(
     mut identity: Identity,
     bootstrapper: Bootstrapper,
     store: IdentityStore,
     channel: Channel,
+    ca_period: Duration,
 ) -> Infallible {
     let caller = ApiClient::new(channel.client(), REQUEST_TIMEOUT);
     let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
+    let mut not_before = clock::now();
     loop {
-        let due = renewal_due(identity.not_before, identity.not_after, rand::random());
-        wait_until(due).await;
+        let due =
+            renewal_due(identity.not_before, identity.not_after, rand::random()).max(not_before);
+        let (ca_pem, needs_renewal) = tokio::select! {
+            () = wait_until(due) => (identity.ca_pem.clone(), true),
+            change = wait_for_ca_change(&identity, &caller, ca_period) => change,
+        };
+        let mut next = Identity {
+            ca_pem,
+            ..identity.clone()
+        };
         let renewals = &bootstrapper.readiness.metrics.certificate_renewals;
-        match request_renewal(&identity, &bootstrapper, &caller).await {
-            Ok(next) => {
-                match next.credentials() {
-                    Ok(credentials) => channel.set_credentials(credentials),
-                    Err(error) => {
-                        tracing::error!(%error, "failed to load the renewed client certificate");
-                        renewals.get_or_create(&metrics::FAILED).inc();
-                        tokio::time::sleep(backoff.wait()).await;
-                        continue;
-                    }
-                }
-                renewals.get_or_create(&metrics::OK).inc();
-                bootstrapper
-                    .readiness
-                    .set_certificate_expiry(next.not_after);
-                tracing::info!(until = %next.not_after, "client certificate renewed");
-                while let Err(error) = store.save(&next).await {
-                    let wait = backoff.wait();
-                    tracing::error!(%error, retry_in = ?wait, "failed to save the renewed client certificate, retrying");
-                    tokio::time::sleep(wait).await;
-                }
-                backoff.reset();
-                identity = next;
-                let wait = min_renewal_delay(identity.not_before, identity.not_after, clock::now());
-                tokio::time::sleep(wait).await;
+        let loaded = async {
+            if needs_renewal {
+                next = request_renewal(&next, &bootstrapper, &caller).await?;
             }
+            next.credentials()
+        };
+        match loaded.await {
+            Ok(credentials) => channel.set_credentials(credentials),
             Err(error) => {
                 renewals.get_or_create(&metrics::FAILED).inc();
                 let wait = backoff.wait();
                 tracing::warn!(%error, until = %identity.not_after, retry_in = ?wait, "failed to renew the client certificate, retrying");
                 tokio::time::sleep(wait).await;
+                continue;
             }
+        }
+        if needs_renewal {
+            renewals.get_or_create(&metrics::OK).inc();
+            bootstrapper
+                .readiness
+                .set_certificate_expiry(next.not_after);
+            tracing::info!(until = %next.not_after, "client certificate renewed");
+        }
+        if next.ca_pem != identity.ca_pem {
+            tracing::info!("the control plane's trusted CAs changed, and were updated");
+        }
+        while let Err(error) = store.save(&next).await {
+            let wait = backoff.wait();
+            tracing::error!(%error, retry_in = ?wait, "failed to save the renewed client certificate, retrying");
+            tokio::time::sleep(wait).await;
+        }
+        backoff.reset();
+        identity = next;
+        let now = clock::now();
+        not_before = now
+            .checked_add(min_renewal_delay(
+                identity.not_before,
+                identity.not_after,
+                now,
+            ))
+            .unwrap_or(now);
+    }
+}
+
+/// Waits until the control plane's CAs differ from those of an identity. Returns the bundle to store, and whether the client
+/// certificate is from an earlier CA.
+async fn wait_for_ca_change(
+    identity: &Identity,
+    caller: &ApiClient,
+    period: Duration,
+) -> (String, bool) {
+    loop {
+        tokio::time::sleep(period.mul_f64(rand::random_range(0.75..1.25))).await;
+        // A control plane of 0.1.0 does not serve the path, and any other failure shows in the heartbeats too.
+        let Ok(response) = caller.get::<Value>(CA_BUNDLE_PATH).await else {
+            continue;
+        };
+        let published = response["certificates"].as_str().unwrap_or_default();
+        let needs_renewal = !ca_bundle::has_current_issuer(identity, published);
+        match ca_bundle::updated(&identity.ca_pem, published) {
+            Some(bundle) => return (bundle, needs_renewal),
+            None if needs_renewal => return (identity.ca_pem.clone(), true),
+            None => {}
         }
     }
 }
@@ -96,7 +140,7 @@ async fn request_renewal(
             result => result,
         };
     }
-    let client = request::certificate(caller, &bootstrapper.cluster).await?;
+    let client = request::certificate(caller, &bootstrapper.cluster, &KeyPair::generate()?).await?;
     Identity::new(identity.ca_pem.clone(), client, &bootstrapper.cluster)
 }
 

@@ -1,4 +1,4 @@
-//! Requests a client certificate: generates a key, creates a CertificateSigningRequest, and polls until it is issued.
+//! Requests a client certificate: creates a CertificateSigningRequest, and polls until it is issued.
 
 use std::time::Duration;
 
@@ -25,9 +25,12 @@ enum CsrState {
     Denied(String),
 }
 
-/// Generates a key and obtains a certificate for it. Returns one PEM text with the key and the chain.
-pub async fn certificate(caller: &ApiClient, cluster: &str) -> Result<String, IdentityError> {
-    let key = KeyPair::generate()?;
+/// Obtains a certificate for a key. Returns one PEM text with the key and the chain.
+pub async fn certificate(
+    caller: &ApiClient,
+    cluster: &str,
+    key: &KeyPair,
+) -> Result<String, IdentityError> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params
@@ -36,7 +39,7 @@ pub async fn certificate(caller: &ApiClient, cluster: &str) -> Result<String, Id
     params
         .distinguished_name
         .push(DnType::CommonName, agent_user(cluster));
-    let pem = params.serialize_request(&key)?.pem()?;
+    let pem = params.serialize_request(key)?.pem()?;
     let name = format!("{cluster}-{:08x}", rand::random::<u32>());
     let mut csr: Value = caller.create(CSR_PATH, &body(&name, &pem)).await?;
     let path = format!("{CSR_PATH}/{name}");

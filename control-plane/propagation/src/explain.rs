@@ -19,6 +19,7 @@ use evenkeel_shared::{
 
 use super::{
     binding::{claiming_policy, full_name},
+    plan::Snapshot,
     status,
     work::targets,
 };
@@ -180,6 +181,40 @@ fn clusters(
             reason: reason(name),
         })
         .collect()
+}
+
+/// Adds to an explanation the clusters that PlacementRestrictions hid from the scheduler.
+pub fn add_restrictions(
+    status: &mut ExplanationStatus,
+    snapshot: &Snapshot<'_>,
+    binding: &ResourceBinding,
+) {
+    for (restriction, mut names) in snapshot
+        .restrictions
+        .forbidden(snapshot.fleet, &binding.spec)
+    {
+        let reason = format!("is not allowed by PlacementRestriction {restriction}");
+        for cluster in &mut status.clusters {
+            if let Some(index) = names.iter().position(|name| *name == cluster.name) {
+                cluster.reason = format!("{}; it {reason}", cluster.reason);
+                names.remove(index);
+            }
+        }
+        if !names.is_empty() {
+            let listed = names.iter().take(MAX_NAMED_CLUSTERS);
+            status.others.push(ClusterGroup {
+                reason,
+                count: count(names.len()),
+                names: listed.map(ToString::to_string).collect(),
+            });
+        }
+    }
+    let restricted = snapshot
+        .restrictions
+        .describe(snapshot.fleet, &binding.spec);
+    if !status.summary.contains(&restricted) {
+        status.summary += &restricted;
+    }
 }
 
 /// Adds to an explanation why pods do not run in the chosen clusters.

@@ -7,6 +7,7 @@
 //! - [`policies`], [`lazy`]: find the policy that claims it, and when a `Lazy` policy takes effect
 //! - [`binding`]: builds the ResourceBinding
 //! - [`plan::scheduler`]: chooses the clusters, by calling `evenkeel_placement`
+//! - [`restriction`], [`quota`]: limit the clusters and the resources of a namespace
 //! - [`failover`], [`plan::rebalance`]: evict and rebalance replicas
 //! - [`jobs`]: assigns the completions of a Job to clusters
 //! - [`work`], [`prune`], [`overrides`]: render the Work for each cluster
@@ -30,7 +31,9 @@ pub mod overrides;
 pub mod plan;
 pub mod policies;
 pub mod prune;
+pub mod quota;
 pub mod replicas;
+pub mod restriction;
 pub mod skipped;
 pub mod status;
 pub mod template;

@@ -247,6 +247,7 @@ mod tests {
                 namespace: String::new(),
                 name: "teams".into(),
                 decode_error: None,
+                limited_to: None,
                 spec: serde_json::from_value(spec).unwrap(),
             })
         };

@@ -41,19 +41,22 @@ fn pod_template(object: &Value) -> Option<&Value> {
 
 /// Returns the resource requests, node constraints and tolerations of one replica, or `None` if it has none.
 ///
-/// The requests are the sum over all containers, or those of the largest init container if that is more, plus the pod
-/// overhead. A limit without a request counts as the request.
+/// The requests are the sum over all containers and sidecars, or those of the largest init container or of the pod itself if
+/// that is more, plus the pod overhead. A limit without a request counts as the request.
 pub fn requirements(object: &Value) -> Option<ReplicaRequirements> {
     let spec = &pod_template(object)?["spec"];
     let mut requests = Requests::new();
     let containers = |field: &str| spec[field].as_array().into_iter().flatten();
-    for container in containers("containers") {
+    let sidecars =
+        containers("initContainers").filter(|container| container["restartPolicy"] == "Always");
+    for container in containers("containers").chain(sidecars) {
         for (name, amount) in container_requests(container) {
             *requests.entry(name).or_default() += amount;
         }
     }
-    for container in containers("initContainers") {
-        for (name, amount) in container_requests(container) {
+    let init_requests = containers("initContainers").map(container_requests);
+    for lower_bounds in init_requests.chain([amounts(&spec["resources"]["requests"])]) {
+        for (name, amount) in lower_bounds {
             let largest = requests.entry(name).or_default();
             *largest = amount.max(*largest);
         }

@@ -5,14 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use evenkeel_placement::{decision::Decision, fleet::ClusterView};
 use evenkeel_shared::{
     binding::{AggregatedStatusItem, ResourceBinding, ResourceBindingSpec, ResourceBindingStatus},
-    condition, well_known,
+    condition,
+    json::limits::Extent,
+    well_known,
     work::{Health, Work},
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use serde_json::Value;
 
-use super::{aggregate::rollout, jobs::Assignment};
+use super::{
+    aggregate::{rollout, sanitize::sanitize},
+    jobs::Assignment,
+};
 
 /// The `appliedMessage` of a cluster that is not Ready.
 pub const STALE: &str = "stale: the cluster is not Ready; showing its last reported status";
@@ -25,6 +30,11 @@ pub const SUSPENDED: &str = "dispatching is suspended, so the latest change is n
 /// The maximum number of clusters that a condition names.
 const MAX_NAMED_CLUSTERS: usize = 5;
 
+/// A binding holds the reports of all its clusters, so one cluster must not make it too large to store. A larger status is left
+/// out, and a longer message is cut.
+const MAX_STATUS_BYTES: usize = 256 << 10;
+const MAX_MESSAGE_BYTES: usize = 8 << 10;
+
 /// The state of a binding's Works, as the planner knows it.
 #[derive(Clone, Debug, Default)]
 pub struct Delivery {
@@ -34,6 +44,8 @@ pub struct Delivery {
     pub outdated: BTreeSet<String>,
     /// Why a Work cannot be rendered or written, by cluster.
     pub errors: BTreeMap<String, String>,
+    /// The clusters whose Work keeps an earlier manifest because of a quota. Their reports still count.
+    pub held: BTreeSet<String>,
     pub job: Assignment,
 }
 
@@ -116,7 +128,10 @@ fn item(cluster: &str, work: &Work, is_outdated: bool) -> AggregatedStatusItem {
     let reported = status.and_then(|status| status.manifest_statuses.first());
     let mut item = AggregatedStatusItem {
         cluster_name: cluster.to_owned(),
-        status: reported.and_then(|reported| reported.status.clone()),
+        status: reported
+            .and_then(|reported| reported.status.as_ref())
+            .filter(|status| Extent::of(status).bytes <= MAX_STATUS_BYTES)
+            .cloned(),
         health: Some(Health::Unknown),
         ..AggregatedStatusItem::default()
     };
@@ -138,7 +153,7 @@ fn item(cluster: &str, work: &Work, is_outdated: bool) -> AggregatedStatusItem {
         None if was_reported => OUTDATED,
         None => WAITING,
     };
-    message.clone_into(&mut item.applied_message);
+    message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)].clone_into(&mut item.applied_message);
     item
 }
 
@@ -183,6 +198,7 @@ pub fn created_replicas<'a>(
 
 /// Prepares the items for aggregation into the template's status.
 ///
+/// - Values that cannot be true are removed.
 /// - A stale item contributes no ready or available replicas, and no conditions.
 /// - For a duplicated workload, the sum reaches the template's replicas long before the last cluster is done, which
 ///   `kubectl rollout status` would take for success. Its new generation therefore counts as observed only once every member
@@ -205,6 +221,9 @@ pub fn for_aggregation(
     let is_duplicated = assigned.sum::<i64>() > i64::from(spec.replicas);
     let mut items = items.to_vec();
     for item in &mut items {
+        if let Some(status) = &mut item.status {
+            sanitize(status);
+        }
         if is_duplicated && item.health != Some(Health::Healthy) && !rollout::is_stuck(item) {
             let status = item.status.as_mut().and_then(Value::as_object_mut);
             status.and_then(|status| status.remove("resourceTemplateGeneration"));
@@ -251,6 +270,7 @@ pub fn render(
 
     let Delivery { targets, job, .. } = delivery;
     let applied = delivery.errors.is_empty()
+        && delivery.held.is_empty()
         && job.unassigned == 0
         && !(targets.is_empty() && job.idle.is_empty())
         && items.len() == targets.len()
@@ -327,6 +347,9 @@ fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
         .filter_map(
             |target| match items.iter().find(|item| item.cluster_name == **target) {
                 _ if errors.contains_key(target) => Some(format!("{target} ({})", errors[target])),
+                _ if delivery.held.contains(target) => {
+                    Some(format!("{target} (a quota holds the latest change back)"))
+                }
                 None => Some(format!("{target} (Work not created)")),
                 Some(item) if item.applied => None,
                 Some(item) => Some(format!("{target} ({})", item.applied_message)),

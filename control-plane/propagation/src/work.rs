@@ -169,18 +169,18 @@ pub fn render(
     Ok(work)
 }
 
-/// Returns a cluster's replica count after overrides, or `None` if the kind has no replicas or an override fails.
-pub fn overridden_replicas(
+/// Returns a cluster's manifest after overrides and without tracking metadata, or `None` if an override fails.
+pub fn overridden(
     template: &Value,
     binding: &ResourceBindingSpec,
     cluster: &ClusterView,
     overrides: &[Arc<Policy>],
-) -> Option<i64> {
+) -> Option<Value> {
     let mut copy = template.clone();
     prune(&mut copy);
     divide(&mut copy, binding, &cluster.name);
     overrides::apply(&mut copy, overrides.iter().map(Arc::as_ref), cluster).ok()?;
-    replicas(&copy).map(i64::from)
+    Some(copy)
 }
 
 /// Sets a manifest's replicas to the cluster's share.

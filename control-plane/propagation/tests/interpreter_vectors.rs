@@ -127,7 +127,11 @@ fn replicas_and_requirements_match_karmada() {
     let mismatches = cases("replicas")
         .iter()
         .filter_map(|case| {
-            let object = &case["input"]["object"];
+            // Karmada counts a sidecar like any init container. Kubernetes adds its requests to those of the containers.
+            let text = case["input"]["object"]
+                .to_string()
+                .replace(r#""restartPolicy":"Always""#, r#""restartPolicy":"Never""#);
+            let object: &Value = &serde_json::from_str(&text).unwrap();
             let (got, needs) = (replicas(object), requirements(object));
             let expect = &case["expect"];
             let same = if expect.get("error").is_some() {
@@ -292,4 +296,14 @@ fn aggregating_twice_changes_nothing() {
             assert_eq!(aggregate(&object, &items, later), None, "{}", case["id"]);
         }
     }
+}
+
+#[test]
+fn a_sidecars_requests_add_to_those_of_the_containers() {
+    let requests = json!({"requests": {"cpu": "1"}});
+    let pod = json!({"kind": "Pod", "spec": {"containers": [{"resources": requests}], "initContainers": [{"resources": requests, "restartPolicy": "Always"}]}});
+    assert_eq!(
+        requirements(&pod).unwrap().resource_request["cpu"].to_string(),
+        "2"
+    );
 }

@@ -106,6 +106,7 @@ fn overrides_match_karmada() {
                     namespace: policy.namespace().to_owned(),
                     name: policy.name().to_owned(),
                     decode_error: None,
+                    limited_to: None,
                     spec: policy.spec,
                 }
             })

@@ -996,6 +996,7 @@ fn override_policies_apply_per_cluster() {
             namespace: "shop".into(),
             name: "differ".into(),
             decode_error: None,
+            limited_to: None,
             spec: serde_json::from_value(spec).unwrap(),
         })
     };
@@ -1051,6 +1052,7 @@ fn a_share_that_an_override_policy_lowers_is_not_waited_for() {
                 namespace: "shop".into(),
                 name: "differ".into(),
                 decode_error: None,
+                limited_to: None,
                 spec: serde_json::from_value(spec).unwrap(),
             })],
             ..World::default()

@@ -1,7 +1,16 @@
-//! Admission rules that keep one command from destroying data or from silently doing nothing.
+//! Admission rules that keep a user within their permissions, and one command from destroying data or from silently doing nothing.
 
+mod authorship;
 mod deletion;
+pub mod permission;
 mod policy;
+mod restricted;
+mod secret_references;
+mod unenforced;
 
+pub use authorship::PolicyAuthorship;
 pub use deletion::DeletionProtection;
 pub use policy::PolicyChecks;
+pub use restricted::RestrictionWarnings;
+pub use secret_references::SecretReferences;
+pub use unenforced::UnenforcedWarnings;

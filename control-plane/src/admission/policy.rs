@@ -12,6 +12,7 @@ use evenkeel_shared::field::FieldError;
 use evenkeel_store::{Key, Store};
 use serde_json::Value;
 
+use super::permission::items;
 use crate::cache::fleet;
 
 /// The paths that a namespaced OverridePolicy may not write. The planner checks the result too, which covers their parents.
@@ -25,10 +26,6 @@ pub struct PolicyChecks {
     pub store: Store,
     pub registry: Arc<Registry>,
     pub skipped: SkippedNamespaces,
-}
-
-fn items(list: &Value) -> impl Iterator<Item = (usize, &Value)> {
-    list.as_array().into_iter().flatten().enumerate()
 }
 
 impl Admission for PolicyChecks {

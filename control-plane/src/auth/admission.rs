@@ -7,20 +7,16 @@ use evenkeel_api::{
     status::StatusError,
 };
 use evenkeel_shared::identity::{AGENTS_GROUP, BOOTSTRAP_GROUP, agent_cluster};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use super::agent::{election_lease, secret_names};
+use super::{
+    agent::{election_lease, secret_names},
+    agent_cluster as own_cluster,
+    agent_cluster::is_empty,
+};
 use crate::controllers::registration::{
     Approval, CertificateRequest, ClusterLookup, review_request,
 };
-
-/// The fields of a Cluster's spec that the operator owns. An agent may set them only when it creates the Cluster.
-const OPERATOR_SPEC_FIELDS: [&str; 2] = ["taints", "resourceModels"];
-/// The metadata that the operator owns. Labels and finalizers decide what a member receives and when it is removed.
-const OPERATOR_METADATA_FIELDS: [&str; 4] =
-    ["labels", "annotations", "finalizers", "ownerReferences"];
-/// The prefix of the Cluster annotations that the agent owns.
-const AGENT_ANNOTATION_PREFIX: &str = "agent.evenkeel.io/";
 
 /// Restricts the writes of agents, and checks new CertificateSigningRequests. All other writes are admitted.
 pub struct AgentAdmission {
@@ -44,12 +40,19 @@ impl Admission for AgentAdmission {
         let Some(new) = new else {
             return Ok(());
         };
-        let write = Write {
+        let mut checked = Write {
             attributes,
             old,
             new,
-        };
-        write.check(user, &*self.fleet).map_err(|reason| {
+        }
+        .check(user, &*self.fleet);
+        if checked.is_ok()
+            && is_cluster(attributes)
+            && let Some(cluster) = agent_cluster(&user.name, &user.groups)
+        {
+            checked = own_cluster::admit(cluster, old.unwrap_or(&Value::Null), new);
+        }
+        checked.map_err(|reason| {
             StatusError::forbidden(
                 &attributes.group,
                 &attributes.resource,
@@ -58,6 +61,20 @@ impl Admission for AgentAdmission {
             )
         })
     }
+
+    fn warnings(&self, attributes: &Attributes, object: &Value) -> Vec<String> {
+        if is_cluster(attributes) {
+            own_cluster::warnings(object)
+        } else {
+            Vec::new()
+        }
+    }
+}
+
+fn is_cluster(attributes: &Attributes) -> bool {
+    attributes.group == "cluster.karmada.io"
+        && attributes.resource == "clusters"
+        && attributes.subresource.is_empty()
 }
 
 /// A create or an update under admission.
@@ -83,6 +100,11 @@ impl Write<'_> {
             ..
         } = self.attributes;
         let kind = (group.as_str(), resource.as_str(), subresource.as_str());
+        if (user.is_in(AGENTS_GROUP) || user.is_in(BOOTSTRAP_GROUP)) && self.adds_finalizer() {
+            return Err(
+                "an agent may not add metadata.finalizers, which would delay its removal".into(),
+            );
+        }
         if kind == ("certificates.k8s.io", "certificatesigningrequests", "") && self.old.is_none() {
             return self.check_csr(user, fleet);
         }
@@ -97,7 +119,7 @@ impl Write<'_> {
         match kind {
             ("cluster.karmada.io", "clusters", "") => {
                 self.check_name(&[cluster.to_owned()])?;
-                self.check_cluster(cluster, fleet)
+                self.check_cluster_id(cluster, fleet)
             }
             ("topology.evenkeel.io", "clustertopologies", "") => {
                 self.check_name(&[cluster.to_owned()])
@@ -128,34 +150,19 @@ impl Write<'_> {
         }
     }
 
-    fn check_cluster(&self, cluster: &str, fleet: &dyn ClusterLookup) -> Result<(), String> {
+    fn adds_finalizer(&self) -> bool {
+        let before = self
+            .old
+            .and_then(|old| old["metadata"]["finalizers"].as_array());
+        let mut after = self.new["metadata"]["finalizers"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        after.any(|finalizer| before.is_none_or(|before| !before.contains(finalizer)))
+    }
+
+    fn check_cluster_id(&self, cluster: &str, fleet: &dyn ClusterLookup) -> Result<(), String> {
         let id = string_at(self.new, "/spec/id");
-        if string_at(self.new, "/spec/syncMode") != "Pull" {
-            return Err("a cluster with an agent must have spec.syncMode Pull".into());
-        }
-        if let Some(old) = self.old {
-            let current_id = string_at(old, "/spec/id");
-            if !current_id.is_empty() && current_id != id {
-                return Err(format!(
-                    "the name \"{cluster}\" is taken by the cluster with id \"{current_id}\", and this agent runs in the one with \
-                     id \"{id}\": choose another name for it, or delete the Cluster first"
-                ));
-            }
-            for field in OPERATOR_SPEC_FIELDS {
-                if !is_field_equal(old.pointer("/spec"), self.new.pointer("/spec"), field) {
-                    return Err(format!("an agent may not change spec.{field}"));
-                }
-            }
-            for field in OPERATOR_METADATA_FIELDS {
-                let (old, new) = (
-                    operator_metadata(old, field),
-                    operator_metadata(self.new, field),
-                );
-                if old != new {
-                    return Err(format!("an agent may not change metadata.{field}"));
-                }
-            }
-        }
         if !id.is_empty()
             && let Some(other) = fleet.cluster_with_id(id)
             && other != cluster
@@ -189,17 +196,7 @@ impl Write<'_> {
             }
             object
         };
-        let finalizers = |object: &Value| -> Vec<Value> {
-            object
-                .pointer("/metadata/finalizers")
-                .and_then(Value::as_array)
-                .cloned()
-                .unwrap_or_default()
-        };
-        let (before, after) = (finalizers(old), finalizers(self.new));
-        if immutable_part(old) != immutable_part(self.new)
-            || after.iter().any(|finalizer| !before.contains(finalizer))
-        {
+        if immutable_part(old) != immutable_part(self.new) {
             return Err(
                 "an agent may only remove finalizers from a Work and update its status".into(),
             );
@@ -248,38 +245,6 @@ impl Write<'_> {
             Approval::Approve { .. } | Approval::Manual | Approval::Reject(_) => Ok(()),
         }
     }
-}
-
-/// Returns a metadata field without the agent's own annotations, or `None` if it is absent or empty.
-fn operator_metadata(object: &Value, field: &str) -> Option<Value> {
-    let mut value = object.pointer("/metadata")?.get(field)?.clone();
-    if field == "annotations"
-        && let Some(annotations) = value.as_object_mut()
-    {
-        annotations.retain(|name, _| !name.starts_with(AGENT_ANNOTATION_PREFIX));
-    }
-    (!is_empty(&value)).then_some(value)
-}
-
-fn is_empty(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::Array(items) => items.is_empty(),
-        Value::Object(fields) => fields.is_empty(),
-        _ => false,
-    }
-}
-
-/// Returns whether `field` is equal in both objects. An absent field equals an empty one.
-fn is_field_equal(old: Option<&Value>, new: Option<&Value>, field: &str) -> bool {
-    let get = |object: Option<&Value>| {
-        object
-            .and_then(Value::as_object)
-            .and_then(|fields: &Map<String, Value>| fields.get(field))
-            .filter(|value| !is_empty(value))
-            .cloned()
-    };
-    get(old) == get(new)
 }
 
 #[cfg(test)]

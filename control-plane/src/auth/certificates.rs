@@ -1,4 +1,4 @@
-//! Client certificate authentication, with revocation for the agents of removed clusters.
+//! Client certificate authentication, with revocation.
 
 use std::sync::Arc;
 
@@ -8,19 +8,23 @@ use evenkeel_api::auth::{
 };
 use evenkeel_shared::identity::{REMOVED_AGENTS_GROUP, agent_cluster};
 
-use crate::{controllers::registration::ClusterIndex, pki};
+use crate::{controllers::registration::ClusterIndex, pki, pki::Pki};
 
-/// Authenticates client certificates. An agent certificate issued before its cluster was removed loses all permissions.
+/// Authenticates client certificates, unless they are revoked or their CA is retired.
+///
+/// An agent certificate issued before its cluster was removed loses all permissions.
 pub struct ClientCertAuthenticator {
     inner: CertificateAuthenticator,
     fleet: Arc<ClusterIndex>,
+    pki: Arc<Pki>,
 }
 
 impl ClientCertAuthenticator {
-    pub fn new(clock: Clock, fleet: Arc<ClusterIndex>) -> Self {
+    pub fn new(clock: Clock, fleet: Arc<ClusterIndex>, pki: Arc<Pki>) -> Self {
         Self {
             inner: CertificateAuthenticator::new(clock),
             fleet,
+            pki,
         }
     }
 }
@@ -38,6 +42,24 @@ impl Authenticator for ClientCertAuthenticator {
             not_before,
             ..
         } = self.inner.valid(der)?;
+        // A connection or a resumed TLS session can outlive the CA that its handshake was verified against.
+        if !self.pki.authority().still_trusts(der) {
+            return Err(BadCredential(
+                "the CA of the client certificate is retired".into(),
+            ));
+        }
+        if self
+            .fleet
+            .removals()
+            .revocations()
+            .current()
+            .is_revoked(der, &user.name, not_before)
+        {
+            return Err(BadCredential(format!(
+                "the client certificate of \"{}\" is revoked",
+                user.name
+            )));
+        }
         if let Some(cluster) = agent_cluster(&user.name, &user.groups)
             && let Some(removal) = self.fleet.removals().of(cluster)
             && pki::issued_at(not_before) < removal.done
@@ -48,6 +70,6 @@ impl Authenticator for ClientCertAuthenticator {
     }
 
     fn edition(&self) -> u64 {
-        self.fleet.removals().generation()
+        self.fleet.removals().generation() + self.pki.generation()
     }
 }

@@ -36,8 +36,6 @@ const FLEET: &[(&str, &[&str])] = &[
             "clusterresourcebindings",
             "resourcebindings",
             "resourcebindings/status",
-            "works",
-            "works/status",
         ],
     ),
     (
@@ -48,6 +46,8 @@ const FLEET: &[(&str, &[&str])] = &[
             "clustertaintpolicies",
         ],
     ),
+    ("policy.karmada.io", &["federatedresourcequotas"]),
+    ("policy.evenkeel.io", &["placementrestrictions"]),
 ];
 
 /// The namespaced resources that `view` may read and `edit` may write. Secrets are handled separately.
@@ -130,6 +130,35 @@ fn aggregation_label(name: &str) -> String {
 
 /// A default object as (kind, namespace, object). The object itself has neither kind nor namespace.
 pub type DefaultObject = (&'static str, Option<&'static str>, Value);
+
+/// Returns the rules that a stored default ClusterRole should have, or `None` if it needs no update. As in Kubernetes, missing
+/// rules are added and further ones are kept, unless the role has the annotation `rbac.authorization.kubernetes.io/autoupdate:
+/// "false"`. Works are taken out, because 0.1.0 let `view` read them.
+pub fn updated_rules(stored: &Value, default: &Value) -> Option<Vec<Value>> {
+    if stored["metadata"]["annotations"]["rbac.authorization.kubernetes.io/autoupdate"] == "false" {
+        return None;
+    }
+    let current = stored["rules"].as_array().cloned().unwrap_or_default();
+    let mut rules = current.clone();
+    rules.retain_mut(|rule| {
+        let is_of_works = rule["apiGroups"] == json!(["work.karmada.io"]);
+        let Some(resources) = rule
+            .get_mut("resources")
+            .and_then(Value::as_array_mut)
+            .filter(|_| is_of_works)
+        else {
+            return true;
+        };
+        resources.retain(|resource| resource != "works" && resource != "works/status");
+        !resources.is_empty()
+    });
+    for rule in default["rules"].as_array().into_iter().flatten() {
+        if !rules.contains(rule) {
+            rules.push(rule.clone());
+        }
+    }
+    (rules != current).then_some(rules)
+}
 
 /// Returns all default roles and bindings.
 pub fn objects() -> Vec<DefaultObject> {

@@ -7,18 +7,21 @@
 //! - [`agent`]: the authorizer for agents
 //! - [`bootstrap`]: the authorizer for bootstrap tokens
 //! - [`certificates`]: client certificate authentication and revocation
-//! - [`admission`]: restrictions on what agents and bootstrap token users write
+//! - [`admission`]: restrictions on what agents and bootstrap token users write; `agent_cluster` has those for the Cluster
+//! - [`redaction`]: hides Secrets in Works
 //! - [`binding_views`]: read access to the virtual resources of bindings
 //! - [`signers`]: permission to approve and sign CertificateSigningRequests
 //! - [`keys`]: the signing keys for service account tokens
 
 pub mod admission;
 pub mod agent;
+mod agent_cluster;
 pub mod binding_views;
 pub mod bootstrap;
 pub mod certificates;
 pub mod defaults;
 pub mod keys;
+pub mod redaction;
 pub mod setup;
 pub mod signers;
 
@@ -29,7 +32,7 @@ use evenkeel_api::{
     auth::{Attributes, UserInfo},
 };
 use evenkeel_shared::identity;
-pub use setup::{AuthChains, ensure_default_objects};
+pub use setup::{AuthChains, ensure_default_objects, publish_cluster_info};
 
 /// Returns the user who created the named CertificateSigningRequest, or `None` if it does not exist.
 pub type CsrRequesterLookup = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;

@@ -47,7 +47,7 @@ pub struct AuthChains {
 }
 
 impl AuthChains {
-    pub fn new(store: &Store, clock: &Clock, stop: &CancellationToken) -> Self {
+    pub fn new(store: &Store, pki: &Arc<Pki>, clock: &Clock, stop: &CancellationToken) -> Self {
         let (rbac, rbac_informer) = Rbac::of_store(store, stop.clone());
         let (fleet, fleet_informer) = ClusterIndex::of_store(store, stop.clone());
         let requester: CsrRequesterLookup = {
@@ -66,6 +66,7 @@ impl AuthChains {
             Arc::new(ClientCertAuthenticator::new(
                 Arc::clone(clock),
                 Arc::clone(&fleet),
+                Arc::clone(pki),
             )) as _,
             Arc::new(ServiceAccountAuthenticator::new(
                 store.clone(),
@@ -107,8 +108,7 @@ const NAMESPACES: [&str; 4] = [
     SYSTEM_NAMESPACE,
 ];
 
-/// Creates the system namespaces, the default roles and bindings, and cluster-info. Existing objects are left unchanged, except
-/// that cluster-info is updated to the server's current address and CA.
+/// Creates the system namespaces, the default roles and bindings, and cluster-info, and updates the default ClusterRoles.
 pub async fn ensure_default_objects(
     client: &Client,
     pki: &Pki,
@@ -124,10 +124,36 @@ pub async fn ensure_default_objects(
         )
         .await?;
     }
+    let (group, roles) = (
+        "rbac.authorization.k8s.io",
+        kind(client, "rbac.authorization.k8s.io", "ClusterRole")?,
+    );
     for (kind, namespace, object) in defaults::objects() {
-        create_if_missing(client, "rbac.authorization.k8s.io", kind, namespace, object).await?;
+        create_if_missing(client, group, kind, namespace, object.clone()).await?;
+        if kind == roles.kind {
+            let mut stored = client
+                .get(
+                    &roles,
+                    None,
+                    object["metadata"]["name"].as_str().unwrap_or_default(),
+                )
+                .await?;
+            if let Some(rules) = defaults::updated_rules(&stored, &object) {
+                stored["rules"] = rules.into();
+                client.update(&roles, None, stored).await?;
+            }
+        }
     }
-    let data = json!({"kubeconfig": kubeconfig::anonymous(server, pki.ca())});
+    publish_cluster_info(client, pki, server).await
+}
+
+/// Creates or updates cluster-info, which has the server's address and the trusted CAs.
+pub async fn publish_cluster_info(
+    client: &Client,
+    pki: &Pki,
+    server: &str,
+) -> Result<(), StatusError> {
+    let data = json!({"kubeconfig": kubeconfig::anonymous(server, &pki.ca_pem())});
     let info = json!({"metadata": {"name": "cluster-info"}, "data": data});
     create_if_missing(client, "", "ConfigMap", Some("kube-public"), info).await?;
     let kind = kind(client, "", "ConfigMap")?;

@@ -1,5 +1,7 @@
 //! Caches of stored objects that are shared by several controllers and by admission.
 
 pub mod fleet;
+pub mod quotas;
 pub mod readiness;
+pub mod restrictions;
 pub mod topology;

@@ -1,9 +1,9 @@
-//! The `backup` and `restore` commands.
+//! The `backup` command.
 
 use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
-use evenkeel_store::{Store, StoreOptions};
+use evenkeel_store::Store;
 use http::Method;
 use serde_json::json;
 
@@ -11,7 +11,11 @@ use super::{
     DataDir,
     remote::{AdminClient, AdminClientError},
 };
-use crate::server::lock::{DirLock, LockError};
+use crate::server::{
+    admin_route::Operation as _,
+    backup::Backup,
+    lock::{DirLock, LockError},
+};
 
 /// The timeout for a running control plane to write the backup.
 const BACKUP_TIMEOUT: Duration = Duration::from_hours(1);
@@ -25,20 +29,13 @@ pub struct BackupFlags {
     pub to: PathBuf,
 }
 
-#[derive(Debug, Args)]
-pub struct RestoreFlags {
-    #[command(flatten)]
-    pub data: DataDir,
-    /// The backup file to restore
-    #[arg(long, env = "EVENKEEL_RESTORE_FROM", value_name = "FILE")]
-    pub from: PathBuf,
-}
-
-/// An error of `backup` or `restore`.
+/// An error of `backup`.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     #[error("--to: {path} already exists", path = .0.display())]
     Exists(PathBuf),
+    #[error("--data-dir: {path} has no store.redb", path = .0.display())]
+    NoStore(PathBuf),
     #[error("--to: {path}: {error}", path = path.display())]
     Path {
         path: PathBuf,
@@ -65,8 +62,9 @@ pub async fn backup(flags: &BackupFlags) -> Result<String, BackupError> {
     })?;
     let dir = &flags.data.data_dir;
     match DirLock::acquire_existing(dir) {
+        Ok(_) if !Store::exists(dir) => Err(BackupError::NoStore(dir.clone())),
         Ok(lock) => {
-            let store = Store::open(dir, StoreOptions::without_attributes()).await?;
+            let store = Store::open_without_decrypting(dir).await?;
             let revision = store
                 .backup(&to)
                 .await
@@ -82,12 +80,7 @@ pub async fn backup(flags: &BackupFlags) -> Result<String, BackupError> {
             let remote = AdminClient::open(dir)?;
             let request = json!({"to": to});
             let response = remote
-                .call(
-                    Method::POST,
-                    crate::server::backup::PATH,
-                    Some(&request),
-                    BACKUP_TIMEOUT,
-                )
+                .call(Method::POST, Backup::PATH, Some(&request), BACKUP_TIMEOUT)
                 .await?;
             Ok(format!(
                 "{} holds revision {}, written by the running control plane",
@@ -97,17 +90,4 @@ pub async fn backup(flags: &BackupFlags) -> Result<String, BackupError> {
         }
         Err(error) => Err(error.into()),
     }
-}
-
-/// Restores a backup into an empty data directory.
-pub fn restore(flags: &RestoreFlags) -> Result<String, BackupError> {
-    let dir = &flags.data.data_dir;
-    let restored = evenkeel_store::restore(&flags.from, dir)?;
-    Ok(format!(
-        "{} holds {} objects at revision {}; a backup does not include the CA or admin.kubeconfig: \
-         copy pki/ as well, or all agents must join again",
-        dir.display(),
-        restored.objects,
-        restored.revision
-    ))
 }

@@ -3,14 +3,17 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use evenkeel_store::{ContentSummary, MigrateError, OpenError, Store, StoreOptions};
+use evenkeel_store::{ContentSummary, Keyring, MigrateError, OpenError, Store, StoreOptions};
 
 use super::{DataDir, SettingsError};
 use crate::{
     clock,
     config::{flags::ServeFlags, storage::Storage},
     pki::{shared_ca, shared_ca::SharedCaError},
-    server::lock::{DirLock, LockError},
+    server::{
+        encryption,
+        lock::{DirLock, LockError},
+    },
 };
 
 /// The direction of the migration. Stop all control planes on both stores first
@@ -45,6 +48,10 @@ pub struct MigrateFlags {
     /// File with the password of --etcd-user
     #[arg(long, env = "EVENKEEL_ETCD_PASSWORD_FILE", value_name = "FILE")]
     pub etcd_password_file: Option<PathBuf>,
+
+    /// File with the keys of the store, if it is encrypted. The copy is encrypted with the same key
+    #[arg(long, env = "EVENKEEL_ENCRYPTION_KEY_FILE", value_name = "FILE")]
+    pub encryption_key_file: Option<PathBuf>,
 }
 
 /// An error of `migrate`.
@@ -60,6 +67,10 @@ pub enum MigrateCommandError {
     Lock(#[from] LockError),
     #[error(transparent)]
     Open(#[from] OpenError),
+    #[error(transparent)]
+    KeyFile(#[from] encryption::KeyFileError),
+    #[error("--encryption-key-file: {} does not exist", .0.display())]
+    NoKeyFile(PathBuf),
     #[error("certificates: {0}")]
     Ca(#[from] SharedCaError),
     #[error(transparent)]
@@ -72,9 +83,16 @@ pub enum MigrateCommandError {
 pub async fn run(command: &MigrateCommand) -> Result<String, MigrateCommandError> {
     let (MigrateCommand::ToEtcd(flags) | MigrateCommand::FromEtcd(flags)) = command;
     let dir = &flags.data.data_dir;
-    let options = StoreOptions::without_attributes();
+    let (options, keyring) = (StoreOptions::without_attributes(), Keyring::default());
+    if let Some(path) = &flags.encryption_key_file
+        && !encryption::load_keys(path, &keyring)?
+    {
+        return Err(MigrateCommandError::NoKeyFile(path.clone()));
+    }
     let etcd = match Storage::resolve(&flags.storage())? {
-        Storage::Etcd(etcd) => Store::open_etcd(&etcd, options.clone()).await?,
+        Storage::Etcd(etcd) => {
+            Store::open_etcd_with_keys(&etcd, options.clone(), keyring.clone()).await?
+        }
         Storage::Embedded => return Err(MigrateCommandError::NotEtcd(flags.store.clone())),
     };
     let pki = dir.join("pki");
@@ -84,7 +102,7 @@ pub async fn run(command: &MigrateCommand) -> Result<String, MigrateCommandError
             if !Store::exists(dir) {
                 return Err(MigrateError::Empty.into());
             }
-            let embedded = Store::open(dir, options).await?;
+            let embedded = Store::open_with_keys(dir, options, keyring).await?;
             let content = evenkeel_store::migrate(&embedded, &etcd).await?;
             shared_ca::ensure(&etcd, &pki, clock::now()).await?;
             embedded.close().await?;

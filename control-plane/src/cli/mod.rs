@@ -1,10 +1,14 @@
 //! The command line and its subcommands. The flags of `serve` are in [`crate::config`].
 //!
-//! [`token`], [`backup`] and [`migrate`] implement the other commands. [`remote`] is their client for a running control plane.
+//! Each other command has a module. [`remote`] is their client for a running control plane.
 
 pub mod backup;
+pub mod ca;
+pub mod encryption;
 pub mod migrate;
 pub mod remote;
+pub mod restore;
+pub mod revoke;
 pub mod token;
 
 use std::path::PathBuf;
@@ -51,10 +55,18 @@ pub enum Command {
     Serve(Box<ServeFlags>),
     /// Create, list and delete the bootstrap tokens that clusters join with. The control plane must be running
     Token(token::TokenCommand),
+    /// Revoke the credentials of a cluster or a user at once. The control plane must be running
+    Revoke(revoke::RevokeFlags),
+    /// Rotate the CA. The control plane must be running
+    #[command(subcommand)]
+    Ca(ca::CaCommand),
+    /// Show and rotate the key that encrypts Secrets in the store. The control plane must be running
+    #[command(subcommand)]
+    Encryption(encryption::EncryptionCommand),
     /// Back up the embedded store to a file, whether or not the control plane is running
     Backup(backup::BackupFlags),
     /// Restore a backup into an empty data directory
-    Restore(backup::RestoreFlags),
+    Restore(restore::RestoreFlags),
     /// Copy the store from the data directory into etcd, or back. Stop all control planes first
     #[command(subcommand)]
     Migrate(migrate::MigrateCommand),

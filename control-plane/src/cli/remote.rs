@@ -15,11 +15,15 @@ use rustls::{
     ClientConfig, RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
 };
-use serde::Deserialize;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use crate::server::admin_route::Operation;
+
+/// The timeout of one request to the control plane.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for the TCP connection and the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a response body, in bytes.
@@ -136,6 +140,28 @@ impl AdminClient {
     /// Returns the URL of the server.
     pub fn server(&self) -> &str {
         &self.server
+    }
+
+    /// Runs an administrative operation.
+    pub async fn run<O: Operation, T: DeserializeOwned>(
+        &self,
+        request: &O::Request,
+    ) -> Result<T, AdminClientError>
+    where
+        O::Request: Serialize,
+    {
+        let response = self
+            .call(
+                Method::POST,
+                O::PATH,
+                Some(&serde_json::json!(request)),
+                REQUEST_TIMEOUT,
+            )
+            .await?;
+        serde_json::from_value(response).map_err(|error| AdminClientError::Transport {
+            server: self.server.clone(),
+            error: error.to_string(),
+        })
     }
 
     /// Sends one request. An unsuccessful response becomes an error with the message of its Status.

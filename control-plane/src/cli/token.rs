@@ -1,27 +1,28 @@
 //! The `token` command, which manages the bootstrap tokens that clusters join with.
 
-use std::{fmt::Write as _, time::Duration};
+use std::fmt::Write as _;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use http::Method;
 use serde_json::Value;
 
 use super::{
     DataDir,
-    remote::{AdminClient, AdminClientError},
+    remote::{AdminClient, AdminClientError, REQUEST_TIMEOUT},
 };
 use crate::{
     clock,
     config::value::{Image, Span},
     controllers::registration::{
         cluster_info::{AGENT_IMAGE, AGENT_MANIFEST, ClusterInfo},
+        cluster_record::ClusterAttributes,
         token,
         token::{JoinConfig, NewToken, TokenError},
+        token_uses::TokenUses,
     },
 };
 
-/// The timeout of one request to the control plane.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const DRY_RUN_CLUSTER: &str = "/apis/cluster.karmada.io/v1alpha1/clusters?dryRun=All";
 const CLUSTER_INFO: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
 
 /// Manage the bootstrap tokens that clusters join with. The control plane must be running
@@ -34,7 +35,7 @@ pub struct TokenCommand {
 #[derive(Debug, Subcommand)]
 pub enum TokenAction {
     /// Create a bootstrap token, and print the agent's command line or manifest for joining with it
-    Create(CreateFlags),
+    Create(Box<CreateFlags>),
     /// List the bootstrap tokens, without their secrets
     List(DataDir),
     /// Delete a bootstrap token. Clusters that have joined with it are not affected
@@ -48,6 +49,26 @@ pub struct CreateFlags {
     /// Restrict the token to the cluster with this name. By default, any name that is not taken may join
     #[arg(long, env = "EVENKEEL_TOKEN_CLUSTER_NAME", value_name = "NAME")]
     pub cluster_name: Option<String>,
+    /// How many clusters may join with a token that has no --cluster-name, up to 1000 [default: any number]
+    #[arg(long, env = "EVENKEEL_TOKEN_USES", value_name = "COUNT", conflicts_with = "cluster_name", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    pub uses: Option<u16>,
+
+    /// The region of the joining cluster [default: the agent's --cluster-region]
+    #[arg(long, env = "EVENKEEL_TOKEN_REGION", value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub region: Option<String>,
+
+    /// The zones of the joining cluster, separated by commas [default: the agent's --cluster-zones]
+    #[arg(long, env = "EVENKEEL_TOKEN_ZONES", value_name = "NAMES", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
+    pub zones: Vec<String>,
+
+    /// The cloud provider of the joining cluster [default: the agent's --cluster-provider]
+    #[arg(long, env = "EVENKEEL_TOKEN_PROVIDER", value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub provider: Option<String>,
+
+    /// A label for the joining cluster. May be repeated
+    #[arg(long, env = "EVENKEEL_TOKEN_LABEL", value_name = "KEY=VALUE", value_delimiter = ',', value_parser = parse_label)]
+    pub label: Vec<(String, String)>,
+
     /// Print a manifest to apply in the member cluster instead of a command line. Requires --cluster-name
     #[arg(long, env = "EVENKEEL_TOKEN_MANIFEST", requires = "cluster_name")]
     pub manifest: bool,
@@ -70,6 +91,11 @@ pub struct CreateFlags {
     pub server: Option<String>,
 }
 
+fn parse_label(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
 #[derive(Debug, Args)]
 pub struct DeleteFlags {
     #[command(flatten)]
@@ -88,6 +114,8 @@ pub enum TokenCommandError {
     Token(#[from] TokenError),
     #[error("failed to read the ConfigMap kube-public/cluster-info: {0}")]
     ClusterInfo(String),
+    #[error("--region, --zones, --provider or --label: {0}")]
+    Attributes(AdminClientError),
     #[error("{0:?} is not a token ID: expected six lower-case letters or digits")]
     Id(String),
 }
@@ -106,6 +134,13 @@ async fn create(flags: &CreateFlags) -> Result<String, TokenCommandError> {
         description: flags.description.clone(),
         ttl: Some(flags.ttl.map_or(token::DEFAULT_TTL, |ttl| ttl.0)),
         cluster: flags.cluster_name.clone(),
+        uses: flags.uses,
+        attributes: ClusterAttributes {
+            provider: flags.provider.clone(),
+            region: flags.region.clone(),
+            zones: flags.zones.clone(),
+            labels: flags.label.iter().cloned().collect(),
+        },
     };
     let issued = token.issue(clock::now())?;
     let client = AdminClient::open(&flags.data.data_dir)?;
@@ -113,6 +148,21 @@ async fn create(flags: &CreateFlags) -> Result<String, TokenCommandError> {
         .call(Method::GET, CLUSTER_INFO, None, REQUEST_TIMEOUT)
         .await?;
     let info = ClusterInfo::read(&info).map_err(TokenCommandError::ClusterInfo)?;
+    if token.attributes != ClusterAttributes::default() {
+        // A dry run finds an invalid value now, and not when the cluster joins.
+        let cluster = token
+            .attributes
+            .cluster(&format!("token-{}", issued.token.id));
+        let checked = client
+            .call(
+                Method::POST,
+                DRY_RUN_CLUSTER,
+                Some(&cluster),
+                REQUEST_TIMEOUT,
+            )
+            .await;
+        checked.map_err(TokenCommandError::Attributes)?;
+    }
     let secret: Value = serde_json::from_str(issued.secret())
         .map_err(|error| TokenCommandError::ClusterInfo(error.to_string()))?;
     client
@@ -146,12 +196,15 @@ async fn list(data: &DataDir) -> Result<String, TokenCommandError> {
         "{:<8} {:<24} {:<22} DESCRIPTION",
         "ID", "CLUSTER", "EXPIRES"
     );
-    for record in token::tokens_in_list(&secrets) {
+    for (record, secret) in token::tokens_in_list(&secrets) {
         let expires = record.expiration.map_or_else(
             || "never".to_owned(),
             |time| time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
         );
-        let cluster = token::bound_cluster(&record).unwrap_or("<any new>");
+        let left = TokenUses::of(secret)
+            .and_then(|token| Some(token.max?.saturating_sub(token.uses.len())));
+        let unbound = left.map_or_else(|| "<any new>".to_owned(), |left| format!("<{left} more>"));
+        let cluster = token::bound_cluster(&record).unwrap_or(&unbound);
         // Writing to a String does not fail.
         let _ = write!(
             text,

@@ -84,6 +84,15 @@ pub struct ServeFlags {
     )]
     pub ca_key: Option<PathBuf>,
 
+    /// PEM file with further CA certificates that the control plane and its agents trust, for rotating --ca-cert
+    #[arg(
+        long,
+        env = "EVENKEEL_EXTRA_CA_CERT",
+        value_name = "FILE",
+        help_heading = "Serving"
+    )]
+    pub extra_ca_cert: Option<PathBuf>,
+
     /// PEM file with a serving certificate signed by --ca-cert, reloaded when it changes [default: issued from the CA]
     #[arg(
         long,
@@ -157,6 +166,20 @@ pub struct ServeFlags {
     )]
     pub etcd_password_file: Option<PathBuf>,
 
+    /// File with the keys that encrypt Secrets in the store and its backups. It is created if it is missing and nothing is
+    /// encrypted yet [default: no encryption]
+    #[arg(
+        long,
+        env = "EVENKEEL_ENCRYPTION_KEY_FILE",
+        value_name = "FILE",
+        help_heading = "Store"
+    )]
+    pub encryption_key_file: Option<PathBuf>,
+
+    /// Start even if the data directory has lost its store or its CA, and create them anew
+    #[arg(long, env = "EVENKEEL_REINITIALIZE", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Store")]
+    pub reinitialize: Option<bool>,
+
     /// How often the age of each cluster's last heartbeat is checked [default: 5s]
     #[arg(
         long,
@@ -183,6 +206,16 @@ pub struct ServeFlags {
         help_heading = "Cluster health"
     )]
     pub cluster_startup_grace_period: Option<Span>,
+
+    /// How long the agent of a deleted Cluster may take to clean up its member. After that its credentials are revoked, and the
+    /// remaining objects stay [default: 1m]
+    #[arg(
+        long,
+        env = "EVENKEEL_CLUSTER_REMOVAL_TIMEOUT",
+        value_name = "DURATION",
+        help_heading = "Cluster health"
+    )]
+    pub cluster_removal_timeout: Option<Span>,
 
     /// How often the health of a push-mode cluster is probed [default: 10s]
     #[arg(
@@ -367,6 +400,16 @@ pub struct ServeFlags {
     )]
     pub max_request_rate_per_identity: Option<usize>,
 
+    /// CPU cores that the costly requests of one user, service account or agent may use on average, with a burst of 40 seconds'
+    /// worth. Further ones get 429. system:masters is exempt. 0 disables the limit [default: 0.5]
+    #[arg(
+        long,
+        env = "EVENKEEL_MAX_CPU_PER_IDENTITY",
+        value_name = "CORES",
+        help_heading = "Limits"
+    )]
+    pub max_cpu_per_identity: Option<f64>,
+
     /// Maximum number of open watches. Further ones get 429 [default: 200000]
     #[arg(
         long,
@@ -489,7 +532,7 @@ impl ServeFlags {
             skipped_propagating_namespaces hosted_refresh_interval hosted_ca agent_image max_connections max_requests_in_flight
             max_requests_in_flight_per_identity max_request_rate_per_identity max_watches max_request_body
             request_timeout shutdown_timeout log_format log_level audit_log audit_level audit_max_size
-            audit_max_backups
+            audit_max_backups extra_ca_cert encryption_key_file reinitialize cluster_removal_timeout max_cpu_per_identity
         }
     }
 }

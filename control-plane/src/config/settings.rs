@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_api::{audit::Level, server::Limits};
+use evenkeel_api::{
+    audit::Level,
+    server::{DEFAULT_CORES_PER_IDENTITY, Limits},
+};
 use evenkeel_cloud::env::EnvVars;
 use evenkeel_placement::topology_spread::defaults::Defaults;
 use evenkeel_propagation::failover;
@@ -25,6 +28,8 @@ use crate::{
     pki::{CaFiles, ServingFiles},
 };
 
+/// The default of `--cluster-removal-timeout`.
+const DEFAULT_REMOVAL_TIMEOUT: Duration = Duration::from_mins(1);
 /// The default of `--audit-max-size`, in bytes.
 const DEFAULT_AUDIT_MAX_SIZE: usize = 100 << 20;
 /// The default of `--audit-max-backups`.
@@ -74,7 +79,11 @@ pub struct Settings {
     pub advertise: Vec<String>,
     pub ca_files: Option<CaFiles>,
     pub storage: Storage,
+    pub encryption_key_file: Option<PathBuf>,
+    /// Whether a lost store or CA is created anew.
+    pub reinitialize: bool,
     pub cluster_health: MonitorConfig,
+    pub cluster_removal_timeout: Duration,
     pub push: push::ProbeConfig,
     pub failover: failover::FailoverConfig,
     /// The topology spread constraints of workloads that have none.
@@ -90,6 +99,7 @@ pub struct Settings {
     /// The environment of the cloud clients: endpoints, ambient credentials and the proxy.
     pub cloud_env: EnvVars,
     pub limits: Limits,
+    pub cores_per_identity: f64,
     pub log_format: LogFormat,
     pub log_level: String,
     /// The audit log's settings, or `None` if it is off.
@@ -135,6 +145,23 @@ impl Settings {
                 .map_or_else(|| AGENT_IMAGE.to_owned(), |image| image.0.clone()),
             cloud_env: cloud_env(),
             limits: limits(&flags)?,
+            cores_per_identity: match flags
+                .max_cpu_per_identity
+                .unwrap_or(DEFAULT_CORES_PER_IDENTITY)
+            {
+                cores @ (0.0 | 0.01..=1024.0) => cores,
+                cores => {
+                    return invalid_flag(
+                        "max-cpu-per-identity",
+                        format!("{cores} is neither 0 nor between 0.01 and 1024"),
+                    );
+                }
+            },
+            encryption_key_file: flags.encryption_key_file.clone(),
+            reinitialize: flags.reinitialize.unwrap_or(false),
+            cluster_removal_timeout: flags
+                .cluster_removal_timeout
+                .map_or(DEFAULT_REMOVAL_TIMEOUT, |span| span.0),
             audit: audit_log(&flags)?,
             log_format: flags.log_format.unwrap_or_default(),
             log_level: flags.log_level.unwrap_or_else(|| "info".into()),
@@ -185,6 +212,7 @@ fn ca_files(flags: &ServeFlags) -> Result<Option<CaFiles>, SettingsError> {
         (Some(certificate), Some(key)) => Ok(Some(CaFiles {
             certificate: certificate.clone(),
             key: key.clone(),
+            extra: flags.extra_ca_cert.clone(),
             serving,
         })),
         (Some(_), None) => invalid_flag(
@@ -192,6 +220,10 @@ fn ca_files(flags: &ServeFlags) -> Result<Option<CaFiles>, SettingsError> {
             "is required with --ca-cert: the control plane signs agent certificates with it",
         ),
         (None, Some(_)) => invalid_flag("ca-cert", "is required with --ca-key"),
+        (None, None) if flags.extra_ca_cert.is_some() => invalid_flag(
+            "extra-ca-cert",
+            "needs --ca-cert: a generated CA is rotated with `ca rotate`",
+        ),
         (None, None) if serving.is_some() => invalid_flag(
             "tls-cert",
             "needs --ca-cert and --ca-key: agents must trust the CA that signed the serving certificate",

@@ -8,5 +8,6 @@ pub mod hosted;
 pub mod inventory;
 pub mod propagation;
 pub mod push;
+pub mod quota;
 pub mod rebalancer;
 pub mod registration;

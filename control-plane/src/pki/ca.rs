@@ -15,7 +15,7 @@ use x509_parser::{
     time::ASN1Time,
 };
 
-use super::{PkiError, files};
+use super::{PkiError, ca_files::StoredCa, files};
 
 /// How far `notBefore` is backdated, to tolerate clock skew.
 const BACKDATE: Duration = Duration::from_mins(5);
@@ -63,7 +63,7 @@ fn saturating_add(time: Timestamp, by: Duration) -> Timestamp {
     time.checked_add(by).unwrap_or(Timestamp::MAX)
 }
 
-fn push_hex(mut text: String, byte: u8) -> String {
+pub(super) fn push_hex(mut text: String, byte: u8) -> String {
     use fmt::Write as _;
     let _ = write!(text, "{byte:02x}");
     text
@@ -81,21 +81,30 @@ fn random_serial() -> Result<SerialNumber, PkiError> {
 impl CertificateAuthority {
     /// Loads the CA from `directory`, or generates one if the directory has none.
     pub fn open_or_create(directory: &Path, now: Timestamp) -> Result<Self, PkiError> {
-        files::create_private_directory(directory)?;
-        let (certificate, key) = (directory.join("ca.crt"), directory.join("ca.key"));
-        if files::read_if_exists(&certificate)?.is_some() {
-            return Self::load(&certificate, &key, now);
+        if StoredCa::read(directory)?.is_none() {
+            StoredCa::generate(now)?.write(directory)?;
+            tracing::info!(directory = %directory.display(), "CA generated");
         }
-        // The key is written first. A crash can then leave only a key without a certificate, which no client trusts yet.
-        let (certificate_pem, key_pem) = Self::generate(now)?;
-        files::write_private(&key, key_pem.as_bytes())?;
-        files::write_private(&certificate, certificate_pem.as_bytes())?;
-        tracing::info!(directory = %directory.display(), "CA generated");
-        Self::load(&certificate, &key, now)
+        Self::load(&directory.join("ca.crt"), &directory.join("ca.key"), now)
     }
 
     /// Generates a CA, and returns its certificate and key in PEM.
     pub(super) fn generate(now: Timestamp) -> Result<(String, String), PkiError> {
+        let (certificate, _, key) = Self::self_signed(now)?;
+        Ok((certificate, key.serialize_pem()))
+    }
+
+    /// Generates the next CA. Returns its certificate and key in PEM, and its certificate as signed by this CA in DER.
+    pub(super) fn generate_successor(
+        &self,
+        now: Timestamp,
+    ) -> Result<(String, String, Vec<u8>), PkiError> {
+        let (certificate, params, key) = Self::self_signed(now)?;
+        let cross = self.issue(params, &key, LIFETIME, now)?;
+        Ok((certificate, key.serialize_pem(), cross.der().to_vec()))
+    }
+
+    fn self_signed(now: Timestamp) -> Result<(String, CertificateParams, KeyPair), PkiError> {
         let issue = |error: rcgen::Error| PkiError::Issue(error.to_string());
         let key = KeyPair::generate().map_err(issue)?;
         let mut params = CertificateParams::default();
@@ -117,7 +126,7 @@ impl CertificateAuthority {
             asn1_time(now.checked_sub(BACKDATE).unwrap_or(Timestamp::MIN))?.to_datetime();
         params.not_after = asn1_time(saturating_add(now, LIFETIME))?.to_datetime();
         let certificate = params.self_signed(&key).map_err(issue)?;
-        Ok((certificate.pem(), key.serialize_pem()))
+        Ok((certificate.pem(), params, key))
     }
 
     /// Loads a CA from a certificate file and a key file, and checks that they match and are valid at `now`.

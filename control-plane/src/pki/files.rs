@@ -42,11 +42,7 @@ pub fn write_private(path: &Path, content: &[u8]) -> Result<(), PkiError> {
     name.push(".new");
     let temporary = directory.join(name);
     // A crash may have left a temporary file, whose content was never used.
-    match fs::remove_file(&temporary) {
-        Ok(()) => {}
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        Err(error) => return Err(io(&temporary)(error)),
-    }
+    remove(&temporary)?;
     let mut file = OpenOptions::new()
         .write(true)
         .create_new(true)
@@ -59,6 +55,14 @@ pub fn write_private(path: &Path, content: &[u8]) -> Result<(), PkiError> {
     File::open(directory)
         .and_then(|directory| directory.sync_all())
         .map_err(io(directory))
+}
+
+/// Removes a file if it exists.
+pub fn remove(path: &Path) -> Result<(), PkiError> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(io(path)(error)),
+        _ => Ok(()),
+    }
 }
 
 /// Reads a file, or returns `None` if it does not exist.
@@ -81,7 +85,7 @@ pub fn read(path: &Path) -> Result<String, PkiError> {
     read_if_exists(path)?.ok_or_else(|| io(path)(ErrorKind::NotFound.into()))
 }
 
-fn blocks(path: &Path, text: &str) -> Result<Vec<Pem>, PkiError> {
+pub fn blocks(path: &Path, text: &str) -> Result<Vec<Pem>, PkiError> {
     pem::parse_many(text).map_err(|error| PkiError::file(path, format!("not PEM: {error}")))
 }
 

@@ -4,9 +4,13 @@
 //! certificate is kept in memory and renewed without a restart. One from `--tls-cert` is reloaded when its files change.
 //! Key material never appears in logs or errors.
 
+pub mod admin_ledger;
+mod authority;
 mod ca;
+pub mod ca_files;
 mod error;
-mod files;
+pub(crate) mod files;
+mod inspect;
 pub mod kubeconfig;
 mod serving;
 pub mod shared_ca;
@@ -18,16 +22,22 @@ use std::{
     fmt,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
+use admin_ledger::AdminLedger;
+pub use authority::Authority;
 pub(crate) use ca::certificate_pem;
 pub use ca::{CertificateAuthority, issued_at, subject};
 pub use error::PkiError;
 use evenkeel_api::auth::Clock;
-use jiff::Timestamp;
-use parking_lot::Mutex;
+pub use inspect::{certificate_id, is_signed_by, not_after};
+use jiff::{SignedDuration, Timestamp};
+use parking_lot::{Mutex, RwLock};
 use rcgen::SanType;
 use rustls::{ServerConfig, pki_types::CertificateDer, server::ProducesTickets};
 use serving::ServingCertificate;
@@ -35,12 +45,18 @@ pub use serving::{ServingFiles, host_name};
 pub use tls::{describe_error, provider};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 /// How often certificates are checked for renewal.
 const RENEWAL_CHECK_PERIOD: Duration = Duration::from_hours(1);
 /// How often the files of `--tls-cert` and `--tls-key` are reloaded.
 const RELOAD_PERIOD: Duration = Duration::from_mins(1);
+
+/// How long before its expiry a CA is warned of.
+const CA_EXPIRY_WARNING: SignedDuration = SignedDuration::from_hours(122 * 24);
+/// How long before its expiry a serving certificate from `--tls-cert` is warned of.
+const SERVING_EXPIRY_WARNING: SignedDuration = SignedDuration::from_hours(14 * 24);
+/// How often these warnings are repeated.
+const WARNING_PERIOD: SignedDuration = SignedDuration::from_hours(24);
 
 /// The files of a CA that the operator supplies.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +65,8 @@ pub struct CaFiles {
     pub certificate: PathBuf,
     /// The CA key in PEM, which signs the agent and admin certificates.
     pub key: PathBuf,
+    /// Further CA certificates in PEM, whose client certificates are accepted and which agents trust too.
+    pub extra: Option<PathBuf>,
     /// A serving certificate signed by this CA. If it is `None`, the control plane issues its own.
     pub serving: Option<ServingFiles>,
 }
@@ -67,7 +85,13 @@ pub struct PkiOptions {
 
 /// The key material of a running control plane.
 pub struct Pki {
-    ca: Arc<CertificateAuthority>,
+    authority: RwLock<Arc<Authority>>,
+    /// Increases whenever `authority` changes.
+    generation: AtomicU64,
+    directory: PathBuf,
+    is_operator_ca: bool,
+    admin: Mutex<AdminState>,
+    last_warning: Mutex<Timestamp>,
     names: Vec<SanType>,
     operator_serving: Option<ServingFiles>,
     admin_kubeconfig: PathBuf,
@@ -75,6 +99,13 @@ pub struct Pki {
     ticketer: Arc<dyn ProducesTickets>,
     active: Mutex<ActiveCertificate>,
     config: watch::Sender<Arc<ServerConfig>>,
+}
+
+/// The certificate in the admin kubeconfig, and the earlier ones.
+#[derive(Clone, Default)]
+pub struct AdminState {
+    pub certificate: Vec<u8>,
+    pub ledger: AdminLedger,
 }
 
 /// The serving certificate in use.
@@ -88,7 +119,7 @@ struct ActiveCertificate {
 impl fmt::Debug for Pki {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Pki")
-            .field("authority", &self.ca)
+            .field("authority", &self.ca())
             .field("server", &self.server)
             .finish_non_exhaustive()
     }
@@ -97,24 +128,14 @@ impl fmt::Debug for Pki {
 /// Returns whether less than a third of a certificate's lifetime is left.
 fn needs_renewal(not_after: Timestamp, lifetime: Duration, now: Timestamp) -> bool {
     let left = not_after.duration_since(now);
-    left < jiff::SignedDuration::try_from(lifetime / 3).unwrap_or(jiff::SignedDuration::MAX)
-}
-
-fn not_after(der: &[u8]) -> Option<Timestamp> {
-    let (_, certificate) = X509Certificate::from_der(der).ok()?;
-    Timestamp::from_second(certificate.validity().not_after.timestamp()).ok()
+    left < SignedDuration::try_from(lifetime / 3).unwrap_or(SignedDuration::MAX)
 }
 
 impl Pki {
     /// Loads or generates the CA and the serving certificate, and writes `admin.kubeconfig` in the data directory.
     pub fn open(options: &PkiOptions, now: Timestamp) -> Result<Self, PkiError> {
-        let ca = Arc::new(match &options.operator_ca {
-            None => CertificateAuthority::open_or_create(&options.data_dir.join("pki"), now)?,
-            Some(files) => CertificateAuthority::load(&files.certificate, &files.key, now)?,
-        });
-        if needs_renewal(ca.not_after(), Duration::from_hours(365 * 24), now) {
-            tracing::warn!(not_after = %ca.not_after(), "the certificate authority expires within four months");
-        }
+        let directory = options.data_dir.join("pki");
+        let authority = Authority::open(options.operator_ca.as_ref(), &directory, now)?;
         let names = serving::names(
             options.bind.ip(),
             serving::host_name().as_deref(),
@@ -125,11 +146,11 @@ impl Pki {
             .as_ref()
             .and_then(|files| files.serving.clone());
         let serving = match &operator_serving {
-            None => ServingCertificate::issue(&ca, &names, now)?,
-            Some(files) => ServingCertificate::load(files, &ca, now)?,
+            None => ServingCertificate::issue(&authority, &names, now)?,
+            Some(files) => ServingCertificate::load(files, &authority.ca, now)?,
         };
         let ticketer = tls::ticketer()?;
-        let config = tls::server_config(&serving, &ca, Arc::clone(&ticketer))?;
+        let config = tls::server_config(&serving, &authority, Arc::clone(&ticketer))?;
         let pki = Self {
             names,
             operator_serving,
@@ -142,9 +163,15 @@ impl Pki {
                 last_error: None,
             }),
             config: watch::Sender::new(config),
-            ca,
+            authority: RwLock::new(Arc::new(authority)),
+            generation: AtomicU64::new(0),
+            directory,
+            is_operator_ca: options.operator_ca.is_some(),
+            admin: Mutex::default(),
+            last_warning: Mutex::default(),
         };
-        pki.ensure_admin_kubeconfig(now)?;
+        pki.ensure_admin_kubeconfig(false, now)?;
+        pki.warn_of_expiry(now);
         Ok(pki)
     }
 
@@ -153,17 +180,54 @@ impl Pki {
         self.config.subscribe()
     }
 
-    pub fn ca(&self) -> &Arc<CertificateAuthority> {
-        &self.ca
+    pub fn authority(&self) -> Arc<Authority> {
+        Arc::clone(&self.authority.read())
     }
 
-    /// Returns the `sha256:<hex>` pin of the CA's public key, which a joining agent verifies.
-    pub fn ca_pin(&self) -> &str {
-        self.ca.pin()
+    /// Returns the CA that signs.
+    pub fn ca(&self) -> Arc<CertificateAuthority> {
+        Arc::clone(&self.authority.read().ca)
     }
 
+    /// Returns a number that increases whenever the trusted CAs change.
+    pub fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
+    /// Returns the trusted CAs in PEM.
     pub fn ca_pem(&self) -> String {
-        self.ca.certificate_pem()
+        self.authority().bundle()
+    }
+
+    /// Returns the directory of the generated CA, or `None` if the operator supplies the CA.
+    pub fn generated_ca_directory(&self) -> Option<&Path> {
+        (!self.is_operator_ca).then_some(&self.directory)
+    }
+
+    /// Loads the generated CA again. If it was rotated or retired, the serving certificate and the admin kubeconfig follow.
+    pub fn reload_ca(&self, now: Timestamp) -> Result<(), PkiError> {
+        let authority = Authority::open(None, &self.directory, now)?;
+        if authority.bundle() == self.ca_pem() {
+            return Ok(());
+        }
+        let serving = ServingCertificate::issue(&authority, &self.names, now)?;
+        let mut active = self.active.lock();
+        let config = tls::server_config(&serving, &authority, Arc::clone(&self.ticketer))?;
+        (active.leaf, active.not_after) = (serving.chain[0].clone(), serving.not_after());
+        self.config.send_replace(config);
+        tracing::info!(
+            pin = authority.ca.pin(),
+            trusted = authority.trusted().count(),
+            "trusted CAs changed"
+        );
+        *self.authority.write() = Arc::new(authority);
+        self.generation.fetch_add(1, Ordering::AcqRel);
+        drop(active);
+        self.ensure_admin_kubeconfig(false, now)
+    }
+
+    pub fn admin(&self) -> AdminState {
+        self.admin.lock().clone()
     }
 
     pub fn admin_kubeconfig(&self) -> &Path {
@@ -180,11 +244,64 @@ impl Pki {
         self.active.lock().not_after
     }
 
-    fn ensure_admin_kubeconfig(&self, now: Timestamp) -> Result<(), PkiError> {
-        if kubeconfig::ensure_admin(&self.admin_kubeconfig, &self.server, &self.ca, now)? {
-            tracing::info!(path = %self.admin_kubeconfig.display(), "admin kubeconfig written");
+    /// Writes the admin kubeconfig if it is missing or outdated, or in any case with `force`. If it is missing, its earlier
+    /// certificates are recorded as replaced.
+    pub fn ensure_admin_kubeconfig(&self, force: bool, now: Timestamp) -> Result<(), PkiError> {
+        let (path, mut admin, authority) =
+            (&self.admin_kubeconfig, self.admin.lock(), self.authority());
+        let ledger_path = path.with_file_name(admin_ledger::FILE_NAME);
+        let stored = AdminLedger::read(&ledger_path)?;
+        let (mut ledger, existing) = (stored.clone(), files::read_if_exists(path)?);
+        match &existing {
+            Some(text) => ledger.record(
+                &kubeconfig::client_certificate(text).unwrap_or_default(),
+                now,
+            ),
+            None => ledger.replace_all(),
         }
+        let kept = existing.filter(|text| {
+            !force && kubeconfig::is_up_to_date(text, &self.server, &authority, now)
+        });
+        let text = kept
+            .clone()
+            .map_or_else(|| kubeconfig::admin(&self.server, &authority, now), Ok)?;
+        let certificate = kubeconfig::client_certificate(&text).unwrap_or_default();
+        ledger.record(&certificate, now);
+        // The record comes first, so that no certificate is ever in use without it.
+        if ledger != stored {
+            ledger.write(&ledger_path)?;
+        }
+        if kept.is_none() {
+            files::write_private(path, text.as_bytes())?;
+            tracing::info!(path = %path.display(), "admin kubeconfig written");
+        }
+        *admin = AdminState {
+            certificate,
+            ledger,
+        };
         Ok(())
+    }
+
+    fn warn_of_expiry(&self, now: Timestamp) {
+        let (not_after, mut last) = (self.ca().not_after(), self.last_warning.lock());
+        if now.duration_since(*last) < WARNING_PERIOD {
+            return;
+        }
+        if not_after.duration_since(now) < CA_EXPIRY_WARNING {
+            let remedy = if self.is_operator_ca {
+                "replace --ca-cert"
+            } else {
+                "run `evenkeel-control-plane ca rotate`"
+            };
+            tracing::warn!(%not_after, "the certificate authority expires within four months: {remedy}");
+            *last = now;
+        }
+        let not_after = self.serving_not_after();
+        if self.operator_serving.is_some() && not_after.duration_since(now) < SERVING_EXPIRY_WARNING
+        {
+            tracing::warn!(%not_after, "the serving certificate expires within two weeks: replace --tls-cert");
+            *last = now;
+        }
     }
 
     /// Renews certificates and reloads the operator's files periodically, until `stop` is cancelled.
@@ -213,28 +330,30 @@ impl Pki {
                 active.last_error = Some(last_error);
             }
         }
-        if let Err(error) = self.ensure_admin_kubeconfig(now) {
+        self.warn_of_expiry(now);
+        if let Err(error) = self.ensure_admin_kubeconfig(false, now) {
             tracing::warn!(%error, "failed to renew the admin kubeconfig");
         }
     }
 
     fn renew_serving(&self, now: Timestamp) -> Result<(), PkiError> {
+        let mut active = self.active.lock();
+        let authority = self.authority();
         let serving = match &self.operator_serving {
             // A certificate that expires with the CA cannot be extended by renewing it.
-            None if needs_renewal(self.serving_not_after(), serving::LIFETIME, now)
-                && self.ca.not_after() > self.serving_not_after() =>
+            None if needs_renewal(active.not_after, serving::LIFETIME, now)
+                && authority.ca.not_after() > active.not_after =>
             {
-                ServingCertificate::issue(&self.ca, &self.names, now)?
+                ServingCertificate::issue(&authority, &self.names, now)?
             }
             None => return Ok(()),
-            Some(files) => ServingCertificate::load(files, &self.ca, now)?,
+            Some(files) => ServingCertificate::load(files, &authority.ca, now)?,
         };
-        let mut active = self.active.lock();
         active.last_error = None;
         if active.leaf == serving.chain[0] {
             return Ok(());
         }
-        let config = tls::server_config(&serving, &self.ca, Arc::clone(&self.ticketer))?;
+        let config = tls::server_config(&serving, &authority, Arc::clone(&self.ticketer))?;
         active.leaf = serving.chain[0].clone();
         active.not_after = serving.not_after();
         self.config.send_replace(config);

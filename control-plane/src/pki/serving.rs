@@ -15,7 +15,7 @@ use rustls::{
     server::ParsedCertificate,
 };
 
-use super::{CertificateAuthority, PkiError, ca::subject, files, tls};
+use super::{Authority, CertificateAuthority, PkiError, ca::subject, files, tls};
 
 /// The lifetime of an issued serving certificate. It is kept only in memory, so every start issues a new one.
 pub(super) const LIFETIME: Duration = Duration::from_hours(90 * 24);
@@ -88,7 +88,7 @@ pub(super) fn names(
 
 impl ServingCertificate {
     pub fn issue(
-        ca: &CertificateAuthority,
+        authority: &Authority,
         names: &[SanType],
         now: Timestamp,
     ) -> Result<Self, PkiError> {
@@ -98,9 +98,14 @@ impl ServingCertificate {
         params.subject_alt_names = names.to_vec();
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        let certificate = ca.issue(params, &key, LIFETIME, now)?;
+        let certificate = authority.ca.issue(params, &key, LIFETIME, now)?;
+        // OpenSSL would stop at the self-signed CA, and never try the cross certificates.
+        let issuers = match authority.cross.as_slice() {
+            [] => std::slice::from_ref(authority.ca.certificate()),
+            cross => cross,
+        };
         Ok(Self {
-            chain: vec![certificate.into(), ca.certificate().clone()],
+            chain: [&[certificate.into()], issuers].concat(),
             key: PrivateKeyDer::Pkcs8(key.serialize_der().into()),
         })
     }

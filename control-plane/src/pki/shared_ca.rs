@@ -1,15 +1,15 @@
 //! The CA that all control planes on one store share. It is stored outside the API's objects, so the API never serves it.
-//! Direct access to the store exposes it, as it does every Secret.
+//! It is encrypted at rest like a Secret.
 
 use std::path::Path;
 
 use evenkeel_store::{CommitError, Store};
 use jiff::Timestamp;
 
-use super::{CertificateAuthority, PkiError, files};
+use super::{PkiError, ca_files::StoredCa};
 
-/// The state key of the CA. Its value is the certificate followed by the key, in PEM.
-const STATE_KEY: &str = "pki/authority";
+/// The state key of the CA. Its value is the text of a [`StoredCa`].
+pub const STATE_KEY: &str = "pki/authority";
 
 /// An error in agreeing on the shared CA.
 #[derive(Debug, thiserror::Error)]
@@ -20,37 +20,29 @@ pub enum SharedCaError {
     Store(#[from] CommitError),
 }
 
-/// Writes the shared CA into `directory`. If the store has no CA yet, it takes the one in `directory`, or a newly generated
-/// one. Fails if `directory` holds a CA that differs from the store's.
+/// Makes `directory` and the store have the same CA. If the store has none yet, it takes the one in `directory`, or a newly
+/// generated one. If one CA is a rotation of the other, the newer one wins. Fails if the two are unrelated.
 pub async fn ensure(store: &Store, directory: &Path, now: Timestamp) -> Result<(), SharedCaError> {
-    let (certificate, key) = (directory.join("ca.crt"), directory.join("ca.key"));
-    let local = match files::read_if_exists(&certificate)? {
-        Some(certificate) => Some((certificate, files::read(&key)?)),
-        None => None,
-    };
-    let (offered_certificate, offered_key) = match &local {
-        Some(local) => local.clone(),
-        None => CertificateAuthority::generate(now)?,
-    };
-    let offered = format!("{offered_certificate}{offered_key}");
-    let stored = store
+    let local = StoredCa::read(directory)?;
+    let offered = local
+        .clone()
+        .map_or_else(|| StoredCa::generate(now), Ok)?
+        .encode();
+    let text = store
         .settle_state(STATE_KEY, offered.clone().into())
         .await?;
-    if local.is_some() {
-        if stored == offered {
-            return Ok(());
+    let stored = StoredCa::decode(&String::from_utf8_lossy(&text), Path::new(STATE_KEY))?;
+    match local {
+        Some(_) if text == offered => {}
+        Some(local) if local.supersedes(&stored) => {
+            store.set_state(STATE_KEY, offered.into()).await?;
         }
-        let reason = "differs from the CA of the other control planes on this store; move pki/ away to use theirs";
-        return Err(PkiError::file(&certificate, reason).into());
+        Some(local) if !stored.supersedes(&local) => {
+            let reason = "differs from the CA of the other control planes on this store; move pki/ away to use theirs";
+            return Err(PkiError::file(&directory.join("ca.crt"), reason).into());
+        }
+        _ => stored.write(directory)?,
     }
-    let text = std::str::from_utf8(&stored).unwrap_or_default();
-    let Some(end) = text.rfind("-----BEGIN") else {
-        let reason = format!("the store's {STATE_KEY} holds no certificate and key");
-        return Err(PkiError::file(&certificate, reason).into());
-    };
-    files::create_private_directory(directory)?;
-    files::write_private(&key, &text.as_bytes()[end..])?;
-    files::write_private(&certificate, &text.as_bytes()[..end])?;
     Ok(())
 }
 
@@ -59,6 +51,7 @@ mod tests {
     use evenkeel_store::StoreOptions;
 
     use super::*;
+    use crate::pki::CertificateAuthority;
 
     #[tokio::test]
     async fn control_planes_on_one_store_share_one_ca() {

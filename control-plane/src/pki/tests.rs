@@ -144,8 +144,8 @@ fn a_restart_keeps_the_ca_and_the_kubeconfig() {
     assert!(kubeconfig.contains("server: https://127.0.0.1:6443"));
 
     let second = Pki::open(&options(directory.path()), days(30)).unwrap();
-    assert_eq!(first.ca_pin(), second.ca_pin());
-    assert!(first.ca_pin().starts_with("sha256:") && first.ca_pin().len() == 7 + 64);
+    assert_eq!(first.ca().pin(), second.ca().pin());
+    assert!(first.ca().pin().starts_with("sha256:") && first.ca().pin().len() == 7 + 64);
     assert_eq!(fs::read_to_string(&path).unwrap(), kubeconfig);
 }
 
@@ -278,14 +278,14 @@ async fn client_certificates_are_optional_and_identify_the_user() {
     let directory = tempfile::tempdir().unwrap();
     let pki = open(directory.path());
     let server = pki.server_config().borrow().clone();
-    let anonymous = client(pki.ca(), None, fixed(start()));
+    let anonymous = client(&pki.ca(), None, fixed(start()));
     let (near, far) = connect(&server, start(), &anonymous).await.unwrap();
     assert!(near.get_ref().1.peer_certificates().is_none());
     assert_eq!(far.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
 
     let known = client(
-        pki.ca(),
-        Some(client_certificate(pki.ca(), DAY, start())),
+        &pki.ca(),
+        Some(client_certificate(&pki.ca(), DAY, start())),
         fixed(start()),
     );
     let (near, _far) = connect(&server, start(), &known).await.unwrap();
@@ -303,7 +303,7 @@ async fn foreign_expired_and_future_certificates_fail_the_handshake_and_say_why(
     let server = ours.server_config().borrow().clone();
     let with = |ca: &CertificateAuthority, now| {
         client(
-            ours.ca(),
+            &ours.ca(),
             Some(client_certificate(ca, DAY, now)),
             fixed(start()),
         )
@@ -311,17 +311,22 @@ async fn foreign_expired_and_future_certificates_fail_the_handshake_and_say_why(
     for (what, client, server_time, expected) in [
         (
             "foreign",
-            with(theirs.ca(), start()),
+            with(&theirs.ca(), start()),
             start(),
             "UnknownIssuer",
         ),
         (
             "expired",
-            with(ours.ca(), start()),
+            with(&ours.ca(), start()),
             days(2),
             "certificate expired",
         ),
-        ("future", with(ours.ca(), days(5)), start(), "not valid yet"),
+        (
+            "future",
+            with(&ours.ca(), days(5)),
+            start(),
+            "not valid yet",
+        ),
     ] {
         let error = connect(&server, server_time, &client)
             .await
@@ -330,7 +335,7 @@ async fn foreign_expired_and_future_certificates_fail_the_handshake_and_say_why(
         assert!(error.contains(expected), "{what}: {error}");
     }
     // A client that trusts another CA rejects the server.
-    let stranger = client(theirs.ca(), None, fixed(start()));
+    let stranger = client(&theirs.ca(), None, fixed(start()));
     let error = connect(&server, start(), &stranger)
         .await
         .map(drop)
@@ -346,7 +351,7 @@ fn an_expired_certificate_is_rejected_on_an_open_connection() {
     use evenkeel_api::auth::{Authenticator as _, Credentials};
     let directory = tempfile::tempdir().unwrap();
     let pki = open(directory.path());
-    let (certificate, _) = client_certificate(pki.ca(), DAY, start());
+    let (certificate, _) = client_certificate(&pki.ca(), DAY, start());
     let authenticate_at = |now| {
         CertificateAuthenticator::new(fixed(now)).authenticate(&Credentials {
             certificate: Some(&certificate),
@@ -381,7 +386,7 @@ async fn the_serving_certificate_is_renewed_before_it_expires_and_swapped_under_
     });
     let mut config = pki.server_config();
     let before = config.borrow_and_update().clone();
-    let client = client(pki.ca(), None, Arc::clone(&clock));
+    let client = client(&pki.ca(), None, Arc::clone(&clock));
     let (mut old_near, mut old_far) = connect(&before, clock(), &client).await.unwrap();
 
     tokio::time::sleep(DAY * 59).await;
@@ -400,7 +405,7 @@ async fn the_serving_certificate_is_renewed_before_it_expires_and_swapped_under_
     old_near.read_exact(&mut received).await.unwrap();
     assert_eq!(&received, b"still here");
     let leaf = |far: &TlsStream<_>| far.get_ref().1.peer_certificates().unwrap()[0].clone();
-    let fresh = self::client(pki.ca(), None, Arc::clone(&clock));
+    let fresh = self::client(&pki.ca(), None, Arc::clone(&clock));
     let (_near, far) = connect(&after, clock(), &fresh).await.unwrap();
     assert_ne!(leaf(&far), leaf(&old_far));
     let (_near, far) = connect(&after, clock(), &fresh).await.unwrap();
@@ -414,7 +419,7 @@ async fn the_serving_certificate_is_renewed_before_it_expires_and_swapped_under_
     let (_near, _far) = connect(
         &config.borrow_and_update().clone(),
         clock(),
-        &self::client(pki.ca(), None, Arc::clone(&clock)),
+        &self::client(&pki.ca(), None, Arc::clone(&clock)),
     )
     .await
     .unwrap();
@@ -426,7 +431,7 @@ async fn the_serving_certificate_is_renewed_before_it_expires_and_swapped_under_
 async fn session_tickets_survive_a_renewal() {
     let directory = tempfile::tempdir().unwrap();
     let pki = open(directory.path());
-    let client = client(pki.ca(), None, fixed(start()));
+    let client = client(&pki.ca(), None, fixed(start()));
     let before = pki.server_config().borrow().clone();
     connect(&before, start(), &client).await.unwrap();
     pki.refresh(days(80));
@@ -476,6 +481,7 @@ impl Operator {
     fn options(&self, data_dir: &Path) -> PkiOptions {
         PkiOptions {
             operator_ca: Some(CaFiles {
+                extra: None,
                 certificate: self.path("ca.crt"),
                 key: self.path("ca.key"),
                 serving: Some(ServingFiles {
@@ -493,7 +499,7 @@ async fn operator_files_are_reloaded_unless_invalid() {
     let operator = Operator::new();
     let data = tempfile::tempdir().unwrap();
     let pki = Pki::open(&operator.options(data.path()), start()).unwrap();
-    assert_eq!(pki.ca_pin(), operator.ca.pin());
+    assert_eq!(pki.ca().pin(), operator.ca.pin());
     assert!(!data.path().join("pki").exists(), "no CA is generated");
     let config = |pki: &Pki| pki.server_config().borrow().clone();
     let trusting = client(&operator.ca, None, fixed(start()));

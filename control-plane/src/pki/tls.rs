@@ -8,7 +8,7 @@ use rustls::{
     server::{NoServerSessionStorage, ProducesTickets, WebPkiClientVerifier},
 };
 
-use super::{CertificateAuthority, PkiError, serving::ServingCertificate};
+use super::{Authority, PkiError, serving::ServingCertificate};
 
 /// Returns the crypto provider that the whole workspace uses.
 pub fn provider() -> Arc<CryptoProvider> {
@@ -20,14 +20,16 @@ pub(super) fn ticketer() -> Result<Arc<dyn ProducesTickets>, PkiError> {
     Ok(rustls::crypto::aws_lc_rs::Ticketer::new()?)
 }
 
-/// Builds the TLS configuration. Client certificates are optional, and are verified against the CA when presented.
+/// Builds the TLS configuration. Client certificates are optional, and are verified against the trusted CAs when presented.
 pub(super) fn server_config(
     serving: &ServingCertificate,
-    ca: &CertificateAuthority,
+    authority: &Authority,
     ticketer: Arc<dyn ProducesTickets>,
 ) -> Result<Arc<ServerConfig>, PkiError> {
     let mut roots = RootCertStore::empty();
-    roots.add(ca.certificate().clone())?;
+    for ca in authority.trusted() {
+        roots.add(ca.clone())?;
+    }
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider())
         .allow_unauthenticated()
         .build()

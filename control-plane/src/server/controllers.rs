@@ -1,6 +1,13 @@
 //! Starts the informers that every replica runs, and the controllers that only the leader runs. Handles leader election.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use evenkeel_api::{
     Server,
@@ -9,11 +16,12 @@ use evenkeel_api::{
     loopback::Client,
 };
 use evenkeel_cloud::{clouds::Providers, transport::TrustStore};
+use evenkeel_runtime::Runtime;
 use evenkeel_store::{Fence, Store};
 use prometheus_client::{metrics::gauge::Gauge, registry::Registry as MetricsRegistry};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{Readiness, STOP_TIMEOUT, ServeError, metrics};
+use super::{Operations, Readiness, STOP_TIMEOUT, ServeError, metrics, periodic};
 use crate::{
     auth,
     auth::ensure_default_objects,
@@ -38,6 +46,7 @@ use crate::{
             eviction_metrics::Metrics as FailoverMetrics, metrics::Metrics as PlacementMetrics,
         },
         push::prober::{Metrics as PushMetrics, Prober},
+        quota,
         rebalancer::Controller as Rebalancer,
         registration,
         registration::{ClusterIndex, controller::Registration, signer::Lifetimes},
@@ -48,6 +57,9 @@ use crate::{
 
 /// How long a leader that failed to start its controllers waits before it resigns and campaigns again.
 const CAMPAIGN_BACKOFF: Duration = Duration::from_secs(1);
+
+/// How often the leader checks that cluster-info has the current CAs.
+const CLUSTER_INFO_PERIOD: Duration = Duration::from_millis(250);
 
 /// Returns the URL that joining agents connect to.
 fn advertised_url(settings: &Settings, pki: &Pki) -> String {
@@ -70,6 +82,7 @@ pub(super) struct ControllerContext {
     /// The name of this replica, from [`relay::replica_name`].
     pub replica: Arc<str>,
     pub settings: Settings,
+    pub operations: Operations,
     pub server: Arc<Server>,
     pub client: Client,
     pub store: Store,
@@ -119,7 +132,7 @@ impl ControllerMetrics {
 }
 
 impl ControllerContext {
-    /// Starts the caches, the inventory API and certificate renewal, which every replica runs.
+    /// Starts the caches, the inventory API and the upkeep of certificates and keys, which every replica runs.
     pub async fn start_replica_tasks(
         &self,
         controllers: &TaskTracker,
@@ -127,6 +140,9 @@ impl ControllerContext {
     ) -> Result<(), ServeError> {
         let runtime = self.server.runtime(controllers.clone(), stop.clone());
         self.fleet.start(&runtime);
+        self.operations.revoker.start(&runtime);
+        self.operations.ca_rotation.start(&runtime);
+        self.operations.encryption.start_reloading(&runtime);
         topology::start(&runtime, &self.fleet).await;
         inventory::setup::serve(&runtime, &self.registry)
             .await
@@ -246,6 +262,10 @@ impl ControllerContext {
         auth::keys::reconcile(&self.client, &clock::wall())
             .await
             .map_err(|error| ServeError::Prerequisites(Box::new(error)))?;
+        self.follow_ca_in_cluster_info(&runtime, server);
+        self.operations
+            .encryption
+            .start_reencrypting(&runtime, leader.clone());
         controllers.spawn(auth::keys::run(
             self.client.clone(),
             clock::wall(),
@@ -254,7 +274,7 @@ impl ControllerContext {
         controllers.spawn(registration::controller::run(
             Registration {
                 client: self.client.clone(),
-                ca: Arc::clone(self.pki.ca()),
+                pki: Arc::clone(&self.pki),
                 fleet: Arc::clone(&self.cluster_index),
                 lifetimes: Lifetimes::default(),
                 clock: clock::wall(),
@@ -310,6 +330,8 @@ impl ControllerContext {
             fleet: Arc::clone(&self.fleet),
             kinds: kinds.clone(),
             failover: self.settings.failover.rules.enabled,
+            removal_timeout: self.settings.cluster_removal_timeout,
+            events: self.kind("", "Event")?,
             stopwatch: self.stopwatch,
             cluster_index: Arc::clone(&self.cluster_index),
             deletion_times: parking_lot::Mutex::default(),
@@ -325,6 +347,13 @@ impl ControllerContext {
         );
         let rebalancer = rebalancer.map_err(ServeError::MissingKind)?;
         runtime.spawn(rebalancer);
+        runtime.spawn(quota::Controller {
+            store: self.store.clone(),
+            client: self.client.clone(),
+            fleet: Arc::clone(&self.fleet),
+            quotas: self.kind("policy.karmada.io", "FederatedResourceQuota")?,
+            works: Arc::clone(&kinds.works),
+        });
         let inventory = inventory::controller::Controller::new(
             self.store.clone(),
             self.client.clone(),
@@ -337,6 +366,37 @@ impl ControllerContext {
         runtime.spawn::<Propagation>(propagation);
         leads.set(1);
         Ok(())
+    }
+
+    /// Publishes cluster-info again whenever the trusted CAs change.
+    fn follow_ca_in_cluster_info(&self, runtime: &Runtime, server: String) {
+        let (client, pki, published) = (
+            self.client.clone(),
+            Arc::clone(&self.pki),
+            Arc::new(AtomicU64::new(0)),
+        );
+        runtime.spawn_task(periodic::repeat(
+            "publish the CAs in cluster-info",
+            CLUSTER_INFO_PERIOD,
+            move || {
+                let (client, pki, server, published) = (
+                    client.clone(),
+                    Arc::clone(&pki),
+                    server.clone(),
+                    Arc::clone(&published),
+                );
+                async move {
+                    let generation = pki.generation();
+                    if published.load(Ordering::Relaxed) != generation {
+                        auth::publish_cluster_info(&client, &pki, &server)
+                            .await
+                            .map_err(|failure| failure.message)?;
+                        published.store(generation, Ordering::Relaxed);
+                    }
+                    Ok(())
+                }
+            },
+        ));
     }
 
     /// Builds the propagation controller and registers its placement explanations. A standby uses it only for explanations.

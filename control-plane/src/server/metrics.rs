@@ -1,6 +1,6 @@
-//! Metrics of the process and the store, collected at each scrape.
+//! Metrics of the process, the store and the certificates, collected at each scrape.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use evenkeel_store::Store;
 use prometheus_client::{
@@ -11,7 +11,7 @@ use prometheus_client::{
 };
 
 use super::open_files;
-use crate::clock::Stopwatch;
+use crate::{clock::Stopwatch, pki, pki::Pki};
 
 /// Registers the build, store and process metrics.
 pub fn register(registry: &mut Registry, store: Store, stopwatch: Stopwatch) {
@@ -22,6 +22,35 @@ pub fn register(registry: &mut Registry, store: Store, stopwatch: Stopwatch) {
     );
     registry.register_collector(Box::new(StoreCollector { store }));
     registry.register_collector(Box::new(ProcessCollector { stopwatch }));
+}
+
+/// Registers the expiry dates of the certificates.
+pub fn register_certificates(registry: &mut Registry, pki: Arc<Pki>) {
+    registry.register_collector(Box::new(CertificateCollector(pki)));
+}
+
+#[derive(Debug)]
+struct CertificateCollector(Arc<Pki>);
+
+impl Collector for CertificateCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
+        let mut family = encoder.encode_descriptor(
+            "evenkeel_certificate_expiration_timestamp_seconds",
+            "When the CA, the serving certificate and the certificate in admin.kubeconfig expire, as Unix time",
+            None,
+            prometheus_client::metrics::MetricType::Gauge,
+        )?;
+        let admin = pki::not_after(&self.0.admin().certificate).unwrap_or_default();
+        for (name, expiry) in [
+            ("ca", self.0.ca().not_after()),
+            ("serving", self.0.serving_not_after()),
+            ("admin", admin),
+        ] {
+            ConstGauge::new(expiry.as_second())
+                .encode(family.encode_family(&[("certificate", name)])?)?;
+        }
+        Ok(())
+    }
 }
 
 #[derive(Debug)]

@@ -1,12 +1,19 @@
 //! Start-up and graceful shutdown of the control plane: wires the store, the PKI, the API server and the controllers.
 
+pub mod admin_route;
+mod api;
 pub mod audit;
 pub mod backup;
+pub mod ca_rotation;
 mod controllers;
+pub mod encryption;
 pub mod lock;
 pub mod log;
 pub mod metrics;
 pub mod open_files;
+mod open_store;
+mod periodic;
+pub mod revoke;
 
 use std::{
     io,
@@ -20,8 +27,8 @@ use std::{
 };
 
 use evenkeel_api::{
-    Server, VersionInfo,
-    auth::{MASTERS, Observer, UserInfo},
+    Server,
+    auth::{MASTERS, UserInfo},
     crd::CrdRegistrar,
     kind::Registry,
     loopback::Client,
@@ -29,27 +36,27 @@ use evenkeel_api::{
 };
 use evenkeel_cloud::transport::{ProxyError, TrustError};
 use evenkeel_shared::well_known;
-use evenkeel_store::{OpenError, Resource, Store, StoreOptions, engine::EngineError};
+use evenkeel_store::{CommitError, OpenError, Store, engine::EngineError};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{
-    backup::BackupRoute,
+    ca_rotation::CaRotation,
     controllers::{ControllerContext, ControllerMetrics},
+    encryption::Encryption,
     lock::{DirLock, LockError},
+    revoke::Revoker,
 };
 use crate::{
-    auth,
     auth::AuthChains,
     cache::fleet::Fleet,
     clock,
     clock::Stopwatch,
-    config::{Settings, audit::Target, storage::Storage},
+    config::{Settings, audit::Target},
     controllers::{
         cluster_health::{heartbeats::Heartbeats, isolation::Isolation, relay},
         propagation::Controller as Propagation,
     },
-    pki,
     pki::{Pki, PkiError, PkiOptions, shared_ca::SharedCaError},
 };
 
@@ -77,6 +84,27 @@ pub enum ServeError {
     Store(#[from] OpenError),
     #[error("--store: {0}")]
     Etcd(OpenError),
+    #[error(transparent)]
+    KeyFile(#[from] encryption::KeyFileError),
+    #[error("--encryption-key-file: {} does not exist, and the store is encrypted: restore the file, or copy it from another replica", .0.display())]
+    NoKeyFile(PathBuf),
+    #[error("--encryption-key-file: failed to turn on encryption: {0}")]
+    Encryption(CommitError),
+    #[error(
+        "--data-dir: {what}: restore what is missing, or set --reinitialize once to start {consequence}"
+    )]
+    Lost {
+        what: String,
+        consequence: &'static str,
+    },
+    #[error(
+        "--store: a migration into this store has failed or is still running: run `migrate` again until it succeeds"
+    )]
+    UnfinishedMigration,
+    #[error(
+        "the store's record of revoked credentials cannot be decoded, so restore a backup: {0}"
+    )]
+    Revocations(serde_json::Error),
     #[error("failed to set up the CA and the serving certificate: {0}")]
     Pki(#[from] PkiError),
     #[error("failed to load or publish the CA that replicas share in etcd: {0}")]
@@ -138,16 +166,7 @@ impl ControlPlane {
                 )
             }
         };
-        let options = StoreOptions::new(evenkeel_kinds::attributes());
-        let store = match &settings.storage {
-            Storage::Embedded => Store::open(&settings.data_dir, options).await?,
-            Storage::Etcd(etcd) => Store::open_etcd(etcd, options)
-                .await
-                .map_err(ServeError::Etcd)?,
-        };
-        if store.is_shared() && settings.ca_files.is_none() {
-            pki::shared_ca::ensure(&store, &settings.data_dir.join("pki"), clock::now()).await?;
-        }
+        let store = open_store::open(&settings).await?;
         let pki = Arc::new(Pki::open(
             &PkiOptions {
                 data_dir: settings.data_dir.clone(),
@@ -166,11 +185,33 @@ impl ControlPlane {
         let ready = Arc::new(Readiness::default());
         let stop = CancellationToken::new();
         let controllers = TaskTracker::new();
-        let chains = AuthChains::new(&store, &clock::wall(), &stop);
+        let chains = AuthChains::new(&store, &pki, &clock::wall(), &stop);
+        chains
+            .fleet
+            .removals()
+            .check()
+            .map_err(ServeError::Revocations)?;
+        let replica = relay::replica_name();
+        let operations = Operations {
+            revoker: Revoker {
+                store: store.clone(),
+                pki: Arc::clone(&pki),
+                index: Arc::clone(&chains.fleet),
+            },
+            ca_rotation: CaRotation::new(store.clone(), Arc::clone(&pki)),
+            encryption: Encryption {
+                store: store.clone(),
+                key_file: settings.encryption_key_file.clone(),
+                replica: Arc::clone(&replica),
+                rotating: Arc::default(),
+            },
+        };
+        // A replaced kubeconfig is revoked before anything is served. After a failure the periodic task logs and retries.
+        let _ = operations.revoker.reconcile_admin_kubeconfig().await;
         registry.register(chains.reviews.iter().cloned());
         registry.register([evenkeel_kinds::service_accounts(chains.tokens.clone())]);
         let isolation = Isolation::new(store.clone(), &settings.cluster_health);
-        let server = server(
+        let server = api::build(
             &settings,
             &store,
             &registry,
@@ -180,6 +221,8 @@ impl ControlPlane {
             &ready,
             &chains,
             &isolation,
+            &fleet,
+            &operations,
             audit.as_ref(),
         );
         controllers.spawn(chains.informers);
@@ -189,7 +232,8 @@ impl ControlPlane {
         }
 
         let context = ControllerContext {
-            replica: relay::replica_name(),
+            replica,
+            operations,
             client: Client::new(Arc::clone(&server), controller_user())
                 .as_manager(well_known::CONTROL_PLANE_MANAGER),
             server: Arc::clone(&server),
@@ -325,6 +369,14 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(u16::MAX.into())
 }
 
+/// The administrative operations that also have a background task.
+#[derive(Clone)]
+struct Operations {
+    revoker: Revoker,
+    ca_rotation: CaRotation,
+    encryption: Encryption,
+}
+
 /// The state behind the `controllers` readiness check.
 #[derive(Default)]
 struct Readiness {
@@ -362,95 +414,6 @@ fn controller_user() -> Arc<UserInfo> {
         groups: vec![MASTERS.to_owned()],
         ..UserInfo::default()
     })
-}
-
-#[expect(
-    clippy::too_many_arguments,
-    reason = "the API server is wired in one place"
-)]
-fn server(
-    settings: &Settings,
-    store: &Store,
-    registry: &Arc<Registry>,
-    pki: &Arc<Pki>,
-    heartbeats: &Arc<Heartbeats>,
-    shutting_down: &Arc<AtomicBool>,
-    ready: &Arc<Readiness>,
-    chains: &AuthChains,
-    isolation: &Isolation,
-    audit: Option<&audit::AuditLog>,
-) -> Arc<Server> {
-    let namespaces = Resource::new("", "namespaces");
-    let (writable, certificate) = (store.clone(), Arc::clone(pki));
-    let (shutting_down, ready) = (Arc::clone(shutting_down), Arc::clone(ready));
-    let mut builder = Server::builder(store.clone(), Arc::clone(registry));
-    for authenticator in chains.authenticators.iter() {
-        builder = builder.authenticator(Arc::clone(authenticator));
-    }
-    for authorizer in chains.authorizers.iter() {
-        builder = builder.authorizer(Arc::clone(authorizer));
-    }
-    for admission in &chains.admissions {
-        builder = builder.admission(Arc::clone(admission));
-    }
-    builder = builder
-        .admission(Arc::new(crate::admission::DeletionProtection {
-            store: store.clone(),
-            registry: Arc::clone(registry),
-        }))
-        .admission(Arc::new(crate::admission::PolicyChecks {
-            store: store.clone(),
-            registry: Arc::clone(registry),
-            skipped: settings.skipped_namespaces.clone(),
-        }));
-    if store.is_shared() {
-        let (isolation, ready) = (isolation.clone(), Arc::clone(&ready));
-        builder = builder
-            .admission(Arc::new(isolation.clone()))
-            .readiness("etcd", Arc::new(move || isolation.check()))
-            .role(Arc::new(move || ready.role()));
-    }
-    if let Some(log) = audit {
-        builder = builder.audit(log.audit());
-    }
-    let server = builder
-        .limits(settings.limits.clone())
-        .version(VersionInfo::of(env!("CARGO_PKG_VERSION")))
-        .namespaces(namespaces)
-        .openapi(evenkeel_kinds::definitions())
-        .lane_of(Arc::new(auth::priority_level))
-        .observer(Arc::clone(heartbeats) as Arc<dyn Observer>)
-        .route(backup::PATH, BackupRoute::new(store.clone()))
-        .readiness(
-            "store",
-            Arc::new(move || writable.failure().map_or(Ok(()), Err)),
-        )
-        .readiness("controllers", Arc::new(move || ready.check_controllers()))
-        .readiness(
-            "certificate",
-            Arc::new(move || {
-                if certificate.serving_not_after() > clock::now() {
-                    Ok(())
-                } else {
-                    Err("the serving certificate has expired".into())
-                }
-            }),
-        )
-        .readiness(
-            "staying",
-            Arc::new(move || {
-                if shutting_down.load(Ordering::Acquire) {
-                    Err("the server is shutting down".into())
-                } else {
-                    Ok(())
-                }
-            }),
-        )
-        .build();
-    if let Some(log) = audit {
-        log.register(&mut server.metrics_registry().lock());
-    }
-    server
 }
 
 #[cfg(test)]

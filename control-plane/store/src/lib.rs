@@ -10,10 +10,12 @@
 //! - [`list`], [`watch`]: list queries and watch events
 //! - [`store`]: the [`Store`] handle, which is the entry point
 //! - [`engine`]: the storage backends (redb, etcd, memory) behind one trait
+//! - [`encryption`]: encryption at rest
 //! - [`restore`](mod@restore): restore from a backup; [`migrate`](mod@migrate): copy one store into another
 
 mod cache;
 mod compat;
+pub mod encryption;
 pub mod engine;
 pub mod key;
 pub mod list;
@@ -27,6 +29,7 @@ pub mod store;
 pub mod watch;
 pub mod write;
 
+pub use encryption::Keyring;
 pub use engine::leadership::{Fence, Leadership};
 pub use key::{Key, Resource, Scope};
 pub use list::{Expired, ListQuery, Listing};

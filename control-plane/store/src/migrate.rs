@@ -2,11 +2,13 @@
 
 use std::{fmt::Write as _, path::Path};
 
+use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 pub use crate::compat::migrate::*;
 use crate::{
     Body, Change, CommitError, Key, OpenError, Precondition, Store, StoreOptions, Write,
+    encryption::ACTIVE_KEY,
     engine::{EngineError, RangeQuery, embedded::FILE_NAME},
     restore,
 };
@@ -17,6 +19,16 @@ const MAX_TXN_WRITES: usize = 100;
 const MAX_TXN_BYTES: usize = 512 << 10;
 /// The number of objects read per page.
 const PAGE_SIZE: usize = 1_000;
+
+/// The state blob that is not empty while a migration into the store is unfinished.
+const UNFINISHED: &str = "migration/unfinished";
+
+impl Store {
+    /// Returns whether a migration into this store failed or is still running. Such a store must not be served.
+    pub fn has_unfinished_migration(&self) -> bool {
+        self.state(UNFINISHED).is_some_and(|mark| !mark.is_empty())
+    }
+}
 
 /// The object count and checksum of a store, used to compare two stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,9 +46,11 @@ pub enum MigrateError {
     NotEmpty(u64),
     #[error("the source store is empty")]
     Empty,
-    #[error("{0}")]
+    #[error("failed to read a store during the migration: {0}")]
     Read(#[from] EngineError),
-    #[error("{0}")]
+    #[error(
+        "failed to write to the destination, which is not served until a migration succeeds: {0}"
+    )]
     Write(#[from] CommitError),
     #[error("{0}")]
     Open(#[from] OpenError),
@@ -52,13 +66,29 @@ pub enum MigrateError {
 /// Copies all objects and state blobs into an empty store, then reads the objects back to verify the checksum.
 ///
 /// Objects get new revisions from the destination. Clients that resume from an old revision get an Expired error and relist.
-/// A failure can leave a partial copy in the destination; the content of the source is never changed.
+/// After a failure the destination is marked as [unfinished](Store::has_unfinished_migration), and the next migration starts it
+/// over. The content of the source is never changed. If the source is encrypted, the destination needs the same keys.
 pub async fn migrate(from: &Store, to: &Store) -> Result<ContentSummary, MigrateError> {
+    if from.has_unfinished_migration() {
+        return Err(EngineError::failed(
+            "the source is itself the destination of an unfinished migration",
+        )
+        .into());
+    }
+    if to.has_unfinished_migration() {
+        clear(to).await?;
+    }
     let existing = content(to).await?;
     if existing.objects > 0 {
         return Err(MigrateError::NotEmpty(existing.objects));
     }
     from.checkpoint().await?;
+    to.set_state(UNFINISHED, Bytes::from_static(b"true"))
+        .await?;
+    // The active key comes first, so that no Secret is ever written in plain text.
+    if let Some(id) = from.state(ACTIVE_KEY) {
+        to.set_state(ACTIVE_KEY, id).await?;
+    }
     let mut writes = Vec::new();
     let mut bytes = 0;
     let mut hash = ContentHasher::default();
@@ -67,7 +97,7 @@ pub async fn migrate(from: &Store, to: &Store) -> Result<ContentSummary, Migrate
         hash.add(&key, &body);
         let size = body.json.len();
         if writes.len() == MAX_TXN_WRITES || (bytes > 0 && bytes + size > MAX_TXN_BYTES) {
-            to.commit(std::mem::take(&mut writes)).await?;
+            commit(to, std::mem::take(&mut writes)).await?;
             bytes = 0;
         }
         bytes += size;
@@ -77,15 +107,55 @@ pub async fn migrate(from: &Store, to: &Store) -> Result<ContentSummary, Migrate
             change: Change::Put(body),
         });
     }
-    to.commit(writes).await?;
-    for (name, value) in from.states() {
+    commit(to, writes).await?;
+    for (name, value) in from
+        .states()
+        .into_iter()
+        .filter(|(name, _)| &**name != UNFINISHED)
+    {
         to.set_state(&name, value).await?;
     }
     let (sent, arrived) = (hash.finish(), content(to).await?);
-    if sent == arrived {
-        Ok(sent)
-    } else {
-        Err(MigrateError::Different { sent, arrived })
+    if sent != arrived {
+        return Err(MigrateError::Different { sent, arrived });
+    }
+    to.set_state(UNFINISHED, Bytes::new()).await?;
+    Ok(sent)
+}
+
+/// Commits a batch. If it is too large, the error names its largest object.
+async fn commit(to: &Store, writes: Vec<Write>) -> Result<(), CommitError> {
+    let largest = writes.iter().max_by_key(|write| write.bytes());
+    let largest = largest.map(|write| (write.key.clone(), write.bytes()));
+    match (to.commit(writes).await, largest) {
+        (Err(CommitError::TooLarge(why)), Some((key, bytes))) => {
+            Err(CommitError::TooLarge(format!(
+                "{} {} has {bytes} bytes ({why}); delete it, or raise etcd's --max-request-bytes",
+                key.resource.plural(),
+                key.path
+            )))
+        }
+        (outcome, _) => outcome.map(drop),
+    }
+}
+
+/// Deletes the objects that an unfinished migration has copied.
+async fn clear(store: &Store) -> Result<(), MigrateError> {
+    loop {
+        let query = RangeQuery {
+            limit: MAX_TXN_WRITES,
+            ..RangeQuery::default()
+        };
+        let objects = store.engine().range(query).await?.objects;
+        if objects.is_empty() {
+            return Ok(());
+        }
+        let deletions = objects.iter().map(|object| Write {
+            key: object.key.clone(),
+            precondition: Precondition::At(object.revision),
+            change: Change::Delete,
+        });
+        store.commit(deletions.collect()).await?;
     }
 }
 
@@ -100,7 +170,12 @@ pub async fn migrate_into(from: &Store, dir: &Path) -> Result<ContentSummary, Mi
         _ => {}
     }
     std::fs::create_dir_all(&staging_dir).map_err(failed)?;
-    let store = Store::open(&staging_dir, StoreOptions::without_attributes()).await?;
+    let store = Store::open_with_keys(
+        &staging_dir,
+        StoreOptions::without_attributes(),
+        from.keyring().clone(),
+    )
+    .await?;
     let content = migrate(from, &store).await?;
     store.close().await?;
     let into = staging_dir.join("restored");

@@ -49,7 +49,8 @@ pub fn restore(from: &Path, to_dir: &Path) -> Result<RestoreSummary, OpenError> 
 }
 
 fn restore_to(from: &Path, partial: &Path, to_dir: &Path) -> Result<RestoreSummary, OpenError> {
-    std::fs::copy(from, partial).map_err(|source| io_error(from, source))?;
+    std::fs::File::open(from).map_err(|source| io_error(from, source))?;
+    std::fs::copy(from, partial).map_err(|source| io_error(partial, source))?;
     #[cfg(unix)]
     {
         // The store contains Secrets, so do not inherit the permissions of the backup.

@@ -18,8 +18,10 @@ use crate::{
     Body, CommitError, Expired, Key, ListQuery, Listing, Object, OpenError, Revision, Scope,
     Statistics, StoreOptions, Watch, Write,
     cache::Cache,
+    encryption::{ACTIVE_KEY, Keyring, cipher::Cipher, engine::EncryptingEngine},
     engine::{
         Blob, Engine, EngineError, FIRST_REVISION, History, RangeQuery, Sink, TransactError,
+        embedded,
         embedded::{EmbeddedEngine, FILE_NAME},
         leadership::{Fence, Leadership},
         memory::MemoryEngine,
@@ -38,18 +40,42 @@ pub struct Store {
 struct Inner {
     cache: Arc<Cache>,
     engine: Box<dyn Engine>,
+    cipher: Arc<Cipher>,
     maintenance: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
 impl Store {
-    /// Opens or creates `dir/store.redb`. Must be called in a tokio runtime.
+    /// Opens or creates `dir/store.redb`, which must not be encrypted. Must be called in a tokio runtime.
     pub async fn open(dir: &Path, options: StoreOptions) -> Result<Self, OpenError> {
+        Self::open_with_keys(dir, options, Keyring::default()).await
+    }
+
+    /// Opens like [`open`](Self::open), with the keys that an encrypted store needs.
+    pub async fn open_with_keys(
+        dir: &Path,
+        options: StoreOptions,
+        keyring: Keyring,
+    ) -> Result<Self, OpenError> {
+        let cipher = Arc::new(Cipher::new(keyring, Arc::clone(&options.attributes)));
+        let key_error =
+            |error| embedded::io_error(&dir.join(FILE_NAME), std::io::Error::other(error));
+        if let Some(id) = embedded::peek_state(dir, ACTIVE_KEY) {
+            cipher.require_key(&id, "the store").map_err(key_error)?;
+        }
+        let engine = EmbeddedEngine::open(dir, &options).await?;
+        let opened = Self::decrypting(Box::new(engine), &options, Arc::clone(&cipher)).await;
+        opened.map_err(|error| match cipher.failure.get() {
+            Some(_) => key_error(error),
+            None => embedded::damaged_error(dir, error),
+        })
+    }
+
+    /// Opens `dir/store.redb` without keys, to back it up or to read what is not confidential. Encrypted objects are not JSON.
+    pub async fn open_without_decrypting(dir: &Path) -> Result<Self, OpenError> {
+        let options = StoreOptions::without_attributes();
         let engine = EmbeddedEngine::open(dir, &options).await?;
         let opened = Self::from_engine(Box::new(engine), &options).await;
-        opened.map_err(|error| OpenError::Damaged {
-            path: dir.to_owned(),
-            reason: error.to_string(),
-        })
+        opened.map_err(|error| embedded::damaged_error(dir, error))
     }
 
     /// Returns whether `dir` contains a store file.
@@ -57,15 +83,26 @@ impl Store {
         dir.join(FILE_NAME).exists()
     }
 
-    /// Opens the store under a key prefix in etcd. Must be called in a tokio runtime.
+    /// Opens the store under a key prefix in etcd, which must not be encrypted. Must be called in a tokio runtime.
     #[cfg(feature = "etcd")]
     pub async fn open_etcd(etcd: &EtcdOptions, options: StoreOptions) -> Result<Self, OpenError> {
+        Self::open_etcd_with_keys(etcd, options, Keyring::default()).await
+    }
+
+    /// Opens like [`open_etcd`](Self::open_etcd), with the keys that an encrypted store needs.
+    #[cfg(feature = "etcd")]
+    pub async fn open_etcd_with_keys(
+        etcd: &EtcdOptions,
+        options: StoreOptions,
+        keyring: Keyring,
+    ) -> Result<Self, OpenError> {
+        let cipher = Arc::new(Cipher::new(keyring, Arc::clone(&options.attributes)));
         let failed = |error: EngineError| OpenError::Etcd {
             endpoints: etcd.endpoints.join(","),
             reason: error.to_string(),
         };
         let engine = EtcdEngine::open(etcd, &options).await.map_err(failed)?;
-        Self::from_engine(Box::new(engine), &options)
+        Self::decrypting(Box::new(engine), &options, cipher)
             .await
             .map_err(failed)
     }
@@ -84,15 +121,41 @@ impl Store {
             inner: Arc::new(Inner {
                 cache,
                 engine: Box::new(engine),
+                cipher: Arc::new(Cipher::new(
+                    Keyring::default(),
+                    Arc::clone(&options.attributes),
+                )),
                 maintenance: Mutex::default(),
             }),
         }
     }
 
-    /// Fills the watch cache from `engine`, subscribes it to later changes and starts the maintenance task.
+    async fn decrypting(
+        inner: Box<dyn Engine>,
+        options: &StoreOptions,
+        cipher: Arc<Cipher>,
+    ) -> Result<Self, EngineError> {
+        let engine = EncryptingEngine {
+            inner,
+            cipher: Arc::clone(&cipher),
+        };
+        Self::load(Box::new(engine), options, cipher).await
+    }
+
+    /// Opens a store that passes values to `engine` as they are.
     pub(crate) async fn from_engine(
         engine: Box<dyn Engine>,
         options: &StoreOptions,
+    ) -> Result<Self, EngineError> {
+        let cipher = Cipher::new(Keyring::default(), Arc::clone(&options.attributes));
+        Self::load(engine, options, Arc::new(cipher)).await
+    }
+
+    /// Fills the watch cache from `engine`, subscribes it to later changes and starts the maintenance task.
+    async fn load(
+        engine: Box<dyn Engine>,
+        options: &StoreOptions,
+        cipher: Arc<Cipher>,
     ) -> Result<Self, EngineError> {
         let cache = Arc::new(Cache::new(options));
         let mut query = RangeQuery {
@@ -117,6 +180,7 @@ impl Store {
         let inner = Arc::new(Inner {
             cache,
             engine,
+            cipher,
             maintenance: Mutex::default(),
         });
         let upkeep = tokio::spawn(maintenance(
@@ -242,6 +306,10 @@ impl Store {
 
     pub(crate) fn states(&self) -> Vec<(Arc<str>, Bytes)> {
         self.inner.cache.states()
+    }
+
+    pub(crate) fn cipher(&self) -> &Cipher {
+        &self.inner.cipher
     }
 
     pub(crate) fn engine(&self) -> &dyn Engine {

@@ -251,7 +251,7 @@ async fn invalid_values_and_unsupported_formats_are_rejected() {
     store.close().await.expect("closed");
     let format_key = format!("/{}/format", etcd.prefix);
     for (etcd_key, value, expected) in [
-        (&format_key, "2", "has format 2"),
+        (&format_key, "3", "has format 3"),
         (&format_key, "1", etcd_key.as_str()),
     ] {
         own.ctl(&["put", etcd_key, value]);

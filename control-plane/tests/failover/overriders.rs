@@ -43,6 +43,7 @@ fn overridden_workload(spec: &Value) -> String {
         namespace: String::new(),
         name: "p".into(),
         decode_error: None,
+        limited_to: None,
         spec,
     };
     let mut object = workload();

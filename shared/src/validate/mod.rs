@@ -2,11 +2,13 @@
 //!
 //! These functions run after [`crate::decode`] has checked the JSON types.
 
+pub mod capacity;
 pub mod cluster;
 pub mod names;
 mod overrides;
 mod placement;
 mod policy;
+mod tenancy;
 mod url;
 
 pub use cluster::{cluster, cluster_update};
@@ -14,6 +16,7 @@ pub use overrides::override_policy;
 pub use placement::{affinity, placement};
 pub use policy::{propagation_policy, taint_policy};
 use serde_json::Value;
+pub use tenancy::{federated_resource_quota, placement_restriction};
 
 use crate::{binding::ResourceBindingSpec, field::FieldError, work::WorkSpec};
 

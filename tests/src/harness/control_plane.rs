@@ -255,6 +255,19 @@ impl ControlPlane {
         self.restart().await;
     }
 
+    /// Restarts the control plane with further flags for this start only. Asserts that it fails, and returns what it printed.
+    pub async fn fail_to_restart(&mut self, flags: &[&str]) -> String {
+        self.process.kill();
+        let (kept, logged) = (self.extra.len(), self.process.log().len());
+        self.extra.extend(flags.iter().map(ToString::to_string));
+        self.restart_without_waiting();
+        self.extra.truncate(kept);
+        let exit = async || self.process.exit_status().ok_or("it is running");
+        let status = eventually("the control plane refuses to start", START_TIMEOUT, exit).await;
+        assert!(!status.success(), "{status}");
+        self.process.log().split_off(logged)
+    }
+
     pub fn kubectl(&self) -> Kubectl {
         self.kubectl_with(&self.admin_kubeconfig())
     }
@@ -319,6 +332,12 @@ impl ControlPlane {
 
     /// Runs a control plane subcommand against the data directory, and returns its standard output.
     pub fn command(&self, arguments: &[&str]) -> String {
+        self.try_command(arguments)
+            .unwrap_or_else(|printed| panic!("{arguments:?}: {printed}"))
+    }
+
+    /// Like [`command`](Self::command), but returns all that a failing command prints.
+    pub fn try_command(&self, arguments: &[&str]) -> Result<String, String> {
         let mut command = Command::new(program(PROGRAM));
         command
             .args(arguments)
@@ -328,22 +347,26 @@ impl ControlPlane {
             .output()
             .unwrap_or_else(|error| panic!("{arguments:?}: {error}"));
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        assert!(
-            output.status.success(),
-            "{arguments:?}: {}{}",
-            text(&output.stdout),
-            text(&output.stderr)
-        );
-        text(&output.stdout)
+        if output.status.success() {
+            Ok(text(&output.stdout))
+        } else {
+            Err(text(&output.stdout) + &text(&output.stderr))
+        }
     }
 
     /// Runs `token create`, and returns the agent flags that it prints.
     pub fn join_flags(&self, cluster: &str) -> Vec<String> {
-        let printed = self.command(&["token", "create", "--cluster-name", cluster]);
+        self.join_flags_with(&["--cluster-name", cluster])
+    }
+
+    /// Runs `token create` with these flags, and returns the agent flags that it prints, without a placeholder for the name.
+    pub fn join_flags_with(&self, flags: &[&str]) -> Vec<String> {
+        let printed = self.command(&[&["token", "create"], flags].concat());
         let line = printed
             .lines()
             .find_map(|line| line.trim().strip_prefix("evenkeel-agent "))
             .unwrap_or_else(|| panic!("no command line for an agent in: {printed}"));
+        let line = line.replace("--cluster-name CLUSTER-NAME", "");
         line.split_whitespace().map(Into::into).collect()
     }
 

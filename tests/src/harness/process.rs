@@ -76,6 +76,17 @@ impl Process {
             .unwrap_or_default()
     }
 
+    /// Waits until the log contains `text`.
+    pub async fn wait_for_log(&self, text: &str) {
+        let has_it = async || self.log().contains(text).then_some(()).ok_or("it does not");
+        super::eventually(
+            &format!("the {} logs {text:?}", self.name),
+            Duration::from_secs(40),
+            has_it,
+        )
+        .await;
+    }
+
     /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
@@ -166,6 +177,11 @@ pub fn resident(pid: u32) -> Option<u64> {
 /// Returns the peak resident memory of a process in bytes.
 pub fn peak_resident(pid: u32) -> Option<u64> {
     bytes_of(pid, "VmHWM:")
+}
+
+/// Returns the resident memory of a process that no file backs, in bytes. A container's limit cannot reclaim it.
+pub fn anonymous_resident(pid: u32) -> Option<u64> {
+    bytes_of(pid, "RssAnon:")
 }
 
 fn bytes_of(pid: u32, field: &str) -> Option<u64> {

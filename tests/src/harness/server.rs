@@ -153,6 +153,11 @@ impl Server {
         let mut failed = Vec::new();
         for step in transcript::steps(case.script) {
             let (code, text) = self.run(&step.command, &folder, &namespace).await;
+            // The scripts also run against kube-apiserver, where such kinds are no templates.
+            let lines = text
+                .split_inclusive('\n')
+                .filter(|line| !line.contains("is a template for member clusters"));
+            let text: String = lines.collect();
             let expected = step
                 .output
                 .iter()

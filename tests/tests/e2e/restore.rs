@@ -123,7 +123,7 @@ async fn a_control_plane_with_an_empty_store_deletes_nothing_in_members() {
     let (data, old) = (fleet.control_plane.data_dir(), folder.join("old"));
     clear_data_dir(&data, &old);
     restore_credentials(&data, &old);
-    fleet.control_plane.restart().await;
+    fleet.control_plane.restart_with("--reinitialize").await;
     throughout(
         "nothing is deleted",
         Duration::from_secs(3),

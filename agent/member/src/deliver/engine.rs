@@ -18,6 +18,7 @@ use tokio::{
 };
 
 use super::{
+    abridged::{abridge, is_abridged},
     autoscaler::{self, AutoscalerSink},
     entries::{ControllerState, Effect, Observation, observation_effect, work_version},
     manifest::ObjectKey,
@@ -34,7 +35,8 @@ use crate::{
 
 /// The maximum number of Works that are reconciled concurrently.
 const MAX_CONCURRENT_RECONCILES: usize = 8;
-const CHANNEL_CAPACITY: usize = 256;
+/// The events that may wait for the controller. Each can hold an object of more than a megabyte.
+const CHANNEL_CAPACITY: usize = 4;
 /// Drift that recurs within this time indicates a competing controller, so further corrections back off.
 const DRIFT_LOOP_WINDOW: Duration = Duration::from_secs(10);
 
@@ -71,10 +73,10 @@ impl Sink<Work> for WorkSink {
         self.1.see(&event);
         let event = match event {
             Event::Restart => Event::Restart,
-            Event::Listed(work) => Event::Listed(Box::new(work)),
+            Event::Listed(work) => Event::Listed(Box::new(abridge(work))),
             Event::Synced => Event::Synced,
-            Event::Changed(work) => Event::Changed(Box::new(work)),
-            Event::Deleted(work) => Event::Deleted(Box::new(work)),
+            Event::Changed(work) => Event::Changed(Box::new(abridge(work))),
+            Event::Deleted(work) => Event::Deleted(Box::new(abridge(work))),
         };
         // The receiver is dropped only at shutdown.
         let _ = self.0.send(ControllerEvent::Work(event)).await;
@@ -141,7 +143,10 @@ impl WorkController {
                         self.sync_object_watches(&mut state, &mut watchers, &sender);
                         self.watch_autoscalers(&mut state, &mut watchers, &autoscaler_sender);
                     }
-                    Err(error) => tracing::error!(%error, "Work reconcile task failed"),
+                    Err(error) => {
+                        tracing::error!(%error, "Work reconcile task failed");
+                        state.large_reconcile = None;
+                    }
                 },
                 // Both senders live as long as the agent.
                 Ok(()) = self.served.changed() => state.retry_all(),
@@ -172,9 +177,10 @@ impl WorkController {
     ) {
         // Request paths are unknown until the first API discovery has succeeded.
         let is_discovered = self.served.borrow().known;
+        let mut postponed = Vec::new();
         while is_discovered && reconciles.len() < MAX_CONCURRENT_RECONCILES {
-            let Some((_, name)) = state.queue.pop_first() else {
-                return;
+            let Some((rank, name)) = state.queue.pop_first() else {
+                break;
             };
             let Some(entry) = state.entries.get_mut(&name) else {
                 continue;
@@ -183,13 +189,26 @@ impl WorkController {
                 entry.requeue = true;
                 continue;
             }
+            // An apply holds several copies of its manifest, so large Works are applied one at a time.
+            if is_abridged(&entry.work) {
+                if state.large_reconcile.is_some() {
+                    postponed.push((rank, name));
+                    continue;
+                }
+                state.large_reconcile = Some(name.clone());
+            }
             entry.running = true;
             let diagnose = entry.next_diagnosis.take_if(|due| *due <= Instant::now());
             let (work, objects) = (Arc::clone(&entry.work), entry.objects.clone());
             let reconciler = self.reconciler(state, diagnose.is_some());
-            reconciles
-                .spawn(async move { (Arc::clone(&work), reconciler.run(work, objects).await) });
+            reconciles.spawn(async move {
+                (
+                    Arc::clone(&work),
+                    reconciler.run_cached(work, objects).await,
+                )
+            });
         }
+        state.queue.extend(postponed);
     }
 
     fn finish_reconcile(
@@ -199,6 +218,7 @@ impl WorkController {
         reconciled: ReconcileOutcome,
     ) {
         let name = work.name();
+        state.large_reconcile.take_if(|running| running == name);
         let works = &self.metrics.works;
         let outcome = match &reconciled.error {
             None => metrics::OK,
@@ -236,7 +256,7 @@ impl WorkController {
             if let Some(newer) = reconciled.work
                 && work_version(&newer) >= work_version(&entry.work)
             {
-                entry.work = Arc::new(newer);
+                entry.work = Arc::new(abridge(newer));
             }
             let again = std::mem::take(&mut entry.requeue);
             let retry = reconciled.error.is_some().then(|| entry.backoff.wait());

@@ -133,6 +133,8 @@ pub struct ControllerState {
     /// The Works that are ready to be reconciled, ordered by apply rank and then by name.
     pub queue: BTreeSet<(u8, String)>,
     pub timers: BTreeSet<(Instant, String)>,
+    /// The abridged Work that is being reconciled.
+    pub large_reconcile: Option<String>,
     /// The names of the Works seen so far by the list in progress.
     listing: Option<HashSet<String>>,
     /// The Works whose removals are deferred until the list of Works is complete.

@@ -10,9 +10,11 @@
 //! | Fields that the member controls | [`retention`], [`autoscaler`] |
 //! | Manifests that server-side apply rejects | [`duplicate_keys`] |
 //! | Running a Job only once | [`job`] |
+//! | Caching large Works as digests | [`abridged`] |
 //! | Drift detection | [`projection`] |
 //! | Status reporting | [`reflect`], [`health`], [`diagnosis`], [`redact`] |
 
+mod abridged;
 mod apply;
 mod autoscaler;
 mod conflict;

@@ -9,6 +9,7 @@ use evenkeel_shared::{
 use serde_json::{Value, json};
 
 use super::{
+    abridged::is_abridged,
     diagnosis,
     health::health,
     manifest::{ObjectKey, digest, with_tracking_metadata},
@@ -149,6 +150,27 @@ fn work_path(namespace: &str, name: &str) -> String {
 }
 
 impl Reconciler {
+    /// Reconciles a Work from the cache. An abridged one is read again, unless it is being deleted.
+    pub async fn run_cached(&self, work: Arc<Work>, cached: AppliedObjects) -> ReconcileOutcome {
+        if work.metadata.deletion_timestamp.is_some() || !is_abridged(&work) {
+            return self.run(work, cached).await;
+        }
+        match self.find_work(work.namespace(), work.name()).await {
+            Ok(Some(whole)) if whole.metadata.uid == work.metadata.uid => {
+                self.run(Arc::new(whole), cached).await
+            }
+            // The watch is about to report that the Work is gone.
+            Ok(_) => ReconcileOutcome::new(cached),
+            Err(failure) => {
+                let mut reconciled = ReconcileOutcome::new(cached);
+                reconciled.fail(format!(
+                    "failed to read Work from the control plane: {failure}"
+                ));
+                reconciled
+            }
+        }
+    }
+
     /// Reconciles the Work once. `cached` holds the objects that earlier reconciles applied.
     pub async fn run(&self, work: Arc<Work>, cached: AppliedObjects) -> ReconcileOutcome {
         if work.metadata.deletion_timestamp.is_some() {

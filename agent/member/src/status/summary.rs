@@ -46,6 +46,18 @@ pub fn resource_summary(cache: &NodePodCache, models: &[ResourceModel]) -> Resou
     }
 }
 
+/// Replaces a summary that the control plane would reject by an empty one. A Node with absurd values then costs its cluster
+/// the capacity, and not the whole status.
+pub(crate) fn plausible(summary: ResourceSummary) -> ResourceSummary {
+    match evenkeel_shared::validate::capacity::resource_summary(&summary).first() {
+        None => summary,
+        Some(error) => {
+            tracing::warn!(%error, "the member's Nodes report implausible resources, so no capacity is reported");
+            ResourceSummary::default()
+        }
+    }
+}
+
 pub(super) fn add_scaled(sum: &mut ResourceList, amounts: &ResourceAmounts, times: u32) {
     for (name, amount) in amounts.iter() {
         let amount = amount.times(times);

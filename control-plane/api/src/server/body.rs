@@ -11,12 +11,8 @@ use futures::Stream;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Server, handle::authenticate, peer::Peer};
-use crate::{
-    audit::WatchAuditGuard,
-    auth::{UserInfo, chain},
-    render::list::ListEncoder,
-};
+use super::{Server, watch_access::WatchAccess};
+use crate::{audit::WatchAuditGuard, render::list::ListEncoder};
 
 /// The body of a response.
 pub struct Body {
@@ -35,31 +31,8 @@ enum Content {
 /// A watch stream, with the permit that counts it against `max_watches` until it is dropped.
 struct Watch {
     events: Pin<Box<dyn Stream<Item = Bytes> + Send>>,
-    identity: Option<Box<WatchIdentity>>,
+    access: Option<Box<WatchAccess>>,
     _permit: OwnedSemaphorePermit,
-}
-
-/// The user who opened a watch with a client certificate. The watch ends once the certificate stops authenticating that user.
-struct WatchIdentity {
-    peer: Arc<Peer>,
-    user: Arc<UserInfo>,
-    /// The generation of the authenticators at the last check.
-    generation: Option<u64>,
-}
-
-impl WatchIdentity {
-    fn is_authenticated(&mut self, server: &Server) -> bool {
-        let generation = Some(chain::edition(&server.authenticators));
-        if generation == self.generation {
-            return true;
-        }
-        let is_authenticated =
-            authenticate(server, &self.peer, None).is_ok_and(|user| user == self.user);
-        if is_authenticated {
-            self.generation = generation;
-        }
-        is_authenticated
-    }
 }
 
 impl Body {
@@ -79,7 +52,7 @@ impl Body {
         server.metrics.watches.inc();
         let watch = Watch {
             events: Box::pin(events),
-            identity: None,
+            access: None,
             _permit: permit,
         };
         Self::new(server, Content::Watch(watch))
@@ -97,14 +70,10 @@ impl Body {
         matches!(self.content, Content::Watch(_))
     }
 
-    /// Binds a watch to its user: it continues only while the connection's certificate authenticates as `user`.
-    pub(super) fn set_watch_identity(&mut self, peer: Arc<Peer>, user: Arc<UserInfo>) {
+    /// Makes a watch continue only while its access is valid.
+    pub(super) fn set_watch_access(&mut self, access: WatchAccess) {
         if let Content::Watch(watch) = &mut self.content {
-            watch.identity = Some(Box::new(WatchIdentity {
-                peer,
-                user,
-                generation: None,
-            }));
+            watch.access = Some(Box::new(access));
         }
     }
 
@@ -135,13 +104,18 @@ impl HttpBody for Body {
             Content::Whole(bytes) => Some(std::mem::take(bytes)).filter(|bytes| !bytes.is_empty()),
             Content::List(list) => list.next_chunk(),
             Content::Watch(watch) => {
-                let events = std::task::ready!(watch.events.as_mut().poll_next(context));
-                let identity = &mut watch.identity;
-                events.filter(|_| {
-                    identity
-                        .as_mut()
-                        .is_none_or(|identity| identity.is_authenticated(&this.server))
-                })
+                let (access, server) = (watch.access.as_mut(), &this.server);
+                match watch.events.as_mut().poll_next(context) {
+                    Poll::Ready(events) => {
+                        events.filter(|_| access.is_none_or(|access| access.is_valid(server)))
+                    }
+                    Poll::Pending => {
+                        if access.is_none_or(|access| access.is_valid_while_idle(server, context)) {
+                            return Poll::Pending;
+                        }
+                        None
+                    }
+                }
             }
         };
         if let Some(chunk) = &chunk {

@@ -9,8 +9,9 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Limits, NonResourceHandler, PriorityClassifier, PriorityLevel, ReadinessCheck, RoleFn, Server,
-    VersionInfo, discovery, metrics::Metrics, priority::PriorityLevels, user_limits::UserLimiter,
+    DEFAULT_CORES_PER_IDENTITY, Limits, NonResourceHandler, PriorityClassifier, PriorityLevel,
+    ReadinessCheck, RedactionFn, RoleFn, Server, VersionInfo, cpu_budget::CpuBudget, discovery,
+    metrics::Metrics, priority::PriorityLevels, user_limits::UserLimiter,
 };
 use crate::{
     audit::Audit,
@@ -41,6 +42,8 @@ impl ServerBuilder {
                 audit: None,
                 priority_levels: PriorityLevels::new(&limits),
                 user_limiter: UserLimiter::new(&limits),
+                cpu_budget: CpuBudget::new(DEFAULT_CORES_PER_IDENTITY),
+                redaction: None,
                 classify_priority: Arc::new(|_, _| PriorityLevel::Others),
                 watches: Arc::new(Semaphore::new(limits.max_watches)),
                 limits,
@@ -105,6 +108,20 @@ impl ServerBuilder {
         self.server.user_limiter = UserLimiter::new(&limits);
         self.server.watches = Arc::new(Semaphore::new(limits.max_watches));
         self.server.limits = limits;
+        self
+    }
+
+    /// Sets the processors that one user's costly requests may use on average. 0 disables the budget.
+    #[must_use]
+    pub fn cores_per_identity(mut self, cores: f64) -> Self {
+        self.server.cpu_budget = CpuBudget::new(cores);
+        self
+    }
+
+    /// Sets the function that hides parts of objects from some users. It applies to every response.
+    #[must_use]
+    pub fn redaction(mut self, redaction: RedactionFn) -> Self {
+        self.server.redaction = Some(redaction);
         self
     }
 

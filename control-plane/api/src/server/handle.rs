@@ -22,6 +22,7 @@ use super::{
     resource,
     user_limits::UserPermit,
     verb::select,
+    watch_access::WatchAccess,
 };
 use crate::{
     audit,
@@ -103,10 +104,17 @@ where
             ),
         ),
     };
-    if response.body().is_watch() && peer.certificate.is_some() && bearer(&parts.headers).is_none()
-    {
-        let body = response.body_mut();
-        body.set_watch_identity(Arc::clone(&peer), Arc::clone(&info.authenticated_user));
+    if response.body().is_watch() {
+        response.body_mut().set_watch_access(WatchAccess {
+            peer: Arc::clone(&peer),
+            bearer: bearer(&parts.headers).map(str::to_owned),
+            authenticated_user: Arc::clone(&info.authenticated_user),
+            user: Arc::clone(&info.user),
+            attributes: info.attributes.clone(),
+            verified: None,
+            idle_check: (info.priority_level == PriorityLevel::Others)
+                .then(WatchAccess::idle_timer),
+        });
     }
     write_audit_event(&server, &peer, &parts, &info, &mut response);
     observe_request(&server, &parts, &info, &response, started);
@@ -265,10 +273,9 @@ where
     info.authenticated_user = authenticate(server, peer, bearer(&parts.headers))?;
     info.user = Arc::clone(&info.authenticated_user);
     let query = Query::parse(parts.uri.query().unwrap_or_default());
-    query.duration("timeout").map_err(|why| {
-        let what = "invalid timeout specified in the request URL";
-        StatusError::bad_request(format!("{what} - {why}"))
-    })?;
+    query
+        .duration("timeout")
+        .map_err(StatusError::bad_request)?;
     let path = parts.uri.path();
     let route = path::parse(path).ok_or_else(|| {
         StatusError::bad_request(format!("the path {path} is not properly escaped"))

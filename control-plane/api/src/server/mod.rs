@@ -4,6 +4,8 @@
 //! - [`limits`]: size, concurrency and time limits
 //! - `priority`: priority levels, each with its own concurrency limit
 //! - `user_limits`: per-user concurrency and rate limits
+//! - `cpu_budget`: the CPU time of costly requests
+//! - `watch_access`: ends a watch whose access is revoked
 //! - `peer`: the client of a connection, and its cached identity
 //! - `serve`: listeners, TLS, connections, shutdown
 //! - `handle`: the handler chain of a request
@@ -14,6 +16,7 @@
 
 pub mod body;
 pub mod builder;
+mod cpu_budget;
 pub(crate) mod discovery;
 pub(crate) mod handle;
 pub(crate) mod health;
@@ -28,10 +31,12 @@ pub(crate) mod serve;
 mod user_limits;
 pub(crate) mod verb;
 pub mod version;
+mod watch_access;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+pub use cpu_budget::DEFAULT_CORES_PER_IDENTITY;
 use evenkeel_runtime::Runtime;
 use evenkeel_store::{Resource, Store};
 use futures::future::BoxFuture;
@@ -47,7 +52,7 @@ pub use crate::compat::server::*;
 use crate::{
     audit::Audit,
     auth::{Admission, Authenticator, Authorizer, Observer, UserInfo},
-    kind::Registry,
+    kind::{Conversion, Kind, Registry},
 };
 
 /// A readiness check, which returns the reason if a component is not ready.
@@ -55,6 +60,9 @@ pub type ReadinessCheck = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// A function that returns this replica's role in one word, such as `leader`.
 pub type RoleFn = Arc<dyn Fn() -> &'static str + Send + Sync>;
+
+/// A function that returns, for a user who may not see all of a kind's objects, a conversion whose `read` removes the rest.
+pub type RedactionFn = Arc<dyn Fn(&UserInfo, &Kind) -> Option<Arc<dyn Conversion>> + Send + Sync>;
 
 /// The handler of a non-resource endpoint. Requests are authorized by path, with the lower-case HTTP method as the verb.
 pub trait NonResourceHandler: Send + Sync {
@@ -92,6 +100,8 @@ pub struct Server {
     priority_levels: priority::PriorityLevels,
     classify_priority: PriorityClassifier,
     user_limiter: user_limits::UserLimiter,
+    cpu_budget: cpu_budget::CpuBudget,
+    redaction: Option<RedactionFn>,
     /// One permit for each watch that may be open.
     watches: Arc<Semaphore>,
     /// Cancelled when the server shuts down.

@@ -16,6 +16,7 @@ use serde_json::json;
 use super::{
     Server,
     body::Body,
+    cpu_budget::COSTLY_BYTES,
     handle,
     handle::RequestInfo,
     non_resource,
@@ -28,7 +29,10 @@ use super::{
 use crate::{
     audit::AuditContext,
     clock,
-    kind::{ConnectSubresource, Kind, KindScope, Storage, SubresourceKind, Table, VirtualResource},
+    kind::{
+        ConnectSubresource, Conversion, Kind, KindScope, Storage, SubresourceKind, Table,
+        VirtualResource,
+    },
     loopback::Client,
     object::{encode, meta},
     render,
@@ -103,6 +107,18 @@ where
         });
     }
     let deprecation = kind.deprecation.clone();
+    let redaction = server
+        .redaction
+        .as_ref()
+        .and_then(|of| of(&info.user, &kind));
+    // A read decodes objects only to show them. A write must see them whole, so only its response is redacted.
+    let kind = match &redaction {
+        Some(redaction) if matches!(info.verb, "get" | "list" | "watch") => Arc::new(Kind {
+            conversion: Some(Arc::clone(redaction)),
+            ..Kind::clone(&kind)
+        }),
+        _ => kind,
+    };
     let call = ResourceRequest {
         user: Arc::clone(&info.user),
         attributes: info.attributes.clone(),
@@ -148,6 +164,7 @@ where
         query,
         call,
         view,
+        redaction,
         priority_level: info.priority_level,
         audit_context: info.audit_context.as_ref(),
     }
@@ -173,6 +190,7 @@ struct ResourceHandler<'a> {
     query: &'a Query,
     call: ResourceRequest,
     view: OutputFormat,
+    redaction: Option<Arc<dyn Conversion>>,
     priority_level: PriorityLevel,
     audit_context: Option<&'a AuditContext>,
 }
@@ -211,15 +229,20 @@ impl ResourceHandler<'_> {
             "watch" if watched && part.is_none() => self.watch().await,
             "create" if action || (!named && post_only && !all_namespaces) => {
                 let bytes = self.read_body(body).await?;
-                self.review(&bytes).await
+                self.compute(&bytes, pin!(self.review(&bytes))).await
             }
             "create" if stored && ((!named && !all_namespaces) || custom) => {
                 let bytes = self.read_body(body).await?;
-                self.write_with_stale_retry(|| self.create(&bytes)).await
+                self.write_with_stale_retry(&bytes, || self.create(&bytes))
+                    .await
             }
             "update" if stored && named && !action => {
+                if part.is_none() {
+                    self.reject_if_redacted()?;
+                }
                 let bytes = self.read_body(body).await?;
-                self.write_with_stale_retry(|| self.update(&bytes)).await
+                self.write_with_stale_retry(&bytes, || self.update(&bytes))
+                    .await
             }
             "update" if stored && custom => Err(StatusError::bad_request("name must be provided")),
             "patch" if stored && custom && !named => {
@@ -228,16 +251,22 @@ impl ResourceHandler<'_> {
             }
             "patch" if stored && named && !action && !put_only => {
                 patch::check_patch_type(&self.call, self.media())?;
+                if self.media() == MediaType::JsonPatch {
+                    self.reject_if_redacted()?;
+                }
                 let bytes = self.read_body(body).await?;
-                self.write_with_stale_retry(|| self.patch(&bytes)).await
+                self.write_with_stale_retry(&bytes, || self.patch(&bytes))
+                    .await
             }
             "delete" if stored && part.is_none() => {
                 let bytes = self.read_body(body).await?;
-                self.write_with_stale_retry(|| self.delete(&bytes)).await
+                self.write_with_stale_retry(&bytes, || self.delete(&bytes))
+                    .await
             }
             "deletecollection" if stored && self.call.kind.delete_collection && !all_namespaces => {
                 let bytes = self.read_body(body).await?;
-                self.delete_collection(&bytes).await
+                self.compute(&bytes, pin!(self.delete_collection(&bytes)))
+                    .await
             }
             verb => Err(not_allowed(&self.call.kind, verb)),
         }
@@ -292,6 +321,7 @@ impl ResourceHandler<'_> {
     /// Runs a write. A rejection may be due to this replica's stale cache, so it catches up and retries once if it was behind.
     async fn write_with_stale_retry<F>(
         &self,
+        body: &[u8],
         write: impl Fn() -> F,
     ) -> Result<Response<Body>, StatusError>
     where
@@ -299,7 +329,7 @@ impl ResourceHandler<'_> {
     {
         let store = self.server.store();
         let revision_before = store.revision();
-        let outcome = self.with_cpu_slot(pin!(write())).await;
+        let outcome = self.compute(body, pin!(write())).await;
         let is_rejected = outcome
             .as_ref()
             .is_err_and(|failure| matches!(failure.code.as_u16(), 403 | 404 | 409 | 422));
@@ -310,11 +340,60 @@ impl ResourceHandler<'_> {
         if store.revision() == revision_before {
             return outcome;
         }
-        self.with_cpu_slot(pin!(write())).await
+        self.compute(body, pin!(write())).await
     }
 
-    /// Runs `work` with a CPU slot of the request's priority level.
-    async fn with_cpu_slot<F: Future>(&self, work: Pin<&mut F>) -> F::Output {
+    /// Rejects a write to an object of which the user sees only a part. A replacement would drop the rest, and a JSON patch could
+    /// copy it to a visible field.
+    fn reject_if_redacted(&self) -> Result<(), StatusError> {
+        let Some(redaction) = &self.redaction else {
+            return Ok(());
+        };
+        let stored = self.server.store().get(&self.call.key(&self.call.name));
+        let whole: serde_json::Value = stored
+            .and_then(|object| serde_json::from_slice(&object.json).ok())
+            .unwrap_or_default();
+        let mut shown = whole.clone();
+        redaction.read(&mut shown);
+        if shown == whole {
+            return Ok(());
+        }
+        let (kind, why) = (
+            &self.call.kind,
+            "the object holds data that you may not read, so you cannot replace it or send a JSON patch",
+        );
+        Err(StatusError::forbidden(
+            kind.group,
+            kind.plural,
+            &self.call.name,
+            why,
+        ))
+    }
+
+    /// Returns whether the request is expected to take much CPU time. A heartbeat is judged by its size alone.
+    fn is_costly(&self, body: &[u8]) -> bool {
+        let stored = self.server.store().get(&self.call.key(&self.call.name));
+        let bytes = body.len() + stored.map_or(0, |object| object.json.len());
+        match self.priority_level {
+            PriorityLevel::Heartbeats => bytes >= COSTLY_BYTES,
+            _ => bytes >= COSTLY_BYTES || self.server.cpu_budget.was_costly(&self.call.user),
+        }
+    }
+
+    /// Runs the computation of a request: a costly one within its user's CPU budget, any other with a CPU slot of its level.
+    async fn compute<F>(
+        &self,
+        body: &[u8],
+        work: Pin<&mut F>,
+    ) -> Result<Response<Body>, StatusError>
+    where
+        F: Future<Output = Result<Response<Body>, StatusError>>,
+    {
+        let (budget, user) = (&self.server.cpu_budget, &self.call.user);
+        if self.is_costly(body) {
+            return budget.run_costly(user, work).await?;
+        }
+        let work = pin!(budget.run_cheap(user, work));
         self.server
             .priority_levels
             .run_with_cpu_slot(self.priority_level, work)
@@ -332,6 +411,21 @@ impl ResourceHandler<'_> {
 
     async fn get(&self) -> Result<Response<Body>, StatusError> {
         self.ensure_consistent_read().await?;
+        // Plain JSON is a copy of the stored bytes. Any other format is rendered.
+        let is_copy = self.view.accept.encoding == Encoding::Json
+            && self.view.accept.shape == Representation::Whole
+            && !self.view.pretty;
+        if is_copy
+            && self.redaction.is_none()
+            && self.call.subresource.is_none()
+            && matches!(self.call.kind.storage, Storage::Stored)
+        {
+            return self.get_object().await;
+        }
+        self.compute(&[], pin!(self.get_object())).await
+    }
+
+    async fn get_object(&self) -> Result<Response<Body>, StatusError> {
         let part = self
             .call
             .subresource
@@ -351,7 +445,7 @@ impl ResourceHandler<'_> {
     async fn list(&self) -> Result<Response<Body>, StatusError> {
         let options = ListOptions::parse(self.query, false)?;
         self.ensure_consistent_read().await?;
-        self.with_cpu_slot(pin!(self.list_page(&options))).await
+        self.compute(&[], pin!(self.list_page(&options))).await
     }
 
     async fn list_page(&self, options: &ListOptions) -> Result<Response<Body>, StatusError> {
@@ -423,8 +517,18 @@ impl ResourceHandler<'_> {
     async fn delete_collection(&self, bytes: &[u8]) -> Result<Response<Body>, StatusError> {
         let options = DeleteOptions::parse(self.query, self.media(), bytes)?;
         let selection = ListOptions::parse(self.query, false)?;
-        let (page, warnings) =
+        let (mut page, warnings) =
             delete::collection(self.server, &self.call, &selection, &options).await?;
+        if let Some(redaction) = &self.redaction {
+            let conversion = Some(Arc::clone(redaction));
+            let redacted = Kind {
+                conversion,
+                ..Kind::clone(&self.call.kind)
+            };
+            for object in &mut page.objects {
+                *object = encode::served(object, &redacted);
+            }
+        }
         let rendered = render::page(page, &self.call.kind, self.view, self.call.now)?;
         Ok(self.respond(StatusCode::OK, rendered, &warnings))
     }
@@ -473,6 +577,15 @@ impl ResourceHandler<'_> {
 
     /// Renders the response to a write, and records it for the audit log.
     fn write_response(&self, response: &ObjectResponse) -> Result<Response<Body>, StatusError> {
+        let redacted = self.redaction.as_ref().map(|redaction| {
+            let mut object = response.clone().into_value(&self.call.kind);
+            redaction.read(&mut object);
+            ObjectResponse {
+                payload: Payload::Value(object),
+                ..response.clone()
+            }
+        });
+        let response = redacted.as_ref().unwrap_or(response);
         let rendered =
             render::object_response(response, self.response_kind(), self.view, self.call.now)?;
         if let (Some(record), Rendered::Whole(bytes)) = (self.audit_context, &rendered) {

@@ -7,7 +7,7 @@ use evenkeel_api::{
     status::StatusError,
 };
 use evenkeel_shared::{
-    cluster::{ClusterSpec, ClusterStatus},
+    cluster::{ClusterSpec, ClusterStatus, NodeSummary, ResourceSummary},
     condition::whole_second,
     decode,
     field::FieldError,
@@ -16,6 +16,7 @@ use evenkeel_shared::{
     validate, well_known,
 };
 use jiff::Timestamp;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::{
@@ -211,6 +212,19 @@ impl Strategy for ClusterStrategy {
     /// Validates only the status, because a status write leaves the stored spec unchanged.
     fn check_part(&self, _: &str, new: &Value, _: &Value, errors: &mut Vec<FieldError>) {
         errors.extend(check_status::<ClusterSpec, ClusterStatus>(new));
+    }
+
+    /// Rejects implausible capacity, which would attract the replicas of every workload.
+    fn check_reported(&self, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
+        let changed = |field: &str| {
+            Some(&new["status"][field]).filter(|value| **value != old["status"][field])
+        };
+        if let Some(Ok(summary)) = changed("nodeSummary").map(NodeSummary::deserialize) {
+            errors.extend(validate::capacity::node_summary(&summary));
+        }
+        if let Some(Ok(summary)) = changed("resourceSummary").map(ResourceSummary::deserialize) {
+            errors.extend(validate::capacity::resource_summary(&summary));
+        }
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {

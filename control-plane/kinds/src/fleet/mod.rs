@@ -4,6 +4,7 @@ mod cluster;
 pub(crate) mod explanation;
 mod hosted;
 pub(crate) mod inventory;
+mod tenancy;
 mod topology;
 mod typed;
 mod work;
@@ -24,7 +25,9 @@ use evenkeel_shared::{
         ClusterPropagationPolicy, ClusterTaintPolicy, ClusterTaintPolicySpec, PropagationPolicy,
         PropagationSpec,
     },
+    quota::FederatedResourceQuota,
     rebalancer::{RebalancerSpec, RebalancerStatus, WorkloadRebalancer},
+    restriction::PlacementRestriction,
     topology::ClusterTopology,
     work::Work,
 };
@@ -48,6 +51,7 @@ pub fn kinds() -> Vec<Kind> {
     kinds.extend(policy());
     kinds.push(topology::kind());
     kinds.push(rebalancer());
+    kinds.extend(tenancy::kinds());
     for kind in &mut kinds {
         let shape = shape(kind.kind);
         kind.schema = shape.as_ref().map(TypeRef::structural);
@@ -73,6 +77,8 @@ fn shape(kind: &str) -> Option<Value> {
         ClusterTaintPolicy::KIND => ClusterTaintPolicy::shape(),
         ClusterTopology::KIND => ClusterTopology::shape(),
         WorkloadRebalancer::KIND => WorkloadRebalancer::shape(),
+        PlacementRestriction::KIND => PlacementRestriction::shape(),
+        FederatedResourceQuota::KIND => FederatedResourceQuota::shape(),
         _ => return None,
     })
 }

@@ -9,7 +9,7 @@ pub use crate::compat::division_check::*;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DivisionViolation {
     /// The clusters are not sorted by name, or one appears twice.
-    #[error("{0:?} is out of order")]
+    #[error("cluster {0:?} is listed twice or is not sorted by name")]
     Order(String),
     /// A target cluster is not among the candidates.
     #[error("{0:?} is not a candidate")]

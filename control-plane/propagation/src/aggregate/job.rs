@@ -4,7 +4,7 @@ use evenkeel_shared::binding::AggregatedStatusItem;
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
-use super::{is_true, number, true_condition};
+use super::{is_true, total, true_condition};
 
 /// Returns the type of a Job's final condition, or `None` if the Job has not finished.
 fn final_condition_type(status: &Value) -> Option<&str> {
@@ -29,9 +29,7 @@ pub(super) fn job(
     };
     let mut status = Map::new();
     for field in ["active", "succeeded", "failed"] {
-        let sum = reported()
-            .map(|(_, status)| number(status, field))
-            .fold(0_i64, i64::saturating_add);
+        let sum = total(reported().map(|(_, status)| status), field);
         if sum != 0 {
             status.insert(field.to_owned(), sum.into());
         }

@@ -3,7 +3,7 @@
 use evenkeel_shared::binding::AggregatedStatusItem;
 use serde_json::{Map, Value, json};
 
-use super::number;
+use super::total;
 
 /// Returns the aggregated status, or `None` if the kind has no rule or there is nothing to aggregate.
 pub(super) fn aggregate_kind(
@@ -71,9 +71,7 @@ fn sums(items: &[AggregatedStatusItem], fields: &[&str]) -> Value {
     fields
         .iter()
         .map(|field| {
-            let sum = reported(items)
-                .map(|status| number(status, field))
-                .fold(0_i64, i64::saturating_add);
+            let sum = total(reported(items), field);
             ((*field).to_owned(), sum.into())
         })
         .collect::<Map<_, _>>()

@@ -1,11 +1,12 @@
 //! Status aggregation: computes the status of a resource template from the statuses of its member objects.
 //!
 //! This file sums the replica counters of workloads. [`rollout`] adds their conditions and revisions, `job` handles Jobs and
-//! CronJobs, and `kinds` handles the remaining kinds.
+//! CronJobs, and `kinds` handles the remaining kinds. [`sanitize`] cleans each member's report first.
 
 mod job;
 mod kinds;
 pub mod rollout;
+pub mod sanitize;
 
 use evenkeel_shared::binding::AggregatedStatusItem;
 use jiff::Timestamp;
@@ -90,10 +91,7 @@ fn summed(
         .unwrap_or_default();
     let reported = items.iter().filter_map(|item| item.status.as_ref());
     for (field, always) in sums {
-        let sum = reported
-            .clone()
-            .map(|status| number(status, field))
-            .fold(0_i64, i64::saturating_add);
+        let sum = total(reported.clone(), field);
         if sum != 0 || *always {
             status.insert((*field).to_owned(), sum.into());
         } else {
@@ -111,6 +109,12 @@ fn summed(
         status.insert("observedGeneration".to_owned(), generation.into());
     }
     status
+}
+
+/// Sums a counter over the members, up to the largest value that its field can hold.
+fn total<'a>(statuses: impl Iterator<Item = &'a Value>, field: &str) -> i64 {
+    let numbers = statuses.map(|status| number(status, field));
+    numbers.fold(0, i64::saturating_add).min(i32::MAX.into())
 }
 
 fn number(value: &Value, field: &str) -> i64 {

@@ -35,6 +35,18 @@ use self::{
 };
 use super::{binding::full_name, template::group_of};
 
+/// On a policy without selectors: the only kinds that it applies to, because its author may write no others. Each has the form
+/// of [`qualified_kind`], and commas separate them. Only admission sets it.
+pub const KINDS_ANNOTATION: &str = "policy.evenkeel.io/limited-to-kinds";
+
+/// Returns a kind as `Deployment.apps`, or as `Secret` in the core group.
+pub fn qualified_kind(group: &str, kind: &str) -> String {
+    match group {
+        "" => kind.to_owned(),
+        group => format!("{kind}.{group}"),
+    }
+}
+
 /// An OverridePolicy or a ClusterOverridePolicy.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Policy {
@@ -44,6 +56,8 @@ pub struct Policy {
     /// The error if the policy could not be decoded. The Works that it may select are then not updated.
     pub decode_error: Option<String>,
     pub spec: OverrideSpec,
+    /// The value of [`KINDS_ANNOTATION`], if the policy has it.
+    pub limited_to: Option<String>,
 }
 
 impl Policy {
@@ -56,8 +70,15 @@ impl Policy {
 
     /// Decodes an OverridePolicy or a ClusterOverridePolicy. A failure is recorded in `decode_error`.
     pub fn decode(namespace: &str, name: &str, json: &[u8]) -> Self {
+        let mut limited_to = None;
         let (spec, decode_error) = match serde_json::from_slice::<OverridePolicy>(json) {
-            Ok(policy) => (policy.spec, None),
+            Ok(policy) => {
+                limited_to = policy
+                    .metadata
+                    .annotations
+                    .and_then(|mut annotations| annotations.remove(KINDS_ANNOTATION));
+                (policy.spec, None)
+            }
             Err(error) => {
                 let spec = OverrideSpec {
                     resource_selectors: selectors(json),
@@ -71,6 +92,7 @@ impl Policy {
             name: name.to_owned(),
             decode_error,
             spec,
+            limited_to,
         }
     }
 }
@@ -101,6 +123,8 @@ pub enum OverriderError {
     Image(#[from] ImageError),
     #[error("the value at {0:?} is not a string")]
     NotString(String),
+    #[error("the value at {0:?} is not a valid image reference")]
+    NotAnImage(String),
     #[error("the {field} field of container {container:?} is not a list")]
     NotList { container: String, field: String },
     #[error("an overrider has the unsupported operator {0:?}: use add, remove or replace")]
@@ -133,7 +157,12 @@ pub fn closeness(policy: &Policy, template: Template<'_>) -> Option<ImplicitPrio
     }
     let selectors = &policy.spec.resource_selectors;
     if selectors.is_empty() {
-        return Some(ImplicitPriority::All);
+        let kind = qualified_kind(group_of(template.api_version), template.kind);
+        let is_included = policy
+            .limited_to
+            .as_ref()
+            .is_none_or(|kinds| kinds.split(',').any(|one| one == kind));
+        return is_included.then_some(ImplicitPriority::All);
     }
     selectors
         .iter()
@@ -166,6 +195,7 @@ pub fn apply<'a>(
 ) -> Result<AppliedOverrides, OverrideError> {
     let mut applied = AppliedOverrides::default();
     let mut budget = MAX_WEIGHT;
+    let is_secret = object["kind"] == "Secret";
     for policy in policies {
         let failed = |cause| OverrideError {
             policy: full_name((&policy.namespace, &policy.name)),
@@ -193,7 +223,14 @@ pub fn apply<'a>(
                 .checked_sub(max_growth(object, overriders))
                 .ok_or_else(|| failed(OverriderError::TooLarge))?;
             let before = identity(object);
-            apply_overriders(object, overriders).map_err(failed)?;
+            apply_overriders(object, overriders).map_err(|cause| match cause {
+                // A parser's message may quote the text, and the readers of a binding may not be allowed to read Secrets.
+                OverriderError::Document(path, _) if is_secret => failed(OverriderError::Document(
+                    path,
+                    "details are omitted for a Secret".to_owned(),
+                )),
+                cause => failed(cause),
+            })?;
             let mut fields = before.into_iter().zip(identity(object));
             if !policy.namespace.is_empty()
                 && let Some(((field, _), _)) = fields.find(|(before, after)| before != after)
@@ -277,7 +314,11 @@ fn images(object: &mut Value, overrider: &ImageOverrider) -> Result<(), Override
         let image = field_value
             .as_str()
             .ok_or_else(|| OverriderError::NotString(path.clone()))?;
-        *field_value = image::overridden(image, overrider)?.into();
+        let overridden = image::overridden(image, overrider).map_err(|error| match error {
+            ImageError::Image(_) => OverriderError::NotAnImage(path.clone()),
+            error => error.into(),
+        });
+        *field_value = overridden?.into();
         return Ok(());
     }
     let Some(path) = containers_path(object) else {
@@ -452,6 +493,7 @@ mod tests {
                 namespace: "a".into(),
                 name: "p".into(),
                 decode_error: None,
+                limited_to: None,
                 spec: serde_json::from_value(rules).unwrap(),
             };
             let mut pod =

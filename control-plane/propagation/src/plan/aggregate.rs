@@ -36,7 +36,11 @@ fn plan_for_decision(adjusted: AdjustedDecision) -> (Plan, Decision) {
 }
 
 /// Plans the update of a changed binding. Works and status follow in the next reconcile.
-pub(super) fn update_binding(Placed { binding, adjusted }: Placed) -> Plan {
+pub(super) fn update_binding(
+    Placed {
+        binding, adjusted, ..
+    }: Placed,
+) -> Plan {
     let (mut plan, _) = plan_for_decision(adjusted);
     plan.steps.push(step(
         Action::UpdateBinding(binding),

@@ -6,10 +6,10 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::{
-    Snapshot, rebalance,
+    Hold, Snapshot, rebalance,
     works::{WorksPlan, clusters_with_writes, plan_works},
 };
-use crate::{binding, template::TemplateInfo};
+use crate::{binding, quota, template::TemplateInfo};
 
 /// A resource template at the time of a plan.
 pub struct Interpreted<'a> {
@@ -53,7 +53,17 @@ impl<'a> Interpreted<'a> {
                     || rebalance::is_in_progress(current))
         });
         let works = template.as_ref().zip(awaits_replacement);
-        let works = works.map(|((object, _), current)| plan_works(snapshot, object, current, now));
+        // A change that a quota holds back must not keep an eviction waiting for Works that will not be updated.
+        let hold = |current| {
+            if quota::is_held(current) {
+                Hold::Growth
+            } else {
+                Hold::Nothing
+            }
+        };
+        let works = works.map(|((object, _), current)| {
+            plan_works(snapshot, object, current, hold(current), now)
+        });
         Self {
             template,
             is_schedulable,

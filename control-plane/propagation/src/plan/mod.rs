@@ -4,6 +4,7 @@ mod action;
 mod aggregate;
 mod evictions;
 pub mod interpret;
+mod place;
 pub mod rebalance;
 mod removal;
 pub mod schedule;
@@ -24,10 +25,11 @@ use self::{
 pub use self::{
     action::{Action, Plan, PlannedAction},
     interpret::{Interpreted, interpret},
+    place::{Hold, place},
     schedule::{Placed, Scheduled, adjust_for_evictions, schedule},
     snapshot::{Priority, Snapshot},
 };
-use crate::{binding, template::TemplateInfo};
+use crate::{binding, quota, template::TemplateInfo};
 
 /// Returns the next writes for a template, whose policy [`crate::policies::activated`] has matched into the snapshot. Applying
 /// plan after plan leads to a state whose plan is empty.
@@ -35,8 +37,7 @@ use crate::{binding, template::TemplateInfo};
 /// The controller calls the same stages one by one, because it reserves capacity under a lock while it schedules.
 pub fn plan(snapshot: &Snapshot<'_>, now: Timestamp) -> Plan {
     let template = interpret(snapshot, now);
-    let scheduled = schedule(snapshot, &template);
-    let placed = scheduled.map(|scheduled| adjust_for_evictions(snapshot, scheduled));
+    let placed = place(snapshot, &template);
     render_and_aggregate(snapshot, template, placed)
 }
 
@@ -76,7 +77,8 @@ pub fn render_and_aggregate(
     }
     let works = template
         .works
-        .unwrap_or_else(|| plan_works(snapshot, object, current, template.now));
+        .filter(|_| placed.hold == Hold::Nothing && !quota::is_held(current))
+        .unwrap_or_else(|| plan_works(snapshot, object, current, placed.hold, template.now));
     aggregate_status(
         snapshot,
         object,
@@ -96,6 +98,6 @@ pub fn dry_run(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<(ResourceBindi
         true,
         now,
     );
-    let placed = adjust_for_evictions(snapshot, schedule(snapshot, &template)?);
+    let placed = place(snapshot, &template)?;
     Some((placed.binding, placed.adjusted.decision))
 }

@@ -7,7 +7,7 @@ use evenkeel_shared::{
 };
 
 use super::{
-    Priority, Snapshot, evictions,
+    Hold, Priority, Snapshot, evictions,
     interpret::Interpreted,
     rebalance,
     rebalance::RebalanceState,
@@ -52,6 +52,7 @@ enum Source<'a> {
 /// A binding in its desired state, with the decision and the evictions that led to it.
 pub struct Placed {
     pub binding: ResourceBinding,
+    pub hold: Hold,
     pub(super) adjusted: AdjustedDecision,
 }
 
@@ -59,6 +60,7 @@ pub struct Placed {
 pub fn schedule<'a>(
     snapshot: &'a Snapshot<'a>,
     template: &'a Interpreted<'_>,
+    hold: Hold,
 ) -> Option<Scheduled<'a>> {
     let info = template.info().filter(|_| template.is_schedulable)?;
     let observed = ObservedState {
@@ -77,7 +79,9 @@ pub fn schedule<'a>(
     });
     let ((binding, decision), source) = match (stays, &snapshot.claim) {
         (Some(current), _) => (keep_placement(snapshot, info, current), Source::Unchanged),
-        (None, Some(claim)) => return Some(schedule_claimed(snapshot, info, claim, observed)),
+        (None, Some(claim)) => {
+            return Some(schedule_claimed(snapshot, info, claim, observed, hold));
+        }
         (None, None) if snapshot.required_by.is_empty() => return None,
         (None, None) => (
             (binding::attached(info, current), follows_dependents()),
@@ -148,7 +152,11 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
             Some(name.unwrap_or_else(|| names::binding_name(&resource.kind, &resource.name)));
     }
     binding::mark_rescheduled(&mut binding);
-    Placed { binding, adjusted }
+    Placed {
+        binding,
+        hold: Hold::Nothing,
+        adjusted,
+    }
 }
 
 fn schedule_claimed<'a>(
@@ -156,9 +164,21 @@ fn schedule_claimed<'a>(
     info: &TemplateInfo,
     claim: &Claim,
     observed: ObservedState<'a>,
+    hold: Hold,
 ) -> Scheduled<'a> {
     let current = snapshot.binding.as_ref();
     let mut binding = binding::desired(info, claim, current);
+    if let Some(current) =
+        current.filter(|current| hold != Hold::Nothing && binding::is_placed(current))
+    {
+        binding.spec.replicas = current.spec.replicas;
+        if hold == Hold::Everything {
+            binding
+                .spec
+                .replica_requirements
+                .clone_from(&current.spec.replica_requirements);
+        }
+    }
     let seen = snapshot.template.filter(|_| lazy::is_lazy(claim));
     binding::annotate(
         &mut binding,
@@ -176,7 +196,7 @@ fn schedule_claimed<'a>(
         current.is_none_or(|current| current.spec.placement != binding.spec.placement);
     let rebalance = RebalanceState::read(&binding);
     rebalance.remove_surge(&mut binding);
-    let scheduler = Scheduler::new(snapshot, info, observed.now);
+    let scheduler = Scheduler::new(snapshot, info, hold, observed.now);
     let evictions = evictions::observe(&mut binding, observed, snapshot.failover, &scheduler);
     Scheduled {
         decision: scheduler.schedule(&binding),

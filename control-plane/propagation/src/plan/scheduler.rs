@@ -15,11 +15,11 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 
-use super::{Priority, Snapshot};
+use super::{Hold, Priority, Snapshot};
 use crate::{
     binding,
     failover::{PLACEMENT_PRODUCER, taint_eviction},
-    jobs, status,
+    jobs, quota, status,
     template::TemplateInfo,
 };
 
@@ -70,7 +70,12 @@ pub struct Scheduler<'a> {
 
 impl<'a> Scheduler<'a> {
     /// Collects the inputs that do not depend on the binding.
-    pub fn new(snapshot: &'a Snapshot<'a>, info: &TemplateInfo, now: Timestamp) -> Self {
+    pub fn new(
+        snapshot: &'a Snapshot<'a>,
+        info: &TemplateInfo,
+        hold: Hold,
+        now: Timestamp,
+    ) -> Self {
         let mut pod = info.pod.clone();
         if let Some(pod) = &mut pod {
             pod.selected |= snapshot.selected_by_service;
@@ -85,7 +90,10 @@ impl<'a> Scheduler<'a> {
         Self {
             pod,
             pod_cells: pod_cells.collect(),
-            blocker: blocker(snapshot),
+            blocker: match hold {
+                Hold::Everything => Some((quota::QUOTA_EXCEEDED, "a quota is exceeded".to_owned())),
+                Hold::Nothing | Hold::Growth => blocker(snapshot),
+            },
             snapshot,
             now,
             movable: movable && retained.is_none_or(|retained| retained != "true"),
@@ -116,22 +124,33 @@ impl<'a> Scheduler<'a> {
         })
     }
 
-    /// Returns the fleet without the clusters whose taints would evict a new Work at once.
+    /// Returns the fleet without the clusters that a restriction forbids, or whose taints would evict a new Work at once.
     fn fleet(&self, binding: &ResourceBinding) -> Cow<'a, [Arc<ClusterView>]> {
-        let snapshot = self.snapshot;
-        taint_eviction::schedulable_fleet(
-            &binding.spec,
+        let (snapshot, spec) = (self.snapshot, &binding.spec);
+        let fleet = taint_eviction::schedulable_fleet(
+            spec,
             snapshot.fleet,
             snapshot.failover.rules,
             self.now,
-        )
+        );
+        snapshot.restrictions.allowed(fleet, spec)
     }
 
     /// Chooses the clusters of a binding, and divides its replicas.
     pub fn schedule(&self, binding: &ResourceBinding) -> Decision {
-        let mut decision = self.with_request(binding, |request| {
-            decision::decide(request, &self.fleet(binding))
-        });
+        let (snapshot, spec, fleet) = (self.snapshot, &binding.spec, self.fleet(binding));
+        let mut decision = self.with_request(binding, |request| decision::decide(request, &fleet));
+        let restricted = snapshot.restrictions.describe(snapshot.fleet, spec);
+        if !decision.scheduled && !restricted.is_empty() {
+            if fleet.is_empty() && decision.reason == decision::reason::NO_CLUSTER_FIT {
+                decision.message = format!("0/{} clusters are available.", snapshot.fleet.len());
+            }
+            decision.message += &restricted;
+            // Without a replacement, a workload keeps running in a cluster that has become forbidden.
+            if decision.clusters == decision::remaining_clusters(spec, &fleet) {
+                decision.clusters = decision::remaining_clusters(spec, snapshot.fleet);
+            }
+        }
         if self.snapshot.template.is_some_and(jobs::is_indexed) {
             jobs::keep_whole(&mut decision, &binding.spec);
         }

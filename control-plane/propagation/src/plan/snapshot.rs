@@ -18,6 +18,8 @@ use crate::{
     binding::{Claim, InheritedSettings},
     failover::{FailoverState, observed::RecentlyReady},
     overrides,
+    quota::Quotas,
+    restriction::Restrictions,
     skipped::SkippedNamespaces,
 };
 
@@ -52,6 +54,10 @@ pub struct Snapshot<'a> {
     pub missing_overrides: Vec<String>,
     /// The override policies that select the template, in the order in which they apply.
     pub overrides: Vec<Arc<overrides::Policy>>,
+    /// The PlacementRestrictions of the template's namespace.
+    pub restrictions: Restrictions,
+    /// The FederatedResourceQuotas of the template's namespace.
+    pub quotas: Quotas,
     /// All clusters, sorted by name.
     pub fleet: &'a [Arc<ClusterView>],
     /// The failover rules and the state of the eviction gate.

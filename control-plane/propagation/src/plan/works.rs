@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::{
-    Action, PlannedAction, Snapshot, find_cluster,
+    Action, Hold, PlannedAction, Snapshot, find_cluster,
     removal::{self, RemovalCause},
     step,
 };
@@ -18,6 +18,7 @@ use crate::{
     failover::{graceful_eviction, handover, handover::Handover, observed::ObservedState},
     jobs,
     prune::prune,
+    replicas::replicas,
     status::Delivery,
     template::group_of,
     work,
@@ -36,6 +37,7 @@ pub(super) fn plan_works(
     snapshot: &Snapshot<'_>,
     template: &Value,
     binding: &ResourceBinding,
+    hold: Hold,
     now: Timestamp,
 ) -> WorksPlan {
     let observed = ObservedState {
@@ -50,7 +52,7 @@ pub(super) fn plan_works(
     let overrides = &snapshot.overrides;
     let overridden = |target: &TargetCluster| {
         let view = find_cluster(snapshot.fleet, &target.name).filter(|_| !overrides.is_empty())?;
-        work::overridden_replicas(template, &binding.spec, view, overrides)
+        replicas(&work::overridden(template, &binding.spec, view, overrides)?).map(i64::from)
     };
     let pending_handover = handover::handover(&binding.spec, observed, rules, overridden);
     let requested = with_handover(binding, &pending_handover);
@@ -64,7 +66,7 @@ pub(super) fn plan_works(
         clusters.retain(|cluster| !job.idle.contains(*cluster));
     }
     let (mut steps, mut errors) = (Vec::new(), snapshot.rejected.clone());
-    let mut outdated = BTreeSet::new();
+    let (mut outdated, mut held) = (BTreeSet::new(), BTreeSet::new());
     for (cluster, current) in &snapshot.works {
         if !targets.contains(cluster.as_str()) {
             let cause = match find_cluster(snapshot.fleet, cluster) {
@@ -125,6 +127,7 @@ pub(super) fn plan_works(
                 continue;
             }
         };
+        snapshot.restrictions.limit_conflict_resolution(&mut work);
         if let Some(current) = current {
             jobs::keep_manifest(&mut work, current);
         }
@@ -134,6 +137,25 @@ pub(super) fn plan_works(
             .map(|(_, since)| *since);
         handover::annotate(&mut work, since);
         let cluster = cluster.to_owned();
+        if current.is_none_or(|current| work.spec != current.spec) {
+            if let Some(restriction) = snapshot.restrictions.forbidding(view, &binding.spec) {
+                errors.insert(
+                    cluster,
+                    format!("PlacementRestriction {restriction} does not allow this cluster"),
+                );
+                continue;
+            }
+            if work
+                .spec
+                .workload
+                .manifests
+                .iter()
+                .any(|manifest| hold.keeps(current, manifest))
+            {
+                held.insert(cluster);
+                continue;
+            }
+        }
         match current {
             None => steps.push(step(
                 Action::CreateWork { cluster, work },
@@ -157,6 +179,7 @@ pub(super) fn plan_works(
         targets: targets.into_iter().map(str::to_owned).collect(),
         outdated,
         errors,
+        held,
         job,
     };
     WorksPlan {

@@ -244,7 +244,7 @@ fn an_agent_may_only_remove_finalizers_from_a_work() {
         (
             "a new finalizer",
             with(work(), "/metadata/finalizers", json!(["a", "c"])),
-            "may only remove finalizers",
+            "may not add metadata.finalizers",
         ),
         (
             "the spec",

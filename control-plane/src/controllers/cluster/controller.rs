@@ -13,6 +13,7 @@ use evenkeel_api::{
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
+    cluster::Cluster,
     names,
     policy::{ClusterTaintPolicy, ClusterTaintPolicySpec},
     well_known,
@@ -36,7 +37,7 @@ use crate::{
     },
     clock,
     clock::Stopwatch,
-    controllers::registration::ClusterIndex,
+    controllers::{event::EventRecord, registration::ClusterIndex},
 };
 
 /// The number of clusters that are reconciled concurrently.
@@ -83,6 +84,9 @@ pub struct Controller {
     pub kinds: Kinds,
     /// Whether `--failover` is on, which adds `NoExecute` taints to clusters that are not Ready.
     pub failover: bool,
+    /// How long an agent may take to clean up its member after its Cluster is deleted.
+    pub removal_timeout: Duration,
+    pub events: Arc<Kind>,
     pub stopwatch: Stopwatch,
     /// The registration index, in which removed clusters are recorded.
     pub cluster_index: Arc<ClusterIndex>,
@@ -235,6 +239,8 @@ impl Controller {
             failover: self.failover,
             ready: summary.readiness(),
             terminating: summary.terminating,
+            is_overdue: false,
+            is_revoked: false,
             has_finalizer: summary.has_finalizer,
             taints: summary.taints.clone(),
             taint_changes,
@@ -243,6 +249,13 @@ impl Controller {
             bound: false,
             leftovers: Vec::new(),
         };
+        if let Some(since) = self.deletion_times.lock().get(name).copied() {
+            state.is_overdue = since
+                .checked_add(self.removal_timeout)
+                .is_ok_and(|deadline| clock::now() > deadline);
+            let removal = self.cluster_index.removals().of(name);
+            state.is_revoked = removal.is_some_and(|removal| removal.asked >= since);
+        }
         if summary.terminating {
             state.works = self.works(&namespace);
             state.bound = self.is_bound(name);
@@ -363,6 +376,7 @@ impl Controller {
                     .await?;
             }
             Action::Update { taints } => self.update(cluster, taints.as_deref()).await?,
+            Action::Revoke => self.revoke_overdue(cluster).await?,
             Action::RemoveWorkFinalizer(work) => {
                 let kind = &self.kinds.works;
                 self.remove_finalizer(
@@ -378,6 +392,21 @@ impl Controller {
                     Leftover::Lease => (&self.kinds.leases, name),
                     Leftover::Secret(secret) => (&self.kinds.secrets, secret.as_str()),
                 };
+                // 0.1.0 let an agent put finalizers on these objects.
+                let (patch, manager) = (
+                    json!({"metadata": {"finalizers": null}}),
+                    well_known::CONTROL_PLANE_MANAGER,
+                );
+                self.client
+                    .patch_merge(
+                        kind,
+                        Some(names::CLUSTER_NAMESPACE),
+                        object,
+                        None,
+                        &patch,
+                        manager,
+                    )
+                    .await?;
                 self.client
                     .delete(
                         kind,
@@ -400,6 +429,35 @@ impl Controller {
             }
         }
         Ok(())
+    }
+
+    /// Revokes the credentials of an agent that has not cleaned up in time, and reports that its objects may remain.
+    async fn revoke_overdue(&self, cluster: &Object) -> Result<(), StatusError> {
+        let name = cluster.key.name();
+        let deleted_at = self.deletion_times.lock().get(name).copied();
+        let recorded = self
+            .record_removal(name, deleted_at.unwrap_or_else(clock::now))
+            .await;
+        recorded.map_err(|error| StatusError::internal(error.to_string()))?;
+        let message = format!(
+            "The deletion did not finish within --cluster-removal-timeout ({}). The agent's credentials are revoked, and the objects of {} Work(s) may remain in the member.",
+            humantime::format_duration(self.removal_timeout),
+            self.works(&names::execution_namespace(name)).len()
+        );
+        tracing::warn!(cluster = name, "{message}");
+        let object = decode(&cluster.json)?;
+        let event = EventRecord {
+            api_version: Cluster::API_VERSION,
+            kind: Cluster::KIND,
+            name,
+            uid: object["metadata"]["uid"].as_str().unwrap_or_default(),
+            component: "cluster-controller",
+            reason: "RemovalTimedOut",
+            message: &message,
+            warning: true,
+            key: "removal",
+        };
+        event.write(&self.client, &self.events, clock::now()).await
     }
 
     async fn update(&self, object: &Object, taints: Option<&[Taint]>) -> Result<(), StatusError> {

@@ -31,6 +31,10 @@ pub struct State {
     pub failover: bool,
     pub ready: Ready,
     pub terminating: bool,
+    /// Whether the deletion has taken longer than `--cluster-removal-timeout`.
+    pub is_overdue: bool,
+    /// Whether the agent's credentials have been revoked since the deletion began.
+    pub is_revoked: bool,
     /// Whether the Cluster has the control plane's finalizer.
     pub has_finalizer: bool,
     pub taints: Vec<Taint>,
@@ -62,6 +66,8 @@ pub enum Action {
     Update {
         taints: Option<Vec<Taint>>,
     },
+    /// Revokes the agent's credentials before it has cleaned up.
+    Revoke,
     /// Removes the execution finalizer from the named Work.
     RemoveWorkFinalizer(String),
     Delete(Leftover),
@@ -82,8 +88,8 @@ pub struct PlannedAction {
 ///
 /// 1. The execution namespace is deleted with its Works. If the cluster is Ready, its agent (or the control plane in push mode)
 ///    deletes the member objects and then removes each Work's finalizer.
-/// 2. If the cluster is not Ready, this controller removes those finalizers and the member objects are orphaned. If an agent
-///    dies halfway, its cluster soon becomes Unknown, so deletion takes bounded time.
+/// 2. If the cluster is not Ready, this controller removes those finalizers and the member objects are orphaned. So it does once
+///    the deletion is overdue, and then it first revokes the agent's credentials.
 /// 3. Once the namespace is gone and no binding lists the cluster, its Lease and Secrets are deleted, and then its finalizer.
 pub fn plan_cluster(state: &State, now: Timestamp) -> Vec<PlannedAction> {
     if state.terminating {
@@ -125,11 +131,14 @@ fn plan_deletion(state: &State) -> Vec<PlannedAction> {
         return Vec::new();
     }
     let mut steps = Vec::new();
-    if state.ready != Ready::True {
+    if state.is_overdue && !state.is_revoked {
+        steps.push(step(Action::Revoke, "the deletion is overdue"));
+    }
+    if state.ready != Ready::True || state.is_overdue {
         for work in state.works.iter().filter(|work| work.has_finalizer) {
             steps.push(step(
                 Action::RemoveWorkFinalizer(work.name.clone()),
-                "the cluster is being deleted and is not Ready",
+                "the cluster is being deleted, and is not Ready or overdue",
             ));
         }
     }
@@ -172,6 +181,8 @@ mod tests {
             failover: false,
             ready: Ready::True,
             terminating: false,
+            is_overdue: false,
+            is_revoked: false,
             has_finalizer: true,
             taints: Vec::new(),
             taint_changes: TaintChanges::default(),
@@ -237,6 +248,16 @@ mod tests {
                     ..end.clone()
                 },
                 vec![],
+            ),
+            (
+                "revokes an agent that takes too long",
+                State {
+                    is_overdue: true,
+                    namespace: NamespaceState::Terminating,
+                    works: work(true),
+                    ..end.clone()
+                },
+                vec![Action::Revoke, Action::RemoveWorkFinalizer("w".into())],
             ),
             (
                 "does not wait for an Unknown cluster",

@@ -24,7 +24,8 @@ use super::{
 use crate::clock::Stopwatch;
 
 const AGENTS: &str = "agents/";
-const BEAT: &str = "beat/";
+/// The prefix of the notice that every standby replica publishes.
+pub const BEAT: &str = "beat/";
 
 /// Returns a name that is unique across replicas and restarts. Host names are not used, because machines may share one.
 pub fn replica_name() -> Arc<str> {

@@ -9,6 +9,7 @@ use evenkeel_api::{
 use evenkeel_propagation::{
     binding, explain,
     plan::{Snapshot, dry_run},
+    quota,
     status::{Delivery, Problems},
     template::TemplateInfo,
 };
@@ -20,7 +21,7 @@ use evenkeel_store::{Object, Resource};
 use serde_json::{Value, json};
 
 use super::{Controller, decode, index::TemplateKey};
-use crate::clock;
+use crate::{cache::quotas, clock};
 
 impl Controller {
     /// Returns the namespaced and the cluster-scoped explanation kind.
@@ -77,6 +78,14 @@ impl Controller {
             .reservations
             .lock()
             .others_of(&key, namespace, groups.as_ref());
+        // A standby has no ledger that follows the leader's decisions, so the usage is read from the bindings.
+        if !snapshot.quotas.quotas.is_empty() {
+            for (_, usage) in quotas::usage_by_binding(&self.store, namespace)
+                .filter(|(other, _)| other.key != object.key)
+            {
+                quota::add(&mut snapshot.quotas.used_by_others, &usage);
+            }
+        }
         let status = match dry_run(&snapshot, clock::now()) {
             Some((desired, decision)) => {
                 let mut status = explain::status(&current, &desired, &decision, inputs.fleet.len());
@@ -88,6 +97,7 @@ impl Controller {
                         .map(Arc::as_ref)
                 };
                 let problems = Problems::of(&snapshot.works, &Delivery::default(), cluster);
+                explain::add_restrictions(&mut status, &snapshot, &desired);
                 explain::add_problems(&mut status, &problems);
                 status
             }

@@ -1,6 +1,7 @@
 //! The propagation controller. `watches` enqueues the templates that a change affects. A reconcile reads a `snapshot`, plans
 //! with `evenkeel_propagation` while `reservations` tracks the assigned capacity, writes the plan in `apply`, and records Events
-//! in `events` and `notices`. `unschedulable` offers freed capacity by priority, and `cooldown` throttles large templates.
+//! in `events` and `notices`. `quota_ledger` tracks the usage of quotas,
+//! `unschedulable` offers freed capacity by priority, and `cooldown` throttles large templates.
 
 mod apply;
 mod cooldown;
@@ -17,6 +18,7 @@ pub mod metrics;
 mod namespace;
 mod notices;
 pub mod policy_cache;
+mod quota_ledger;
 mod reservations;
 mod snapshot;
 mod unschedulable;
@@ -62,11 +64,16 @@ use self::{
     metrics::{Metrics, Stage},
     notices::LeftBehind,
     policy_cache::PolicyCache,
+    quota_ledger::QuotaLedger,
     snapshot::ReconcileInputs,
     unschedulable::WaitList,
 };
 use super::cluster::controller::Kinds;
-use crate::{cache::fleet::Fleet, clock, clock::Stopwatch};
+use crate::{
+    cache::{fleet::Fleet, restrictions::RestrictionCache},
+    clock,
+    clock::Stopwatch,
+};
 
 /// The number of templates that are reconciled concurrently.
 const CONCURRENCY: usize = 32;
@@ -89,6 +96,8 @@ pub struct Controller {
     cooldowns: Cooldowns,
     policies: PolicyCache<Policy>,
     overrides: PolicyCache<overrides::Policy>,
+    restrictions: RestrictionCache,
+    quota_ledger: Mutex<QuotaLedger>,
     index: Index,
     dependencies: DependencyIndex,
     /// For each former dependency, the workloads whose rollout it waits for.
@@ -210,6 +219,8 @@ impl Controller {
             cooldowns: Cooldowns::default(),
             policies: PolicyCache::default(),
             overrides: PolicyCache::default(),
+            restrictions: RestrictionCache::default(),
+            quota_ledger: Mutex::default(),
             index: Index::default(),
             dependencies: DependencyIndex::default(),
             rollouts: DependencyIndex::default(),

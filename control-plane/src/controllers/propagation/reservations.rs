@@ -9,7 +9,7 @@ use evenkeel_placement::{
 };
 use evenkeel_propagation::{
     binding,
-    plan::{self, Plan, Snapshot},
+    plan::{self, Hold, Plan, Snapshot},
     status,
     template::TemplateInfo,
 };
@@ -55,8 +55,10 @@ impl Controller {
         };
         let held = tracker.withdraw(key);
         snapshot.others = tracker.others(&held, namespace, groups.as_ref());
-        let scheduled = plan::schedule(snapshot, &template);
-        let placed = scheduled.map(|scheduled| plan::adjust_for_evictions(snapshot, scheduled));
+        if !snapshot.quotas.quotas.is_empty() {
+            snapshot.quotas.used_by_others = self.quota_used_by_others(key);
+        }
+        let placed = plan::place(snapshot, &template);
         // The snapshot shares the reservations. Drop that reference before they are modified.
         snapshot.others = OtherWorkloads::default();
         let next = placed.as_ref().map(|placed| &placed.binding);
@@ -82,6 +84,10 @@ impl Controller {
                 tracker.put(key, held, placement, moment)
             }),
         };
+        let waits = placed
+            .as_ref()
+            .is_some_and(|placed| placed.hold != Hold::Nothing);
+        self.record_quota_usage(key, next.or(current), Some(waits));
         drop(tracker);
         self.queue.add_all(affected);
         Some(plan::render_and_aggregate(snapshot, template, placed))
@@ -90,6 +96,7 @@ impl Controller {
     /// Sets a template's reservation to that of its stored binding, or removes it if `binding` is `None`.
     pub(super) fn update_reservation(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
         let mut tracker = self.reservations.lock();
+        self.record_quota_usage(key, binding, None);
         let Some(binding) = binding else {
             self.queue.add_all(tracker.remove(key));
             return;

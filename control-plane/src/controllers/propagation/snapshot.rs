@@ -7,6 +7,7 @@ use evenkeel_propagation::{
     binding::Claim,
     plan::{Priority, Snapshot},
     policies::ClaimState,
+    quota::Quotas,
     template::TemplateInfo,
 };
 use evenkeel_store::{Key, Resource};
@@ -14,7 +15,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Controller, decode, index::TemplateKey, keys::BindingKeys};
-use crate::cache::fleet::Views;
+use crate::cache::{fleet::Views, quotas};
 
 /// The inputs of one reconcile. It owns the data that the [`Snapshot`] borrows.
 pub(super) struct ReconcileInputs {
@@ -67,6 +68,10 @@ impl Controller {
         // Only the clusters with a Work have health reports for this template.
         let returned = self.eviction_gate.recently_ready(works.own.keys());
         let binding_name = Some(keys.binding.name().to_owned());
+        let namespace = key.namespace().unwrap_or_default();
+        let quotas = key
+            .namespace()
+            .map(|namespace| quotas::of_namespace(&self.store, namespace));
         let (fleet, changes) = self.fleet.views();
         Ok(ReconcileInputs {
             template,
@@ -81,6 +86,11 @@ impl Controller {
                 missing_overrides: awaited.unwrap_or_default(),
                 priority: priority.unwrap_or_default(),
                 overrides: overrides.unwrap_or_default(),
+                restrictions: self.restrictions.of_namespace(&self.store, namespace),
+                quotas: Quotas {
+                    quotas: quotas.unwrap_or_default(),
+                    ..Quotas::default()
+                },
                 required_by: dependents.required_by,
                 inherited: dependents.inherited,
                 dependents_deleted_in: dependents.deleted_in,

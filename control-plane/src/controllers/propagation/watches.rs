@@ -15,14 +15,15 @@ use evenkeel_propagation::{
     template::is_template_kind,
 };
 use evenkeel_runtime::{Runtime, WorkQueue};
-use evenkeel_shared::policy::ResourceSelector;
-use evenkeel_store::{Event, EventKind, Key, ListQuery, Resource, Scope};
+use evenkeel_shared::{policy::ResourceSelector, quota::FederatedResourceQuota};
+use evenkeel_store::{Event, EventKind, Key, ListQuery, Object, Resource, Scope};
 use futures::future::join_all;
 
 use super::{
     Controller, decode, dependents::crds, index::TemplateKey, policy_cache::CachedPolicy,
     reservations::RESERVATION_TIMEOUT, snapshot::priority_classes,
 };
+use crate::cache::{quotas, restrictions};
 
 /// Changes of the fleet within this time are handled as one batch.
 const FLEET_DEBOUNCE: Duration = Duration::from_millis(200);
@@ -57,6 +58,8 @@ impl Controller {
         for resource in overrides::Policy::resources() {
             handlers.push((resource, Self::override_policy_changed));
         }
+        handlers.push((restrictions::resource(), Self::restriction_changed));
+        handlers.push((quotas::resource(), Self::quota_changed));
         let (this, tasks) = (Arc::clone(self), runtime.clone());
         runtime.spawn_task(async move {
             while served.changed().await.is_ok() {
@@ -108,6 +111,37 @@ impl Controller {
         self.queue.add(key.clone());
         if key.resource == priority_classes() {
             self.enqueue_bound("");
+        }
+        // The labels of a Namespace decide which restrictions apply to it.
+        if key.resource == self.kinds.namespaces.resource()
+            && event
+                .previous
+                .as_ref()
+                .is_some_and(|before| before.attributes.labels != event.object.attributes.labels)
+        {
+            self.enqueue_bound(key.name());
+        }
+    }
+
+    fn restriction_changed(&self, _: &Event) {
+        self.enqueue_bound("");
+    }
+
+    fn quota_changed(&self, event: &Event) {
+        let limits = |object: &Object| {
+            decode::<FederatedResourceQuota>(&object.json)
+                .ok()
+                .map(|quota| quota.spec.overall)
+        };
+        let before = event
+            .previous
+            .as_deref()
+            .filter(|_| event.kind == EventKind::Modified);
+        // Most changes are updates of the status.
+        if before.is_none_or(|before| limits(before) != limits(&event.object)) {
+            let namespace = event.object.key.namespace().unwrap_or_default();
+            self.forget_unused_quota_ledger(namespace);
+            self.enqueue_bound(namespace);
         }
     }
 
@@ -247,9 +281,8 @@ impl Controller {
                 Some(namespace) => Scope::namespace(kind.resource(), namespace),
                 None => Scope::all(kind.resource()),
             };
-            let named = |object: &evenkeel_store::Object| {
-                selector.name.is_empty() || object.key.name() == selector.name
-            };
+            let named =
+                |object: &Object| selector.name.is_empty() || object.key.name() == selector.name;
             let Ok(listing) = self.store.list(&scope, &ListQuery::default(), &named) else {
                 continue;
             };

@@ -23,7 +23,7 @@ const WARM_UP: Duration = Duration::from_secs(30);
 
 /// An in-process agent for one cluster. It runs until it is dropped.
 pub struct EmbeddedAgent {
-    pub findings: StatusSource,
+    pub status_source: StatusSource,
     cluster_state: watch::Sender<ClusterState>,
     ready: watch::Sender<bool>,
     since: Instant,
@@ -45,7 +45,7 @@ impl EmbeddedAgent {
             removed: false,
         });
         let (ready, is_ready) = watch::channel(false);
-        let site = MemberRuntime {
+        let runtime = MemberRuntime {
             control: ApiClient::new(control(server, &name), CONTROL_DEADLINE),
             member: ApiClient::new(member, MEMBER_DEADLINE),
             cluster: name,
@@ -57,7 +57,7 @@ impl EmbeddedAgent {
         };
         let mut tasks = JoinSet::new();
         Self {
-            findings: site.open(&mut tasks),
+            status_source: runtime.open(&mut tasks),
             cluster_state,
             ready,
             since: Instant::now(),
@@ -67,7 +67,7 @@ impl EmbeddedAgent {
 
     /// Returns whether the agent started recently and has not yet collected the member's full status.
     pub fn is_warming_up(&self) -> bool {
-        !self.findings.is_complete() && self.since.elapsed() < WARM_UP
+        !self.status_source.is_complete() && self.since.elapsed() < WARM_UP
     }
 
     /// Passes the latest Cluster object to the agent's tasks.

@@ -324,7 +324,7 @@ impl Prober {
         let ready = health::ready_condition(observation, decision, current, now);
         let known = state.agent();
         let report = known.map_or_else(StatusReport::default, |known| {
-            known.findings.report(cluster, now)
+            known.status_source.report(cluster, now)
         });
         let report = StatusReport {
             ready: Some(ready),

@@ -36,6 +36,11 @@ pub trait ClusterLookup {
     fn other_claim(&self, cluster: &str, subject: &Subject) -> Option<String>;
     /// Returns whether the cluster was removed after the token with this ID was created.
     fn was_removed_since(&self, cluster: &str, token: &str) -> bool;
+    fn is_terminating(&self, cluster: &str) -> bool;
+    /// Returns whether an approved request has this key, and claims the cluster.
+    fn has_own_claim(&self, cluster: &str, subject: &Subject) -> bool;
+    /// Checks that the token with this ID is not spent.
+    fn check_token_use(&self, token: &str, cluster: &str, subject: &Subject) -> Result<(), String>;
 }
 
 /// Reviews a request's requester and content.
@@ -129,6 +134,11 @@ fn review_renewal(
             "Cluster \"{cluster}\" does not exist: join again with a bootstrap token"
         ));
     }
+    if fleet.is_terminating(cluster) {
+        return Err(format!(
+            "Cluster \"{cluster}\" is being deleted, so its certificate is not renewed"
+        ));
+    }
     Ok("renewal by the agent itself".into())
 }
 
@@ -150,23 +160,27 @@ fn review_registration(
             "the cluster \"{cluster}\" {REMOVED} after this token was created: create a new token"
         ));
     }
-    match spec.extra.get(BOUND_CLUSTER).map(Vec::as_slice) {
+    let why = match spec.extra.get(BOUND_CLUSTER).map(Vec::as_slice) {
         Some([bound]) if bound == cluster => Ok(format!(
             "registration with token {token}, which is bound to this cluster"
         )),
         Some(_) => Err(format!(
             "the token is bound to a cluster other than \"{cluster}\""
         )),
-        None if fleet.has_cluster(cluster) => Err(format!(
-            "the name \"{cluster}\" is taken: choose another, or use a token created with --cluster-name {cluster}"
-        )),
+        None if fleet.has_cluster(cluster) && !fleet.has_own_claim(cluster, subject) => {
+            Err(format!(
+                "the name \"{cluster}\" is taken: choose another, or use a token created with --cluster-name {cluster}"
+            ))
+        }
         None => match fleet.other_claim(cluster, subject) {
             Some(other) => Err(format!(
                 "the name \"{cluster}\" is claimed by {other}: choose another, or use a token created with --cluster-name {cluster}"
             )),
             None => Ok(format!("registration of a new cluster with token {token}")),
         },
-    }
+    }?;
+    fleet.check_token_use(token, cluster, subject)?;
+    Ok(why)
 }
 
 #[cfg(test)]

@@ -10,7 +10,10 @@ use parking_lot::RwLock;
 use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
-use super::{ClusterLookup, csr::Subject, removals::Removals};
+use super::{
+    ClusterLookup, cluster_record::ClusterRecord, csr::Subject, removals::Removals,
+    token_uses::TokenUses,
+};
 
 fn clusters() -> Resource {
     Resource::new("cluster.karmada.io", "clusters")
@@ -49,17 +52,6 @@ struct WithId {
 struct Id {
     #[serde(default)]
     id: Box<str>,
-}
-
-#[derive(Deserialize)]
-struct PartialSecret {
-    metadata: PartialMetadata,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct PartialMetadata {
-    creation_timestamp: Timestamp,
 }
 
 impl State {
@@ -149,6 +141,16 @@ impl ClusterIndex {
         });
     }
 
+    fn token_uses(&self, token: &str) -> Option<TokenUses> {
+        let name = format!("{}{token}", bootstrap::SECRET_PREFIX);
+        let key = Key::new(
+            Resource::new("", "secrets"),
+            Some(bootstrap::NAMESPACE),
+            &name,
+        );
+        TokenUses::of(&serde_json::from_slice(&self.store.get(&key)?.json).ok()?)
+    }
+
     /// Returns the user who created a CertificateSigningRequest.
     pub fn requester(store: &Store, name: &str) -> Option<String> {
         let key = Key::new(
@@ -190,17 +192,35 @@ impl ClusterLookup for ClusterIndex {
         let Some(removal) = self.removals.of(cluster) else {
             return false;
         };
-        let name = format!("{}{token}", bootstrap::SECRET_PREFIX);
-        let key = Key::new(
-            Resource::new("", "secrets"),
-            Some(bootstrap::NAMESPACE),
-            &name,
-        );
-        let secret = self.store.get(&key);
         // A token whose Secret was just deleted has an unknown age, so it is treated as older than the removal.
-        secret
-            .and_then(|secret| serde_json::from_slice::<PartialSecret>(&secret.json).ok())
-            .is_none_or(|secret| secret.metadata.creation_timestamp <= removal.asked)
+        self.token_uses(token)
+            .is_none_or(|token| token.created <= removal.asked)
+    }
+
+    fn is_terminating(&self, cluster: &str) -> bool {
+        ClusterRecord::read(&self.store, cluster).is_some_and(|record| record.is_terminating)
+    }
+
+    fn has_own_claim(&self, cluster: &str, subject: &Subject) -> bool {
+        let (state, removal) = (self.state.read(), self.removals.of(cluster));
+        let mut claims = state.claims.get(cluster).into_iter().flatten();
+        claims.any(|claim| {
+            claim.public_key == subject.public_key
+                && removal.is_none_or(|removal| claim.created >= removal.done)
+        })
+    }
+
+    fn check_token_use(&self, token: &str, cluster: &str, subject: &Subject) -> Result<(), String> {
+        let uses = self
+            .token_uses(token)
+            .ok_or("the token's Secret is deleted or malformed: create a new token")?;
+        let record = ClusterRecord::read(&self.store, cluster);
+        uses.check(
+            cluster,
+            &subject.key_digest(),
+            record.as_ref(),
+            crate::clock::now(),
+        )
     }
 }
 

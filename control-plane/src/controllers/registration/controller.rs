@@ -23,7 +23,7 @@ use super::{
     plan::{Action, next_action},
     signer::{Lifetimes, sign},
 };
-use crate::pki::CertificateAuthority;
+use crate::pki::Pki;
 
 /// The resync period, at which failed steps are retried and expired objects are deleted.
 const RESYNC_PERIOD: Duration = Duration::from_mins(1);
@@ -33,7 +33,7 @@ const MAX_STEPS: usize = 3;
 /// The dependencies of the registration controller.
 pub struct Registration {
     pub client: Client,
-    pub ca: Arc<CertificateAuthority>,
+    pub pki: Arc<Pki>,
     pub fleet: Arc<ClusterIndex>,
     pub lifetimes: Lifetimes,
     pub clock: Clock,
@@ -182,16 +182,24 @@ impl Controller {
         }
     }
 
-    /// Returns the issue time for a certificate: now, but not before its cluster's last removal. Another replica, whose clock
-    /// may be ahead, may have recorded that removal.
+    /// Returns the issue time for a certificate: now, but not before the last revocation of its user or removal of its cluster.
+    /// Another replica, whose clock may be ahead, may have recorded that.
     fn issue_time(&self, request: &CertificateRequest) -> Timestamp {
-        let now = (self.registration.clock)();
-        let subject = request.subject().ok();
-        let cluster = subject
-            .as_ref()
-            .and_then(|subject| cluster_of_user(&subject.common_name));
-        let removal = cluster.and_then(|cluster| self.registration.fleet.removals().of(cluster));
-        removal.map_or(now, |removal| now.max(removal.done))
+        let (now, removals) = (
+            (self.registration.clock)(),
+            self.registration.fleet.removals(),
+        );
+        let user = request
+            .subject()
+            .map(|subject| subject.common_name)
+            .unwrap_or_default();
+        let removal = cluster_of_user(&user).and_then(|cluster| removals.of(cluster));
+        let revoked = removals.revocations().current().users.get(&user).copied();
+        removal
+            .map(|removal| removal.done)
+            .into_iter()
+            .chain(revoked)
+            .fold(now, Timestamp::max)
     }
 
     /// Applies one action. Returns the updated object if another action may follow.
@@ -204,8 +212,15 @@ impl Controller {
         let name = &request.metadata.name;
         let requester = &request.spec.username;
         match action {
-            Action::Leave => Ok(None),
+            Action::Leave => self
+                .registration
+                .record_certificate(request)
+                .await
+                .map(|()| None),
             Action::Approve { cluster, why } => {
+                self.registration
+                    .record_token_use(request, &cluster)
+                    .await?;
                 let next = self
                     .add_condition(object, "approval", "Approved", "AutoApproved", &why)
                     .await?;
@@ -225,8 +240,11 @@ impl Controller {
                 Ok(None)
             }
             Action::Sign => {
+                self.registration
+                    .apply_token_attributes(request, false)
+                    .await?;
                 let signed = sign(
-                    &self.registration.ca,
+                    &self.registration.pki.ca(),
                     request,
                     self.registration.lifetimes,
                     self.issue_time(request),

@@ -6,6 +6,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
+use sha2::{Digest as _, Sha256};
 use x509_parser::{
     certification_request::X509CertificationRequest, extensions::ParsedExtension,
     prelude::FromDer as _,
@@ -69,6 +70,13 @@ pub struct Subject {
     /// The DER-encoded SubjectPublicKeyInfo.
     pub public_key: Vec<u8>,
     pub der: Vec<u8>,
+}
+
+impl Subject {
+    /// Returns the SHA-256 digest of the public key, in base64.
+    pub fn key_digest(&self) -> String {
+        BASE64_STANDARD.encode(Sha256::digest(&self.public_key))
+    }
 }
 
 impl CertificateRequest {

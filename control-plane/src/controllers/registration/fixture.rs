@@ -26,6 +26,18 @@ impl ClusterLookup for OneCluster {
     fn was_removed_since(&self, cluster: &str, _: &str) -> bool {
         cluster == "removed"
     }
+
+    fn is_terminating(&self, _: &str) -> bool {
+        false
+    }
+
+    fn has_own_claim(&self, _: &str, _: &Subject) -> bool {
+        false
+    }
+
+    fn check_token_use(&self, _: &str, _: &str, _: &Subject) -> Result<(), String> {
+        Ok(())
+    }
 }
 
 /// Returns a request with this subject and no requester. `change` may alter the certificate parameters.

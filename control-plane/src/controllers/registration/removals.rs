@@ -11,7 +11,7 @@ use jiff::{Timestamp, fmt::serde::timestamp::second};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::signer::Lifetimes;
+use super::{revocations::Revocations, signer::Lifetimes};
 
 /// The key of the record in the store's state.
 const NAME: &str = "enrol/removed-clusters";
@@ -30,9 +30,21 @@ pub struct Removal {
     pub done: Timestamp,
 }
 
-/// The record of removed clusters.
+impl Removal {
+    /// Returns the removal that revokes all that either of two does.
+    #[must_use]
+    pub fn merge(self, other: Self) -> Self {
+        Self {
+            asked: self.asked.max(other.asked),
+            done: self.done.max(other.done),
+        }
+    }
+}
+
+/// The record of removed clusters, together with the credentials that an administrator has revoked.
 pub struct Removals {
     store: Store,
+    revocations: Revocations,
     read: Mutex<CachedRemovals>,
     /// Serializes updates, because each one reads and rewrites the whole record.
     update_lock: tokio::sync::Mutex<()>,
@@ -50,6 +62,7 @@ struct CachedRemovals {
 impl Removals {
     pub fn new(store: Store) -> Self {
         Self {
+            revocations: Revocations::new(store.clone()),
             store,
             read: Mutex::default(),
             update_lock: tokio::sync::Mutex::default(),
@@ -63,8 +76,8 @@ impl Removals {
         if text.as_ptr() != read.text.as_ptr() || text.len() != read.text.len() {
             let removals = match serde_json::from_slice(&text) {
                 Err(error) if !text.is_empty() => {
-                    tracing::error!(%error, "failed to decode the record of removed clusters, so their old credentials are not revoked");
-                    BTreeMap::new()
+                    tracing::error!(%error, "failed to decode the record of removed clusters, keeping the last one");
+                    BTreeMap::clone(&read.removals)
                 }
                 removals => removals.unwrap_or_default(),
             };
@@ -77,14 +90,44 @@ impl Removals {
         read.clone()
     }
 
-    /// Returns the last removal of a cluster.
-    pub fn of(&self, cluster: &str) -> Option<Removal> {
-        self.read().removals.get(cluster).copied()
+    /// Fails if a stored record cannot be decoded. Serving without it would accept revoked credentials.
+    pub fn check(&self) -> Result<(), serde_json::Error> {
+        if let Some(text) = self.store.state(NAME) {
+            serde_json::from_slice::<BTreeMap<String, Removal>>(&text)?;
+        }
+        self.revocations.read().map(drop)
     }
 
-    /// Returns a number that changes with every removal.
+    pub fn revocations(&self) -> &Revocations {
+        &self.revocations
+    }
+
+    /// Returns the last removal or revocation of a cluster.
+    pub fn of(&self, cluster: &str) -> Option<Removal> {
+        let (removed, revoked) = (self.read().removals, self.revocations.current());
+        let both = removed
+            .get(cluster)
+            .into_iter()
+            .chain(revoked.clusters.get(cluster));
+        both.copied().reduce(Removal::merge)
+    }
+
+    /// Returns the last removal or revocation of every cluster that has one.
+    pub fn all(&self) -> BTreeMap<String, Removal> {
+        let (removed, revoked) = (self.read().removals, self.revocations.current());
+        let names = removed.keys().chain(revoked.clusters.keys());
+        names
+            .filter_map(|name| Some((name.clone(), self.of(name)?)))
+            .collect()
+    }
+
+    /// Returns a number that grows with every removal and revocation.
     pub fn generation(&self) -> u64 {
         self.read().generation
+            + self
+                .revocations
+                .read()
+                .map_or(0, |(revision, _)| revision.0)
     }
 
     /// Records that a cluster is removed. The entry is kept for the maximum certificate lifetime. Only the leader may call this.

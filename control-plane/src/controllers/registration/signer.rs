@@ -39,7 +39,7 @@ impl Default for Lifetimes {
 }
 
 impl Lifetimes {
-    fn of(self, request: &CertificateRequest) -> Duration {
+    pub(super) fn of(self, request: &CertificateRequest) -> Duration {
         let requested_lifetime = request
             .spec
             .expiration_seconds

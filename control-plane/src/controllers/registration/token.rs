@@ -13,7 +13,11 @@ use evenkeel_shared::identity::BOOTSTRAP_AGENTS_GROUP;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::approver::{BOUND_CLUSTER, bad_cluster_name};
+use super::{
+    approver::{BOUND_CLUSTER, bad_cluster_name},
+    cluster_record::{ATTRIBUTES_KEY, ClusterAttributes},
+    token_uses::MAX_USES_ANNOTATION,
+};
 
 /// The default lifetime of a token.
 pub const DEFAULT_TTL: Duration = Duration::from_hours(24);
@@ -21,13 +25,16 @@ pub const DEFAULT_TTL: Duration = Duration::from_hours(24);
 pub const SECRETS_PATH: &str = "/api/v1/namespaces/kube-system/secrets";
 
 /// The parameters of a new token.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewToken {
     pub description: String,
     /// The token's lifetime, or `None` if it never expires.
     pub ttl: Option<Duration>,
     /// The only cluster that the token may register. With `None`, it may register any new cluster.
     pub cluster: Option<String>,
+    /// How many clusters a token without `cluster` may register. With `None`, there is no limit.
+    pub uses: Option<u16>,
+    pub attributes: ClusterAttributes,
 }
 
 /// The reason why a token cannot be created.
@@ -35,7 +42,7 @@ pub struct NewToken {
 pub enum TokenError {
     #[error("cluster name \"{name}\": {reason}")]
     ClusterName { name: String, reason: String },
-    #[error("the token's TTL is out of range")]
+    #[error("the token's TTL must be greater than zero and end before the year 10000")]
     Ttl,
     #[error("failed to get random numbers from the operating system")]
     Random,
@@ -87,7 +94,13 @@ impl NewToken {
             "namespace": bootstrap::NAMESPACE,
         });
         if let Some(cluster) = &self.cluster {
-            metadata["annotations"] = json!({BOUND_CLUSTER: cluster});
+            metadata["annotations"][BOUND_CLUSTER] = cluster.as_str().into();
+        }
+        if let Some(uses) = self.uses {
+            metadata["annotations"][MAX_USES_ANNOTATION] = uses.to_string().into();
+        }
+        if self.attributes != ClusterAttributes::default() {
+            metadata["annotations"][ATTRIBUTES_KEY] = json!(self.attributes).to_string().into();
         }
         let secret = json!({
             "apiVersion": "v1", "kind": "Secret", "type": bootstrap::SECRET_TYPE,
@@ -140,14 +153,17 @@ pub fn secret_path(id: &str) -> String {
     format!("{SECRETS_PATH}/{}{id}", bootstrap::SECRET_PREFIX)
 }
 
-/// Returns the bootstrap tokens in a list of Secrets. Secrets of other types are skipped.
-pub fn tokens_in_list(list: &Value) -> Vec<TokenRecord> {
-    list["items"]
-        .as_array()
-        .into_iter()
-        .flatten()
+/// Returns the bootstrap tokens in a list of Secrets, each with its Secret. Secrets of other types are skipped.
+pub fn tokens_in_list(list: &Value) -> Vec<(TokenRecord, &Value)> {
+    let secrets = list["items"].as_array().into_iter().flatten();
+    secrets
         .filter(|secret| secret["type"] == bootstrap::SECRET_TYPE)
-        .filter_map(|secret| TokenRecord::decode(secret.to_string().as_bytes()).ok())
+        .filter_map(|secret| {
+            Some((
+                TokenRecord::decode(secret.to_string().as_bytes()).ok()?,
+                secret,
+            ))
+        })
         .collect()
 }
 
@@ -236,6 +252,7 @@ mod tests {
             description: "for tests".into(),
             ttl: Some(DEFAULT_TTL),
             cluster: cluster.map(Into::into),
+            ..NewToken::default()
         }
     }
 
@@ -265,7 +282,10 @@ mod tests {
         let issued = new(Some("north")).issue(now()).unwrap();
         let secret: Value = serde_json::from_str(issued.secret()).unwrap();
         let list = json!({"items": [secret, {"type": "Opaque"}]});
-        let records = tokens_in_list(&list);
+        let records: Vec<_> = tokens_in_list(&list)
+            .into_iter()
+            .map(|(record, _)| record)
+            .collect();
         assert_eq!(records.len(), 1);
         assert_eq!(records[0].description, "for tests");
         assert_eq!(bound_cluster(&records[0]), Some("north"));

@@ -123,7 +123,12 @@ fn compare(path: &str, recorded: &Value, current: &Value, differences: &mut Vec<
         TIMERS,
     ];
     let is_conflict_text = path.contains(".status.conflicts[") && path.ends_with("].reason");
-    if is_conflict_text || VOLATILE.iter().any(|suffix| path.ends_with(suffix)) {
+    // The built-in roles are updated at the start, which `trust::authorship` checks.
+    let is_built_in_role = ["view", "edit", "admin", "system:aggregate-to-view"]
+        .iter()
+        .any(|role| path.ends_with(&format!("/clusterroles/{role}.rules")));
+    if is_conflict_text || is_built_in_role || VOLATILE.iter().any(|suffix| path.ends_with(suffix))
+    {
         return;
     }
     match (recorded, current) {

@@ -26,6 +26,14 @@ pub struct ApiServer {
 }
 
 impl ApiServer {
+    pub async fn for_control_plane(control_plane: &ControlPlane, namespace: &str) -> Self {
+        Self {
+            kubectl: control_plane.kubectl(),
+            objects: Objects(control_plane.client().await),
+            namespace: namespace.to_owned(),
+        }
+    }
+
     pub fn for_member(member: &Target, namespace: &str) -> Self {
         Self {
             kubectl: member.kubectl(),
@@ -306,11 +314,7 @@ impl Fleet {
             .map(|member| Agent::join(&control_plane, member))
             .collect();
         let namespace = members[0].namespace.clone();
-        let hub = ApiServer {
-            kubectl: control_plane.kubectl(),
-            objects: Objects(control_plane.client().await),
-            namespace: namespace.clone(),
-        };
+        let hub = ApiServer::for_control_plane(&control_plane, &namespace).await;
         let object =
             json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
         hub.objects

@@ -1,7 +1,7 @@
 //! Delivery to real Kubernetes members, by agents with the RBAC permissions of the shipped manifest.
 
 mod data;
-mod fixture;
+pub mod fixture;
 mod jobs;
 mod outages;
 mod policies;

@@ -170,7 +170,7 @@ async fn a_token_authenticates_as_its_account_until_it_expires() {
         fixture
             .authenticate(token, &[])
             .unwrap_err()
-            .ends_with("it has expired")
+            .ends_with("the token has expired")
     );
 }
 
@@ -409,6 +409,6 @@ async fn key_rotation_keeps_old_tokens_valid() {
         fixture
             .authenticate(&old, &[])
             .unwrap_err()
-            .ends_with("its signature is invalid")
+            .ends_with("signature is invalid")
     );
 }

@@ -70,13 +70,13 @@ pub struct NameAndUid {
 /// The reason why a token failed verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum TokenError {
-    #[error("it is malformed")]
+    #[error("the token is malformed")]
     Malformed,
-    #[error("its signature is invalid")]
+    #[error("the token's signature is invalid")]
     Signature,
-    #[error("it has expired")]
+    #[error("the token has expired")]
     Expired,
-    #[error("it is not valid yet")]
+    #[error("the token is not valid yet; check the clocks of the replicas")]
     NotYetValid,
 }
 

@@ -163,6 +163,7 @@ impl Installer {
             description: format!("installs the agent of the hosted cluster {name}"),
             ttl: Some(TOKEN_TTL),
             cluster: Some(name.to_owned()),
+            ..NewToken::default()
         }
         .issue(now)?;
         let invalid_secret =

@@ -1,4 +1,4 @@
-//! Backups, which copy all tables from one snapshot, and their verification during a restore.
+//! Backups, which copy the live objects and the state blobs from one snapshot, and their verification during a restore.
 
 use std::{
     path::{Path, PathBuf},
@@ -62,11 +62,12 @@ fn copy(database: &Database, to: &Path) -> Result<Revision, EngineError> {
         };
         let revision = number("revision")?;
         copy_table(&snapshot, &copy, OBJECTS)?;
-        copy_table(&snapshot, &copy, DELETIONS)?;
         copy_table(&snapshot, &copy, STATE)?;
         // Write the metadata last, so that an incomplete copy is not a valid store.
         let transaction = copy.begin_write()?;
-        write_meta(&transaction, revision, number("floor")?)?;
+        // Deleted objects are left out, so the copy has no history.
+        transaction.open_table(DELETIONS)?;
+        write_meta(&transaction, revision, revision)?;
         transaction.commit()?;
         Ok(revision)
     };

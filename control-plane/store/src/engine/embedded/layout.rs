@@ -24,6 +24,8 @@ pub(super) const STATE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new(
 
 /// The version of this layout.
 pub const FORMAT: u32 = 1;
+/// The version of the same layout once it may hold [encrypted](crate::encryption) values.
+pub(super) const ENCRYPTED_FORMAT: u32 = 2;
 pub(super) const MAGIC: &[u8] = b"evenkeel store";
 
 const HEADER_LEN: usize = 8 + 8 + 4;

@@ -31,7 +31,9 @@ use redb::{Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _}
 use tokio::sync::{mpsc, oneshot};
 
 pub use self::layout::FORMAT;
-pub(crate) use self::open::{FILE_NAME, RESTORING_NAME, damaged_error, io_error, sync_dir};
+pub(crate) use self::open::{
+    FILE_NAME, RESTORING_NAME, damaged_error, io_error, peek_state, sync_dir,
+};
 use self::{
     file::IoStats,
     layout::{DELETIONS, META, OBJECTS, STATE},

@@ -11,9 +11,9 @@ use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, StorageErro
 
 use super::{
     file::{CountedFile, IoStats},
-    layout::{self, DELETIONS, FORMAT, MAGIC, META, Malformed, OBJECTS, STATE},
+    layout::{self, DELETIONS, ENCRYPTED_FORMAT, FORMAT, MAGIC, META, Malformed, OBJECTS, STATE},
 };
-use crate::{OpenError, Revision, StoreOptions, engine::FIRST_REVISION};
+use crate::{OpenError, Revision, StoreOptions, encryption::ACTIVE_KEY, engine::FIRST_REVISION};
 
 /// The name of the file in the data directory.
 pub(crate) const FILE_NAME: &str = "store.redb";
@@ -90,6 +90,20 @@ fn validate_read_only(path: &Path) -> Result<(), OpenError> {
     }
 }
 
+/// Reads a state blob without writing to the store file. Returns `None` too if the file is missing, damaged or needs crash repair.
+pub(crate) fn peek_state(dir: &Path, name: &str) -> Option<Vec<u8>> {
+    let read = || {
+        let database = Database::builder()
+            .set_cache_size(0)
+            .open_read_only(dir.join(FILE_NAME))
+            .ok()?;
+        let states = database.begin_read().ok()?.open_table(STATE).ok()?;
+        Some(states.get(name).ok()??.value().to_vec())
+    };
+    // redb can panic on a damaged file, which the real open then reports.
+    std::panic::catch_unwind(read).ok().flatten()
+}
+
 fn database(
     path: &Path,
     file: File,
@@ -158,9 +172,15 @@ pub(super) fn write_meta(
     revision: Revision,
     floor: Revision,
 ) -> Result<(), redb::Error> {
+    let is_encrypted = transaction.open_table(STATE)?.get(ACTIVE_KEY)?.is_some();
+    let format = if is_encrypted {
+        ENCRYPTED_FORMAT
+    } else {
+        FORMAT
+    };
     let mut meta = transaction.open_table(META)?;
     meta.insert("magic", MAGIC)?;
-    meta.insert("format", FORMAT.to_le_bytes().as_slice())?;
+    meta.insert("format", format.to_le_bytes().as_slice())?;
     meta.insert("revision", revision.0.to_le_bytes().as_slice())?;
     meta.insert("floor", floor.0.to_le_bytes().as_slice())?;
     Ok(())
@@ -199,11 +219,11 @@ fn validate_meta(
         .and_then(|bytes| bytes.try_into().ok())
         .map(u32::from_le_bytes)
         .ok_or_else(|| damaged_error(path, "the meta table has no format version"))?;
-    if format != FORMAT {
+    if ![FORMAT, ENCRYPTED_FORMAT].contains(&format) {
         return Err(OpenError::Format {
             path: path.to_owned(),
             found: format,
-            expected: FORMAT,
+            expected: ENCRYPTED_FORMAT,
         });
     }
     let number = |name| {

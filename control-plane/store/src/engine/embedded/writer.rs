@@ -25,10 +25,12 @@ use super::{
     delay::CommitDelay,
     layout,
     layout::{DELETIONS, META, OBJECTS, STATE},
+    open::write_meta,
     recovery::FileConfig,
 };
 use crate::{
     Object, Revision, Write,
+    encryption::ACTIVE_KEY,
     engine::{Applied, EngineError, Sink, TransactError},
 };
 
@@ -351,6 +353,14 @@ impl Writer {
             for (name, value, _) in &batch.states {
                 states.insert(name.as_str(), &**value)?;
             }
+        }
+        if batch.states.iter().any(|(name, ..)| name == ACTIVE_KEY) {
+            // The format changes in the commit that turns encryption on.
+            write_meta(
+                &transaction,
+                change_set.revision,
+                Revision(change_set.floor),
+            )?;
         }
         Ok(Some((transaction, change_set)))
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{
     EtcdEngine,
     client::engine_error,
-    layout::FORMAT,
+    layout::{ENCRYPTED_FORMAT, FORMAT},
     lease, proto,
     proto::{
         HeaderResponse, Op, OpResponse, PutRequest, RangeRequest, RangeResponse, RequestOp,
@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     Precondition, Revision,
+    encryption::ACTIVE_KEY,
     engine::{Blob, EngineError, leadership::Fence},
 };
 
@@ -25,7 +26,7 @@ impl EtcdEngine {
     pub(super) async fn check_format(&self) -> Result<(), EngineError> {
         let supported = Bytes::from_static(FORMAT.as_bytes());
         let (found, _) = self.put_if_absent(self.layout.format(), supported).await?;
-        if found == FORMAT {
+        if found == FORMAT || found == ENCRYPTED_FORMAT {
             return Ok(());
         }
         Err(EngineError::failed(format!(
@@ -33,8 +34,22 @@ impl EtcdEngine {
              newer one",
             self.layout.prefix(),
             String::from_utf8_lossy(&found),
-            FORMAT
+            ENCRYPTED_FORMAT
         )))
+    }
+
+    /// Raises the format version before the blob that turns encryption on is written.
+    async fn raise_format_for(&self, name: &Blob) -> Result<(), EngineError> {
+        if matches!(name, Blob::State(name) if &**name == ACTIVE_KEY) {
+            let put = PutRequest {
+                key: self.layout.format(),
+                value: ENCRYPTED_FORMAT.into(),
+                lease: 0,
+            };
+            let call = self.client.call_with_retry(proto::PUT, put);
+            let _: HeaderResponse = call.await.map_err(|status| engine_error(&status))?;
+        }
+        Ok(())
     }
 
     /// Stores a blob and waits until the cache has it. With a fence, the write fails if that leadership has ended.
@@ -45,6 +60,7 @@ impl EtcdEngine {
         fence: Option<Fence>,
     ) -> Result<(), EngineError> {
         self.check_open()?;
+        self.raise_format_for(&name).await?;
         let lease = match &name {
             Blob::State(_) => 0,
             Blob::Notice(_) => self.leases.lease().await?.0,
@@ -68,7 +84,9 @@ impl EtcdEngine {
         value: Bytes,
     ) -> Result<Bytes, EngineError> {
         self.check_open()?;
-        let key = self.layout.blob(&Blob::State(name));
+        let name = Blob::State(name);
+        self.raise_format_for(&name).await?;
+        let key = self.layout.blob(&name);
         let (existing, revision) = self.put_if_absent(key, value).await?;
         self.wait_for(revision).await?;
         Ok(existing)

@@ -22,6 +22,8 @@ use crate::{Body, Key, Object, Resource, StoreOptions, engine::Blob};
 
 /// The version of this layout.
 pub const FORMAT: &str = "1";
+/// The version of the same layout once it may hold [encrypted](crate::encryption) values.
+pub const ENCRYPTED_FORMAT: &str = "2";
 
 /// The key segments of the empty group and of a group literally named `core`. No real group name ends in a dot.
 const CORE: &str = "core";

@@ -1,0 +1,62 @@
+//! Ends an open watch when its credential is revoked or its user loses the permission.
+
+use std::{pin::Pin, sync::Arc, task::Context, time::Duration};
+
+use tokio::time::{Instant, Sleep};
+
+use super::{Server, handle::authenticate, peer::Peer};
+use crate::auth::{Attributes, UserInfo, chain};
+
+/// A bearer token is verified again before an event is sent, but at most this often, because that takes a signature check.
+const TOKEN_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// How often a watch without events is checked.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The credential and the permission with which a watch was opened.
+pub(super) struct WatchAccess {
+    pub peer: Arc<Peer>,
+    pub bearer: Option<String>,
+    pub authenticated_user: Arc<UserInfo>,
+    /// The user that is authorized, which differs from the authenticated one under impersonation.
+    pub user: Arc<UserInfo>,
+    pub attributes: Attributes,
+    /// When the credential was last verified, and the generation of the authenticators at that time.
+    pub verified: Option<(Instant, u64)>,
+    /// The timer of the next check without an event. The many watches of agents have none.
+    pub idle_check: Option<Pin<Box<Sleep>>>,
+}
+
+impl WatchAccess {
+    pub fn idle_timer() -> Pin<Box<Sleep>> {
+        Box::pin(tokio::time::sleep(IDLE_CHECK_INTERVAL))
+    }
+
+    /// Returns whether the watch may go on.
+    pub fn is_valid(&mut self, server: &Server) -> bool {
+        let generation = chain::edition(&server.authenticators);
+        let is_verified = self.verified.is_some_and(|(at, known)| {
+            known == generation && (self.bearer.is_none() || at.elapsed() < TOKEN_CHECK_INTERVAL)
+        });
+        if !is_verified {
+            let user = authenticate(server, &self.peer, self.bearer.as_deref());
+            if !user.is_ok_and(|user| user == self.authenticated_user) {
+                return false;
+            }
+            self.verified = Some((Instant::now(), generation));
+        }
+        chain::authorize(&server.authorizers, &self.user, &self.attributes).allowed
+    }
+
+    /// Returns whether a watch without events may go on, and arranges for its task to be woken for the next check.
+    pub fn is_valid_while_idle(&mut self, server: &Server, context: &mut Context<'_>) -> bool {
+        while let Some(timer) = &mut self.idle_check
+            && timer.as_mut().poll(context).is_ready()
+        {
+            timer.as_mut().reset(Instant::now() + IDLE_CHECK_INTERVAL);
+            if !self.is_valid(server) {
+                return false;
+            }
+        }
+        true
+    }
+}

@@ -1,0 +1,91 @@
+//! The kinds that limit a team: PlacementRestriction and FederatedResourceQuota.
+
+use std::{marker::PhantomData, sync::Arc};
+
+use evenkeel_api::kind::{Kind, KindScope};
+use evenkeel_shared::{
+    quota::{
+        FederatedResourceQuota, FederatedResourceQuotaSpec, FederatedResourceQuotaStatus,
+        requested_resource,
+    },
+    restriction::{PlacementRestriction, PlacementRestrictionSpec},
+    validate,
+};
+use serde_json::Value;
+
+use super::{age_column, computed, fleet_kind, typed::Typed};
+use crate::status;
+
+const RESTRICTION: Typed<PlacementRestrictionSpec> = Typed {
+    default: |_| {},
+    validate: |spec, _| validate::placement_restriction(spec),
+    warn: None,
+    status: None,
+};
+
+const QUOTA: Typed<FederatedResourceQuotaSpec, FederatedResourceQuotaStatus> = Typed {
+    default: |_| {},
+    validate: |spec, _| validate::federated_resource_quota(spec),
+    warn: Some(uncounted_resources),
+    status: Some(PhantomData),
+};
+
+fn uncounted_resources(spec: &FederatedResourceQuotaSpec) -> Vec<String> {
+    let uncounted = spec
+        .overall
+        .keys()
+        .filter(|name| requested_resource(name).is_none());
+    let warning = |name| {
+        format!(
+            "spec.overall[{name}]: the scheduler counts only pods and their requests, so only staticAssignments can limit this resource"
+        )
+    };
+    uncounted.map(warning).collect()
+}
+
+/// Formats a resource list as `cpu=2,memory=1Gi`.
+fn format_amounts(list: &Value) -> Value {
+    let amounts = list.as_object().into_iter().flatten();
+    let amounts =
+        amounts.map(|(name, amount)| format!("{name}={}", amount.as_str().unwrap_or_default()));
+    amounts.collect::<Vec<_>>().join(",").into()
+}
+
+pub fn kinds() -> [Kind; 2] {
+    [
+        Kind {
+            scope: KindScope::Cluster,
+            columns: vec![age_column()],
+            strategy: Arc::new(RESTRICTION),
+            ..Kind::new(
+                "policy.evenkeel.io",
+                "v1alpha1",
+                PlacementRestriction::KIND,
+                "placementrestrictions",
+                "placementrestriction",
+            )
+        },
+        Kind {
+            columns: vec![
+                computed("OVERALL", "The limits over all clusters.", |object, _| {
+                    format_amounts(&object["status"]["overall"])
+                }),
+                computed(
+                    "OVERALL_USED",
+                    "The requests of the scheduled replicas.",
+                    |object, _| format_amounts(&object["status"]["overallUsed"]),
+                ),
+                age_column(),
+            ],
+            subresources: vec![status()],
+            strategy: Arc::new(QUOTA),
+            ..fleet_kind(
+                "policy.karmada.io",
+                "v1alpha1",
+                FederatedResourceQuota::KIND,
+                "federatedresourcequotas",
+                "federatedresourcequota",
+            )
+        },
+    ]
+}

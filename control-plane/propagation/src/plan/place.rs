@@ -1,0 +1,134 @@
+//! Places a template within the quotas of its namespace.
+
+use evenkeel_shared::{cluster::ResourceList, work::Work};
+use serde_json::Value;
+
+use super::{
+    Interpreted, Placed, Snapshot, adjust_for_evictions, find_cluster, rebalance, schedule,
+};
+use crate::{binding, jobs, quota, replicas::replicas, work};
+
+/// How much of a template's change is held back because it does not fit a quota.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hold {
+    Nothing,
+    /// The workload keeps its number of replicas and its manifests, but can still move, for example off a failed cluster.
+    Growth,
+    /// The workload stays as and where it is.
+    Everything,
+}
+
+impl Hold {
+    /// Returns whether a cluster keeps its `current` Work instead of getting the manifest `next`. While only growth is held, a move
+    /// still writes the Works that it needs: new ones, and those whose replicas change.
+    pub(super) fn keeps(self, current: Option<&Work>, next: &Value) -> bool {
+        let current = current.and_then(|work| work.spec.workload.manifests.first());
+        match self {
+            Self::Nothing => false,
+            Self::Growth => current.is_some_and(|current| replicas(current) == replicas(next)),
+            Self::Everything => true,
+        }
+    }
+}
+
+/// Schedules a template and adjusts the result for evictions. Returns `None` if the template should have no binding.
+///
+/// 1. A placement that fits all quotas, or that needs no more than the current one, is taken.
+/// 2. Otherwise the workload is placed with its current number of replicas, if that fits.
+/// 3. Otherwise nothing changes. This is the case if each replica requests more, or if a duplicated workload gains a cluster.
+pub fn place(snapshot: &Snapshot<'_>, template: &Interpreted<'_>) -> Option<Placed> {
+    let attempt = |hold| {
+        Some(adjust_for_evictions(
+            snapshot,
+            schedule(snapshot, template, hold)?,
+        ))
+    };
+    let mut placed = attempt(Hold::Nothing)?;
+    let workload = template
+        .template
+        .as_ref()
+        .filter(|(_, info)| info.replicas.is_some());
+    let Some((object, _)) = workload.filter(|_| !snapshot.quotas.quotas.is_empty()) else {
+        binding::annotate(&mut placed.binding, quota::USAGE_ANNOTATION, None);
+        return Some(placed);
+    };
+    let before = current_usage(snapshot);
+    let mut usage = usage_of(snapshot, object, &placed);
+    if let Some(why) = snapshot.quotas.exceeded(&before, &usage) {
+        placed = attempt(Hold::Growth)?;
+        placed.hold = Hold::Growth;
+        usage = usage_of(snapshot, object, &placed);
+        if !snapshot.binding.as_ref().is_some_and(binding::is_placed)
+            || snapshot.quotas.exceeded(&before, &usage).is_some()
+        {
+            placed = attempt(Hold::Everything)?;
+            placed.hold = Hold::Everything;
+            usage.clone_from(&before);
+        }
+        let decision = &mut placed.adjusted.decision;
+        (decision.scheduled, decision.reason) = (false, quota::QUOTA_EXCEEDED);
+        decision.message = format!("{why}. The change is held back until it fits.");
+    }
+    let spec = &placed.binding.spec;
+    if snapshot
+        .works
+        .keys()
+        .any(|cluster| binding::is_suspended(spec, cluster))
+    {
+        // A suspended member goes on running what it had.
+        quota::raise(&mut usage, &before);
+    }
+    binding::annotate(
+        &mut placed.binding,
+        quota::USAGE_ANNOTATION,
+        serde_json::to_string(&usage).ok(),
+    );
+    Some(placed)
+}
+
+/// Returns the usage that the workload was last granted. Without a record, it is that of its Works.
+fn current_usage(snapshot: &Snapshot<'_>) -> ResourceList {
+    let Some(current) = &snapshot.binding else {
+        return ResourceList::new();
+    };
+    quota::recorded_usage(current).unwrap_or_else(|| {
+        let mut usage = ResourceList::new();
+        for target in &current.spec.clusters {
+            quota::add(&mut usage, &usage_of_work(snapshot, &target.name));
+        }
+        usage
+    })
+}
+
+fn usage_of_work(snapshot: &Snapshot<'_>, cluster: &str) -> ResourceList {
+    let manifest = snapshot
+        .works
+        .get(cluster)
+        .and_then(|work| work.spec.workload.manifests.first());
+    manifest.map(quota::usage_of_manifest).unwrap_or_default()
+}
+
+/// Returns the usage of a template in the clusters of a binding.
+fn usage_of(snapshot: &Snapshot<'_>, template: &Value, placed: &Placed) -> ResourceList {
+    let mut usage = ResourceList::new();
+    if jobs::is_finished(template) {
+        return usage;
+    }
+    let mut binding = placed.binding.clone();
+    rebalance::cancel(&mut binding);
+    for target in &binding.spec.clusters {
+        let Some(cluster) = find_cluster(snapshot.fleet, &target.name) else {
+            continue;
+        };
+        // A Work stays as it is if its overrides fail, or if it is held back.
+        let manifest = work::overridden(template, &binding.spec, cluster, &snapshot.overrides);
+        let current = snapshot.works.get(&target.name);
+        let manifest = manifest.filter(|manifest| !placed.hold.keeps(current, manifest));
+        let used = manifest.map_or_else(
+            || usage_of_work(snapshot, &target.name),
+            |manifest| quota::usage_of_manifest(&manifest),
+        );
+        quota::add(&mut usage, &used);
+    }
+    usage
+}

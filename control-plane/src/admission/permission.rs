@@ -1,0 +1,77 @@
+//! Asks whether the user who writes an object also has a permission that the object implies.
+
+use std::{fmt::Write as _, sync::Arc};
+
+use evenkeel_api::auth::{Attributes, Authorizer, UserInfo, chain};
+use serde_json::Value;
+
+/// The control plane's chain of authorizers.
+pub type Authorizers = Arc<[Arc<dyn Authorizer>]>;
+
+/// A verb on a resource. An empty namespace or name stands for all.
+#[derive(Clone, Copy, Debug)]
+pub struct Permission<'a> {
+    pub verb: &'a str,
+    pub group: &'a str,
+    pub resource: &'a str,
+    pub namespace: &'a str,
+    pub name: &'a str,
+}
+
+impl<'a> Permission<'a> {
+    pub fn read_secret(namespace: &'a str, name: &'a str) -> Self {
+        Self {
+            verb: "get",
+            group: "",
+            resource: "secrets",
+            namespace,
+            name,
+        }
+    }
+
+    pub fn is_granted(&self, authorizers: &Authorizers, user: &UserInfo) -> bool {
+        let attributes = Attributes {
+            verb: self.verb.to_owned(),
+            group: self.group.to_owned(),
+            resource: self.resource.to_owned(),
+            namespace: self.namespace.to_owned(),
+            name: self.name.to_owned(),
+            ..Attributes::default()
+        };
+        chain::authorize(authorizers, user, &attributes).allowed
+    }
+
+    /// Fails with a clause that names the missing permission.
+    pub fn require(&self, authorizers: &Authorizers, user: &UserInfo) -> Result<(), String> {
+        if self.is_granted(authorizers, user) {
+            return Ok(());
+        }
+        let mut clause = format!(
+            "user {:?} cannot {} resource {:?}",
+            user.name, self.verb, self.resource
+        );
+        for (label, value) in [
+            ("named", self.name),
+            ("in API group", self.group),
+            ("in the namespace", self.namespace),
+        ] {
+            if !value.is_empty() {
+                // Writing to a `String` cannot fail.
+                let _ = write!(clause, " {label} {value:?}");
+            }
+        }
+        if self.namespace.is_empty() {
+            clause += " at the cluster scope";
+        }
+        Err(clause)
+    }
+}
+
+/// Returns the items of a JSON list with their indexes.
+pub(super) fn items(list: &Value) -> impl Iterator<Item = (usize, &Value)> {
+    list.as_array().into_iter().flatten().enumerate()
+}
+
+pub(super) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}

@@ -1,0 +1,79 @@
+//! The CA that signs, together with the further CAs whose client certificates are accepted.
+
+use std::{path::Path, sync::Arc};
+
+use jiff::Timestamp;
+use rustls::pki_types::CertificateDer;
+
+use super::{
+    CaFiles, CertificateAuthority, PkiError, ca::certificate_pem, ca_files::StoredCa, files,
+    inspect::is_signed_by,
+};
+
+/// The trust of a control plane at one time.
+#[derive(Debug)]
+pub struct Authority {
+    pub ca: Arc<CertificateAuthority>,
+    /// The CA before a rotation until it is retired, or those of `--extra-ca-cert`.
+    pub others: Vec<CertificateDer<'static>>,
+    /// See [`StoredCa::cross`].
+    pub(super) cross: Vec<CertificateDer<'static>>,
+}
+
+impl Authority {
+    /// Loads the operator's CA, or else the one in `directory`, which is generated if it is missing.
+    pub(super) fn open(
+        operator: Option<&CaFiles>,
+        directory: &Path,
+        now: Timestamp,
+    ) -> Result<Self, PkiError> {
+        let (ca, others, cross) = if let Some(paths) = operator {
+            let others = paths
+                .extra
+                .as_ref()
+                .map(|path| files::certificates(path, &files::read(path)?));
+            (
+                CertificateAuthority::load(&paths.certificate, &paths.key, now)?,
+                others.transpose()?.unwrap_or_default(),
+                Vec::new(),
+            )
+        } else {
+            let ca = CertificateAuthority::open_or_create(directory, now)?;
+            let (previous, cross) = StoredCa::read(directory)?
+                .map(|stored| (stored.previous, stored.cross))
+                .unwrap_or_default();
+            (ca, Vec::from_iter(previous), cross)
+        };
+        Ok(Self {
+            others: others
+                .into_iter()
+                .filter(|der| **der != **ca.certificate())
+                .map(CertificateDer::from)
+                .collect(),
+            cross: cross.into_iter().map(CertificateDer::from).collect(),
+            ca: Arc::new(ca),
+        })
+    }
+
+    /// Returns the trusted CAs, starting with the one that signs.
+    pub fn trusted(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
+        std::iter::once(self.ca.certificate()).chain(&self.others)
+    }
+
+    /// Returns the trusted CAs in PEM.
+    pub fn bundle(&self) -> String {
+        self.trusted()
+            .map(|certificate| certificate_pem(certificate))
+            .collect()
+    }
+
+    /// Returns whether there is or was another CA.
+    pub fn is_rotated(&self) -> bool {
+        !self.others.is_empty() || !self.cross.is_empty()
+    }
+
+    /// Returns whether a client certificate that a TLS handshake once verified is from a CA that has not been retired since.
+    pub fn still_trusts(&self, der: &[u8]) -> bool {
+        self.cross.is_empty() || self.trusted().any(|ca| is_signed_by(der, ca))
+    }
+}

@@ -1,0 +1,151 @@
+//! Builds the API server: its chains, routes, limits and readiness checks.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use evenkeel_api::{Server, VersionInfo, auth::Observer, kind::Registry};
+use evenkeel_shared::identity::CA_BUNDLE_PATH;
+use evenkeel_store::{Resource, Store};
+
+use super::{
+    Operations, Readiness,
+    admin_route::{AdminRoute, Operation},
+    audit,
+    backup::Backup,
+    ca_rotation::{CaBundleRoute, CaRotation},
+    encryption::Encryption,
+    metrics,
+    revoke::Revoker,
+};
+use crate::{
+    admission, auth,
+    auth::AuthChains,
+    cache::{fleet::Fleet, restrictions::RestrictionCache},
+    clock,
+    config::Settings,
+    controllers::cluster_health::{heartbeats::Heartbeats, isolation::Isolation},
+    pki::Pki,
+};
+
+#[expect(
+    clippy::too_many_arguments,
+    reason = "the API server is wired in one place"
+)]
+pub(super) fn build(
+    settings: &Settings,
+    store: &Store,
+    registry: &Arc<Registry>,
+    pki: &Arc<Pki>,
+    heartbeats: &Arc<Heartbeats>,
+    shutting_down: &Arc<AtomicBool>,
+    ready: &Arc<Readiness>,
+    chains: &AuthChains,
+    isolation: &Isolation,
+    fleet: &Arc<Fleet>,
+    operations: &Operations,
+    audit: Option<&audit::AuditLog>,
+) -> Arc<Server> {
+    let namespaces = Resource::new("", "namespaces");
+    let (writable, certificate) = (store.clone(), Arc::clone(pki));
+    let (shutting_down, ready) = (Arc::clone(shutting_down), Arc::clone(ready));
+    let mut builder = Server::builder(store.clone(), Arc::clone(registry));
+    for authenticator in chains.authenticators.iter() {
+        builder = builder.authenticator(Arc::clone(authenticator));
+    }
+    for authorizer in chains.authorizers.iter() {
+        builder = builder.authorizer(Arc::clone(authorizer));
+    }
+    for admission in &chains.admissions {
+        builder = builder.admission(Arc::clone(admission));
+    }
+    builder = builder
+        .admission(Arc::new(admission::DeletionProtection {
+            store: store.clone(),
+            registry: Arc::clone(registry),
+        }))
+        .admission(Arc::new(admission::PolicyChecks {
+            store: store.clone(),
+            registry: Arc::clone(registry),
+            skipped: settings.skipped_namespaces.clone(),
+        }))
+        .admission(Arc::new(admission::PolicyAuthorship {
+            authorizers: Arc::clone(&chains.authorizers),
+            registry: Arc::clone(registry),
+        }))
+        .admission(Arc::new(admission::SecretReferences {
+            authorizers: Arc::clone(&chains.authorizers),
+        }))
+        .admission(Arc::new(admission::RestrictionWarnings {
+            store: store.clone(),
+            fleet: Arc::clone(fleet),
+            restrictions: RestrictionCache::default(),
+        }))
+        .admission(Arc::new(admission::UnenforcedWarnings))
+        .redaction(auth::redaction::of_works(Arc::clone(&chains.authorizers)));
+    if store.is_shared() {
+        let (isolation, ready) = (isolation.clone(), Arc::clone(&ready));
+        builder = builder
+            .admission(Arc::new(isolation.clone()))
+            .readiness("etcd", Arc::new(move || isolation.check()))
+            .role(Arc::new(move || ready.role()));
+    }
+    if let Some(log) = audit {
+        builder = builder.audit(log.audit());
+    }
+    let server = builder
+        .limits(settings.limits.clone())
+        .version(VersionInfo::of(env!("CARGO_PKG_VERSION")))
+        .namespaces(namespaces)
+        .openapi(evenkeel_kinds::definitions())
+        .lane_of(Arc::new(auth::priority_level))
+        .observer(Arc::clone(heartbeats) as Arc<dyn Observer>)
+        .cores_per_identity(settings.cores_per_identity)
+        .route(Backup::PATH, Arc::new(AdminRoute(Backup(store.clone()))))
+        .route(
+            Revoker::PATH,
+            Arc::new(AdminRoute(operations.revoker.clone())),
+        )
+        .route(
+            CaRotation::PATH,
+            Arc::new(AdminRoute(operations.ca_rotation.clone())),
+        )
+        .route(
+            Encryption::PATH,
+            Arc::new(AdminRoute(operations.encryption.clone())),
+        )
+        .route(CA_BUNDLE_PATH, Arc::new(CaBundleRoute(Arc::clone(pki))))
+        .public_path(CA_BUNDLE_PATH)
+        .readiness(
+            "store",
+            Arc::new(move || writable.failure().map_or(Ok(()), Err)),
+        )
+        .readiness("controllers", Arc::new(move || ready.check_controllers()))
+        .readiness(
+            "certificate",
+            Arc::new(move || {
+                if certificate.serving_not_after() > clock::now() {
+                    Ok(())
+                } else {
+                    Err("the serving certificate has expired".into())
+                }
+            }),
+        )
+        .readiness(
+            "staying",
+            Arc::new(move || {
+                if shutting_down.load(Ordering::Acquire) {
+                    Err("the server is shutting down".into())
+                } else {
+                    Ok(())
+                }
+            }),
+        )
+        .build();
+    metrics::register_certificates(&mut server.metrics_registry().lock(), Arc::clone(pki));
+    if let Some(log) = audit {
+        log.register(&mut server.metrics_registry().lock());
+    }
+    server
+}
