@@ -37,6 +37,7 @@ mod robustness;
 mod rolling;
 mod tokens;
 mod topology;
+mod trust;
 
 use std::time::Duration;
 
