@@ -1,5 +1,6 @@
 # Three control plane replicas in a Kubernetes cluster, on your own etcd. First set the name that agents dial (--advertise), the
-# etcd (--store) and the Secret with the etcd credentials. See docs/operations/high-availability.md.
+# etcd (--store) and the Secrets with the etcd credentials and the encryption key.
+# See docs/operations/high-availability.md.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -127,6 +128,7 @@ spec:
             - --etcd-ca=/etc/evenkeel/etcd/ca.crt
             - --etcd-cert=/etc/evenkeel/etcd/tls.crt
             - --etcd-key=/etc/evenkeel/etcd/tls.key
+            - --encryption-key-file=/etc/evenkeel/encryption/encryption.key
             - --log-format=json
           ports:
             - name: https
@@ -178,6 +180,9 @@ spec:
             - name: etcd
               mountPath: /etc/evenkeel/etcd
               readOnly: true
+            - name: encryption
+              mountPath: /etc/evenkeel/encryption
+              readOnly: true
       volumes:
         # Each replica generates its keys and certificates or loads them from etcd. They stay in memory.
         - name: data
@@ -188,4 +193,8 @@ spec:
           secret:
             secretName: evenkeel-etcd
             # This is 0440. YAML 1.1 and 1.2 write octal numbers differently.
+            defaultMode: 288
+        - name: encryption
+          secret:
+            secretName: evenkeel-encryption
             defaultMode: 288
