@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 use evenkeel_control_plane::{
-    cli::{Cli, Command, backup, ca, encryption, migrate, restore, revoke, token},
+    cli::{Cli, Command, backup, ca, discover, encryption, migrate, restore, revoke, token},
     config::{ServeFlags, Settings},
     server::{ControlPlane, log, open_files},
 };
@@ -56,6 +56,7 @@ async fn run(cli: Cli) -> Outcome {
         Some(Command::Revoke(flags)) => revoke::run(&flags).await?,
         Some(Command::Ca(command)) => ca::run(&command).await?,
         Some(Command::Encryption(command)) => encryption::run(&command).await?,
+        Some(Command::Discover(flags)) => discover::run(&flags).await?,
         Some(Command::Backup(flags)) => backup::backup(&flags).await?,
         Some(Command::Restore(flags)) => restore::run(&flags).await?,
         Some(Command::Migrate(command)) => migrate::run(&command).await?,

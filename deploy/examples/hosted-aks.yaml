@@ -23,6 +23,9 @@ spec:
     kubernetesVersion: "1.34"
     dnsPrefix: green
     tags: {team: shop}
+    upgradeChannel: patch
+    # Put in the addresses of your users and of the control plane.
+    authorizedIpRanges: [203.0.113.0/24]
     nodePools:
     - name: system
       mode: System

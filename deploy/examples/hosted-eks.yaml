@@ -22,11 +22,14 @@ spec:
     serviceRole: arn:aws:iam::111122223333:role/eks
     subnets: [subnet-a, subnet-b]
     tags: {team: shop}
+    # The nodes use the private endpoint. Put in the addresses of your users and of the control plane.
+    privateAccess: true
+    publicAccess: true
+    publicAccessSources: [203.0.113.0/24]
     nodeGroups:
-    # If the cluster autoscaler sizes a group, give the group the tag k8s.io/cluster-autoscaler/enabled.
+    # Without desiredSize, the group starts at minSize, and an autoscaler can size it.
     - nodegroupName: workers
-      desiredSize: 2
       minSize: 2
-      maxSize: 2
+      maxSize: 5
       nodeRole: arn:aws:iam::111122223333:role/node
       instanceType: m6i.large

@@ -19,6 +19,11 @@ spec:
     # With true, an existing cluster is adopted and never deleted.
     imported: false
     labels: {team: shop}
+    releaseChannel: REGULAR
+    # Put in the addresses of your users and of the control plane.
+    masterAuthorizedNetworks:
+      enabled: true
+      cidrBlocks: [{cidrBlock: 203.0.113.0/24, displayName: office}]
     nodePools:
     - name: workers
       initialNodeCount: 1

@@ -135,6 +135,9 @@ pub fn cells(
             .pointer(pointers.max_nodes)
             .and_then(Value::as_u64)
             .filter(|_| bounded);
+        let total = pool["autoscaling"]["totalMaxNodeCount"]
+            .as_u64()
+            .filter(|total| bounded && *total > 0);
         let wanted = pool.pointer(pointers.desired_nodes).and_then(Value::as_u64);
         cells.extend(pool_zones.into_iter().map(|pool_zone| {
             let zone = zone_label(provider, &location, &pool_zone);
@@ -149,7 +152,7 @@ pub fn cells(
                 zone,
                 labels,
                 taints: taints.clone(),
-                most: most.map(|most| most.saturating_mul(per_zone)),
+                most: total.or(most.map(|most| most.saturating_mul(per_zone))),
                 wanted,
             }
         }));

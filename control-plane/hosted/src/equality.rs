@@ -21,14 +21,14 @@ pub fn non_null(value: Option<&Value>) -> Option<&Value> {
     value.filter(|value| !value.is_null())
 }
 
-/// Returns whether a value leaves the choice to the cloud: it is empty, and the field is either create-only or always has a
+/// Returns whether a value leaves the choice to the cloud: it is empty or 0, and the field is either create-only or always has a
 /// value in the cloud. Configs migrated from Rancher have many such values.
 pub fn defers_to_cloud(field: &Field, value: &Value) -> bool {
     let is_empty = match value {
         Value::String(text) => text.is_empty(),
         Value::Array(items) => items.is_empty(),
         Value::Object(members) => members.is_empty(),
-        _ => false,
+        _ => *value == 0,
     };
     (field.usage == Use::Fixed || field.is_left_when_empty) && is_empty
 }

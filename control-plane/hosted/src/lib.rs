@@ -1,17 +1,20 @@
 //! Reconciles HostedClusters with AKS, EKS and GKE in both directions.
 //!
 //! [`merge`] (a three-way merge) and [`plan`] are pure, and produce [`change`]s and [`operation`]s. [`provider`] is the
-//! interface to a cloud, and [`reconcile`] runs one reconcile of one cluster.
+//! interface to a cloud, and [`reconcile`] runs one reconcile of one cluster. [`risk`] classifies operations, and `intent` holds
+//! the harmful ones that no edit asked for.
 #![deny(missing_docs)]
 
 pub mod cells;
 pub mod change;
 mod compat;
 pub mod equality;
+mod intent;
 pub mod merge;
 pub mod operation;
 pub mod plan;
 pub mod provider;
 pub mod reconcile;
+pub mod risk;
 
 pub use crate::compat::root::*;

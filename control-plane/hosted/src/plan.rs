@@ -73,7 +73,17 @@ pub fn plan(provider: Provider, upstream: &Value, outcome: &MergeOutcome) -> Pla
             change.path.to_string() == "networkPolicyEnabled" && change.to == Some(false.into())
         })
     });
+    let is_poolless = upstream[provider.pools_field()]
+        .as_array()
+        .is_none_or(Vec::is_empty);
     for (_, call, changes) in cluster_calls {
+        if call == "ebsCSIDriver" && is_poolless && !outcome.create.is_empty() {
+            plan.waiting.push((
+                call.to_owned(),
+                "the add-on needs nodes, so a node group is created first".into(),
+            ));
+            continue;
+        }
         let call = call.to_owned();
         operations.push(Operation::UpdateCluster { call, changes });
     }

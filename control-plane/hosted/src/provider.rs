@@ -76,6 +76,12 @@ pub trait Cloud: Send + Sync {
         token: &'a str,
     ) -> BoxFuture<'a, Result<OperationLookup, CloudError>>;
 
+    /// Returns what would make the cloud reject the cluster's deletion after its node pools are gone, each as a clause. A cloud
+    /// that deletes a cluster in one operation has nothing to check.
+    fn deletion_blockers(&self) -> BoxFuture<'_, Result<Vec<String>, CloudError>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
     /// Returns the account of the credential, in the form of [`Observation::account`].
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>>;
 
@@ -123,6 +129,20 @@ pub enum Activity {
     Failed(String),
 }
 
+impl Activity {
+    const STOPPED: &str = "the cluster is stopped";
+
+    /// Returns the activity of a stopped cluster. Like a busy one, it accepts no change.
+    pub fn stopped() -> Self {
+        Self::Busy(Self::STOPPED.to_owned())
+    }
+
+    /// Returns whether the cluster is stopped. It can then only be started or deleted.
+    pub fn is_stopped(&self) -> bool {
+        matches!(self, Self::Busy(what) if what == Self::STOPPED)
+    }
+}
+
 /// The cloud's response to an accepted request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Started {
@@ -159,7 +179,7 @@ pub enum OperationLookup {
 pub struct ClusterAccess {
     /// The URL of the API server.
     pub server: String,
-    /// The CA bundle, in PEM format.
+    /// The CA bundle, in PEM format. If it is empty, the server's certificate is from a CA that the system trusts.
     pub ca: Vec<u8>,
     /// A bearer token.
     pub token: String,

@@ -2,6 +2,7 @@
 
 mod authorship;
 mod deletion;
+mod hosted;
 pub mod permission;
 mod policy;
 mod restricted;
@@ -10,6 +11,7 @@ mod unenforced;
 
 pub use authorship::PolicyAuthorship;
 pub use deletion::DeletionProtection;
+pub use hosted::HostedPreview;
 pub use policy::PolicyChecks;
 pub use restricted::RestrictionWarnings;
 pub use secret_references::SecretReferences;

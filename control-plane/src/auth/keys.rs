@@ -13,6 +13,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 const PERIOD: Duration = Duration::from_hours(1);
+const POLL_PERIOD: Duration = Duration::from_millis(50);
 
 /// Creates or rotates the signing keys if that is due.
 ///
@@ -46,6 +47,20 @@ pub async fn reconcile(client: &Client, clock: &Clock) -> Result<(), StatusError
             tracing::info!("service account signing keys updated");
             Ok(())
         }
+    }
+}
+
+/// Waits until the signing keys exist.
+pub async fn wait_until_created(client: &Client) {
+    let Ok(secrets) = secret_kind(client) else {
+        return;
+    };
+    while client
+        .get(&secrets, Some(keys::NAMESPACE), keys::NAME)
+        .await
+        .is_err()
+    {
+        tokio::time::sleep(POLL_PERIOD).await;
     }
 }
 

@@ -4,6 +4,7 @@
 
 pub mod backup;
 pub mod ca;
+pub mod discover;
 pub mod encryption;
 pub mod migrate;
 pub mod remote;
@@ -63,6 +64,8 @@ pub enum Command {
     /// Show and rotate the key that encrypts Secrets in the store. The control plane must be running
     #[command(subcommand)]
     Encryption(encryption::EncryptionCommand),
+    /// List the EKS, AKS or GKE clusters that a credential can see, as manifests that import them
+    Discover(discover::DiscoverFlags),
     /// Back up the embedded store to a file, whether or not the control plane is running
     Backup(backup::BackupFlags),
     /// Restore a backup into an empty data directory

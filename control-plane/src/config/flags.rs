@@ -166,6 +166,16 @@ pub struct ServeFlags {
     )]
     pub etcd_password_file: Option<PathBuf>,
 
+    /// How much history to keep in etcd, or `off` if etcd compacts itself. A compaction affects all keys in etcd, and also happens
+    /// after every 128 MiB written [default: 5m]
+    #[arg(
+        long,
+        env = "EVENKEEL_ETCD_COMPACTION",
+        value_name = "DURATION|off",
+        help_heading = "Store"
+    )]
+    pub etcd_compaction: Option<String>,
+
     /// File with the keys that encrypt Secrets in the store and its backups. It is created if it is missing and nothing is
     /// encrypted yet [default: no encryption]
     #[arg(
@@ -525,7 +535,7 @@ impl ServeFlags {
         }
         first_of! { this, file:
             data_dir bind ca_cert ca_key tls_cert tls_key store etcd_ca etcd_cert etcd_key etcd_user
-            etcd_password_file cluster_monitor_period cluster_monitor_grace_period
+            etcd_password_file etcd_compaction cluster_monitor_period cluster_monitor_grace_period
             cluster_startup_grace_period cluster_status_update_frequency probe_timeout
             cluster_success_threshold cluster_failure_threshold failover failover_toleration
             graceful_eviction_timeout failover_interval rebalance rebalance_after topology_spread_defaults

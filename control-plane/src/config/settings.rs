@@ -363,7 +363,7 @@ fn failover(
 }
 
 /// Returns the environment variables of this process, without those that are not valid UTF-8.
-fn cloud_env() -> EnvVars {
+pub fn cloud_env() -> EnvVars {
     let variables = std::env::vars_os();
     EnvVars::new(
         variables.filter_map(|(name, value)| {

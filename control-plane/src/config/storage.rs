@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use evenkeel_store::engine::etcd::{EtcdCredentials, EtcdOptions};
+use evenkeel_store::engine::etcd::{EtcdCredentials, EtcdOptions, Retention};
 
 use super::{
     flags::ServeFlags,
@@ -68,18 +68,37 @@ impl Storage {
                 return invalid_flag("etcd-user", "is required with --etcd-password-file");
             }
         };
+        if let Some(text) = &flags.etcd_compaction {
+            options.compaction = match humantime::parse_duration(text) {
+                // YAML 1.1 reads an unquoted `off` as false.
+                _ if ["off", "false"].contains(&text.as_str()) => None,
+                Ok(time) if time.as_secs() > 0 => Some(Retention {
+                    time,
+                    ..Retention::default()
+                }),
+                _ => {
+                    return invalid_flag(
+                        "etcd-compaction",
+                        format!(
+                            "{text:?} is neither `off` nor a duration of at least 1s, such as 5m"
+                        ),
+                    );
+                }
+            };
+        }
         Ok(Self::Etcd(Box::new(options)))
     }
 }
 
 /// Returns each `--etcd-*` flag and whether it is set. The three TLS flags come first.
-fn etcd_flags(flags: &ServeFlags) -> [(&'static str, bool); 5] {
+fn etcd_flags(flags: &ServeFlags) -> [(&'static str, bool); 6] {
     [
         ("etcd-ca", flags.etcd_ca.is_some()),
         ("etcd-cert", flags.etcd_cert.is_some()),
         ("etcd-key", flags.etcd_key.is_some()),
         ("etcd-user", flags.etcd_user.is_some()),
         ("etcd-password-file", flags.etcd_password_file.is_some()),
+        ("etcd-compaction", flags.etcd_compaction.is_some()),
     ]
 }
 
@@ -233,6 +252,27 @@ mod tests {
         for (flags, expected) in table {
             let error = Storage::resolve(&flags).expect_err(expected).to_string();
             assert!(error.starts_with(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn compaction_can_be_tuned_or_left_to_etcd() {
+        let kept = |text: &str| {
+            let flags = ServeFlags {
+                store: Some("etcd://a:1".into()),
+                etcd_compaction: Some(text.into()),
+                ..ServeFlags::default()
+            };
+            match Storage::resolve(&flags).map_err(|error| error.to_string())? {
+                Storage::Etcd(options) => {
+                    Ok::<_, String>(options.compaction.map(|retention| retention.time.as_secs()))
+                }
+                Storage::Embedded => unreachable!(),
+            }
+        };
+        assert_eq!([kept("off"), kept("1h")], [Ok(None), Ok(Some(3600))]);
+        for invalid in ["never", "0s", ""] {
+            assert!(kept(invalid).unwrap_err().contains("--etcd-compaction"));
         }
     }
 }

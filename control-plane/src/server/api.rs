@@ -83,6 +83,7 @@ pub(super) fn build(
             restrictions: RestrictionCache::default(),
         }))
         .admission(Arc::new(admission::UnenforcedWarnings))
+        .admission(Arc::new(admission::HostedPreview))
         .redaction(auth::redaction::of_works(Arc::clone(&chains.authorizers)));
     if store.is_shared() {
         let (isolation, ready) = (isolation.clone(), Arc::clone(&ready));

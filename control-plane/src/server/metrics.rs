@@ -115,6 +115,12 @@ impl Collector for StoreCollector {
             "Controller writes rejected because this replica had lost leadership",
             stats.late_writes,
         )?;
+        counter(
+            &mut encoder,
+            "evenkeel_store_failed_compactions",
+            "Compactions that etcd rejected or did not answer",
+            self.store.failed_compactions(),
+        )?;
         gauge(
             &mut encoder,
             "evenkeel_store_objects",

@@ -48,7 +48,7 @@ use self::{
     revoke::Revoker,
 };
 use crate::{
-    auth::AuthChains,
+    auth::{AuthChains, keys},
     cache::fleet::Fleet,
     clock,
     clock::Stopwatch,
@@ -256,7 +256,8 @@ impl ControlPlane {
         if store.is_shared() {
             isolation.register(&mut server.metrics_registry().lock());
             controllers.spawn(isolation.run(Arc::clone(&server), stop.clone()));
-            ready.can_stand_by.store(true, Ordering::Release);
+            let standby = Arc::clone(&ready).stand_by_once_initialized(context.client.clone());
+            controllers.spawn(stop.clone().run_until_cancelled_owned(standby));
             let tasks = controllers.clone();
             controllers.spawn(context.run_leader_election(
                 Arc::clone(&ready),
@@ -380,12 +381,19 @@ struct Operations {
 /// The state behind the `controllers` readiness check.
 #[derive(Default)]
 struct Readiness {
-    /// Whether this replica takes part in leader election, and is therefore also ready as a standby without controllers.
+    /// Whether this replica is also ready as a standby, without controllers.
     can_stand_by: AtomicBool,
     propagation: parking_lot::Mutex<Option<Arc<Propagation>>>,
 }
 
 impl Readiness {
+    /// The first leader on a new store creates the system namespaces, the default roles and, last, the signing keys. Until then
+    /// ordinary requests would fail, so a standby is not ready.
+    async fn stand_by_once_initialized(self: Arc<Self>, client: Client) {
+        keys::wait_until_created(&client).await;
+        self.can_stand_by.store(true, Ordering::Release);
+    }
+
     fn role(&self) -> &'static str {
         if self.propagation.lock().is_some() {
             "leader"

@@ -415,6 +415,11 @@ impl Store {
         self.inner.engine.failure().map(|error| error.to_string())
     }
 
+    /// Returns how many compactions etcd has not carried out.
+    pub fn failed_compactions(&self) -> u64 {
+        self.inner.engine.failed_compactions()
+    }
+
     /// Waits until the store has failed permanently and returns the cause. The process must then exit, so that it is restarted.
     pub async fn ended(&self) -> EngineError {
         self.inner.engine.ended().await

@@ -66,7 +66,7 @@ config! {
         authorized_ip_ranges "authorizedIpRanges": Vec<String> = call("cluster");
         /// Whether the HTTP application routing add-on is enabled.
         http_application_routing "httpApplicationRouting": bool = call("cluster");
-        /// Whether the Azure Monitor add-on is enabled.
+        /// Whether the Azure Monitor add-on is enabled. It can be turned off here, but turned on only in Azure.
         monitoring "monitoring": bool = call("cluster").group("monitoring");
         /// The resource group of the Log Analytics workspace for monitoring.
         log_analytics_workspace_group "logAnalyticsWorkspaceGroup": String =
@@ -86,6 +86,10 @@ config! {
             call("cluster").words(&["None", "Unmanaged", "NodeImage", "SecurityPatch"]);
         /// The settings of the cluster autoscaler, keyed by their AKS names, such as `scan-interval`.
         auto_scaler_profile "autoScalerProfile": BTreeMap<String, String> = call("cluster");
+        + {
+            /// The mode of the `azure` network plugin: `overlay`, or empty for addresses from the subnet. Immutable.
+            "networkPluginMode": String = FIXED;
+        }
     }
 
     /// An AKS node pool.

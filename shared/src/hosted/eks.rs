@@ -36,8 +36,9 @@ config! {
         /// Whether the API server's private endpoint in the VPC is enabled.
         private_access "privateAccess": bool = call("endpointAccess").group("endpointAccess");
         /// The CIDR blocks that may access the public endpoint. An empty list allows all addresses.
-        public_access_sources "publicAccessSources": Vec<String> = call("publicAccessSources").any_is_empty();
-        /// Whether the `aws-ebs-csi-driver` add-on is installed.
+        public_access_sources "publicAccessSources": Vec<String> =
+            call("endpointAccess").group("endpointAccess").any_is_empty();
+        /// Whether the `aws-ebs-csi-driver` add-on is installed. Installing it needs `ebsCSIDriverRoleArn`.
         ebs_csi_driver "ebsCSIDriver": bool = call("ebsCSIDriver");
         /// The control plane logs to enable: `api`, `audit`, `authenticator`, `controllerManager` and `scheduler`.
         logging_types "loggingTypes": Vec<String> =
@@ -46,12 +47,20 @@ config! {
         subnets "subnets": Vec<String> = FIXED;
         /// The IDs of the control plane's security groups. Immutable.
         security_groups "securityGroups": Vec<String> = FIXED;
-        /// The IAM role that the EKS control plane assumes. Immutable.
+        /// The IAM role that the EKS control plane assumes: its ARN, or its name if it has no path. Immutable.
         service_role "serviceRole": String = FIXED;
         /// The support policy for old Kubernetes versions: `STANDARD` or `EXTENDED`.
         support_type "supportType": String = call("upgradePolicy").words(&["STANDARD", "EXTENDED"]);
         /// The managed node groups of the cluster.
         node_groups "nodeGroups": Vec<NodeGroup> = call("nodeGroups");
+        + {
+            /// How IAM principals are admitted: `CONFIG_MAP`, `API_AND_CONFIG_MAP` (the default at creation) or `API`.
+            "authenticationMode": String = call("accessConfig").words(&["CONFIG_MAP", "API_AND_CONFIG_MAP", "API"]);
+            /// The ARN of the IAM role that the EBS CSI driver is installed with.
+            "ebsCSIDriverRoleArn": String = ACCESS;
+            /// Whether the EBS CSI driver assumes its role through EKS Pod Identity instead of the cluster's OIDC provider.
+            "ebsCSIDriverPodIdentity": bool = ACCESS;
+        }
     }
 
     /// An EKS managed node group.
@@ -60,7 +69,7 @@ config! {
         nodegroup_name "nodegroupName": String = IDENTITY;
         /// The Kubernetes version of the nodes. It cannot be newer than the control plane's, or be downgraded.
         version "version": String = call("poolVersion").version();
-        /// The desired number of nodes. It is not pushed while the group is tagged `k8s.io/cluster-autoscaler/enabled`.
+        /// The desired number of nodes. Leave it unset for an autoscaled group. It is not pushed while the group is tagged `k8s.io/cluster-autoscaler/enabled`.
         desired_size "desiredSize": i64 = call("scaling").unless(&[AUTOSCALER]);
         /// The minimum number of nodes.
         min_size "minSize": i64 = call("scaling");
@@ -102,6 +111,10 @@ config! {
         update_config "updateConfig": UpdateConfig = call("updateConfig").left_when_empty();
         /// Whether EKS repairs unhealthy nodes automatically.
         node_repair "nodeRepair": bool = call("nodeRepair");
+        + {
+            /// The AMI type of the nodes, such as `BOTTLEROCKET_x86_64`. It overrides `gpu` and `arm`. Immutable.
+            "amiType": String = FIXED;
+        }
     }
 
     /// A reference to one version of an EC2 launch template.

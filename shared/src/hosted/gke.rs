@@ -32,7 +32,7 @@ config! {
         google_credential_secret "googleCredentialSecret": String = ACCESS;
         /// A description of the cluster. Immutable.
         description "description": String = FIXED.unreported();
-        /// The customer-managed Cloud KMS key that encrypts data at rest. Immutable.
+        /// The Cloud KMS key that encrypts the boot disks of every new node pool without a `bootDiskKmsKey`. Immutable.
         customer_managed_encryption_key "customerManagedEncryptionKey": EncryptionKey = FIXED.unreported();
         /// The Google Cloud resource labels of the cluster.
         labels "labels": BTreeMap<String, String> = call("labels");
@@ -42,7 +42,7 @@ config! {
         cluster_addons "clusterAddons": ClusterAddons = call("addons");
         /// The CIDR block for pod IP addresses. Immutable.
         cluster_ipv4_cidr "clusterIpv4Cidr": String = FIXED;
-        /// The Kubernetes version of the control plane. It cannot be downgraded. GKE manages it on a release channel.
+        /// The Kubernetes version of the control plane. It cannot be downgraded. A release channel raises it too.
         kubernetes_version "kubernetesVersion": String =
             call("version").version().unless(&[Owner::Cluster("/releaseChannel")]);
         /// The service that receives logs, or `none`. An empty value means `logging.googleapis.com/kubernetes`.
@@ -74,6 +74,10 @@ config! {
         /// The release channel: `UNSPECIFIED`, `RAPID`, `REGULAR`, `STABLE` or `EXTENDED`.
         release_channel "releaseChannel": String =
             call("releaseChannel").words(&["UNSPECIFIED", "RAPID", "REGULAR", "STABLE", "EXTENDED"]);
+        + {
+            /// The full name of the Cloud KMS key that encrypts Secrets in the cluster's etcd. Immutable.
+            "databaseEncryptionKey": String = FIXED;
+        }
     }
 
     /// A reference to a Cloud KMS key.
@@ -150,7 +154,7 @@ config! {
     keyed "name" struct GkeNodePool {
         /// The name of the node pool.
         name "name": String = IDENTITY;
-        /// The Kubernetes version of the nodes. GKE manages it with `management.autoUpgrade` or on a release channel.
+        /// The Kubernetes version of the nodes. It cannot be downgraded. Automatic upgrades raise it too.
         version "version": String = call("poolVersion").version()
             .unless(&[Owner::Item("/management/autoUpgrade"), Owner::Cluster("/releaseChannel")]);
         /// The number of nodes per zone. GKE manages it while `autoscaling.enabled` is true.
@@ -177,6 +181,12 @@ config! {
         min_node_count "minNodeCount": i64 = call("poolAutoscaling").group("autoscaling");
         /// The maximum number of nodes per zone.
         max_node_count "maxNodeCount": i64 = call("poolAutoscaling").group("autoscaling");
+        + {
+            /// The minimum number of nodes in all zones together. It excludes the bounds per zone.
+            "totalMinNodeCount": i64 = call("poolAutoscaling").group("autoscaling");
+            /// The maximum number of nodes in all zones together. It excludes the bounds per zone.
+            "totalMaxNodeCount": i64 = call("poolAutoscaling").group("autoscaling");
+        }
     }
 
     /// The automatic repair and upgrade settings of a node pool.
@@ -211,7 +221,7 @@ config! {
         local_ssd_count "localSsdCount": i64 = FIXED;
         /// The Compute Engine machine type, such as `e2-standard-4`. Immutable.
         machine_type "machineType": String = FIXED;
-        /// The OAuth scopes for the Google APIs that the nodes may call. Immutable.
+        /// The OAuth scopes for the Google APIs that the nodes may call. Defaults to those of gcloud. Immutable.
         oauth_scopes "oauthScopes": Vec<String> = FIXED;
         /// Whether the nodes are preemptible VMs. Immutable.
         preemptible "preemptible": bool = FIXED;

@@ -7,6 +7,7 @@
 pub mod aks;
 pub mod eks;
 pub mod gke;
+pub mod intent;
 pub mod table;
 
 use std::collections::BTreeMap;
@@ -94,9 +95,9 @@ wire! {
 
     /// The observed state of a hosted cluster.
     pub struct HostedClusterStatus {
-        /// The lifecycle phase: `Importing`, `Creating`, `Active`, `Updating`, `Deleting` or `Failed`.
+        /// The lifecycle phase: `Importing`, `Creating`, `Active`, `Updating`, `Stopped`, `Deleting` or `Failed`.
         pub phase: Option<Phase>,
-        /// The conditions `Synced`, `Updating`, `Conflicted`, `CredentialsValid` and `AgentInstalled`.
+        /// The conditions `Synced`, `Updating`, `Conflicted`, `Held`, `CredentialsValid` and `AgentInstalled`.
         pub conditions: Vec<Condition>,
         /// The state of the cluster in AKS, if `aksConfig` is set.
         pub aks_status: Option<ProviderStatus>,

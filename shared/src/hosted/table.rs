@@ -254,11 +254,14 @@ pub(super) fn schema(form: Form, mut schema: Value) -> Value {
 /// Declares config structs with optional fields. `None` (absent or null) is unmanaged; any other value, even an empty one, is
 /// managed and serialized unchanged. A `plain` struct merges by field and a `whole` struct as one value. Lists of a `keyed "f"`
 /// struct merge by the field `f`, and lists of an `element` struct are sets.
+///
+/// The scalar fields in `+ { … }` are in the table and the schema but not in the struct, whose released fields are fixed.
 macro_rules! config {
     ($(
         $(#[$($meta:tt)*])*
         $mode:ident $($key:literal)? struct $Name:ident {
             $( $(#[$($field_meta:tt)*])* $field:ident $text:literal : $type:ty = $row:expr; )*
+            $( + { $( $(#[$($added_meta:tt)*])* $added:literal : $added_type:ty = $added_row:expr; )* } )?
         }
     )*) => { $(
         $(#[$($meta)*])*
@@ -280,7 +283,13 @@ macro_rules! config {
                     form: <$type as crate::hosted::table::Formed>::FORM,
                     ..$row
                 },
-            )*];
+            )* $($(
+                crate::hosted::table::Field {
+                    name: $added,
+                    form: <$added_type as crate::hosted::table::Formed>::FORM,
+                    ..$added_row
+                },
+            )*)?];
         }
 
         impl crate::openapi::Shape for $Name {
@@ -292,7 +301,11 @@ macro_rules! config {
                         <$type as crate::openapi::Shape>::shape(),
                     ),
                     crate::openapi::docs!($(#[$($field_meta)*])*).to_owned(),
-                ), )*];
+                ), )* $($( (
+                    $added.to_owned(),
+                    <$added_type as crate::openapi::Shape>::shape(),
+                    crate::openapi::docs!($(#[$($added_meta)*])*).to_owned(),
+                ), )*)?];
                 crate::openapi::structure(crate::openapi::docs!($(#[$($meta)*])*), fields)
             }
         }

@@ -15,6 +15,7 @@ mod gke;
 mod query;
 mod signature;
 mod token;
+mod traffic;
 mod version;
 
 use std::{collections::BTreeMap, fmt, net::SocketAddr, sync::Arc, time::Duration};
@@ -318,7 +319,10 @@ impl Cloud {
             Vendor::Azure => world.aks.handle(request),
             Vendor::Google => world.gke.handle(request),
         };
-        response.unwrap_or_else(|error| error)
+        drop(world);
+        let response = response.unwrap_or_else(|error| error);
+        traffic::record(call, &response);
+        response
     }
 }
 

@@ -222,6 +222,13 @@ impl Member {
         self.restart();
     }
 
+    /// Restarts the member without its data, which takes its revision back as a restore does.
+    pub fn restart_empty(&mut self) {
+        self.process.kill();
+        std::fs::remove_dir_all(self.folder.path().join(DATA)).expect("the data is removed");
+        self.restart();
+    }
+
     /// Restarts the member with its existing data.
     pub fn restart(&mut self) {
         self.process.kill();

@@ -52,8 +52,6 @@ fn blue(field: &str, to: Value) -> Operation {
 async fn every_operation_has_its_effect() {
     let env = with_cluster().await;
     let run = client(&env);
-    let monitoring = json!({"monitoring": true, "logAnalyticsWorkspaceGroup": "g", "logAnalyticsWorkspaceName": "w"});
-    let group = "logAnalyticsWorkspaceGroup+logAnalyticsWorkspaceName+monitoring";
     let scaling = json!({"enableAutoScaling": true, "minCount": 1, "maxCount": 5});
     let bounds = "enableAutoScaling+maxCount+minCount";
     let table = [
@@ -71,11 +69,6 @@ async fn every_operation_has_its_effect() {
             cluster("httpApplicationRouting", json!(true)),
             "/httpApplicationRouting",
             json!(true),
-        ),
-        (
-            cluster(group, monitoring),
-            "/logAnalyticsWorkspaceName",
-            json!("w"),
         ),
         (
             cluster("upgradeChannel", json!("patch")),

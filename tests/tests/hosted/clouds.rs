@@ -26,7 +26,7 @@ pub const POOL_DELAY: Duration = Duration::from_secs(20);
 pub struct CloudFixture {
     pub cloud: Cloud,
     pub clock: ManualClock,
-    variables: Vec<(String, String)>,
+    pub variables: Vec<(String, String)>,
     google_key: OnceLock<Vec<u8>>,
     _stop: DropGuard,
 }

@@ -18,7 +18,9 @@ fn config() -> Value {
 }
 
 fn client(env: &CloudFixture) -> Client<'_> {
-    env.client(Provider::Eks, &config())
+    let mut config = config();
+    config["ebsCSIDriverRoleArn"] = "arn:ebs".into();
+    env.client(Provider::Eks, &config)
 }
 
 /// Returns a fake cloud with a cluster that has two node groups.

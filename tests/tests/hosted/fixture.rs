@@ -285,6 +285,27 @@ impl<'a> HostedFixture<'a> {
         self.reconcile_until(what, is_synced).await
     }
 
+    /// Creates a HostedCluster, and reconciles until it is in sync.
+    pub async fn synced(env: &'a CloudFixture, provider: Provider, config: Value) -> Self {
+        let mut hosted = Self::new(&ApiFixture::new(), env, provider, config).await;
+        hosted.sync("the cluster is created or imported").await;
+        env.cloud.take_log();
+        hosted
+    }
+
+    /// Reconciles until `Synced` has this reason, and returns its message.
+    pub async fn wait_for_reason(&mut self, reason: &str) -> String {
+        let object = self
+            .reconcile_until(reason, |object| {
+                condition(object, "Synced")["reason"] == reason
+            })
+            .await;
+        condition(&object, "Synced")["message"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned()
+    }
+
     pub async fn config(&self) -> Value {
         self.object().await["spec"][self.provider.config_field()].clone()
     }
@@ -351,6 +372,10 @@ impl Cloud for Crashable<Box<dyn Cloud>> {
         token: &'a str,
     ) -> BoxFuture<'a, Result<OperationLookup, CloudError>> {
         self.call(self.inner.find(operation, token)).boxed()
+    }
+
+    fn deletion_blockers(&self) -> BoxFuture<'_, Result<Vec<String>, CloudError>> {
+        self.call(self.inner.deletion_blockers()).boxed()
     }
 
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>> {

@@ -88,6 +88,8 @@ async fn an_image_changes_without_a_version() {
     imported["imported"] = json!(true);
     imported["nodePools"] = json!([{"name": "blue", "config": {"imageType": "UBUNTU_CONTAINERD"}}]);
     let mut hosted = HostedFixture::new(&ApiFixture::new(), &env, provider, imported).await;
+    let held = hosted.held().await;
+    hosted.confirm(&held[0]["id"]).await;
     hosted.sync("imported").await;
     let mut cloud = cloud_state(&env, provider).await;
     let blue = pool_mut(&mut cloud, provider, "blue");
@@ -127,7 +129,7 @@ async fn cloud_changes_to_create_only_fields_are_adopted() {
         hosted.sync("created").await;
         let value = match provider {
             Provider::Eks => json!(["sg-9"]),
-            _ => json!("another"),
+            _ => json!("nobodyModels"),
         };
         env.edit_in_console("c", pool, &[(at, value.clone())]);
         hosted
@@ -186,7 +188,7 @@ async fn a_failed_addon_is_recreated() {
     hosted.sync("created").await;
     env.inject_fault(json!({"kind": "fails", "method": "POST", "path": "/addons", "code": "ConfigurationConflict", "message": "it is there"}));
     hosted
-        .edit(|config| config["ebsCSIDriver"] = json!(true))
+        .patch(&json!({"spec": {"eksConfig": {"ebsCSIDriver": true, "ebsCSIDriverRoleArn": "arn:ebs"}}}))
         .await;
     hosted
         .reconcile_until("the failure is reported", |object| {

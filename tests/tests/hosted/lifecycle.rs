@@ -262,13 +262,19 @@ async fn pools(hosted: &mut HostedFixture<'_>, env: &CloudFixture) {
     let all = ["blue", "ours", "red", "theirs"];
     assert_eq!(names(&hosted.config().await), all);
     assert_eq!(names(&cloud_state(env, provider).await), all);
-    // Both can be deleted through the spec, wherever they were created.
+    // Both can be deleted through the spec. The console's pool needs a confirmation.
     hosted
         .edit(|config| {
             let pools = config[provider.pools_field()].as_array_mut();
             pools.expect("pools").truncate(2);
         })
         .await;
+    let held = hosted.held().await;
+    assert_eq!(
+        names(&cloud_state(env, provider).await),
+        ["blue", "red", "theirs"]
+    );
+    hosted.confirm(&held[0]["id"]).await;
     hosted.sync("two pools are removed").await;
     assert_eq!(names(&cloud_state(env, provider).await), ["blue", "red"]);
 }

@@ -208,7 +208,7 @@ async fn a_busy_cloud_is_not_a_failure() {
 
         // Nothing is written while another client's operation runs.
         let edit = evenkeel_tests::cloud::Edit {
-            set: [("/etc".to_owned(), json!(1))].into(),
+            set: [("/nobodyModels".to_owned(), json!(1))].into(),
             seconds: 3_600,
             ..Default::default()
         };
@@ -251,7 +251,7 @@ async fn a_failed_operation_blocks_no_other() {
             Provider::Aks => "agentPools/blue",
             Provider::Gke => "nodePools/blue:setSize",
         };
-        env.inject_fault(json!({"kind": "fails", "path": path, "times": 1_000, "code": "Quota", "message": "no more cores"}));
+        env.inject_fault(json!({"kind": "fails", "path": path, "times": 1_000, "code": "nobodyModels", "message": "no more cores"}));
         hosted
             .edit(|config| {
                 pool_mut(config, provider, "blue")[names.size] = json!(8);
@@ -402,7 +402,7 @@ async fn edits_and_deletion_cover_every_pool() {
 
 /// crossplane-ionoscloud#314, CAPZ#4115: the cloud owns the version of a cluster that has an upgrade channel.
 #[tokio::test]
-async fn a_channel_owns_the_version() {
+async fn a_version_that_a_channel_raised_is_not_lowered() {
     for (provider, field, on) in [
         (Provider::Aks, "upgradeChannel", "stable"),
         (Provider::Gke, "releaseChannel", "REGULAR"),
@@ -425,7 +425,7 @@ async fn a_channel_owns_the_version() {
             "{provider:?}"
         );
         hosted
-            .edit(|config| config["kubernetesVersion"] = json!("1.35"))
+            .edit(|config| config["kubernetesVersion"] = json!("1.33"))
             .await;
         let object = hosted
             .reconcile_until("reported", |object| {
@@ -433,10 +433,7 @@ async fn a_channel_owns_the_version() {
             })
             .await;
         let message = condition(&object, "Conflicted")["message"].to_string();
-        assert!(
-            message.contains(&format!("while {field} is on")),
-            "{message}"
-        );
+        assert!(message.contains("cannot be downgraded"), "{message}");
         assert_eq!(env.writes().len(), sent, "{provider:?}");
     }
 }

@@ -154,6 +154,15 @@ pub trait Admission: Send + Sync {
     fn warnings(&self, _attributes: &Attributes, _object: &serde_json::Value) -> Vec<String> {
         Vec::new()
     }
+
+    /// Returns further warnings for a dry run, which say what the write would lead to.
+    fn dry_run_warnings(
+        &self,
+        _attributes: &Attributes,
+        _object: &serde_json::Value,
+    ) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// A hook that is called for every served request, for example to record heartbeats. It runs on the request's task and must

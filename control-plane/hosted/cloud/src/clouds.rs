@@ -6,12 +6,14 @@ use evenkeel_hosted::provider::{Cloud, CloudError, Clouds, Target};
 use evenkeel_shared::hosted::Provider;
 use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
+use serde_json::Value;
 
 use crate::{
     Clock,
     aks::Aks,
     aws::{Aws, AwsTransport, Credential, Endpoints, credential::Source},
     azure::{Azure, AzureEnvironment, Identity},
+    discovery,
     eks::{Eks, EksCache},
     env::EnvVars,
     gke::Gke,
@@ -124,7 +126,33 @@ impl Providers {
         let identity = Identity::new(target.credential.as_ref(), &self.env)?;
         let location_key = AzureEnvironment::new(&target.config, &identity.environment, &self.env)?;
         let azure = Azure::new(http, location_key, identity, self.clock.clone());
-        Ok(AccountClient::Azure(azure))
+        Ok(AccountClient::Azure(
+            azure.with_aks_version(self.env.get("AZURE_AKS_API_VERSION")),
+        ))
+    }
+
+    fn client_for(&self, target: &Target) -> Result<AccountClient, CloudError> {
+        match target.provider {
+            Provider::Eks => self.account_client(target, |http| self.aws(target, http)),
+            Provider::Gke => self.account_client(target, |http| self.google(target, http)),
+            Provider::Aks => self.account_client(target, |http| self.azure(target, http)),
+        }
+    }
+
+    /// Lists the clusters that a credential can see, each as the smallest config that imports it. The target's config needs only
+    /// `region` for EKS and `projectID` for GKE.
+    pub async fn discover(&self, target: &Target) -> Result<Vec<Value>, CloudError> {
+        match self.client_for(target)? {
+            AccountClient::Aws(aws, _) => discovery::in_eks(&aws).await,
+            AccountClient::Azure(azure) => discovery::in_aks(&azure).await,
+            AccountClient::Google(google) => {
+                discovery::in_gke(
+                    &google,
+                    target.config["projectID"].as_str().unwrap_or_default(),
+                )
+                .await
+            }
+        }
     }
 }
 
@@ -143,12 +171,7 @@ fn location_key(target: &Target) -> String {
 impl Clouds for Providers {
     fn connect(&self, target: &Target) -> Result<Box<dyn Cloud>, CloudError> {
         let config = target.config.clone();
-        let common = match target.provider {
-            Provider::Eks => self.account_client(target, |http| self.aws(target, http))?,
-            Provider::Gke => self.account_client(target, |http| self.google(target, http))?,
-            Provider::Aks => self.account_client(target, |http| self.azure(target, http))?,
-        };
-        Ok(match common {
+        Ok(match self.client_for(target)? {
             AccountClient::Aws(aws, memory) => Box::new(Eks::new(aws, memory, config)?),
             AccountClient::Google(google) => Box::new(Gke::new(google, config)?),
             AccountClient::Azure(azure) => Box::new(Aks::new(azure, config)?),

@@ -9,6 +9,7 @@ pub mod aws;
 pub mod azure;
 pub mod clouds;
 mod compat;
+mod discovery;
 mod document;
 pub mod eks;
 pub mod env;

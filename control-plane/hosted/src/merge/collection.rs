@@ -167,6 +167,19 @@ impl Merge<'_> {
         let empty = Map::new();
         // In an imported cluster, a pool that is not in the base was unmanaged until now.
         let may_be_unmanaged = list.pools && self.input.desired["imported"] == true;
+        if list.pools && u.is_some_and(is_auto_provisioned) {
+            let reason = "the cloud provisions this pool itself, so it is only observed; remove it from the spec";
+            // 0.1.0 adopted such pools, and they have a base.
+            if d.is_some() && b.is_some() {
+                let is_removed = self.try_adopt(describe(reason));
+                return (
+                    d.filter(|_| !is_removed).cloned(),
+                    b.filter(|_| !is_removed).cloned(),
+                );
+            }
+            self.outcome.conflicts.extend(d.map(|_| describe(reason)));
+            return (d.cloned(), None);
+        }
         match (d, u, b) {
             (Some(d), Some(u), b) => {
                 let scope = Scope {
@@ -291,6 +304,11 @@ impl Merge<'_> {
             None => self.outcome.delete.push(name.to_owned()),
         }
     }
+}
+
+/// Returns whether the cloud creates and deletes a pool by itself.
+pub(super) fn is_auto_provisioned(pool: &Value) -> bool {
+    pool["autoscaling"]["autoprovisioned"] == true || pool["mode"] == "ManagedSystem"
 }
 
 fn find_item<'a>(items: &'a [Value], key: &str, name: &str) -> Option<&'a Value> {

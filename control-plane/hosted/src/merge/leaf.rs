@@ -110,7 +110,15 @@ impl Merge<'_> {
                 }
             }
             MergeAction::Push | MergeAction::Conflict => {
-                let rejection = rejection_reason(field, desired, upstream, owner);
+                // Automatic upgrades only raise a version, so a higher one in the spec does not conflict with them.
+                let is_upgraded = field.version && owner.is_some();
+                let action = if is_upgraded {
+                    MergeAction::Push
+                } else {
+                    action
+                };
+                let rejection =
+                    rejection_reason(field, desired, upstream, owner.filter(|_| !is_upgraded));
                 let resolution = match (action, &rejection) {
                     (MergeAction::Push, None) => {
                         self.outcome.drift.push(shown(CHANGED_IN_SPEC));

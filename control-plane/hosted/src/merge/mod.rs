@@ -8,6 +8,7 @@
 //! - A managed map manages all its keys. Keys that only the cloud has are adopted, not removed from the cloud.
 //! - A pool that only the cloud has is adopted if Evenkeel created the cluster, and stays unmanaged in an imported
 //!   cluster. A pool that is in the base and was removed from the config is deleted in the cloud.
+//! - A pool that the cloud provisions by itself is never adopted, changed or deleted.
 //! - A value that the cloud does not report counts as unchanged.
 
 mod collection;
@@ -293,7 +294,10 @@ impl Merge<'_> {
         let provider = self.input.provider;
         let upstream_pools = self.input.upstream[provider.pools_field()]
             .as_array()
-            .map_or(0, Vec::len);
+            .into_iter()
+            .flatten()
+            .filter(|pool| !collection::is_auto_provisioned(pool))
+            .count();
         let delete = &self.outcome.delete;
         if self.input.allow_last_pool || delete.is_empty() || delete.len() < upstream_pools {
             return;

@@ -4,23 +4,27 @@
 //!
 //! - The config is written before the base. Otherwise, after a crash between the two writes, a value that was about to be
 //!   adopted would look like an edit of the spec, and the old value would be pushed over the console's.
+//! - The values that an adoption replaces are stored before the config, so that an outdated file is recognized after a crash.
 //! - An operation is stored before it is sent. After a crash, an operation without an ID is looked up first.
 
 mod delete;
+mod merging;
 mod operation;
+mod preview;
 mod retry;
 mod state;
 
 use std::time::Duration;
 
-use evenkeel_shared::hosted::{ConflictPolicy, FINALIZER, Phase, Provider};
+use evenkeel_shared::hosted::{FINALIZER, Phase, Provider};
 use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Map, Value, json};
 
+pub use self::preview::preview;
 use self::state::State;
 use crate::{
-    merge::{self, MergeInput, MergeOutcome},
+    merge,
     operation::{MAX_OVERDUE_HOURS, Operation},
     plan,
     provider::{Activity, Class, Cloud, CloudError, Observation},
@@ -246,6 +250,9 @@ impl Reconciler<'_> {
         observation: &Observation,
     ) -> Result<(), WriteError> {
         self.state.record_observation(observation);
+        if observation.activity.is_stopped() {
+            return self.report_stopped().await;
+        }
         if let Activity::Busy(what) = &observation.activity {
             let phase = if self.state.is_new() {
                 Phase::Creating
@@ -271,18 +278,23 @@ impl Reconciler<'_> {
         }
         self.state
             .set_updating(false, "no operation is running", self.now);
-        let mut outcome = self.merge(observation, None);
+        let upstream = &observation.upstream;
+        let mut outcome = self.state.merge(upstream, None, self.now);
+        let has_new_stale_values = self.state.remember_stale_values(upstream, &outcome.config);
         if outcome.is_open {
             self.outcome.again = self.state.remaining_edit_lag(self.now);
         }
         if outcome.config != *self.state.config() {
+            if has_new_stale_values {
+                self.save(ObjectPart::Status).await?;
+            }
             match self.write_adopted_config(&outcome.config).await {
                 Err(WriteError::Failed(error)) => {
                     let why = format!("failed to write the cloud's values to the spec: {error}");
                     if self.state.is_new() {
                         return self.report_not_adopted(why).await;
                     }
-                    outcome = self.merge(observation, Some(&why));
+                    outcome = self.state.merge(upstream, Some(&why), self.now);
                 }
                 written => {
                     written?;
@@ -296,6 +308,9 @@ impl Reconciler<'_> {
                 false,
                 format!("{}: adopted from the cloud", adopted.path),
             );
+        }
+        for message in self.state.hold(upstream, &mut outcome, self.token) {
+            self.record_event("Held", true, message);
         }
         let new_conflicts = self.state.record_merge(&outcome);
         for conflict in new_conflicts {
@@ -320,6 +335,20 @@ impl Reconciler<'_> {
             }
             None => self.save(ObjectPart::Status).await,
         }
+    }
+
+    /// Reports a stopped cluster. It accepts no change, so nothing is adopted or sent until it is started.
+    async fn report_stopped(&mut self) -> Result<(), WriteError> {
+        self.state.set_phase(Phase::from("Stopped"));
+        self.state
+            .set_updating(false, "no operation is running", self.now);
+        self.state.set_synced(
+            false,
+            "Stopped",
+            "the cluster is stopped, and is synced again once it is started",
+            self.now,
+        );
+        self.save(ObjectPart::Status).await
     }
 
     /// Records that the cloud is running an operation whose start time it does not report.
@@ -357,33 +386,6 @@ impl Reconciler<'_> {
         self.state
             .set_synced(false, "NotAdopted", &message, self.now);
         self.save(ObjectPart::Status).await
-    }
-
-    /// Merges the spec with an observation. `why`, if set, is the reason that upstream values cannot be adopted.
-    fn merge(&self, observation: &Observation, why: Option<&str>) -> MergeOutcome {
-        let provider = self.state.provider;
-        let mut config = self.state.config().clone();
-        if self.state.is_new() {
-            config = merge::fill_from_upstream(provider.fields(), &config, &observation.upstream);
-        }
-        let mut synced = self.state.synced_spec().clone();
-        if let Some(operation) = self.state.unsettled_operation() {
-            synced = merge::apply_to_base(provider, &synced, &operation);
-        }
-        let policy = self.state.object["spec"]["conflictPolicy"].as_str();
-        let input = MergeInput {
-            provider,
-            desired: &config,
-            upstream: &observation.upstream,
-            synced: &synced,
-            policy: &ConflictPolicy::from(policy.unwrap_or("Hold")),
-            allow_last_pool: self.state.allows_last_pool(),
-            is_current: self.state.remaining_edit_lag(self.now).is_none(),
-        };
-        match why {
-            Some(why) => merge::merge_without_adopting(&input, why),
-            None => merge::merge(&input),
-        }
     }
 
     /// Reports an error from reading the cloud or from building its client.
@@ -429,8 +431,7 @@ impl Reconciler<'_> {
     async fn save(&mut self, part: ObjectPart) -> Result<(), WriteError> {
         let mut object = self.state.object.clone();
         if part == ObjectPart::Status {
-            let status = serde_json::to_value(&self.state.status)
-                .map_err(|error| WriteError::Failed(error.to_string()))?;
+            let status = self.state.status_json();
             if self.can_skip_status_write(&object["status"], &status) {
                 return Ok(());
             }

@@ -198,6 +198,11 @@ impl Reconciler<'_> {
                     return self.record_failure(operation, error.to_string(), error.retry_after);
                 }
                 self.update_operation(|current| current.outcome = REFUSED.into());
+                let message = format!(
+                    "{}: the cloud has not accepted it yet: {error}",
+                    operation.title()
+                );
+                self.state.set_updating(true, &message, self.now);
                 let delay = if error.class == Class::Stale && rejected_for.is_zero() {
                     Duration::ZERO
                 } else {

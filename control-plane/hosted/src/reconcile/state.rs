@@ -6,7 +6,7 @@ use evenkeel_shared::{
     condition,
     hosted::{
         ALLOW_LAST_POOL, Difference, HostedClusterStatus, OperationStatus, Phase, Provider,
-        ProviderStatus, REFRESH,
+        ProviderStatus, REFRESH, intent::IntentStatus,
     },
 };
 use jiff::{SignedDuration, Timestamp};
@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::operation::SUCCEEDED;
 use crate::{
+    intent,
     merge::{self, MergeOutcome},
     operation::Operation,
     plan::Plan,
@@ -38,16 +39,27 @@ pub(super) struct State {
     pub object: Value,
     pub provider: Provider,
     pub status: HostedClusterStatus,
+    pub intent: IntentStatus,
 }
 
 impl State {
     pub fn new(object: Value, provider: Provider) -> Self {
         let status = HostedClusterStatus::deserialize(&object["status"]).unwrap_or_default();
         Self {
+            intent: IntentStatus::deserialize(&object["status"]).unwrap_or_default(),
             object,
             provider,
             status,
         }
+    }
+
+    /// Returns the whole status, as it is stored.
+    pub fn status_json(&self) -> Value {
+        let mut status = json!(self.status);
+        if let (Value::Object(fields), Value::Object(more)) = (&mut status, json!(self.intent)) {
+            fields.extend(more);
+        }
+        status
     }
 
     pub fn config(&self) -> &Value {
@@ -196,6 +208,7 @@ impl State {
 
     /// Drops all status about the cluster, including the record that this object created it.
     pub fn forget_cluster(&mut self) {
+        self.intent = IntentStatus::default();
         let before = std::mem::take(&mut self.status);
         self.status = HostedClusterStatus {
             conditions: before.conditions,
@@ -299,10 +312,13 @@ impl State {
             )
         };
         self.set_condition("Conflicted", status, reason, &message, now);
+        let held = self.report_held(now);
         if let Activity::Failed(error) = &observation.activity {
             self.set_synced(false, "FailedInCloud", &error.clone(), now);
         } else if !observation.problems.is_empty() {
             self.set_synced(false, "Unhealthy", &observation.problems.join("; "), now);
+        } else if let Some(held) = held.filter(|_| pending.is_empty()) {
+            self.set_synced(false, "Held", &held, now);
         } else if let Some(drift) = self.status.drift.first() {
             let message = format!("{}: {}", drift.path, drift.reason);
             match self.failure_message(|operation| pending.contains(operation)) {
@@ -314,6 +330,28 @@ impl State {
         } else {
             self.set_synced(true, "InStep", "the spec and the cloud are in sync", now);
         }
+    }
+
+    /// Sets the Held condition. Returns its message if a change is held.
+    fn report_held(&mut self, now: Timestamp) -> Option<String> {
+        let listed: Vec<_> = self
+            .held()
+            .take(MAX_REPORTED_CONFLICTS)
+            .map(intent::describe)
+            .collect();
+        if listed.is_empty() {
+            self.set_condition(
+                "Held",
+                "False",
+                "None",
+                "no change waits for a confirmation",
+                now,
+            );
+            return None;
+        }
+        let message = listed.join("\n");
+        self.set_condition("Held", "True", "NeedsConfirmation", &message, now);
+        Some(message)
     }
 
     /// Returns the last stored operation, if it can be decoded.

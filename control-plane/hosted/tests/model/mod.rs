@@ -7,6 +7,7 @@
 //! schedules, and `EVENKEEL_SEED=7` runs a single one.
 
 mod cloud;
+mod intent;
 mod ours;
 mod pool;
 mod rancher;
@@ -104,12 +105,16 @@ fn removing_an_unpushed_group_keeps_the_group_created_in_the_console() {
     run(19_634, &mut Totals::default());
 }
 
+fn seeds(default: u64) -> std::ops::Range<u64> {
+    match env_number("EVENKEEL_SEED") {
+        Some(seed) => seed..seed + 1,
+        None => 0..env_number("EVENKEEL_SCHEDULES").unwrap_or(default),
+    }
+}
+
 #[test]
 fn no_edit_is_lost() {
-    let seeds = match env_number("EVENKEEL_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..env_number("EVENKEEL_SCHEDULES").unwrap_or(1_500),
-    };
+    let seeds = seeds(1_500);
     let schedules = seeds.end - seeds.start;
     let mut totals = Totals::default();
     for seed in seeds {

@@ -37,8 +37,8 @@ pub const LEAVES: &[Leaf] = &[
         kind: Kind::Top("supportType"),
     },
     Leaf {
-        path: "publicAccessSources",
-        kind: Kind::Set("publicAccessSources"),
+        path: "loggingTypes",
+        kind: Kind::Set("loggingTypes"),
     },
     Leaf {
         path: "publicAccess+privateAccess",
@@ -86,7 +86,7 @@ pub const LEAVES: &[Leaf] = &[
 pub fn initial_config() -> Value {
     json!({
         "imported": false, "displayName": "c", "region": "r",
-        "supportType": "0", "publicAccessSources": [], "publicAccess": 0, "privateAccess": 0, "tags": {"a": "0"},
+        "supportType": "0", "loggingTypes": [], "publicAccess": 0, "privateAccess": 0, "tags": {"a": "0"},
         "nodeGroups": [
             {"nodegroupName": "x", "maxSize": 0, "diskSize": 0, "labels": {"l": "0"}},
             {"nodegroupName": "y", "maxSize": 0, "diskSize": 0, "labels": {}},

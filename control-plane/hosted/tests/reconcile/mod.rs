@@ -1,6 +1,6 @@
 //! Tests of the reconciler against a fake asynchronous cloud and a fake store, with a crash possible at any step.
 
-mod world;
+pub mod world;
 
 use std::time::Duration;
 

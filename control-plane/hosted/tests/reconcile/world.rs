@@ -82,7 +82,14 @@ impl World {
                 let pools = upstream["nodeGroups"].as_array_mut().expect("groups");
                 pools.retain(|pool| pool["nodegroupName"] != name.as_str());
             }
-            other => panic!("{other:?} is not in these tests"),
+            other => {
+                let upstream = self.upstream.as_mut().expect("a cluster");
+                *upstream = evenkeel_hosted::merge::apply_to_base(
+                    evenkeel_shared::hosted::Provider::Eks,
+                    upstream,
+                    other,
+                );
+            }
         }
     }
 }

@@ -145,6 +145,12 @@ impl Cloud for InstrumentedCloud {
         self.call("find", Class::Unavailable, found).boxed()
     }
 
+    fn deletion_blockers(&self) -> BoxFuture<'_, Result<Vec<String>, CloudError>> {
+        let blockers = self.inner.deletion_blockers();
+        self.call("deletion_blockers", Class::Unavailable, blockers)
+            .boxed()
+    }
+
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>> {
         let account = self.inner.account();
         self.call("account", Class::Unavailable, account).boxed()

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use evenkeel_shared::hosted::{ALLOW_LAST_POOL, Provider, REFRESH};
+use evenkeel_shared::hosted::{ALLOW_LAST_POOL, Provider, REFRESH, intent::CONFIRM};
 use evenkeel_store::Revision;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -19,6 +19,8 @@ pub struct Triggers {
     pub refresh: Option<String>,
     /// The annotation [`ALLOW_LAST_POOL`].
     pub last_pool: Option<String>,
+    /// The annotation [`CONFIRM`].
+    pub confirm: Option<String>,
     /// Whether the object has a deletion timestamp.
     pub terminating: bool,
     /// The revision of the credential's Secret, or `None` if the config names none or it does not exist.
@@ -35,6 +37,7 @@ impl Triggers {
             generation: metadata["generation"].as_i64().unwrap_or_default(),
             refresh: annotation(REFRESH),
             last_pool: annotation(ALLOW_LAST_POOL),
+            confirm: annotation(CONFIRM),
             terminating: !metadata["deletionTimestamp"].is_null(),
             secret,
         }
@@ -52,6 +55,7 @@ impl Triggers {
         };
         self.terminating
             || open
+            || (self.confirm.is_some() && status["heldOperations"].is_array())
             || status["observedGeneration"].as_i64() != Some(self.generation)
             || status["lastRefreshRequest"].as_str() != self.refresh.as_deref()
     }

@@ -190,6 +190,10 @@ impl Engine for EncryptingEngine {
         self.inner.confirm()
     }
 
+    fn failed_compactions(&self) -> u64 {
+        self.inner.failed_compactions()
+    }
+
     fn silence(&self) -> Duration {
         self.inner.silence()
     }

@@ -214,6 +214,11 @@ pub trait Engine: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(())))
     }
 
+    /// Returns how many compactions the shared backend (etcd) has not carried out.
+    fn failed_compactions(&self) -> u64 {
+        0
+    }
+
     /// Returns the time since the shared backend (etcd) last responded, or zero if the engine is not shared.
     fn silence(&self) -> Duration {
         Duration::ZERO

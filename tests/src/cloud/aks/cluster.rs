@@ -23,8 +23,7 @@ const IMMUTABLE: [&str; 9] = [
     "/linuxProfile/adminUsername",
 ];
 /// The cluster properties that are not copied from a request, because AKS sets them itself.
-const SERVER_SET: [&str; 6] = [
-    "eTag",
+const SERVER_SET: [&str; 5] = [
     "provisioningState",
     "powerState",
     "currentKubernetesVersion",
@@ -101,6 +100,14 @@ pub(super) fn create(request: RequestContext<'_>, id: [&str; 3]) -> Result<Clust
     if !pools.iter().any(|pool| pool["mode"] == "System") {
         let why = "Must define at least one system pool.";
         return Err(aks_error(400, "InvalidParameter", why));
+    }
+    let network = &desired["networkProfile"];
+    if network["networkPolicy"] == "cilium" && network["networkDataplane"] != "cilium" {
+        return Err(aks_error(
+            400,
+            "InvalidParameter",
+            "the network policy cilium needs the data plane cilium",
+        ));
     }
     let prefix = or(&desired["dnsPrefix"], name);
     let prefix = prefix.as_str().unwrap_or_default();
@@ -205,7 +212,7 @@ impl Cluster {
     }
 
     fn etag(&self) -> Value {
-        or(&self.document["properties"]["eTag"], "")
+        or(&self.document["eTag"], "")
     }
 
     /// Handles a PUT. Omitted fields keep their values. Pools can be updated, but not created or deleted.
@@ -231,6 +238,21 @@ impl Cluster {
         );
         check_version(&version, body["location"].as_str().unwrap_or_default())?;
         let state = upgrade(&properties["kubernetesVersion"], &version)?;
+        let has_channel = ["patch", "stable", "rapid"]
+            .iter()
+            .any(|name| properties["autoUpgradeProfile"]["upgradeChannel"] == *name);
+        let lags = |pool: &Value| pool["orchestratorVersion"] != version;
+        if state == "Upgrading"
+            && has_channel
+            && items(&desired["agentPoolProfiles"]).iter().any(lags)
+        {
+            let why = "with an upgrade channel, the control plane cannot be upgraded without the node pools";
+            return Err(aks_error(
+                400,
+                "NotAllAgentPoolOrchestratorVersionSpecifiedAndUnchanged",
+                why,
+            ));
+        }
         for desired in items(&desired["agentPoolProfiles"]) {
             let pools = &mut properties["agentPoolProfiles"];
             let name = desired["name"].as_str().unwrap_or_default();
@@ -277,7 +299,7 @@ impl Cluster {
     pub fn begin(&mut self, running: RunningOperation) {
         self.mark(running.pool.as_deref(), running.state);
         if running.pool.is_none() {
-            pool::renew_etag(&mut self.document["properties"]);
+            pool::renew_etag(&mut self.document);
         }
         for pool in self.pools_mut().as_array_mut().into_iter().flatten() {
             if running
@@ -356,7 +378,7 @@ impl Cluster {
             set(document, pointer, value);
         }
         match &edit.pool {
-            None => pool::renew_etag(&mut self.document["properties"]),
+            None => pool::renew_etag(&mut self.document),
             Some(name) => {
                 if let Some(pool) = named_mut(self.pools_mut(), name) {
                     pool::renew_etag(pool);

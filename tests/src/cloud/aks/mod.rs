@@ -121,6 +121,13 @@ impl Aks {
                 name,
                 rest @ ..,
             ] => self.cluster(request, [subscription, group, name], rest),
+            [
+                "subscriptions",
+                subscription,
+                "providers",
+                "Microsoft.ContainerService",
+                "managedClusters",
+            ] => Ok(self.list(request, subscription)),
             ["subscriptions", .., "operations", id] => {
                 let known = self.operations.get(*id);
                 let known = known.filter(|known| known.target == request.call.target);
@@ -135,6 +142,33 @@ impl Aks {
                 "there is no such type of resource here",
             )),
         }
+    }
+
+    /// Returns one page of the clusters in a subscription.
+    fn list(&self, request: RequestContext<'_>, subscription: &str) -> CloudResponse {
+        let start = request
+            .call
+            .query_param("skip")
+            .and_then(|skip| skip.parse().ok())
+            .unwrap_or(0);
+        let mut clusters = self
+            .clusters
+            .iter()
+            .filter(|(id, _)| id[0] == subscription)
+            .skip(start);
+        let page: Vec<_> = clusters
+            .by_ref()
+            .take(request.settings.page)
+            .map(|(_, cluster)| &cluster.document)
+            .collect();
+        let (host, path) = (request.call.header("host"), &request.call.path);
+        let next = clusters.next().map(|_| {
+            format!(
+                "http://{host}{path}?api-version=2026-05-01&skip={}",
+                start + page.len()
+            )
+        });
+        CloudResponse::json(&json!({"value": page, "nextLink": next}))
     }
 
     fn authorize(&self, request: RequestContext<'_>) -> Result<(), CloudResponse> {
@@ -174,6 +208,15 @@ impl Aks {
             (&Method::GET, []) => return Ok(CloudResponse::json(&cluster.document)),
             (&Method::POST, ["listClusterAdminCredential" | "listClusterUserCredential"]) => {
                 return Ok(cluster.credentials(rest[0] == "listClusterAdminCredential"));
+            }
+            (&Method::PUT | &Method::PATCH, _)
+                if cluster.document["properties"]["powerState"]["code"] == "Stopped" =>
+            {
+                return Err(aks_error(
+                    400,
+                    "OperationNotAllowed",
+                    "a stopped cluster can only be started or deleted",
+                ));
             }
             (&Method::PUT, []) => cluster.change(request)?,
             (&Method::PATCH, []) => cluster.tag(request)?,

@@ -239,7 +239,7 @@ fn system_pool_required() -> CloudResponse {
     aks_error(400, "SystemPoolRequired", why)
 }
 
-/// Sets a new etag on a pool or on a cluster's properties.
+/// Sets a new etag on a pool or a cluster.
 pub(super) fn renew_etag(document: &mut Value) {
     document["eTag"] = Uuid::new_v4().to_string().into();
 }

@@ -24,10 +24,20 @@ impl Cluster {
                     return Err(in_use("Addon already exists."));
                 }
                 self.check_active()?;
-                let document = json!({
+                let mut document = json!({
                     "addonName": name, "clusterName": self.name(), "status": "CREATING", "addonVersion": "v1.0.0-eksbuild.1",
                     "health": {"issues": []}, "createdAt": context.time(), "modifiedAt": context.time(), "tags": {},
                 });
+                for field in ["tags", "serviceAccountRoleArn"]
+                    .into_iter()
+                    .filter(|field| !body[field].is_null())
+                {
+                    document[field] = body[field].clone();
+                }
+                if !body["podIdentityAssociations"].is_null() {
+                    document["podIdentityAssociations"] =
+                        json!(["arn:aws:eks:::podidentityassociation/a-1"]);
+                }
                 let resource = EksResource {
                     document: document.clone(),
                     completes_at: Some(context.now + context.settings.group),
@@ -44,7 +54,12 @@ impl Cluster {
                 if *method == Method::DELETE {
                     addon.delete(context.settings.group, context);
                 }
-                Ok(CloudResponse::json(&json!({"addon": addon.document})))
+                let mut document = addon.document.clone();
+                if addon.is_active() && self.groups.is_empty() {
+                    document["status"] = "DEGRADED".into();
+                    document["health"]["issues"] = json!([{"code": "InsufficientNumberOfReplicas", "message": "no node can run its pods"}]);
+                }
+                Ok(CloudResponse::json(&json!({"addon": document})))
             }
             _ => Err(CloudResponse::error(
                 404,

@@ -12,7 +12,12 @@ impl Cluster {
         if let Some(replayed_response) = self.replayed_response(None, &context.token()) {
             return Ok(replayed_response);
         }
-        let kinds = ["resourcesVpcConfig", "logging", "upgradePolicy"];
+        let kinds = [
+            "resourcesVpcConfig",
+            "logging",
+            "upgradePolicy",
+            "accessConfig",
+        ];
         let requested = kinds
             .iter()
             .filter(|kind| !body[**kind].is_null())
@@ -47,6 +52,16 @@ impl Cluster {
                     ));
                 }
                 ("EndpointAccessUpdate", set, params)
+            }
+            "accessConfig" => {
+                let params = vec![
+                    json!({"type": "AuthenticationMode", "value": body["accessConfig"]["authenticationMode"]}),
+                ];
+                (
+                    "AccessConfigUpdate",
+                    vec![("/accessConfig".into(), body["accessConfig"].clone())],
+                    params,
+                )
             }
             "logging" => {
                 let value = self.logging_after(&body["logging"]);

@@ -82,6 +82,8 @@ impl Eks {
             "tags": given(&body["tags"], json!({})),
             "encryptionConfig": given(&body["encryptionConfig"], json!([])),
             "upgradePolicy": given(&body["upgradePolicy"], json!({"supportType": "EXTENDED"})),
+            "accessConfig": given(&body["accessConfig"], json!({"authenticationMode": "CONFIG_MAP"})),
+            "deletionProtection": false,
             "health": {"issues": []},
         });
         let resource = EksResource {
@@ -95,6 +97,7 @@ impl Eks {
             groups: std::collections::BTreeMap::new(),
             addons: std::collections::BTreeMap::new(),
             updates: Vec::new(),
+            fargate_profiles: Vec::new(),
         };
         self.clusters.insert(key, cluster);
         Ok(CloudResponse::json(&json!({"cluster": document})))
@@ -137,6 +140,10 @@ impl Cluster {
             (&Method::POST, ["updates"]) => self.update_version(context),
             (&Method::GET, ["updates"]) => self.updates(context),
             (&Method::GET, ["updates", id]) => self.update(context, id),
+            (&Method::GET, ["fargate-profiles"]) => {
+                context.page("fargateProfileNames", &self.fargate_profiles)
+            }
+            (&Method::GET, ["capabilities"]) => context.page("capabilities", &[]),
             (_, ["node-groups", rest @ ..]) => self.groups(context, rest),
             (_, ["addons", rest @ ..]) => self.addons(context, rest),
             _ => Err(CloudResponse::error(
@@ -152,6 +159,16 @@ impl Cluster {
     }
 
     fn delete(&mut self, context: Context<'_>) -> HandlerResult {
+        if self.resource.document["deletionProtection"] == true {
+            return Err(CloudResponse::error(
+                400,
+                "InvalidRequestException",
+                "the cluster has deletion protection",
+            ));
+        }
+        if !self.fargate_profiles.is_empty() {
+            return Err(in_use("the cluster has Fargate profiles"));
+        }
         if !self.groups.is_empty() {
             return Err(in_use("Cluster has nodegroups attached"));
         }

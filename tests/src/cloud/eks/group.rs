@@ -88,6 +88,11 @@ impl Cluster {
             }
         };
         let scaling = &body["scalingConfig"];
+        if scaling.as_object().is_some_and(|sizes| sizes.len() < 3) {
+            return Err(invalid(
+                "minSize, maxSize and desiredSize must be given together",
+            ));
+        }
         let size = |field: &str, absent: i64| given(&scaling[field], absent.into());
         let scaling = json!({"minSize": size("minSize", 1), "maxSize": size("maxSize", 2), "desiredSize": size("desiredSize", 2)});
         check_sizes(&scaling)?;
@@ -212,7 +217,15 @@ impl Cluster {
         }
         for field in ["updateConfig", "nodeRepairConfig"] {
             if !body[field].is_null() {
-                add_param(field, &body[field]);
+                for (name, value) in body[field].as_object().into_iter().flatten() {
+                    match name.as_str() {
+                        "enabled" => add_param("NodeRepairEnabled", value),
+                        name => add_param(
+                            &format!("{}{}", name[..1].to_uppercase(), &name[1..]),
+                            value,
+                        ),
+                    }
+                }
                 set.push((format!("/{field}"), body[field].clone()));
             }
         }

@@ -50,6 +50,8 @@ struct Cluster {
     groups: BTreeMap<String, EksResource>,
     addons: BTreeMap<String, EksResource>,
     updates: Vec<Update>,
+    /// The names of the Fargate profiles. The console sets them at the pointer `/fargateProfileNames`.
+    fargate_profiles: Vec<String>,
 }
 
 #[derive(Clone)]
@@ -303,12 +305,16 @@ impl Eks {
         if pool.is_some_and(|group| !cluster.groups.contains_key(group)) {
             return Err("no such node group");
         }
+        let mut set = edit.set.clone();
+        if let Some(names) = set.remove("/fargateProfileNames") {
+            cluster.fargate_profiles = serde_json::from_value(names).unwrap_or_default();
+        }
         cluster.updates.push(Update {
             document: json!({"id": Uuid::new_v4().to_string(), "status": "InProgress", "type": "ConfigUpdate", "params": [], "errors": []}),
             group: edit.pool.clone(),
             token: String::new(),
             ends: now + edit.duration(),
-            set: edit.set.clone().into_iter().collect(),
+            set: set.into_iter().collect(),
             failure: None,
         });
         self.complete_due_operations(now);

@@ -107,7 +107,8 @@ impl Accounts {
                 let is_now = time("iat") <= now + 300
                     && time("exp") > now
                     && time("exp") - time("iat") <= 3600;
-                if claims["aud"] != TOKEN_URI || claims["scope"] != AUDIENCE || !is_now {
+                let mut scopes = claims["scope"].as_str().unwrap_or_default().split(' ');
+                if claims["aud"] != TOKEN_URI || !scopes.any(|scope| scope == AUDIENCE) || !is_now {
                     let description = "Invalid JWT: Token must be a short-lived token (60 minutes) and in a reasonable timeframe.";
                     return Err(oauth_error("invalid_grant", description));
                 }

@@ -108,7 +108,7 @@ impl Gke {
             return Err(missing("Method not found."));
         };
         let method = &request.call.method;
-        let here = |id: &Id| id[0] == *project && id[1] == *location;
+        let here = |id: &Id| id[0] == *project && ["-", &id[1]].contains(location);
         match rest {
             ["operations"] => {
                 let mut list = self.operations.iter();

@@ -47,7 +47,7 @@ pub(super) fn create(
         "diskType": "pd-balanced",
         "imageType": "COS_CONTAINERD",
         "serviceAccount": "default",
-        "oauthScopes": ["https://www.googleapis.com/auth/devstorage.read_only"],
+        "oauthScopes": ["https://www.googleapis.com/auth/logging.write", "https://www.googleapis.com/auth/monitoring"],
     });
     for (field, value) in desired["config"].as_object().into_iter().flatten() {
         config[field] = value.clone();
@@ -86,7 +86,15 @@ fn check_version(version: &str, master: &str) -> Result<(), CloudResponse> {
 
 fn check_scaling(scaling: &Value) -> Result<(), CloudResponse> {
     let bound = |field: &str| scaling[field].as_i64().unwrap_or_default();
-    let (min, max) = (bound("minNodeCount"), bound("maxNodeCount"));
+    let (min, max) = match (bound("maxNodeCount"), bound("totalMaxNodeCount")) {
+        (1.., 1..) => {
+            return Err(invalid(
+                "the bounds per zone and the total bounds exclude each other",
+            ));
+        }
+        (max, 0) => (bound("minNodeCount"), max),
+        (_, max) => (bound("totalMinNodeCount"), max),
+    };
     if scaling["enabled"] == true && (max < 1 || min > max) {
         let why = format!(
             "Autoscaling.max_node_count {max} must be greater than zero and not less than min_node_count {min}."

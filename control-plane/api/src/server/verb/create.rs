@@ -124,7 +124,7 @@ pub(crate) async fn insert(
     write::complete(&mut object, kind);
     write::admit(server, request, "create", None, Some(&mut object))?;
     write::check(request, &object, None)?;
-    let warnings = write::warnings(server, request, &object, None);
+    let warnings = write::warnings(server, request, &object, None, options.dry_run);
     meta::drop_empty(&mut object);
     let key = request.key(&name);
     if options.dry_run {

@@ -278,7 +278,13 @@ pub(super) fn prepare(
     }
     // A write to the scale updates the parent object, so that object's warnings apply.
     if matches!(part, WriteTarget::Main | WriteTarget::Scale) {
-        warnings.extend(write::warnings(server, request, new, Some(old)));
+        warnings.extend(write::warnings(
+            server,
+            request,
+            new,
+            Some(old),
+            options.dry_run,
+        ));
     }
     meta::drop_empty(new);
     Ok(warnings)

@@ -286,10 +286,14 @@ pub(crate) fn warnings(
     request: &ResourceRequest,
     new: &Value,
     old: Option<&Value>,
+    is_dry_run: bool,
 ) -> Vec<String> {
     let mut warnings = request.kind.strategy.warnings(new, old);
     for admission in server.admissions() {
         warnings.extend(admission.warnings(&request.attributes, new));
+        if is_dry_run {
+            warnings.extend(admission.dry_run_warnings(&request.attributes, new));
+        }
     }
     warnings
 }

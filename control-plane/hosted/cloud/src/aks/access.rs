@@ -5,7 +5,7 @@ use evenkeel_hosted::provider::{Class, CloudError, ClusterAccess};
 use http::Method;
 use serde::Deserialize;
 
-use super::{Aks, request::API_VERSION};
+use super::{API_VERSION, Aks};
 use crate::{azure::Precondition, invalid_response, transport::ApiCall};
 
 /// The id of the Microsoft Entra application that AKS API servers accept tokens for. It is the same in every Azure cloud.

@@ -3,10 +3,7 @@
 use evenkeel_hosted::provider::CloudError;
 use serde_json::{Map, Value, json};
 
-use super::{
-    decode::{MONITORING_ADDON, ROUTING_ADDON},
-    request::{autoscaler_profile, monitoring},
-};
+use super::{decode::ROUTING_ADDON, request::autoscaler_profile};
 use crate::{document::without_nulls, invalid_config};
 
 /// The maximum length of an Azure resource name.
@@ -55,7 +52,9 @@ pub(super) fn cluster(subscription: &str, config: &Value) -> Result<Value, Cloud
     // `dockerBridgeCidr` is not sent, because the AKS API has dropped that field.
     let network = json!({
         "networkPlugin": non_empty(config, "networkPlugin"),
+        "networkPluginMode": non_empty(config, "networkPluginMode"),
         "networkPolicy": non_empty(config, "networkPolicy"),
+        "networkDataplane": (config["networkPolicy"] == "cilium").then_some("cilium"),
         "outboundType": non_empty(config, "outboundType"),
         "loadBalancerSku": non_empty(config, "loadBalancerSku"),
         "dnsServiceIP": non_empty(config, "dnsServiceIp"),
@@ -74,9 +73,6 @@ pub(super) fn cluster(subscription: &str, config: &Value) -> Result<Value, Cloud
     if !config["httpApplicationRouting"].is_null() {
         let on = json!({"enabled": config["httpApplicationRouting"]});
         addons.insert(ROUTING_ADDON.into(), on);
-    }
-    if !config["monitoring"].is_null() {
-        addons.insert(MONITORING_ADDON.into(), monitoring(subscription, config)?);
     }
     set("addonProfiles", addons.into());
     let upgrades = json!({
@@ -223,11 +219,30 @@ pub(super) fn pool(name: &str, config: &Value) -> Result<Value, CloudError> {
             pool[field] = config[field].clone();
         }
     }
+    for field in ["maxPods", "osDiskSizeGB"] {
+        if pool[field] == 0 {
+            pool[field] = Value::Null;
+        }
+    }
+    clamp_count(&mut pool);
     match without_nulls(upgrades) {
         upgrades if upgrades == json!({}) => {}
         upgrades => pool["upgradeSettings"] = upgrades,
     }
     Ok(pool)
+}
+
+/// Gives a pool a count within its autoscaling bounds, because AKS may reject a pool without one.
+pub(super) fn clamp_count(pool: &mut Value) {
+    let [count, min, max] = ["count", "minCount", "maxCount"].map(|field| pool[field].as_i64());
+    if pool["type"] != "VirtualMachines" {
+        pool["count"] = count
+            .or(min)
+            .unwrap_or(1)
+            .max(min.unwrap_or(0))
+            .min(max.unwrap_or(i64::MAX))
+            .into();
+    }
 }
 
 /// Returns the value of a field, or null if it is an empty string, list or map.

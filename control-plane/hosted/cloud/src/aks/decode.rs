@@ -26,6 +26,7 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
     let texts = [
         ("dnsPrefix", "/dnsPrefix"),
         ("networkPlugin", "/networkProfile/networkPlugin"),
+        ("networkPluginMode", "/networkProfile/networkPluginMode"),
         ("outboundType", "/networkProfile/outboundType"),
         ("loadBalancerSku", "/networkProfile/loadBalancerSku"),
         ("dnsServiceIp", "/networkProfile/dnsServiceIP"),
@@ -112,7 +113,7 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
 pub(super) const ROUTING_ADDON: &str = "httpApplicationRouting";
 pub(super) const MONITORING_ADDON: &str = "omsAgent";
 /// The key in the monitoring add-on's config that holds the Log Analytics workspace id.
-pub(super) const WORKSPACE_KEY: &str = "logAnalyticsWorkspaceResourceID";
+const WORKSPACE_KEY: &str = "logAnalyticsWorkspaceResourceID";
 
 /// Looks up a key case-insensitively, because Azure does not preserve case (`omsagent`, `azurepolicy`).
 pub(super) fn get_ignore_case<'a>(

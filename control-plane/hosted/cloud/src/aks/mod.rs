@@ -18,9 +18,8 @@ use futures::future::BoxFuture;
 use http::Method;
 use serde_json::{Value, json};
 
-use self::request::API_VERSION;
 use crate::{
-    azure::{Azure, Precondition},
+    azure::{AKS_API_VERSION as API_VERSION, Azure, Precondition},
     document::{CREATOR_TAG, creator_token},
     invalid_config,
     transport::ApiCall,
@@ -29,7 +28,7 @@ use crate::{
 /// The maximum length of a cluster name.
 const MAX_CLUSTER_NAME_LEN: usize = 63;
 /// The Azure permission that is needed to read a cluster.
-const READ_PERMISSION: &str = "Microsoft.ContainerService/managedClusters/read";
+pub(crate) const READ_PERMISSION: &str = "Microsoft.ContainerService/managedClusters/read";
 
 /// The client for one AKS cluster.
 #[derive(Debug)]
@@ -144,6 +143,9 @@ impl Aks {
                 body["tags"][CREATOR_TAG] = token.into();
             }
         }
+        if call.method == Method::PUT && operation.pool().is_none() && observed.is_some() {
+            self.check_pools_unchanged(from.raw).await?;
+        }
         let sent = self.azure.send(&call, &condition).await;
         let is_group_missing = |error: &CloudError| {
             matches!(operation, Operation::CreateCluster { .. })
@@ -168,6 +170,32 @@ impl Aks {
             Some(path) => Started::Running(path),
             None if poll::is_complete(operation, &reply) => Started::Done,
             None => Started::Running(poll::POLL_BY_STATE.to_owned()),
+        })
+    }
+
+    /// Fails if a pool has changed since `observed` was read. A cluster's PUT carries its pools, but its etag does not cover them.
+    async fn check_pools_unchanged(&self, observed: &Value) -> Result<(), CloudError> {
+        let pools = |cluster: &Value| {
+            let pools = cluster["properties"]["agentPoolProfiles"]
+                .as_array()
+                .into_iter()
+                .flatten();
+            pools
+                .map(|pool| json!([pool["name"], pool["eTag"], pool["count"]]))
+                .collect::<Vec<_>>()
+        };
+        if self
+            .get_cluster()
+            .await?
+            .is_none_or(|current| pools(&current) == pools(observed))
+        {
+            return Ok(());
+        }
+        Err(CloudError {
+            class: Class::Stale,
+            code: "EtagMismatch".into(),
+            message: "a node pool has changed since it was read".into(),
+            retry_after: None,
         })
     }
 

@@ -3,7 +3,7 @@
 use evenkeel_hosted::{
     merge,
     operation::Operation,
-    provider::{Activity, CloudError, OperationLookup, Progress},
+    provider::{Activity, Class, CloudError, OperationLookup, Progress},
 };
 use evenkeel_shared::hosted::Provider;
 use http::StatusCode;
@@ -36,8 +36,8 @@ impl Aks {
             );
             match self.azure.send(&call, &Precondition::None).await {
                 Ok(reply) => return Ok(self.progress_from_operation(&reply)),
-                // Azure expires old operations, so fall back to the state of the resource.
-                Err(error) if error.class == evenkeel_hosted::provider::Class::NotFound => {}
+                // Azure expires old operations, and a role on the resource group cannot read them. The resource has a state too.
+                Err(error) if matches!(error.class, Class::NotFound | Class::Forbidden(_)) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -193,7 +193,7 @@ pub(super) fn activity(properties: &Value) -> Activity {
         return Activity::Failed(format!("the cluster is {is}{message}"));
     }
     match properties["powerState"]["code"].as_str() {
-        Some("Stopped") => Activity::Failed("the cluster is stopped".into()),
+        Some("Stopped") => Activity::stopped(),
         _ => Activity::Idle,
     }
 }
@@ -247,7 +247,7 @@ mod tests {
             ),
             (
                 json!({"provisioningState": "Succeeded", "powerState": {"code": "Stopped"}}),
-                failed("the cluster is stopped"),
+                Activity::stopped(),
             ),
             (
                 json!({"provisioningState": "Failed", "agentPoolProfiles": [{"name": "p", "provisioningState": "Scaling"}]}),

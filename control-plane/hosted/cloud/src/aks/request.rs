@@ -8,18 +8,16 @@ use serde_json::{Map, Value, json};
 
 use super::{
     create,
-    decode::{MONITORING_ADDON, ROUTING_ADDON, WORKSPACE_KEY, addon, to_string_value},
+    decode::{MONITORING_ADDON, ROUTING_ADDON, addon, to_string_value},
 };
 pub use crate::compat::aks_request::*;
 use crate::{
-    azure::Precondition,
+    azure::{AKS_API_VERSION as API_VERSION, Precondition},
     document::{value_or, with_creator_tag, without_nulls},
     invalid_config,
     transport::ApiCall,
 };
 
-/// An API version whose objects have etags.
-pub(super) const API_VERSION: &str = "api-version=2026-05-01";
 /// The Azure permission that is needed to create or update a cluster.
 pub(super) const WRITE_PERMISSION: &str = "Microsoft.ContainerService/managedClusters/write";
 /// The cluster autoscaler settings that are booleans in AKS. The others are strings.
@@ -58,12 +56,7 @@ pub fn call(
     // The expected state after the operation, in the shape of the config.
     let after = merge::apply_to_base(Provider::Aks, from.upstream, operation);
     let path = format!("{}?{API_VERSION}", from.cluster);
-    let whole = |body: Value| {
-        Ok((
-            put(WRITE_PERMISSION, path.clone(), body),
-            etag(&from.raw["properties"]),
-        ))
-    };
+    let whole = |body: Value| Ok((put(WRITE_PERMISSION, path.clone(), body), etag(from.raw)));
     match operation {
         Operation::CreateCluster { config } => {
             let body = create::cluster(from.subscription, config)?;
@@ -71,11 +64,22 @@ pub fn call(
         }
         Operation::DeleteCluster => {
             let action = "Microsoft.ContainerService/managedClusters/delete";
-            Ok((delete(action, path), etag(&from.raw["properties"])))
+            Ok((delete(action, path), etag(from.raw)))
         }
         Operation::Upgrade { version } => {
             let mut body = writable_cluster(from.raw);
             body["properties"]["kubernetesVersion"] = version.clone().into();
+            // On an upgrade channel, AKS rejects an upgrade of the control plane alone.
+            let pools = body
+                .pointer_mut("/properties/agentPoolProfiles")
+                .and_then(Value::as_array_mut);
+            for pool in pools
+                .filter(|_| merge::is_switch_on(&from.upstream["upgradeChannel"]))
+                .into_iter()
+                .flatten()
+            {
+                pool["orchestratorVersion"] = version.clone().into();
+            }
             whole(body)
         }
         Operation::UpdateCluster { call, .. } if call == "tags" => {
@@ -86,12 +90,12 @@ pub fn call(
                 path,
                 body: Some(body),
             };
-            Ok((call, etag(&from.raw["properties"])))
+            Ok((call, etag(from.raw)))
         }
         Operation::UpdateCluster { call, .. } if call == "cluster" => {
             let mut body = writable_cluster(from.raw);
             for field in changed_fields(operation, 0) {
-                apply_cluster_field(from.subscription, &mut body["properties"], field, &after)?;
+                apply_cluster_field(&mut body["properties"], field, from.upstream, &after)?;
             }
             whole(body)
         }
@@ -100,11 +104,10 @@ pub fn call(
         }
         Operation::CreatePool { name, config } => {
             let mut pool = create::pool(name, config)?;
-            if pool["vnetSubnetID"].is_null() {
-                // All pools of a cluster must be in one virtual network, so default to the subnet of the first pool.
-                let others = &from.raw["properties"]["agentPoolProfiles"];
-                let subnet = others.pointer("/0/vnetSubnetID").cloned();
-                pool["vnetSubnetID"] = subnet.unwrap_or_default();
+            // All pools of a cluster must be in one virtual network, and all or none have a subnet for pods.
+            let first = &from.raw["properties"]["agentPoolProfiles"][0];
+            for field in ["vnetSubnetID", "podSubnetID"] {
+                pool[field] = value_or(&pool[field], first[field].clone());
             }
             let pool = without_nulls(pool);
             let body = json!({"properties": pool});
@@ -136,15 +139,11 @@ pub fn call(
             for field in changed_fields(operation, 2) {
                 apply_pool_field(&mut pool, name, field, after)?;
             }
-            let omitted: &[&str] = if pool["enableAutoScaling"] == true {
-                // The autoscaler owns the node count, and the observed value may already be stale.
-                &["count"]
+            if pool["enableAutoScaling"] == true {
+                create::clamp_count(&mut pool);
             } else {
                 // AKS rejects bounds while autoscaling is off, even if it was turned off outside this config.
-                &["minCount", "maxCount"]
-            };
-            for field in omitted {
-                pool[field] = Value::Null;
+                (pool["minCount"], pool["maxCount"]) = (Value::Null, Value::Null);
             }
             let body = json!({"properties": without_nulls(pool)});
             Ok((
@@ -212,7 +211,7 @@ fn changed_fields(operation: &Operation, at: usize) -> impl Iterator<Item = &str
 fn writable_cluster(raw: &Value) -> Value {
     let mut body = raw.clone();
     if let Some(members) = body.as_object_mut() {
-        for read_only in ["id", "name", "type", "systemData"] {
+        for read_only in ["id", "name", "type", "systemData", "eTag"] {
             members.remove(read_only);
         }
     }
@@ -234,16 +233,11 @@ fn writable_cluster(raw: &Value) -> Value {
     let pools = body.pointer_mut("/properties/agentPoolProfiles");
     for pool in pools.and_then(Value::as_array_mut).into_iter().flatten() {
         *pool = writable_pool(pool);
-        if pool["enableAutoScaling"] == true
-            && let Some(members) = pool.as_object_mut()
-        {
-            members.remove("count");
-        }
     }
     body
 }
 
-/// Returns an agent pool without its read-only fields.
+/// Returns an agent pool without its read-only fields. It keeps its count while it autoscales, because the default is 1.
 fn writable_pool(pool: &Value) -> Value {
     let mut pool = pool.clone();
     if let Some(members) = pool.as_object_mut() {
@@ -254,9 +248,9 @@ fn writable_pool(pool: &Value) -> Value {
 
 /// Applies one config field to the `properties` of a cluster.
 fn apply_cluster_field(
-    subscription: &str,
     properties: &mut Value,
     field: &str,
+    before: &Value,
     after: &Value,
 ) -> Result<(), CloudError> {
     let value = after[field].clone();
@@ -272,19 +266,15 @@ fn apply_cluster_field(
             section(addons, &name)["enabled"] = value;
         }
         "monitoring" | "logAnalyticsWorkspaceGroup" | "logAnalyticsWorkspaceName" => {
-            let name =
-                addon(properties, MONITORING_ADDON).map_or(MONITORING_ADDON, |(name, _)| name);
-            let name = name.to_owned();
-            let desired = monitoring(subscription, after)?;
-            let addons = section(properties, "addonProfiles");
-            let agent = section(addons, &name);
-            agent["enabled"] = desired["enabled"].clone();
-            if let Some(id) = desired["config"].get(WORKSPACE_KEY) {
-                let config = section(agent, "config");
-                let known = super::decode::get_ignore_case(config, WORKSPACE_KEY)
-                    .map(|(name, _)| name.clone());
-                config[known.unwrap_or_else(|| WORKSPACE_KEY.to_owned())] = id.clone();
+            if after["monitoring"] == true && before[field] != after[field] {
+                let why = "the add-on needs a data collection rule, which Evenkeel does not create: use `az aks enable-addons --addons monitoring`";
+                return Err(invalid_config("monitoring", why));
             }
+            let name = addon(properties, MONITORING_ADDON)
+                .map_or(MONITORING_ADDON, |(name, _)| name)
+                .to_owned();
+            section(section(properties, "addonProfiles"), &name)["enabled"] =
+                (after["monitoring"] == true).into();
         }
         "upgradeChannel" | "nodeOSUpgradeChannel" => {
             section(properties, "autoUpgradeProfile")[field] = value;
@@ -314,6 +304,12 @@ fn apply_pool_field(
 ) -> Result<(), CloudError> {
     let value = after[field].clone();
     match field {
+        "count" | "enableAutoScaling" | "minCount" | "maxCount"
+            if pool["type"] == "VirtualMachines" =>
+        {
+            let why = "a pool of the type VirtualMachines is sized by its scale profiles: change those in Azure";
+            return Err(invalid_config(&format!("nodePools[{name}].{field}"), why));
+        }
         "count"
         | "mode"
         | "orchestratorVersion"
@@ -338,26 +334,6 @@ fn apply_pool_field(
 fn section<'a>(value: &'a mut Value, name: &str) -> &'a mut Value {
     value[name] = value_or(&value[name], json!({}));
     &mut value[name]
-}
-
-/// Builds the monitoring add-on's profile from the config.
-pub(super) fn monitoring(subscription: &str, config: &Value) -> Result<Value, CloudError> {
-    if config["monitoring"] != true {
-        return Ok(json!({"enabled": false}));
-    }
-    let part = |field: &str| match config[field].as_str().unwrap_or_default() {
-        part if create::is_valid_name(part) => Ok(part.to_owned()),
-        _ => Err(invalid_config(
-            field,
-            "must be a valid Azure resource name when monitoring is enabled",
-        )),
-    };
-    let id = format!(
-        "{subscription}/resourceGroups/{}/providers/Microsoft.OperationalInsights/workspaces/{}",
-        part("logAnalyticsWorkspaceGroup")?,
-        part("logAnalyticsWorkspaceName")?
-    );
-    Ok(json!({"enabled": true, "config": {WORKSPACE_KEY: id}}))
 }
 
 /// Converts the cluster autoscaler settings from strings to the types that AKS expects.

@@ -8,6 +8,38 @@ use crate::{env::EnvVars, invalid_config};
 /// The maximum length of a region name.
 const MAX_REGION_LEN: usize = 32;
 
+/// The partitions: the prefix of their regions, their name, and their domains without and with dual-stack. The first match counts.
+const PARTITIONS: [[&str; 4]; 8] = [
+    [
+        "cn-",
+        "aws-cn",
+        "amazonaws.com.cn",
+        "api.amazonwebservices.com.cn",
+    ],
+    [
+        "eusc-",
+        "aws-eusc",
+        "amazonaws.eu",
+        "api.amazonwebservices.eu",
+    ],
+    [
+        "eu-isoe-",
+        "aws-iso-e",
+        "cloud.adc-e.uk",
+        "api.cloud-aws.adc-e.uk",
+    ],
+    ["us-gov-", "aws-us-gov", "amazonaws.com", "api.aws"],
+    ["us-iso-", "aws-iso", "c2s.ic.gov", "api.aws.ic.gov"],
+    ["us-isob-", "aws-iso-b", "sc2s.sgov.gov", "api.aws.scloud"],
+    [
+        "us-isof-",
+        "aws-iso-f",
+        "csp.hci.ic.gov",
+        "api.aws.hci.ic.gov",
+    ],
+    ["", "aws", "amazonaws.com", "api.aws"],
+];
+
 /// An AWS service that this crate calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
@@ -73,13 +105,16 @@ impl Endpoints {
         &self.region
     }
 
-    /// Returns the partition, which is the second part of an ARN: `aws`, `aws-cn` or `aws-us-gov`.
+    /// Returns the partition, which is the second part of an ARN, such as `aws` or `aws-cn`.
     pub fn partition(&self) -> &'static str {
-        match self.region.split('-').next() {
-            Some("cn") => "aws-cn",
-            Some("us") if self.region.starts_with("us-gov-") => "aws-us-gov",
-            _ => "aws",
-        }
+        self.partition_row()[1]
+    }
+
+    fn partition_row(&self) -> [&'static str; 4] {
+        let row = PARTITIONS
+            .into_iter()
+            .find(|[prefix, ..]| self.region.starts_with(prefix));
+        row.unwrap_or_default()
     }
 
     /// Returns a service's URL without a trailing slash: `AWS_ENDPOINT_URL_<SERVICE>`, else `AWS_ENDPOINT_URL`, else the default.
@@ -99,16 +134,24 @@ impl Endpoints {
                     });
             }
         }
-        let suffix = if self.partition() == "aws-cn" {
-            "amazonaws.com.cn"
-        } else {
-            "amazonaws.com"
+        let [_, partition, domain, dual_stack_domain] = self.partition_row();
+        let (name, is_dual_stack) = (service.name(), self.env.is_on("AWS_USE_DUALSTACK_ENDPOINT"));
+        let host = match (
+            self.env.is_on("AWS_USE_FIPS_ENDPOINT"),
+            is_dual_stack,
+            partition,
+        ) {
+            // The ordinary endpoints of GovCloud are FIPS endpoints.
+            (false, ..) | (true, false, "aws-us-gov") => name.to_owned(),
+            (true, false, "aws") if service == Service::Eks => format!("fips.{name}"),
+            (true, ..) => format!("{name}-fips"),
         };
-        Ok(format!(
-            "https://{}.{}.{suffix}",
-            service.name(),
-            self.region
-        ))
+        let domain = if is_dual_stack {
+            dual_stack_domain
+        } else {
+            domain
+        };
+        Ok(format!("https://{host}.{}.{domain}", self.region))
     }
 }
 

@@ -103,7 +103,6 @@ fn classify_code(code: &str, kind: RequestKind, action: &str, message: &str) -> 
         "ResourceInUse"
         | "ResourcePropagationDelay"
         | "Conflict"
-        | "InvalidState"
         | "ConcurrentModification" => Class::Busy,
         "ResourceNotFound" | "NotFound" => Class::NotFound,
         "ResourceLimitExceeded" | "LimitExceeded" | "ServiceQuotaExceeded" => Class::Quota,
@@ -113,6 +112,8 @@ fn classify_code(code: &str, kind: RequestKind, action: &str, message: &str) -> 
         }
         "InvalidParameter"
         | "InvalidRequest"
+        // Upgrade readiness findings block an upgrade until someone acts on them.
+        | "InvalidState"
         | "Client"
         | "BadRequest"
         | "Validation"

@@ -22,6 +22,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 const REQUESTS_PER_SECOND: u32 = 8;
 const BURST: u32 = 20;
 
+/// The version of the AKS API. Its objects have etags.
+pub(crate) const AKS_API_VERSION: &str = "api-version=2026-05-01";
+
 /// The HTTP precondition of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Precondition {
@@ -55,6 +58,8 @@ pub struct Azure {
     redactor: Redactor,
     budget: RetryBudget,
     rate_limiter: RateLimiter,
+    /// The query parameter that replaces the built-in version of the AKS API.
+    aks_version: Option<String>,
 }
 
 impl Azure {
@@ -72,7 +77,20 @@ impl Azure {
             redactor: Redactor::default(),
             budget: RetryBudget::default(),
             rate_limiter: RateLimiter::new(REQUESTS_PER_SECOND, BURST),
+            aks_version: None,
         }
+    }
+
+    /// Uses another version of the AKS API, for a cloud that lacks the built-in one or for properties that it does not know.
+    pub(crate) fn with_aks_version(mut self, version: Option<&str>) -> Self {
+        self.aks_version =
+            version.map(|version| format!("api-version={}", crate::aws::encode(version)));
+        self
+    }
+
+    /// Returns the path and query of a URL that Resource Manager returned, or `None` if it is of another host.
+    pub(crate) fn path_of<'a>(&self, url: &'a str) -> Option<&'a str> {
+        self.environment.path(url)
     }
 
     /// Returns the subscription id.
@@ -135,9 +153,13 @@ impl Azure {
                 crate::invalid_credential("access token", "is not a valid HTTP header value")
             })?;
         value.set_sensitive(true);
+        let path = call.path.replace(
+            AKS_API_VERSION,
+            self.aks_version.as_deref().unwrap_or(AKS_API_VERSION),
+        );
         let mut request = Request::builder()
             .method(call.method.clone())
-            .uri(format!("{}{}", self.environment.manager, call.path))
+            .uri(format!("{}{path}", self.environment.manager))
             .header(header::AUTHORIZATION, value);
         if call.body.is_some() {
             request = request.header(header::CONTENT_TYPE, "application/json");

@@ -73,19 +73,19 @@ impl Identity {
     /// | `azurecredentialConfig-subscriptionId`, `AZURE_SUBSCRIPTION_ID` | the subscription id |
     /// | `azurecredentialConfig-tenantId`, `AZURE_TENANT_ID` | the tenant id; optional with a client secret |
     /// | `azurecredentialConfig-clientId`, `AZURE_CLIENT_ID` | the application (client) id |
-    /// | `azurecredentialConfig-clientSecret`, `AZURE_CLIENT_SECRET` | the client secret |
+    /// | `azurecredentialConfig-clientSecret`, `AZURE_CLIENT_SECRET` | the client secret; without it, the ambient identity is used with these ids |
     /// | `azurecredentialConfig-environment`, `AZURE_ENVIRONMENT` | the Azure environment, such as `AzurePublicCloud` |
     pub fn new(
         secret: Option<&BTreeMap<String, Vec<u8>>>,
         env: &EnvVars,
     ) -> Result<Self, CloudError> {
         match secret {
-            Some(data) => Self::from_secret(data),
-            None => Self::ambient(env),
+            Some(data) => Self::from_secret(data, env),
+            None => Self::ambient(&|name| env.get(name).map(str::to_owned)),
         }
     }
 
-    fn from_secret(data: &BTreeMap<String, Vec<u8>>) -> Result<Self, CloudError> {
+    fn from_secret(data: &BTreeMap<String, Vec<u8>>, env: &EnvVars) -> Result<Self, CloudError> {
         let text = |names: [&str; 2]| {
             let mut given = names.iter().filter_map(|name| data.get(*name));
             let text = given.find_map(|value| std::str::from_utf8(value).ok());
@@ -95,10 +95,33 @@ impl Identity {
             value if value.is_empty() => Err(invalid_credential(names[1], "is missing")),
             value => Ok(value),
         };
+        let secret_keys = ["azurecredentialConfig-clientSecret", "AZURE_CLIENT_SECRET"];
+        // The process's own client secret is never used for another application.
+        let names_client = !text(["azurecredentialConfig-clientId", "AZURE_CLIENT_ID"]).is_empty();
+        let needs_secret = names_client && env.get("AZURE_CLIENT_SECRET").is_some();
+        if !needs_secret && !secret_keys.iter().any(|key| data.contains_key(*key)) {
+            required([
+                "azurecredentialConfig-subscriptionId",
+                "AZURE_SUBSCRIPTION_ID",
+            ])?;
+            return Self::ambient(&|name| {
+                let key = match name {
+                    "AZURE_SUBSCRIPTION_ID" => Some("azurecredentialConfig-subscriptionId"),
+                    "AZURE_TENANT_ID" => Some("azurecredentialConfig-tenantId"),
+                    "AZURE_CLIENT_ID" => Some("azurecredentialConfig-clientId"),
+                    "AZURE_ENVIRONMENT" => Some("azurecredentialConfig-environment"),
+                    _ => None,
+                };
+                let own = key
+                    .map(|key| text([key, name]))
+                    .filter(|value| !value.is_empty());
+                own.or_else(|| env.get(name).map(str::to_owned))
+            });
+        }
         let tenant = text(["azurecredentialConfig-tenantId", "AZURE_TENANT_ID"]);
         let tenant = (!tenant.is_empty()).then_some(tenant);
         let client = required(["azurecredentialConfig-clientId", "AZURE_CLIENT_ID"])?;
-        let secret = required(["azurecredentialConfig-clientSecret", "AZURE_CLIENT_SECRET"])?;
+        let secret = required(secret_keys)?;
         let subscription = required([
             "azurecredentialConfig-subscriptionId",
             "AZURE_SUBSCRIPTION_ID",
@@ -115,32 +138,37 @@ impl Identity {
         .validate()
     }
 
-    fn ambient(env: &EnvVars) -> Result<Self, CloudError> {
-        let required = |name: &str| {
-            let value = env.get(name).map(str::to_owned);
-            value.ok_or_else(|| invalid_credential(name, "is missing"))
-        };
-        let client = env.get("AZURE_CLIENT_ID").map(str::to_owned);
-        let source = if let Some(secret) = env.get("AZURE_CLIENT_SECRET") {
+    /// Reads the process's own identity. `variable` returns the value of an environment variable.
+    fn ambient(variable: &dyn Fn(&str) -> Option<String>) -> Result<Self, CloudError> {
+        let required =
+            |name: &str| variable(name).ok_or_else(|| invalid_credential(name, "is missing"));
+        let source = if let Some(secret) = variable("AZURE_CLIENT_SECRET") {
             Source::Client {
-                tenant: env.get("AZURE_TENANT_ID").map(str::to_owned),
+                tenant: variable("AZURE_TENANT_ID"),
                 client: required("AZURE_CLIENT_ID")?,
                 secret: Secret::new(secret),
             }
-        } else if let Some(file) = env.get("AZURE_FEDERATED_TOKEN_FILE") {
+        } else if let Some(file) = variable("AZURE_FEDERATED_TOKEN_FILE") {
             Source::Federated {
                 tenant: required("AZURE_TENANT_ID")?,
                 client: required("AZURE_CLIENT_ID")?,
                 file: file.into(),
             }
         } else {
-            let url = env.get("AZURE_POD_IDENTITY_AUTHORITY_HOST");
-            let url = url.unwrap_or(IMDS).trim_end_matches('/').to_owned();
-            Source::Machine { client, url }
+            let url = variable("AZURE_POD_IDENTITY_AUTHORITY_HOST");
+            let url = url
+                .as_deref()
+                .unwrap_or(IMDS)
+                .trim_end_matches('/')
+                .to_owned();
+            Source::Machine {
+                client: variable("AZURE_CLIENT_ID"),
+                url,
+            }
         };
         Self {
             subscription: required("AZURE_SUBSCRIPTION_ID")?,
-            environment: env.get("AZURE_ENVIRONMENT").unwrap_or_default().to_owned(),
+            environment: variable("AZURE_ENVIRONMENT").unwrap_or_default(),
             source,
         }
         .validate()

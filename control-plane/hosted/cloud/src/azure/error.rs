@@ -41,6 +41,11 @@ pub(super) fn error(
         | "OriginalEtagNotExpect"
         | "OperationPreempted"
         | "AnotherOperationInProgress" => Class::Busy,
+        // These come with 409 too, but last until someone acts.
+        "MissingSubscriptionRegistration"
+        | "ScopeLocked"
+        | "ReadOnlyDisabledSubscription"
+        | "RequestDisallowedByPolicy" => Class::Invalid,
         "AuthorizationFailed" | "LinkedAuthorizationFailed" => {
             Class::Forbidden(permission.to_owned())
         }

@@ -5,6 +5,7 @@ pub mod credential;
 pub mod environment;
 mod error;
 
+pub(crate) use client::AKS_API_VERSION;
 pub use client::{ArmResponse, Azure, Precondition};
 pub use environment::AzureEnvironment;
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::template;
+use super::{EBS_ADDON, template};
 use crate::document::{put, value_or, without_creator_tag};
 
 /// Converts a cluster and its node groups to the config's shape. `ebs` is whether the EBS CSI driver is installed, and `config`
@@ -62,6 +62,11 @@ pub fn cluster(config: &Value, cluster: &Value, groups: &[Value], ebs: bool) -> 
         &mut out,
         "supportType",
         cluster["upgradePolicy"]["supportType"].clone(),
+    );
+    put(
+        &mut out,
+        "authenticationMode",
+        cluster["accessConfig"]["authenticationMode"].clone(),
     );
     let groups = groups.iter().map(|actual| {
         let desired = config["nodeGroups"].as_array().into_iter().flatten();
@@ -123,6 +128,7 @@ pub fn group(group: &Value) -> Value {
         ("subnets", &group["subnets"]),
         ("nodeRole", &group["nodeRole"]),
         ("updateConfig", &group["updateConfig"]),
+        ("amiType", &group["amiType"]),
     ];
     for (field, value) in copied {
         put(&mut out, field, value.clone());
@@ -218,6 +224,31 @@ fn role(desired: &Value, arn: &Value) -> Value {
     name.map_or(Value::Null, Value::from)
 }
 
+/// Returns what keeps the EBS CSI driver add-on from working, as messages.
+pub(super) fn addon_problems(config: &Value, addon: &Value) -> Vec<String> {
+    let (status, mut out) = (addon["status"].as_str().unwrap_or_default(), Vec::new());
+    if matches!(status, "DEGRADED" | "UPDATE_FAILED") && config["ebsCSIDriver"] == true {
+        let issues = addon["health"]["issues"].as_array().into_iter().flatten();
+        let issues = issues.filter_map(|issue| issue["message"].as_str());
+        out.push(
+            [&format!("add-on {EBS_ADDON} is {status}")[..]]
+                .into_iter()
+                .chain(issues)
+                .collect::<Vec<_>>()
+                .join(": "),
+        );
+    }
+    let (desired, actual) = (
+        config["ebsCSIDriverRoleArn"].as_str().unwrap_or_default(),
+        addon["serviceAccountRoleArn"].as_str(),
+    );
+    let has_pod_identity = addon["podIdentityAssociations"].get(0).is_some();
+    if !desired.is_empty() && !has_pod_identity && actual != Some(desired) {
+        out.push(format!("add-on {EBS_ADDON} does not have the role in ebsCSIDriverRoleArn, which is only used to install it: change it in EKS"));
+    }
+    out
+}
+
 /// Returns a node group's failed status and health issues as messages.
 pub fn problems(group: &Value) -> Vec<String> {
     let name = group["nodegroupName"].as_str().unwrap_or_default();
@@ -270,7 +301,7 @@ mod tests {
             "updateConfig": {"maxUnavailablePercentage": 33}, "nodeRepairConfig": {"enabled": true},
         });
         let want = json!({
-            "nodegroupName": "g", "desiredSize": 0, "minSize": 0, "maxSize": 3, "labels": {}, "tags": {},
+            "nodegroupName": "g", "amiType": "CUSTOM", "desiredSize": 0, "minSize": 0, "maxSize": 3, "labels": {}, "tags": {},
             "taints": [{"key": "k", "value": "v", "effect": "NO_SCHEDULE"}],
             "updateConfig": {"maxUnavailablePercentage": 33}, "nodeRepair": true,
             "requestSpotInstances": true, "spotInstanceTypes": ["m5.large", "m6i.large"],

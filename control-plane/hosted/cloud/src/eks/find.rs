@@ -106,6 +106,7 @@ fn matches_operation(update: &Value, operation: &Operation) -> bool {
             "endpointAccess" | "publicAccessSources" => {
                 matches!(kind, "EndpointAccessUpdate" | "VpcConfigUpdate")
             }
+            "accessConfig" => kind == "AccessConfigUpdate",
             "logging" => kind == "LoggingUpdate",
             "upgradePolicy" => kind == "UpgradePolicyUpdate",
             _ => false,

@@ -1,7 +1,6 @@
 //! Builds the EKS requests that create and update node groups.
 
-use evenkeel_hosted::{change::Change, merge, provider::CloudError};
-use evenkeel_shared::hosted::eks::AUTOSCALER_TAG;
+use evenkeel_hosted::{change::Change, provider::CloudError};
 use serde_json::{Map, Value, json};
 
 use super::request::{RequestContext, new_value, non_empty, non_null, split_map_changes, tags};
@@ -27,14 +26,13 @@ pub(super) fn create_body(
     let role =
         role.ok_or_else(|| invalid_config(&at("nodeRole"), "is required for a new node group"))?;
     let mut body = json!({"nodegroupName": name, "subnets": subnets, "nodeRole": role});
-    let mut scaling = Map::new();
-    for field in ["minSize", "maxSize", "desiredSize"] {
-        if let Some(size) = non_null(config, field) {
-            scaling.insert(field.into(), size.clone());
-        }
-    }
-    if !scaling.is_empty() {
-        body["scalingConfig"] = scaling.into();
+    // EKS takes all three sizes or none.
+    let [min, max, desired] =
+        ["minSize", "maxSize", "desiredSize"].map(|field| config[field].as_i64());
+    if min.or(max).or(desired).is_some() {
+        let min = min.unwrap_or(desired.unwrap_or(1).min(1));
+        let desired = desired.unwrap_or(min);
+        body["scalingConfig"] = json!({"minSize": min, "maxSize": max.unwrap_or(desired.max(1)), "desiredSize": desired});
     }
     // A custom AMI determines the Kubernetes version.
     let version = non_empty(config, "imageId").is_none().then_some("version");
@@ -72,15 +70,27 @@ pub(super) fn create_body(
         if let Some(kind) = kind.filter(|_| body["capacityType"].is_null()) {
             body["instanceTypes"] = json!([kind]);
         }
-    } else if let (None, Some(image)) = (non_empty(config, "imageId"), ami_type(config)) {
+    }
+    if let Some(image) = ami_type(config) {
         body["amiType"] = image.into();
     }
     Ok(body)
 }
 
-/// Returns the AMI type for the config's `gpu` and `arm` fields, or `None` if neither is set.
-fn ami_type(config: &Value) -> Option<&'static str> {
-    let flag = |field: &str| non_null(config, field).map(|value| value == true);
+/// Returns the AMI type that a config asks for. EKS rejects one beside a custom AMI, which a user's launch template may have.
+fn ami_type(config: &Value) -> Option<&str> {
+    if non_empty(config, "imageId").is_some() {
+        return None;
+    }
+    if let Some(name) = non_empty(config, "amiType") {
+        return name.as_str().filter(|name| *name != "CUSTOM");
+    }
+    let has_template = non_empty(config, "launchTemplate").is_some();
+    let flag = |field: &str| {
+        config[field]
+            .as_bool()
+            .filter(|is_on| *is_on || !has_template)
+    };
     Some(match (flag("gpu"), flag("arm")) {
         (None, None) => return None,
         (Some(true), Some(true)) => "AL2023_ARM_64_NVIDIA",
@@ -167,11 +177,11 @@ pub(super) fn update(
     }
 }
 
-/// Returns the clamped size of an autoscaled group whose current size is outside the new bounds, which EKS would reject.
+/// Returns the clamped size of a group whose current size is outside the new bounds, which EKS would reject.
 fn clamped_size(bounds: &Map<String, Value>, observed: &Value) -> Option<i64> {
-    observed["tags"]
-        .get(AUTOSCALER_TAG)
-        .filter(|tag| merge::is_switch_on(tag))?;
+    if bounds.contains_key("desiredSize") {
+        return None;
+    }
     let size = |field: &str| bounds.get(field).or_else(|| observed.get(field))?.as_i64();
     let (current, min_size, max_size) = (size("desiredSize")?, size("minSize")?, size("maxSize")?);
     let within = current.max(min_size).min(max_size);

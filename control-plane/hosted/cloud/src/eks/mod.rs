@@ -29,6 +29,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::Value;
 
+pub(crate) use self::observe::list;
 pub use crate::compat::eks::*;
 use crate::{aws::Aws, invalid_config, transport::ApiCall};
 
@@ -124,6 +125,10 @@ impl Cloud for Eks {
         token: &'a str,
     ) -> BoxFuture<'a, Result<OperationLookup, CloudError>> {
         Box::pin(self.find_operation(operation, token))
+    }
+
+    fn deletion_blockers(&self) -> BoxFuture<'_, Result<Vec<String>, CloudError>> {
+        Box::pin(self.find_deletion_blockers())
     }
 
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>> {

@@ -6,7 +6,11 @@ use evenkeel_hosted::provider::{Activity, Class, CloudError, Observation};
 use serde_json::{Value, json};
 
 use super::{EBS_ADDON, Eks, decode};
-use crate::{aws::encode, document::creator_token};
+use crate::{
+    aws::{Aws, encode},
+    document::creator_token,
+    transport::ApiCall,
+};
 
 /// The maximum number of pages in a list. A longer list is an error and is never truncated.
 const MAX_PAGES: usize = 100;
@@ -51,36 +55,50 @@ impl Eks {
         Ok(addon.map(|addon| addon["status"].as_str().unwrap_or_default().to_owned()))
     }
 
-    /// Fetches all names from a paginated list.
     async fn list(
         &self,
         action: &'static str,
         path: &str,
         field: &str,
     ) -> Result<Vec<String>, CloudError> {
-        let mut names = Vec::new();
-        let mut next = String::new();
-        for _ in 0..MAX_PAGES {
-            let page = if next.is_empty() {
-                path.to_owned()
-            } else {
-                let mark = if path.contains('?') { '&' } else { '?' };
-                format!("{path}{mark}nextToken={}", encode(&next))
-            };
-            let document = self.get(action, page).await?;
-            let found = document[field].as_array().into_iter().flatten();
-            names.extend(found.filter_map(Value::as_str).map(str::to_owned));
-            match document["nextToken"].as_str() {
-                Some(token) if !token.is_empty() => token.clone_into(&mut next),
-                _ => return Ok(names),
+        list(&self.aws, action, path, field).await
+    }
+
+    /// Returns what would keep the cluster from being deleted once its node groups are gone.
+    pub(super) async fn find_deletion_blockers(&self) -> Result<Vec<String>, CloudError> {
+        if self
+            .get_cluster()
+            .await?
+            .is_some_and(|cluster| cluster["deletionProtection"] == true)
+        {
+            return Ok(vec!["the cluster has deletion protection".to_owned()]);
+        }
+        let mut blockers = Vec::new();
+        for (action, path, field, what) in [
+            (
+                "ListFargateProfiles",
+                "/fargate-profiles",
+                "fargateProfileNames",
+                "Fargate profiles",
+            ),
+            (
+                "ListCapabilities",
+                "/capabilities",
+                "capabilities",
+                "capabilities",
+            ),
+        ] {
+            match self.list(action, &self.path(path), field).await {
+                Ok(names) if names.is_empty() => {}
+                Ok(names) => {
+                    blockers.push(format!("the cluster has the {what} {}", names.join(", ")));
+                }
+                // A partition or an emulator may lack the API.
+                Err(error) if error.class == Class::NotFound => {}
+                Err(error) => return Err(error),
             }
         }
-        Err(CloudError {
-            class: Class::Unavailable,
-            code: "answer".into(),
-            message: format!("{action} returned more than {MAX_PAGES} pages"),
-            retry_after: None,
-        })
+        Ok(blockers)
     }
 
     /// Fetches the running updates of the cluster or of a node group. An endpoint without `ListUpdates` counts as having none.
@@ -142,11 +160,10 @@ impl Eks {
         };
         let mut groups = self.list_node_groups().await?;
         self.load_template_data(&mut groups).await;
-        let ebs = self.get_ebs_status().await?;
-        let installed = ebs
-            .as_deref()
-            .is_some_and(|status| !matches!(status, "CREATE_FAILED" | "DELETING"));
-        let mut activity = activity(&cluster, &groups, ebs.as_deref());
+        let addon = self.get_ebs_addon().await?;
+        let ebs = addon.as_ref().and_then(|addon| addon["status"].as_str());
+        let installed = ebs.is_some_and(|status| !matches!(status, "CREATE_FAILED" | "DELETING"));
+        let mut activity = activity(&cluster, &groups, ebs);
         if activity == Activity::Idle
             && let Some(update) = self.running_updates(None).await?.first()
         {
@@ -162,6 +179,11 @@ impl Eks {
         });
         let problems = problems
             .chain(groups.iter().flat_map(decode::problems))
+            .chain(
+                addon
+                    .iter()
+                    .flat_map(|addon| decode::addon_problems(&self.config, addon)),
+            )
             .collect();
         let endpoint = cluster["endpoint"].as_str().unwrap_or_default().to_owned();
         let (mut arns, mut templates, mut repairs) = (json!({}), json!({}), json!({}));
@@ -173,6 +195,11 @@ impl Eks {
                 templates[name] = json!({"id": id, "version": group["launchTemplate"]["version"]});
             }
         }
+        let ebs = json!({
+            "role": self.config["ebsCSIDriverRoleArn"],
+            "podIdentity": self.config["ebsCSIDriverPodIdentity"],
+            "isOwn": addon.is_some_and(|addon| !creator_token(&addon["tags"]).is_empty()),
+        });
         let arn = cluster["arn"].as_str().unwrap_or_default();
         let created_at = &cluster["createdAt"];
         Ok(Some(Observation {
@@ -185,7 +212,7 @@ impl Eks {
             made_by: creator_token(&cluster["tags"]),
             upstream,
             activity,
-            preconditions: json!({"arn": cluster["arn"], "groups": arns, "templates": templates, "repairs": repairs}),
+            preconditions: json!({"arn": cluster["arn"], "groups": arns, "templates": templates, "repairs": repairs, "ebs": ebs}),
             problems,
             failed_pools: Vec::new(),
             endpoint,
@@ -228,6 +255,39 @@ impl Eks {
         });
         zones.collect()
     }
+}
+
+/// Fetches all names from a paginated list.
+pub(crate) async fn list(
+    aws: &Aws,
+    action: &'static str,
+    path: &str,
+    field: &str,
+) -> Result<Vec<String>, CloudError> {
+    let (mut names, mut page) = (Vec::new(), path.to_owned());
+    for _ in 0..MAX_PAGES {
+        let document = aws.eks(&ApiCall::get(action, page)).await?;
+        let found = document[field].as_array().into_iter().flatten();
+        names.extend(
+            found
+                .filter_map(|item| item.as_str().or(item["capabilityName"].as_str()))
+                .map(str::to_owned),
+        );
+        let Some(token) = document["nextToken"]
+            .as_str()
+            .filter(|token| !token.is_empty())
+        else {
+            return Ok(names);
+        };
+        let mark = if path.contains('?') { '&' } else { '?' };
+        page = format!("{path}{mark}nextToken={}", encode(token));
+    }
+    Err(CloudError {
+        class: Class::Unavailable,
+        code: "answer".into(),
+        message: format!("{action} returned more than {MAX_PAGES} pages"),
+        retry_after: None,
+    })
 }
 
 /// Derives the cluster's activity from the status of the cluster, its node groups and the EBS add-on.

@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::{EBS_ADDON, group};
 pub use crate::compat::eks_request::*;
-use crate::{aws::encode, invalid_config, transport::ApiCall};
+use crate::{aws::encode, document::CREATOR_TAG, invalid_config, transport::ApiCall};
 
 /// The cluster's identity and observed state, from which requests are built.
 #[derive(Clone, Copy, Debug)]
@@ -21,8 +21,8 @@ pub struct RequestContext<'a> {
     pub name: &'a str,
     /// The observed cluster in the shape of the config, or null if the cluster does not exist.
     pub upstream: &'a Value,
-    /// Observed data outside the config: the cluster's `arn`, and three maps by node group name: `groups` (ARNs), `templates`
-    /// (managed launch templates) and `repairs` (node repair configs).
+    /// Observed data outside the config: the cluster's `arn`, `ebs` (the add-on's role and origin), and three maps
+    /// by node group name: `groups` (ARNs), `templates` (managed launch templates) and `repairs` (node repair configs).
     pub known: &'a Value,
     /// The idempotency token.
     pub token: &'a str,
@@ -114,6 +114,10 @@ fn create(from: RequestContext<'_>, config: &Value) -> Result<Vec<ApiCall>, Clou
     let role =
         role.ok_or_else(|| invalid_config("serviceRole", "is required for a new cluster"))?;
     let mut body = json!({"name": from.name, "roleArn": role, "resourcesVpcConfig": vpc});
+    // The API's own default, CONFIG_MAP, is deprecated and rejects access entries.
+    let mode = non_empty(config, "authenticationMode").cloned();
+    body["accessConfig"] =
+        json!({"authenticationMode": mode.unwrap_or("API_AND_CONFIG_MAP".into())});
     if let Some(version) = non_empty(config, "kubernetesVersion") {
         body["version"] = version.clone();
     }
@@ -174,30 +178,15 @@ fn cluster(
     };
     match call {
         "endpointAccess" => {
-            // Send both fields together. Separate updates could disable both for a moment, which EKS rejects.
-            let to = |field: &str| {
-                let changed = new_value(changes, field);
-                let value = changed.unwrap_or(&from.upstream[field]);
-                json!(value == true)
-            };
-            let (public, private) = (to("publicAccess"), to("privateAccess"));
-            if public == false && private == false {
-                let why = "cannot be false while privateAccess is false: the API server would be unreachable";
-                return Err(invalid_config("publicAccess", why));
-            }
-            update(json!({"resourcesVpcConfig":
-                {"endpointPublicAccess": public, "endpointPrivateAccess": private}}))
+            update(json!({"resourcesVpcConfig": endpoint_access(from.upstream, changes)?}))
         }
-        "publicAccessSources" => {
-            let mut blocks = string_list(new_value(changes, "publicAccessSources"));
-            if blocks.is_empty() {
-                blocks.push("0.0.0.0/0".into());
-                if from.upstream["ipFamily"] == "ipv6" {
-                    blocks.push("::/0".into());
-                }
-            }
-            update(json!({"resourcesVpcConfig": {"publicAccessCidrs": blocks}}))
-        }
+        // 0.1.0 stored operations with this call.
+        "publicAccessSources" => update(
+            json!({"resourcesVpcConfig": {"publicAccessCidrs": sources(from.upstream, changes)}}),
+        ),
+        "accessConfig" => update(
+            json!({"accessConfig": {"authenticationMode": new_value(changes, "authenticationMode")}}),
+        ),
         "logging" => {
             let on = string_list(new_value(changes, "loggingTypes"));
             let mut off = string_list(Some(&from.upstream["loggingTypes"]));
@@ -217,14 +206,70 @@ fn cluster(
         }
         "tags" => tags(&from.known["arn"], changes),
         "ebsCSIDriver" if new_value(changes, "ebsCSIDriver") == Some(&Value::Bool(true)) => {
-            let body = json!({"addonName": EBS_ADDON});
-            Ok(vec![from.post("CreateAddon", "/addons", body)])
+            Ok(vec![from.post("CreateAddon", "/addons", ebs_addon(from)?)])
         }
-        "ebsCSIDriver" => Ok(vec![
-            from.delete("DeleteAddon", &format!("/addons/{EBS_ADDON}")),
-        ]),
+        "ebsCSIDriver" => {
+            // The software of an add-on that someone else installed stays in the cluster.
+            let query = if from.known["ebs"]["isOwn"] == true {
+                ""
+            } else {
+                "?preserve=true"
+            };
+            Ok(vec![from.delete(
+                "DeleteAddon",
+                &format!("/addons/{EBS_ADDON}{query}"),
+            )])
+        }
         other => Err(invalid_config(other, "cannot be changed in EKS")),
     }
+}
+
+/// Builds one update of both endpoints and the sources. With separate updates, both endpoints could be off in between, which
+/// EKS rejects, or the public one could be open to all addresses.
+fn endpoint_access(upstream: &Value, changes: &[Change]) -> Result<Value, CloudError> {
+    let is_on = |field: &str| *new_value(changes, field).unwrap_or(&upstream[field]) == true;
+    let (public, private) = (is_on("publicAccess"), is_on("privateAccess"));
+    if !public && !private {
+        let why =
+            "cannot be false while privateAccess is false: the API server would be unreachable";
+        return Err(invalid_config("publicAccess", why));
+    }
+    let mut vpc = json!({"endpointPublicAccess": public, "endpointPrivateAccess": private});
+    let is_opened = public && upstream["publicAccess"] != true;
+    if new_value(changes, "publicAccessSources")
+        .is_some_and(|new| is_opened || *new != upstream["publicAccessSources"])
+    {
+        vpc["publicAccessCidrs"] = sources(upstream, changes).into();
+    }
+    Ok(vpc)
+}
+
+fn sources(upstream: &Value, changes: &[Change]) -> Vec<String> {
+    let mut blocks = string_list(new_value(changes, "publicAccessSources"));
+    if blocks.is_empty() {
+        blocks.push("0.0.0.0/0".into());
+        blocks.extend((upstream["ipFamily"] == "ipv6").then(|| "::/0".into()));
+    }
+    blocks
+}
+
+/// Builds the EBS CSI driver add-on. Without a role it would run, but never provision a volume.
+fn ebs_addon(from: RequestContext<'_>) -> Result<Value, CloudError> {
+    let ebs = &from.known["ebs"];
+    let role = non_empty(ebs, "role").ok_or_else(|| {
+        invalid_config(
+            "ebsCSIDriverRoleArn",
+            "is required to install the EBS CSI driver",
+        )
+    })?;
+    let mut addon = json!({"addonName": EBS_ADDON, "tags": {CREATOR_TAG: from.token}});
+    if ebs["podIdentity"] == true {
+        addon["podIdentityAssociations"] =
+            json!([{"serviceAccount": "ebs-csi-controller-sa", "roleArn": role}]);
+    } else {
+        addon["serviceAccountRoleArn"] = role.clone();
+    }
+    Ok(addon)
 }
 
 pub(super) fn tags(arn: &Value, changes: &[Change]) -> Result<Vec<ApiCall>, CloudError> {

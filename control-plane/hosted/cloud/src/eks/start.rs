@@ -5,7 +5,7 @@ use evenkeel_hosted::{
     provider::{Class, CloudError, Observation, Started},
 };
 use http::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{EBS_ADDON, Eks, request, template_settings::with_template};
 use crate::{document::CREATOR_TAG, transport::ApiCall};
@@ -52,7 +52,7 @@ impl Eks {
         }
         let mut response = Value::Null;
         for (sent, call) in calls.iter().enumerate() {
-            response = match self.aws.eks(call).await {
+            response = match self.send(call).await {
                 Ok(response) => response,
                 Err(error) => {
                     let error = self.reclassify_error(operation, error, sent).await;
@@ -88,6 +88,25 @@ impl Eks {
                 }
             }
         })
+    }
+
+    /// Sends a request. IPv6 clusters from before October 2024 reject `::/0`, which allowing all addresses includes.
+    async fn send(&self, call: &ApiCall) -> Result<Value, CloudError> {
+        let response = self.aws.eks(call).await;
+        let mut retry = call.clone();
+        let sources = retry
+            .body
+            .as_mut()
+            .and_then(|body| body.pointer_mut("/resourcesVpcConfig/publicAccessCidrs"));
+        match (&response, sources) {
+            (Err(error), Some(sources))
+                if error.class == Class::Invalid && *sources == json!(["0.0.0.0/0", "::/0"]) =>
+            {
+                *sources = json!(["0.0.0.0/0"]);
+                self.aws.eks(&retry).await
+            }
+            _ => response,
+        }
     }
 
     /// Deletes an add-on in `CREATE_FAILED`, which would block the next attempt. Its objects in the cluster are preserved.

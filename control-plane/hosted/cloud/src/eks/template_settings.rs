@@ -134,7 +134,9 @@ impl Eks {
             Err(error)
                 if error.class == Class::NotFound && template == template::name(&self.name) =>
             {
-                self.create_managed_template(token).await?;
+                // EC2 may reject a token that another action has used.
+                self.create_managed_template(&format!("template-{token}"))
+                    .await?;
                 make().await
             }
             created => created,

@@ -25,6 +25,7 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
         ("kubernetesVersion", "/currentMasterVersion"),
         ("clusterIpv4Cidr", "/clusterIpv4Cidr"),
         ("network", "/network"),
+        ("databaseEncryptionKey", "/databaseEncryption/keyName"),
         ("subnetwork", "/subnetwork"),
         (
             "maintenanceWindow",
@@ -199,7 +200,17 @@ fn scaling(desired: &Value, actual: &Value) -> Value {
     let scales = actual["enabled"] == true;
     let mut out = Map::new();
     put(&mut out, "enabled", json!(scales));
-    for field in ["minNodeCount", "maxNodeCount"] {
+    if actual["autoprovisioned"] == true {
+        put(&mut out, "autoprovisioned", json!(true));
+    }
+    let totals = ["totalMinNodeCount", "totalMaxNodeCount"];
+    let has_totals = totals
+        .iter()
+        .any(|field| number(&actual[field]) != 0 || !desired[field].is_null());
+    for field in ["minNodeCount", "maxNodeCount"]
+        .into_iter()
+        .chain(totals.into_iter().filter(|_| has_totals))
+    {
         let bound = match (scales, desired["enabled"] == true) {
             (true, _) => number(&actual[field]),
             (false, false) => desired[field].clone(),

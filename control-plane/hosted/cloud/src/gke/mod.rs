@@ -2,6 +2,7 @@
 //!
 //! [`decode`] converts API objects and [`request`] builds requests, both as pure functions. [`Gke`] does the I/O.
 
+mod create;
 pub mod decode;
 pub mod request;
 
@@ -17,7 +18,7 @@ use futures::future::BoxFuture;
 use serde_json::Value;
 
 use crate::{
-    document::{CREATOR_TAG, creator_token},
+    document::{CREATOR_TAG, creator_token, value_or},
     google::Google,
     invalid_config,
     transport::ApiCall,
@@ -126,12 +127,59 @@ impl Gke {
             made_by: creator_token(&cluster["resourceLabels"]),
             upstream: decode::cluster(&self.config, &cluster),
             activity,
-            problems: problems(&cluster),
+            problems: [problems(&cluster), self.unencrypted_pools(&cluster)].concat(),
             failed_pools: Vec::new(),
             endpoint: cluster["endpoint"].as_str().unwrap_or_default().to_owned(),
             pool_zones: std::collections::BTreeMap::new(),
             preconditions: cluster,
         }))
+    }
+
+    /// Returns the key for the boot disks of a cluster's pools. 0.1.0 used that key for etcd instead, and its clusters stay so.
+    fn boot_disk_key(&self, cluster: &Value) -> Result<Option<String>, CloudError> {
+        let mut pools = cluster["nodePools"].as_array().into_iter().flatten();
+        let is_on_disks = pools.any(|pool| !pool["config"]["bootDiskKmsKey"].is_null());
+        Ok(create::boot_disk_key(&self.config)?
+            .filter(|key| is_on_disks || cluster["databaseEncryption"]["keyName"] != **key))
+    }
+
+    /// Returns a message for each pool whose boot disks lack a key, although the config has one for all pools.
+    fn unencrypted_pools(&self, cluster: &Value) -> Vec<String> {
+        let has_key = matches!(self.boot_disk_key(cluster), Ok(Some(_)));
+        let pools = cluster["nodePools"]
+            .as_array()
+            .filter(|_| has_key)
+            .into_iter()
+            .flatten();
+        let names = pools
+            .filter(|pool| pool["config"]["bootDiskKmsKey"].is_null())
+            .filter_map(|pool| pool["name"].as_str());
+        names.map(|name| format!("node pool {name}: its boot disks lack the customerManagedEncryptionKey, which only a new pool gets")).collect()
+    }
+
+    /// Sends a request. GKE has rejected a change of the logging or monitoring service that does not name the other one too.
+    async fn send(&self, call: &ApiCall, cluster: &Value) -> Result<Value, CloudError> {
+        const SERVICES: [(&str, &str); 2] = [
+            ("desiredLoggingService", "loggingService"),
+            ("desiredMonitoringService", "monitoringService"),
+        ];
+        let response = self.google.send(call).await;
+        let mut retry = call.clone();
+        match (
+            &response,
+            retry.body.as_mut().and_then(|body| body.get_mut("update")),
+        ) {
+            (Err(error), Some(update))
+                if error.class == Class::Invalid
+                    && update[SERVICES[0].0].is_null() != update[SERVICES[1].0].is_null() =>
+            {
+                for (member, field) in SERVICES {
+                    update[member] = value_or(&update[member], cluster[field].clone());
+                }
+                self.google.send(&retry).await
+            }
+            _ => response,
+        }
     }
 
     async fn start_operation(
@@ -151,7 +199,13 @@ impl Gke {
         if let (Operation::CreateCluster { .. }, Some(body)) = (operation, &mut call.body) {
             body["cluster"]["resourceLabels"][CREATOR_TAG] = token.into();
         }
-        let response = self.google.send(&call).await.map_err(|error| {
+        if let (Operation::CreatePool { .. }, Some(body)) = (operation, &mut call.body) {
+            create::set_boot_disk_key(
+                &mut body["nodePool"],
+                self.boot_disk_key(from.raw)?.as_deref(),
+            );
+        }
+        let response = self.send(&call, from.raw).await.map_err(|error| {
             // A stale label fingerprint has the same code as a busy cluster. Only this call sends a fingerprint.
             let is_stale = error.class == Class::Busy && call.path.ends_with(":setResourceLabels");
             if is_stale {
@@ -217,6 +271,20 @@ impl Gke {
             .get_optional("clusters.get", self.cluster_path())
             .await?;
         let cluster = cluster.ok_or_else(|| not_yet("cloud resource"))?;
+        // The DNS endpoint is reachable from anywhere, and has a certificate from a public CA.
+        let dns = &cluster["controlPlaneEndpointsConfig"]["dnsEndpointConfig"];
+        let is_usable =
+            dns["allowExternalTraffic"] == true || dns["endpoint"] == cluster["endpoint"];
+        if let Some(host) = dns["endpoint"]
+            .as_str()
+            .filter(|host| is_usable && !host.is_empty())
+        {
+            return Ok(ClusterAccess {
+                server: format!("https://{host}"),
+                ca: Vec::new(),
+                token: self.google.token().await?,
+            });
+        }
         let host = cluster["endpoint"].as_str().filter(|host| !host.is_empty());
         let host = host.ok_or_else(|| not_yet("API server endpoint"))?;
         let ca = cluster["masterAuth"]["clusterCaCertificate"].as_str();

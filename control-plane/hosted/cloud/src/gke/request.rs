@@ -5,8 +5,10 @@ use evenkeel_shared::hosted::Provider;
 use http::Method;
 use serde_json::{Map, Value, json};
 
+use super::create;
 pub use crate::compat::gke_request::*;
 use crate::{
+    aws::encode,
     document::{value_or, with_creator_tag},
     invalid_config,
     transport::ApiCall,
@@ -32,7 +34,7 @@ pub fn call(from: RequestContext<'_>, operation: &Operation) -> Result<ApiCall, 
     let after = merge::apply_to_base(Provider::Gke, from.upstream, operation);
     match operation {
         Operation::CreateCluster { config } => {
-            let cluster = create(from.name, config)?;
+            let cluster = create::cluster(from.name, config)?;
             Ok(post(
                 "clusters.create",
                 format!("{}/clusters", from.parent),
@@ -49,7 +51,7 @@ pub fn call(from: RequestContext<'_>, operation: &Operation) -> Result<ApiCall, 
             cluster_update_call(from, &cluster, call, &after, operation)
         }
         Operation::CreatePool { name, config } => {
-            let pool = pool(name, config);
+            let pool = create::pool(name, config, None);
             Ok(post(
                 "clusters.update",
                 format!("{cluster}/nodePools"),
@@ -58,7 +60,7 @@ pub fn call(from: RequestContext<'_>, operation: &Operation) -> Result<ApiCall, 
         }
         Operation::DeletePool { name } => Ok(delete(
             "clusters.update",
-            format!("{cluster}/nodePools/{name}"),
+            format!("{cluster}/nodePools/{}", encode(name)),
         )),
         Operation::UpdatePool { name, call, .. } => {
             let pools = after["nodePools"].as_array().into_iter().flatten();
@@ -71,7 +73,7 @@ pub fn call(from: RequestContext<'_>, operation: &Operation) -> Result<ApiCall, 
             })?;
             pool_update_call(
                 from,
-                &format!("{cluster}/nodePools/{name}"),
+                &format!("{cluster}/nodePools/{}", encode(name)),
                 name,
                 call,
                 after,
@@ -193,6 +195,7 @@ fn cluster_update_call(
                 if !start.is_empty() {
                     // A daily window and a recurring window are mutually exclusive.
                     window.remove("recurringWindow");
+                    window.remove("recurringMaintenanceWindow");
                     window.insert("dailyMaintenanceWindow".into(), json!({"startTime": start}));
                 }
             }
@@ -255,7 +258,7 @@ fn pool_update_call(
         "poolAutoscaling" => Ok(post(
             "clusters.update",
             format!("{path}:setAutoscaling"),
-            json!({"autoscaling": drop_total_bounds(merged("autoscaling"))}),
+            json!({"autoscaling": check_bounds(name, &after["autoscaling"], merged("autoscaling"))?}),
         )),
         "poolManagement" => Ok(post(
             "clusters.update",
@@ -300,19 +303,28 @@ fn apply_changed_fields(raw: &Value, before: &Value, after: &Value) -> Value {
     whole
 }
 
-/// Removes the total autoscaling bounds if the per-zone bounds, which the config models, are set. GKE accepts only one kind.
-fn drop_total_bounds(mut scaling: Value) -> Value {
-    let max_nodes = scaling["maxNodeCount"].as_i64().unwrap_or_default();
-    if max_nodes > 0
-        && let Some(members) = scaling.as_object_mut()
-    {
-        members.retain(|name, _| !name.starts_with("total"));
+/// Rejects autoscaling settings with both kinds of bounds. Dropping one kind would change the size by the number of zones.
+fn check_bounds(pool: &str, shown: &Value, mut scaling: Value) -> Result<Value, CloudError> {
+    if let Some(fields) = scaling.as_object_mut() {
+        // Totals that are left from earlier autoscaling were never shown.
+        fields.retain(|name, _| !name.starts_with("total") || !shown[name].is_null());
     }
-    scaling
+    let has = |fields: [&str; 2]| fields.iter().any(|field| scaling[field].as_i64() > Some(0));
+    if scaling["enabled"] == true
+        && has(["minNodeCount", "maxNodeCount"])
+        && has(["totalMinNodeCount", "totalMaxNodeCount"])
+    {
+        let why = "minNodeCount and maxNodeCount exclude totalMinNodeCount and totalMaxNodeCount, and the pool would have both: set one pair to 0";
+        return Err(invalid_config(
+            &format!("nodePools[{pool}].autoscaling"),
+            why,
+        ));
+    }
+    Ok(scaling)
 }
 
 /// Returns the name of a logging or monitoring service. An empty value means GKE's default for Kubernetes.
-fn service(value: &Value, kind: &str) -> Value {
+pub(super) fn service(value: &Value, kind: &str) -> Value {
     match value.as_str() {
         None | Some("") => format!("{kind}.googleapis.com/kubernetes").into(),
         Some(service) => service.into(),
@@ -331,142 +343,6 @@ fn networks(raw: &Value, after: &Value) -> Value {
     };
     networks["cidrBlocks"] = blocks;
     networks
-}
-
-fn create(name: &str, config: &Value) -> Result<Value, CloudError> {
-    let mut cluster = json!({"name": name});
-    let copied = [
-        ("description", "description"),
-        ("labels", "resourceLabels"),
-        ("kubernetesVersion", "initialClusterVersion"),
-        ("clusterIpv4Cidr", "clusterIpv4Cidr"),
-        ("enableKubernetesAlpha", "enableKubernetesAlpha"),
-        ("network", "network"),
-        ("subnetwork", "subnetwork"),
-        ("locations", "locations"),
-        ("privateClusterConfig", "privateClusterConfig"),
-        ("ipAllocationPolicy", "ipAllocationPolicy"),
-    ];
-    for (from, to) in copied {
-        if let Some(value) = non_empty(config, from) {
-            cluster[to] = value.clone();
-        }
-    }
-    for (field, kind) in [
-        ("loggingService", "logging"),
-        ("monitoringService", "monitoring"),
-    ] {
-        if !config[field].is_null() {
-            cluster[field] = service(&config[field], kind);
-        }
-    }
-    if let Some(addons) = config["clusterAddons"].as_object() {
-        let given = addons.iter().filter(|(_, on)| on.is_boolean());
-        let addons = given.map(|(name, on)| (name.clone(), json!({"disabled": *on == false})));
-        cluster["addonsConfig"] = addons.collect::<Map<_, _>>().into();
-    }
-    if config["networkPolicyEnabled"] == true {
-        cluster["networkPolicy"] = json!({"enabled": true, "provider": "CALICO"});
-    }
-    if let Some(networks) = non_empty(config, "masterAuthorizedNetworks") {
-        cluster["masterAuthorizedNetworksConfig"] = networks.clone();
-    }
-    if let Some(start) = non_empty(config, "maintenanceWindow") {
-        cluster["maintenancePolicy"] =
-            json!({"window": {"dailyMaintenanceWindow": {"startTime": start}}});
-    }
-    if let Some(channel) = non_empty(config, "releaseChannel") {
-        cluster["releaseChannel"] = json!({"channel": channel});
-    }
-    if let Some(key) = non_empty(config, "customerManagedEncryptionKey") {
-        let part = |field: &str| key[field].as_str().filter(|part| !part.is_empty());
-        let (Some(ring), Some(name)) = (part("ringName"), part("keyName")) else {
-            return Err(invalid_config(
-                "customerManagedEncryptionKey",
-                "needs keyName and ringName",
-            ));
-        };
-        let project = config["projectID"].as_str().unwrap_or_default();
-        let region = region(config);
-        let key =
-            format!("projects/{project}/locations/{region}/keyRings/{ring}/cryptoKeys/{name}");
-        cluster["databaseEncryption"] = json!({"state": "ENCRYPTED", "keyName": key});
-    }
-    let pools = config["nodePools"]
-        .as_array()
-        .map(Vec::as_slice)
-        .unwrap_or_default();
-    if config["autopilotConfig"]["enabled"] == true {
-        if !pools.is_empty() {
-            return Err(invalid_config(
-                "nodePools",
-                "must be empty for an Autopilot cluster, where GKE manages the node pools",
-            ));
-        }
-        cluster["autopilot"] = json!({"enabled": true});
-    } else {
-        if pools.is_empty() {
-            return Err(invalid_config(
-                "nodePools",
-                "a new cluster needs at least one node pool",
-            ));
-        }
-        let pools = pools
-            .iter()
-            .map(|config| pool(config["name"].as_str().unwrap_or_default(), config));
-        cluster["nodePools"] = pools.collect();
-    }
-    Ok(cluster)
-}
-
-/// Returns the config's region. For a zonal cluster this is the zone name without its last part.
-fn region(config: &Value) -> &str {
-    if let Some(region) = config["region"]
-        .as_str()
-        .filter(|region| !region.is_empty())
-    {
-        return region;
-    }
-    let zone = config["zone"].as_str().unwrap_or_default();
-    zone.rsplit_once('-').map_or(zone, |(region, _)| region)
-}
-
-/// Builds a node pool from its config. GKE chooses a default for each field that the config omits.
-fn pool(name: &str, config: &Value) -> Value {
-    let mut pool = json!({"name": name});
-    for field in [
-        "version",
-        "initialNodeCount",
-        "autoscaling",
-        "management",
-        "locations",
-        "upgradeSettings",
-    ] {
-        if let Some(value) = non_empty(config, field) {
-            pool[field] = value.clone();
-        }
-    }
-    if let Some(pods) = config["maxPodsConstraint"].as_i64() {
-        pool["maxPodsConstraint"] = json!({"maxPodsPerNode": pods.to_string()});
-    }
-    if let Some(node_config) = config["config"].as_object() {
-        let node_config = node_config
-            .iter()
-            .filter(|(field, _)| non_empty(&config["config"], field).is_some());
-        let node_config = node_config.map(|(field, value)| (field.clone(), value.clone()));
-        pool["config"] = node_config.collect::<Map<_, _>>().into();
-    }
-    pool
-}
-
-fn non_empty<'a>(config: &'a Value, field: &str) -> Option<&'a Value> {
-    config.get(field).filter(|value| match value {
-        Value::Null => false,
-        Value::String(text) => !text.is_empty(),
-        Value::Array(list) => !list.is_empty(),
-        Value::Object(map) => !map.is_empty(),
-        _ => true,
-    })
 }
 
 #[cfg(test)]

@@ -22,8 +22,9 @@ use crate::{
     transport::{HttpClient, Redactor, RetryBudget, Secret},
 };
 
-/// The OAuth scope of the tokens.
-pub(super) const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
+/// The OAuth scopes of the tokens. Without the second, a cluster knows a service account by its number and not by its address.
+pub(super) const SCOPE: &str =
+    "https://www.googleapis.com/auth/cloud-platform https://www.googleapis.com/auth/userinfo.email";
 /// The lifetime of a signed JWT assertion.
 const ASSERTION_TTL: SignedDuration = SignedDuration::from_hours(1);
 

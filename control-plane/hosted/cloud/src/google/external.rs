@@ -99,7 +99,8 @@ async fn impersonate_service_account(
     token: &str,
     now: Timestamp,
 ) -> Result<Token, CloudError> {
-    let body = json!({"scope": [SCOPE], "lifetime": "3600s"}).to_string();
+    let body =
+        json!({"scope": SCOPE.split(' ').collect::<Vec<_>>(), "lifetime": "3600s"}).to_string();
     let mut value = header::HeaderValue::from_str(&format!("Bearer {token}"))
         .map_err(|_| invalid_credential("access token", "is not a valid HTTP header value"))?;
     value.set_sensitive(true);

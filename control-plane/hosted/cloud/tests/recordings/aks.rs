@@ -175,7 +175,7 @@ async fn an_update_puts_the_whole_cluster_and_polls_the_operation_url() {
     let (name, group) = ("asotest-mc-gtbfrk", "asotest-rg-nyuvpf");
     let mut raw = exchanges[0]["response"].clone();
     // The recording uses an API version that predates etags.
-    raw["properties"]["eTag"] = "e-1".into();
+    raw["eTag"] = "e-1".into();
     let recorded_path = exchanges[1]["url"].as_str().unwrap();
     let path = path(group, name);
     assert!(recorded_path.contains(&path), "the recorded path");
@@ -208,11 +208,11 @@ async fn an_update_puts_the_whole_cluster_and_polls_the_operation_url() {
     assert!(sent.head.contains("if-match: e-1\r\n"), "{}", sent.head);
     let body = serde_json::from_str::<Value>(&sent.body).unwrap();
     let mut want = raw.clone();
-    for read_only in ["id", "name", "type"] {
+    for read_only in ["id", "name", "type", "eTag"] {
         want.as_object_mut().unwrap().remove(read_only);
     }
     let properties = want["properties"].as_object_mut().unwrap();
-    for read_only in ["eTag", "provisioningState", "currentKubernetesVersion"] {
+    for read_only in ["provisioningState", "currentKubernetesVersion"] {
         properties.remove(read_only);
     }
     let pool = properties["agentPoolProfiles"][0].as_object_mut().unwrap();

@@ -540,6 +540,10 @@ async fn the_create_request_matches_the_official_example() {
     let mut body = serde_json::from_str::<Value>(&server.last("POST /clusters").body).unwrap();
     let tags = body.as_object_mut().unwrap().remove("tags");
     assert_eq!(tags, Some(json!({"evenkeel-made-by": token})));
+    body.as_object_mut()
+        .unwrap()
+        .remove("accessConfig")
+        .unwrap();
     assert_eq!(body, input);
 }
 

@@ -10,9 +10,13 @@ use evenkeel_api::{
     schema::TypeRef,
 };
 use evenkeel_shared::{
-    decode,
+    decode::{self, PathSegment},
     field::FieldError,
-    hosted::{GROUP, HostedCluster, HostedClusterSpec, HostedClusterStatus, Provider, VERSION},
+    hosted::{
+        GROUP, HostedCluster, HostedClusterSpec, HostedClusterStatus, Provider, VERSION,
+        intent::IntentStatus,
+        table::{Field, Form},
+    },
     openapi::Shape,
 };
 use jiff::Timestamp;
@@ -27,7 +31,14 @@ use crate::{
 
 /// Returns the HostedCluster kind.
 pub fn kinds() -> Vec<Kind> {
-    let shape = HostedCluster::shape();
+    let mut shape = HostedCluster::shape();
+    for (name, field) in IntentStatus::shape()["properties"]
+        .as_object()
+        .into_iter()
+        .flatten()
+    {
+        shape["properties"]["status"]["properties"][name] = field.clone();
+    }
     let kind = Kind {
         schema: Some(TypeRef::structural(&shape)),
         openapi: Some(Packed::of_value(&shape)),
@@ -101,6 +112,30 @@ fn hosted_version(object: &Value) -> &str {
     })
 }
 
+/// Returns whether the API has a field of the spec or the status that the Rust struct lacks.
+fn is_added_field(part: &str, steps: &[PathSegment]) -> bool {
+    let mut names = steps.iter().filter_map(|step| match step {
+        PathSegment::Field(name) => Some(name.as_str()),
+        PathSegment::Index(_) => None,
+    });
+    let first = names.next().unwrap_or_default();
+    if part == "status" {
+        return ["heldOperations", "staleValues"].contains(&first);
+    }
+    let provider = Provider::ALL
+        .into_iter()
+        .find(|provider| provider.config_field() == first);
+    let descend = |fields: &'static [Field], name: &str| match fields
+        .iter()
+        .find(|field| field.name == name)?
+        .form
+    {
+        Form::Struct(inner) | Form::Keyed(_, inner) => Some(inner),
+        _ => Some(&[][..]),
+    };
+    provider.is_some_and(|provider| names.try_fold(provider.fields(), descend).is_some())
+}
+
 struct HostedStrategy;
 
 impl HostedStrategy {
@@ -119,6 +154,7 @@ impl HostedStrategy {
             .dropped
             .into_iter()
             .filter(|steps| !decode::value_at(part, steps).is_none_or(Value::is_null))
+            .filter(|steps| !is_added_field(field, steps))
             .collect::<Vec<_>>();
         decode::prune(part, &unknown);
         unknown

@@ -86,6 +86,20 @@ fn validate_value(
         errors.push(FieldError::too_many(path, count, ITEMS_MAX));
         return;
     }
+    let expected_type = match form {
+        Form::Text if !value.is_string() => Some("string"),
+        Form::Integer if !value.is_i64() => Some("integer"),
+        Form::Boolean if !value.is_boolean() => Some("boolean"),
+        _ => None,
+    };
+    if let Some(name) = expected_type {
+        errors.push(FieldError::invalid(
+            path,
+            value,
+            &format!("must be of type {name}"),
+        ));
+        return;
+    }
     match form {
         Form::Text => {
             let text = value.as_str().unwrap_or_default();

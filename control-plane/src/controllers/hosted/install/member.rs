@@ -43,11 +43,11 @@ impl MemberClient {
             .map(|certificate| certificate.map(|certificate| certificate.to_vec()))
             .collect::<Result<Vec<_>, _>>()
             .map_err(|_| invalid("the CA is not valid PEM".into()))?;
-        if ca_certs.is_empty() {
-            return Err(invalid("the CA is missing".into()));
+        if ca_certs.is_empty() && !access.ca.is_empty() {
+            return Err(invalid("the CA is not valid PEM".into()));
         }
         let mut config = Config::new(url);
-        config.root_cert = Some(ca_certs);
+        config.root_cert = (!ca_certs.is_empty()).then_some(ca_certs);
         config.connect_timeout = Some(REQUEST_TIMEOUT);
         config.read_timeout = Some(REQUEST_TIMEOUT);
         config.write_timeout = Some(REQUEST_TIMEOUT);

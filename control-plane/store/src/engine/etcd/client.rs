@@ -1,6 +1,9 @@
 //! The etcd gRPC client: endpoint failover, TLS, user authentication and a deadline per call.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use futures::StreamExt as _;
 use http::uri::PathAndQuery;
@@ -33,13 +36,19 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The maximum response size. It must fit a page of objects, or the thousand changes of a watch that is catching up.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
+type Token = MetadataValue<Ascii>;
+
 /// An etcd client that uses one endpoint until it fails and then switches to the next.
 pub struct Client {
     channels: Vec<Channel>,
     /// The index of the endpoint in use.
     current: watch::Sender<usize>,
     login: Option<EtcdCredentials>,
-    token: RwLock<Option<MetadataValue<Ascii>>>,
+    token: RwLock<Option<Token>>,
+    /// Whether the next call must get a new token first.
+    is_token_expired: AtomicBool,
+    /// Held during a login, so that callers whose token was rejected share one.
+    logging_in: tokio::sync::Mutex<()>,
     deadline: Duration,
     /// The time of the last response from etcd.
     last_response: Mutex<Instant>,
@@ -94,6 +103,8 @@ impl Client {
             current: watch::Sender::new(rand::random_range(0..options.endpoints.len())),
             login: options.login.clone(),
             token: RwLock::default(),
+            is_token_expired: AtomicBool::new(true),
+            logging_in: tokio::sync::Mutex::default(),
             deadline: options.deadline,
             last_response: Mutex::new(Instant::now()),
         })
@@ -105,13 +116,27 @@ impl Client {
         Q: Message + Clone + 'static,
         A: Message + Default + 'static,
     {
-        if self.login.is_some() && self.token.read().is_none() {
-            self.authenticate().await?;
+        self.with_token(|| self.call_once(path, message.clone()))
+            .await
+    }
+
+    /// Makes an attempt with a valid auth token. If etcd rejects the token, it logs in and makes a second attempt.
+    async fn with_token<T, F: Future<Output = Result<T, Status>>>(
+        &self,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, Status> {
+        let Some(login) = &self.login else {
+            return attempt().await;
+        };
+        let current = || self.token.read().clone();
+        if self.is_token_expired.load(Ordering::Acquire) {
+            self.log_in(login, current()).await?;
         }
-        match self.call_once(path, message.clone()).await {
-            Err(status) if self.login.is_some() && is_token_rejected(&status) => {
-                self.authenticate().await?;
-                self.call_once(path, message).await
+        let used = current();
+        match attempt().await {
+            Err(status) if is_token_rejected(&status) => {
+                self.log_in(login, used).await?;
+                attempt().await
             }
             response => response,
         }
@@ -127,7 +152,10 @@ impl Client {
         let end = Instant::now() + self.deadline * 3;
         loop {
             match self.call(path, message.clone()).await {
-                Err(status) if is_unavailable(&status) && Instant::now() < end => {
+                Err(status)
+                    if (is_unavailable(&status) || is_overloaded(&status))
+                        && Instant::now() < end =>
+                {
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
                 response => return response,
@@ -137,9 +165,10 @@ impl Client {
 
     /// Opens a watch and returns its response stream.
     pub async fn watch(&self, create: WatchCreate) -> Result<WatchStream<'_>, Status> {
-        if self.login.is_some() && self.token.read().is_none() {
-            self.authenticate().await?;
-        }
+        self.with_token(|| self.watch_once(create.clone())).await
+    }
+
+    async fn watch_once(&self, create: WatchCreate) -> Result<WatchStream<'_>, Status> {
         let (index, mut grpc) = self.grpc();
         let create = WatchRequest {
             create: Some(create),
@@ -153,9 +182,6 @@ impl Client {
             grpc.streaming(self.request(requests), path, codec).await
         };
         let opened = self.with_deadline(FAST_CALL_TIMEOUT, index, open).await;
-        if opened.as_ref().is_err_and(is_token_rejected) {
-            self.clear_token();
-        }
         Ok(WatchStream {
             client: self,
             index,
@@ -165,6 +191,10 @@ impl Client {
 
     /// Renews a lease once and returns its remaining TTL.
     pub async fn keep_alive(&self, lease: i64) -> Result<proto::LeaseResponse, Status> {
+        self.with_token(|| self.keep_alive_once(lease)).await
+    }
+
+    async fn keep_alive_once(&self, lease: i64) -> Result<proto::LeaseResponse, Status> {
         let (index, mut grpc) = self.grpc();
         let requests = futures::stream::iter([proto::LeaseRequest { id: lease }]);
         // The request stream can stay open: etcd responds before it reads the next request.
@@ -187,9 +217,9 @@ impl Client {
         self.last_response.lock().elapsed()
     }
 
-    /// Discards the auth token, so that the next call authenticates again.
-    pub fn clear_token(&self) {
-        *self.token.write() = None;
+    /// Makes the next call log in again. Calls in progress keep the current token.
+    pub fn expire_token(&self) {
+        self.is_token_expired.store(true, Ordering::Release);
     }
 
     /// Switches from the endpoint at `index` to the next one.
@@ -205,15 +235,18 @@ impl Client {
         });
     }
 
-    async fn authenticate(&self) -> Result<(), Status> {
-        let Some(login) = &self.login else {
+    /// Replaces the token `rejected`, unless another caller has done so meanwhile.
+    async fn log_in(&self, login: &EtcdCredentials, rejected: Option<Token>) -> Result<(), Status> {
+        let _alone = tokio::time::timeout(self.deadline, self.logging_in.lock())
+            .await
+            .map_err(|_| Status::deadline_exceeded("the login timed out"))?;
+        if *self.token.read() != rejected {
             return Ok(());
-        };
+        }
         let message = proto::AuthenticateRequest {
             name: login.user.clone(),
             password: login.password.clone(),
         };
-        *self.token.write() = None;
         let response: proto::AuthenticateResponse =
             self.call_once(proto::AUTHENTICATE, message).await?;
         let token = response
@@ -221,6 +254,7 @@ impl Client {
             .parse()
             .map_err(|_| Status::unauthenticated("the server returned a malformed auth token"))?;
         *self.token.write() = Some(token);
+        self.is_token_expired.store(false, Ordering::Release);
         Ok(())
     }
 
@@ -233,8 +267,13 @@ impl Client {
         let call = async {
             ready(&mut grpc).await?;
             let codec = ProstCodec::<Q, A>::default();
-            let path = PathAndQuery::from_static(path);
-            grpc.unary(self.request(message), path, codec).await
+            let mut request = self.request(message);
+            if path == proto::AUTHENTICATE {
+                // Some versions of etcd reject a login that carries an expired token.
+                request.metadata_mut().remove("token");
+            }
+            grpc.unary(request, PathAndQuery::from_static(path), codec)
+                .await
         };
         let response = self.with_deadline(self.deadline, index, call).await;
         response.map(tonic::Response::into_inner)
@@ -284,15 +323,28 @@ async fn ready(grpc: &mut Grpc<Channel>) -> Result<(), Status> {
 
 /// Returns whether the error means that the member is unavailable, as opposed to a rejected request.
 fn is_unavailable(status: &Status) -> bool {
-    matches!(
+    let has_the_code = matches!(
         status.code(),
         Code::Unavailable | Code::Unknown | Code::DeadlineExceeded | Code::Cancelled
-    )
+    );
+    has_the_code && !is_overloaded(status) && !is_token_rejected(status)
 }
 
+/// etcd sends this error with the code Unknown, so only its text identifies it.
+fn is_overloaded(status: &Status) -> bool {
+    status.message().contains("too many requests")
+}
+
+/// Returns whether a new login would help. A JWT is outdated by any change of users or roles, which etcd words in two ways.
 fn is_token_rejected(status: &Status) -> bool {
-    // etcd returns "auth: revision in header is old" with the code InvalidArgument.
-    status.code() == Code::Unauthenticated || status.message().contains("revision in header is old")
+    let texts = [
+        "revision of auth store is old",
+        "revision in header is old",
+        "user name is empty",
+        "invalid auth token",
+    ];
+    status.code() == Code::Unauthenticated
+        || texts.iter().any(|text| status.message().contains(text))
 }
 
 fn channel(address: &str, options: &EtcdOptions) -> Result<Channel, EngineError> {
@@ -327,7 +379,7 @@ fn channel(address: &str, options: &EtcdOptions) -> Result<Channel, EngineError>
 /// Converts a gRPC status into an [`EngineError`]. Only the message text distinguishes some of etcd's errors.
 pub fn engine_error(status: &Status) -> EngineError {
     match (status.code(), status.message()) {
-        (Code::ResourceExhausted, text) if text.contains("too many requests") => EngineError::Busy,
+        _ if is_overloaded(status) => EngineError::Busy,
         // etcd itself rejects a request slightly over its limit, and its gRPC layer rejects a larger one. etcd's flags set both.
         (_, text) if text.contains("request is too large") || text.contains("larger than max") => {
             EngineError::TooLarge(format!("etcd: {text}").into())
@@ -345,4 +397,28 @@ pub fn is_quota_exceeded(status: &Status) -> bool {
 /// Returns whether the requested revision has been compacted.
 pub fn is_compacted(status: &Status) -> bool {
     status.code() == Code::OutOfRange && status.message().contains("compacted")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_are_classified_as_they_arrive_on_the_wire() {
+        let overloaded = Status::unknown("etcdserver: too many requests");
+        assert!(
+            matches!(engine_error(&overloaded), EngineError::Busy) && !is_unavailable(&overloaded)
+        );
+        assert!(is_unavailable(&Status::unknown("transport error")));
+        for rejected in [
+            Status::invalid_argument("etcdserver: revision of auth store is old"),
+            Status::unknown("auth: revision in header is old"),
+            Status::invalid_argument("etcdserver: user name is empty"),
+        ] {
+            assert!(
+                is_token_rejected(&rejected) && !is_unavailable(&rejected),
+                "{rejected}"
+            );
+        }
+    }
 }

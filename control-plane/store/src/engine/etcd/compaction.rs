@@ -1,13 +1,19 @@
 //! Compaction of etcd by age and by bytes written. etcd keeps every version of every object until it is compacted, and rejects
 //! writes at its 2 GiB quota. A few thousand busy agents write that much in under ten minutes, so a timer alone is not enough.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
+use tonic::{Code, Status};
 
 use super::{
-    client,
     client::{Client, engine_error},
     proto,
     proto::HeaderResponse,
@@ -41,16 +47,18 @@ pub struct Compactor {
     /// The bytes written since then.
     bytes: usize,
     task: Option<AbortOnDropHandle<()>>,
+    failures: Arc<AtomicU64>,
 }
 
 impl Compactor {
-    pub fn new(client: Arc<Client>, retention: Retention) -> Self {
+    pub fn new(client: Arc<Client>, retention: Retention, failures: Arc<AtomicU64>) -> Self {
         Self {
             client,
             retention,
             next_target: (None, Instant::now()),
             bytes: 0,
             task: None,
+            failures,
         }
     }
 
@@ -78,21 +86,37 @@ impl Compactor {
         let (Some(revision), _) = std::mem::replace(&mut self.next_target, next_target) else {
             return;
         };
-        let client = Arc::clone(&self.client);
+        let (client, failures) = (Arc::clone(&self.client), Arc::clone(&self.failures));
         let task = tokio::spawn(async move {
-            let request = proto::CompactRequest {
-                revision: proto::to_etcd_revision(revision),
-            };
-            let result: Result<HeaderResponse, _> = client.call(proto::COMPACT, request).await;
-            match result {
-                // Another replica has already compacted this revision.
-                Err(status) if client::is_compacted(&status) => {}
-                Err(status) => {
-                    tracing::warn!(error = %engine_error(&status), "failed to compact etcd");
-                }
-                Ok(_) => tracing::debug!(%revision, "etcd compacted"),
-            }
+            request(&client, proto::to_etcd_revision(revision), &failures).await;
         });
         self.task = Some(AbortOnDropHandle::new(task));
+    }
+}
+
+/// Checks that this client may compact, by asking for a revision that does not exist yet.
+pub async fn check_permission(client: &Client, failures: &AtomicU64) {
+    request(client, i64::MAX, failures).await;
+}
+
+async fn request(client: &Client, revision: i64, failures: &AtomicU64) {
+    let result: Result<HeaderResponse, Status> = client
+        .call(proto::COMPACT, proto::CompactRequest { revision })
+        .await;
+    // A revision is out of range if another replica has compacted it, or if it is in the future.
+    let Some(status) = result
+        .err()
+        .filter(|status| status.code() != Code::OutOfRange)
+    else {
+        return;
+    };
+    failures.fetch_add(1, Ordering::Relaxed);
+    if status.code() == Code::PermissionDenied {
+        tracing::error!(
+            "etcd does not let this user compact, so its quota will fill and all writes will stop: grant the user the root role, \
+             or run etcd with --auto-compaction-retention and set --etcd-compaction=off"
+        );
+    } else {
+        tracing::warn!(error = %engine_error(&status), "failed to compact etcd");
     }
 }

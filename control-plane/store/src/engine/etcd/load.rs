@@ -10,7 +10,7 @@ use super::{
     proto::{RangeRequest, RangeResponse},
 };
 use crate::{
-    StoreOptions,
+    Revision, StoreOptions,
     engine::{Blob, EngineError, Page, RangeQuery},
 };
 
@@ -104,4 +104,17 @@ impl<'a> ObjectPager<'a> {
         self.query.at = Some(page.revision);
         Ok(page)
     }
+}
+
+/// Returns etcd's current revision, which the header of a linearizable read has.
+pub async fn current_revision(client: &Client, layout: &Layout) -> Result<Revision, EngineError> {
+    let request = RangeRequest {
+        key: layout.format(),
+        ..RangeRequest::default()
+    };
+    let response: RangeResponse = client
+        .call(proto::RANGE, request)
+        .await
+        .map_err(|status| client::engine_error(&status))?;
+    Ok(proto::header_revision(response.header.as_ref()))
 }

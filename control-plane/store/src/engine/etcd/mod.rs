@@ -7,7 +7,8 @@
 //!
 //! `layout` defines the keys, `proto` and `client` speak gRPC, `load` reads pages and `blobs` writes the non-object keys.
 //! `watch` updates the cache, `writers` matches its events to pending transactions, and `read_barrier` waits for it to catch up.
-//! `lease` holds the replica's lease and runs leader election, and `compaction` discards old revisions.
+//! `lease` holds the replica's lease and runs leader election, `compaction` discards old revisions, and `version`
+//! warns of an old etcd.
 
 mod blobs;
 mod client;
@@ -18,6 +19,7 @@ mod load;
 mod proto;
 mod read_barrier;
 mod txn;
+mod version;
 mod watch;
 mod writers;
 
@@ -123,6 +125,7 @@ pub struct EtcdEngine {
     closed: AtomicBool,
     transactions: AtomicU64,
     fenced_writes: AtomicU64,
+    failed_compactions: Arc<AtomicU64>,
     in_flight: Semaphore,
 }
 
@@ -136,15 +139,24 @@ impl EtcdEngine {
         if let Err(error) = mark.await {
             tracing::warn!(%error, "failed to create the read barrier key in etcd; other writes may fail too");
         }
+        version::check(&engine.client).await;
+        if etcd.compaction.is_some() && (etcd.login.is_some() || etcd.identity.is_some()) {
+            compaction::check_permission(&engine.client, &engine.failed_compactions).await;
+        }
         Ok(engine)
     }
 
     fn new(etcd: &EtcdOptions, options: &StoreOptions) -> Result<Self, EngineError> {
         let client = Arc::new(Client::new(etcd)?);
         let layout = Layout::new(&etcd.prefix);
-        let compactor = etcd
-            .compaction
-            .map(|retention| Compactor::new(Arc::clone(&client), retention));
+        let failed_compactions = Arc::default();
+        let compactor = etcd.compaction.map(|retention| {
+            Compactor::new(
+                Arc::clone(&client),
+                retention,
+                Arc::clone(&failed_compactions),
+            )
+        });
         Ok(Self {
             leases: LeaseManager::new(Arc::clone(&client), layout.clone()),
             read_barrier: ReadBarrier::default(),
@@ -157,6 +169,7 @@ impl EtcdEngine {
             closed: AtomicBool::new(false),
             transactions: AtomicU64::new(0),
             fenced_writes: AtomicU64::new(0),
+            failed_compactions,
             in_flight: Semaphore::new(MAX_IN_FLIGHT),
         })
     }
@@ -164,6 +177,9 @@ impl EtcdEngine {
     fn check_open(&self) -> Result<(), EngineError> {
         if self.closed.load(Ordering::Acquire) {
             return Err(EngineError::Closed);
+        }
+        if self.watch_state.ended.is_cancelled() {
+            return Err(self.failure().unwrap_or(EngineError::Closed));
         }
         Ok(())
     }
@@ -364,6 +380,17 @@ impl Engine for EtcdEngine {
     fn failure(&self) -> Option<EngineError> {
         let interruption = self.watch_state.interruption.read();
         interruption.as_ref().map(EngineError::failed)
+    }
+
+    fn ended(&self) -> BoxFuture<'_, EngineError> {
+        let ended = self.watch_state.ended.cancelled();
+        ended
+            .map(|()| self.failure().unwrap_or(EngineError::Closed))
+            .boxed()
+    }
+
+    fn failed_compactions(&self) -> u64 {
+        self.failed_compactions.load(Ordering::Relaxed)
     }
 
     fn counters(&self) -> Counters {

@@ -13,6 +13,7 @@ pub const WATCH: &str = "/etcdserverpb.Watch/Watch";
 pub const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
 pub const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
 pub const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+pub const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 pub const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
 
 #[derive(Clone, PartialEq, Message)]
@@ -81,6 +82,12 @@ pub struct DeleteRequest {
 pub struct HeaderResponse {
     #[prost(message, optional, tag = "1")]
     pub header: Option<Header>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct StatusResponse {
+    #[prost(string, tag = "2")]
+    pub version: String,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -10,8 +10,8 @@ use tokio::sync::Mutex;
 use super::{
     EtcdEngine,
     client::{engine_error, is_quota_exceeded},
-    proto,
-    proto::{DeleteRequest, HeaderResponse, PutRequest, RangeRequest, RangeResponse},
+    load, proto,
+    proto::{DeleteRequest, HeaderResponse, PutRequest},
 };
 use crate::{Revision, engine::EngineError};
 
@@ -47,14 +47,7 @@ impl ReadBarrier {
 
     async fn check(&self, engine: &EtcdEngine) -> Result<(), EngineError> {
         engine.check_open()?;
-        // The header of a linearizable read has etcd's current revision.
-        let request = RangeRequest {
-            key: engine.layout.format(),
-            ..RangeRequest::default()
-        };
-        let call = engine.client.call(proto::RANGE, request);
-        let response: RangeResponse = call.await.map_err(|status| engine_error(&status))?;
-        let revision = proto::header_revision(response.header.as_ref());
+        let revision = load::current_revision(&engine.client, &engine.layout).await?;
         let max_wait = if self.has_other_writers.load(Ordering::Relaxed) {
             SHARED_ETCD_WATCH_WAIT
         } else {

@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 use evenkeel_shared::backoff;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::{
@@ -34,6 +35,8 @@ pub struct WatchState {
     pub compactor: Mutex<Option<Compactor>>,
     /// The error that interrupted the watch, until the watch resumes.
     pub interruption: RwLock<Option<String>>,
+    /// Cancelled when the watch has ended for good. `interruption` then has the reason.
+    pub ended: CancellationToken,
 }
 
 impl WatchState {
@@ -43,6 +46,7 @@ impl WatchState {
             writers: PendingWriters::default(),
             compactor: Mutex::new(compactor),
             interruption: RwLock::default(),
+            ended: CancellationToken::new(),
         }
     }
 }
@@ -63,10 +67,12 @@ enum WatchEnd {
     /// etcd has compacted the revisions that the watch needs next.
     Compacted,
     Broken(String),
+    /// etcd is at this revision, which is before the cache's.
+    WentBack(Revision),
 }
 
 impl EtcdWatcher {
-    /// Watches forever. It reconnects with backoff after an error and relists after a compaction.
+    /// Watches until etcd goes back in time. It reconnects with backoff after an error and relists after a compaction.
     pub async fn run(mut self) {
         let mut failures = 0_u32;
         loop {
@@ -74,6 +80,13 @@ impl EtcdWatcher {
             let ended = match self.watch_once().await {
                 WatchEnd::Compacted => self.relist().await.err(),
                 WatchEnd::Broken(why) => Some(why),
+                WatchEnd::WentBack(revision) => {
+                    *self.state.interruption.write() = Some(format!(
+                        "etcd is at revision {revision}, but this replica has seen {}: etcd was restored or replaced, so restart the control plane and then the agents",
+                        self.revision
+                    ));
+                    return self.state.ended.cancel();
+                }
             };
             if self.revision > before {
                 failures = 0;
@@ -114,6 +127,17 @@ impl EtcdWatcher {
                 responses.fail_over();
                 return self.handle_cancel(&response);
             }
+            // etcd accepts a watch from a future revision in silence. One member may merely lag, so ask the quorum.
+            if response.created && proto::header_revision(response.header.as_ref()) < self.revision
+            {
+                match load::current_revision(&client, &self.layout).await {
+                    Ok(revision) if revision < self.revision => {
+                        return WatchEnd::WentBack(revision);
+                    }
+                    Ok(_) => {}
+                    Err(error) => return WatchEnd::Broken(error.to_string()),
+                }
+            }
             if response.created && self.state.interruption.write().take().is_some() {
                 tracing::info!("etcd watch resumed");
             }
@@ -133,7 +157,7 @@ impl EtcdWatcher {
             return WatchEnd::Compacted;
         }
         // etcd also cancels a watch when the auth token has expired.
-        self.client.clear_token();
+        self.client.expire_token();
         WatchEnd::Broken(format!(
             "etcd cancelled the watch: {}",
             response.cancel_reason

@@ -35,10 +35,10 @@ fn update(call: &str, changes: Vec<Change>) -> Operation {
 
 fn raw() -> Value {
     json!({
-        "id": CLUSTER, "name": "c", "location": "westeurope", "tags": {"a": "1", "gone": "x"}, "sku": {"tier": "Free"},
+        "id": CLUSTER, "name": "c", "eTag": "e1", "location": "westeurope", "tags": {"a": "1", "gone": "x"}, "sku": {"tier": "Free"},
         "identity": {"type": "UserAssigned", "principalId": "p", "userAssignedIdentities": {"/i": {"clientId": "x"}}},
         "properties": {
-            "eTag": "e1", "provisioningState": "Succeeded", "kubernetesVersion": "1.33.1",
+            "provisioningState": "Succeeded", "kubernetesVersion": "1.33.1",
             "currentKubernetesVersion": "1.33.1", "unknown": {"kept": true},
             "addonProfiles": {"omsagent": {"enabled": false, "config": null}, "azurepolicy": {"enabled": true}},
             "apiServerAccessProfile": {"enableVnetIntegration": true},
@@ -92,7 +92,7 @@ fn unchanged() -> Value {
             "apiServerAccessProfile": {"enableVnetIntegration": true},
             "autoScalerProfile": {"expander": "random", "nobody-models-it": true},
             "agentPoolProfiles": [
-                {"name": "sys", "enableAutoScaling": true, "minCount": 1, "maxCount": 9,
+                {"name": "sys", "count": 4, "enableAutoScaling": true, "minCount": 1, "maxCount": 9,
                  "mode": "System", "vnetSubnetID": "/v", "orchestratorVersion": "1.33.1"},
                 {"name": "blue", "count": 2, "enableAutoScaling": false, "mode": "User",
                  "kubeletConfig": {"kept": true}, "nodeLabels": {"l": "1", "k": "2"},
@@ -104,10 +104,6 @@ fn unchanged() -> Value {
 
 #[test]
 fn cluster_updates_preserve_all_other_fields() {
-    let workspace =
-        "/subscriptions/s/resourceGroups/G/providers/Microsoft.OperationalInsights/workspaces/W";
-    let monitoring = json!({"monitoring": true, "logAnalyticsWorkspaceGroup": "G", "logAnalyticsWorkspaceName": "W"});
-    let group = "logAnalyticsWorkspaceGroup+logAnalyticsWorkspaceName+monitoring";
     let table = [
         (
             Operation::Upgrade {
@@ -133,13 +129,6 @@ fn cluster_updates_preserve_all_other_fields() {
             vec![(
                 "/addonProfiles",
                 json!({"omsagent": {"enabled": false, "config": null}, "azurepolicy": {"enabled": true}, "httpApplicationRouting": {"enabled": true}}),
-            )],
-        ),
-        (
-            update("cluster", vec![change(group, monitoring)]),
-            vec![(
-                "/addonProfiles/omsagent",
-                json!({"enabled": true, "config": {WORKSPACE_KEY: workspace}}),
             )],
         ),
         (
@@ -244,7 +233,7 @@ fn builds_tag_and_pool_requests() {
         (
             update("pool", vec![change(group, scaling)]),
             "PUT /agentPools/blue e3",
-            with(json!({"count": null, "enableAutoScaling": true, "minCount": 1, "maxCount": 5})),
+            with(json!({"enableAutoScaling": true, "minCount": 1, "maxCount": 5})),
         ),
         (
             update(
@@ -318,8 +307,8 @@ fn builds_create_requests() {
         ),
         (
             json!({"monitoring": true}),
-            "",
-            Err("logAnalyticsWorkspaceGroup: "),
+            "/properties/addonProfiles",
+            Ok(Value::Null),
         ),
         (json!({"nodePools": []}), "", Err("nodePools: ")),
         (

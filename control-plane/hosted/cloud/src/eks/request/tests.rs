@@ -68,7 +68,7 @@ fn upstream() -> Value {
 fn known() -> Value {
     let kept = json!({"id": "lt-1", "version": "2"});
     json!({
-        "arn": "arn:aws:eks:r:1:cluster/c", "groups": {"a b": "arn:aws:eks:r:1:nodegroup/c/a b/x"},
+        "arn": "arn:aws:eks:r:1:cluster/c", "ebs": {"role": "arn:ebs"}, "groups": {"a b": "arn:aws:eks:r:1:nodegroup/c/a b/x"},
         "repairs": {"a b": {"enabled": false, "nobodyModels": 1}}, "templates": {"a b": kept, "new": kept, "old": kept, "spot": kept},
     })
 }
@@ -141,11 +141,11 @@ fn changes_become_calls() {
         ),
         (
             update("ebsCSIDriver", vec![change("ebsCSIDriver", json!(true))]),
-            vec![r#"CreateAddon POST /clusters/c/addons {"addonName":"aws-ebs-csi-driver"}"#.into()],
+            vec![r#"CreateAddon POST /clusters/c/addons {"addonName":"aws-ebs-csi-driver","serviceAccountRoleArn":"arn:ebs","tags":{"evenkeel-made-by":"t"}}"#.into()],
         ),
         (
             update("ebsCSIDriver", vec![change("ebsCSIDriver", json!(false))]),
-            vec!["DeleteAddon DELETE /clusters/c/addons/aws-ebs-csi-driver".into()],
+            vec!["DeleteAddon DELETE /clusters/c/addons/aws-ebs-csi-driver?preserve=true".into()],
         ),
         (
             Operation::Upgrade { version: "1.35".into() },
@@ -164,9 +164,9 @@ fn changes_become_calls() {
             vec![r#"UpdateNodegroupConfig POST /clusters/c/node-groups/scaled/update-config {"scalingConfig":{"desiredSize":2,"maxSize":2}}"#.into()],
         ),
         (
-            // The user owns this group's size, so it is not clamped and EKS reports that it is out of bounds.
+            // An autoscaler may size a group that lacks the tag too.
             update("scaling", vec![change("nodeGroups/=fixed/maxSize", json!(2))]),
-            vec![r#"UpdateNodegroupConfig POST /clusters/c/node-groups/fixed/update-config {"scalingConfig":{"maxSize":2}}"#.into()],
+            vec![r#"UpdateNodegroupConfig POST /clusters/c/node-groups/fixed/update-config {"scalingConfig":{"desiredSize":2,"maxSize":2}}"#.into()],
         ),
         (
             update("labels", vec![change(&format!("{group}/labels/=x"), json!("1")), change(&format!("{group}/labels/=y"), Value::Null)]),
@@ -263,7 +263,8 @@ fn builds_create_requests() {
         "loggingTypes": ["api"], "secretsEncryption": true, "kmsKey": "arn:k", "ipFamily": "ipv4",
         "securityGroups": [], "supportType": "STANDARD", "nodeGroups": [{"nodegroupName": "g"}],
     });
-    let want = "CreateCluster POST /clusters {\"encryptionConfig\":[{\"provider\":{\"keyArn\":\"arn:k\"},\"resources\":[\"secrets\"]}],\
+    let want = "CreateCluster POST /clusters {\"accessConfig\":{\"authenticationMode\":\"API_AND_CONFIG_MAP\"},\
+        \"encryptionConfig\":[{\"provider\":{\"keyArn\":\"arn:k\"},\"resources\":[\"secrets\"]}],\
         \"kubernetesNetworkConfig\":{\"ipFamily\":\"ipv4\"},\"logging\":{\"clusterLogging\":[{\"enabled\":true,\"types\":[\"api\"]}]},\
         \"name\":\"c\",\"resourcesVpcConfig\":{\"endpointPrivateAccess\":true,\"endpointPublicAccess\":true,\
         \"publicAccessCidrs\":[\"10.0.0.0/8\"],\"subnetIds\":[\"s1\",\"s2\"]},\"roleArn\":\"role\",\"tags\":{\"t\":\"1\"},\

@@ -306,16 +306,16 @@ fn builds_create_requests() {
         "projectID": "p", "zone": "europe-west1-b", "clusterName": "c", "kubernetesVersion": "1.34", "labels": {"l": "1"},
         "clusterAddons": {"httpLoadBalancing": false}, "networkPolicyEnabled": true, "loggingService": "",
         "customerManagedEncryptionKey": {"ringName": "r", "keyName": "k"}, "releaseChannel": "STABLE", "description": "",
-        "nodePools": [{"name": "blue", "initialNodeCount": 2, "maxPodsConstraint": 32, "config": {"machineType": "e2", "tags": []}}],
+        "nodePools": [{"name": "blue", "initialNodeCount": 2, "maxPodsConstraint": 32, "config": {"machineType": "e2", "tags": [], "oauthScopes": ["s"]}}],
     });
-    let want = "POST  {\"cluster\":{\"addonsConfig\":{\"httpLoadBalancing\":{\"disabled\":true}},\"databaseEncryption\":\
-        {\"keyName\":\"projects/p/locations/europe-west1/keyRings/r/cryptoKeys/k\",\"state\":\"ENCRYPTED\"},\
+    let want = "POST  {\"cluster\":{\"addonsConfig\":{\"httpLoadBalancing\":{\"disabled\":true}},\
         \"initialClusterVersion\":\"1.34\",\"loggingService\":\"logging.googleapis.com/kubernetes\",\"name\":\"c\",\
-        \"networkPolicy\":{\"enabled\":true,\"provider\":\"CALICO\"},\"nodePools\":[{\"config\":{\"machineType\":\"e2\"},\
+        \"networkPolicy\":{\"enabled\":true,\"provider\":\"CALICO\"},\"nodePools\":[{\"config\":{\
+        \"bootDiskKmsKey\":\"projects/p/locations/europe-west1/keyRings/r/cryptoKeys/k\",\"machineType\":\"e2\",\"oauthScopes\":[\"s\"]},\
         \"initialNodeCount\":2,\"maxPodsConstraint\":{\"maxPodsPerNode\":\"32\"},\"name\":\"blue\"}],\
         \"releaseChannel\":{\"channel\":\"STABLE\"},\"resourceLabels\":{\"l\":\"1\"}}}";
     assert_eq!(line(&Operation::CreateCluster { config }), want);
-    let autopilot = json!({"autopilotConfig": {"enabled": true}});
+    let autopilot = json!({"autopilotConfig": {"enabled": true}, "clusterAddons": {"httpLoadBalancing": false}});
     let actual = line(&Operation::CreateCluster { config: autopilot });
     assert_eq!(
         actual,

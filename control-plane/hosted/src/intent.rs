@@ -1,0 +1,352 @@
+//! Holds harmful changes that no edit asked for.
+//!
+//! The merge sees only that the spec differs from its base. That also happens when an outdated file is applied again, and at an
+//! import. So the values that would come from those are recorded as stale. A harmful push of a stale value is taken out of the
+//! merge's outcome until the user confirms it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+};
+
+use evenkeel_shared::hosted::{
+    Provider,
+    intent::{CONFIRM, HeldOperation, IntentStatus, StaleValue},
+};
+use serde_json::Value;
+
+use crate::{
+    change::{Change, Path},
+    merge::{self, MergeOutcome},
+    operation::Operation,
+    risk::{self, Effect, Risk},
+};
+
+const CHANGED_IN_CLOUD: &str = "ChangedInCloud";
+const APPLIED_FILE: &str = "AppliedFile";
+const IMPORT: &str = "Import";
+const AUTOSCALED: &str = "Autoscaled";
+/// The cause of a value from the cloud that the spec has and the base has not yet. After a crash it would look like an edit.
+const ADOPTING: &str = "Adopting";
+/// The number of stale values of one leaf. An autoscaler adds one at every refresh.
+const MAX_PER_LEAF: usize = 8;
+/// The annotation in which a client-side apply keeps its file.
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+
+type Leaves = BTreeMap<String, Value>;
+
+/// The inputs of one merge.
+pub(crate) struct Situation<'a> {
+    pub provider: Provider,
+    /// The HostedCluster.
+    pub object: &'a Value,
+    pub upstream: &'a Value,
+    /// The base, without the changes of `succeeded`.
+    pub base: &'a Value,
+    /// The operation that has succeeded since the last merge.
+    pub succeeded: Option<Operation>,
+}
+
+/// Returns the leaves that `earlier` manages and has other values for than `later`, with its values.
+fn differences<'a>(
+    earlier: &'a Leaves,
+    later: &'a Leaves,
+) -> impl Iterator<Item = (&'a String, Option<&'a Value>)> {
+    let changed = earlier
+        .iter()
+        .filter(|(path, value)| later.get(*path) != Some(value));
+    // The absence of a pool or a key is a value if its list or map is managed.
+    let is_absent = |path: &&String| {
+        let parent = path
+            .strip_suffix(']')
+            .and_then(|path| path.rsplit_once('['));
+        !earlier.contains_key(*path)
+            && parent.is_some_and(|(parent, _)| earlier.contains_key(parent))
+    };
+    let added = later.keys().filter(is_absent).map(|path| (path, None));
+    changed
+        .map(|(path, value)| (path, Some(value)))
+        .chain(added)
+}
+
+/// Returns the path of the pool that a leaf belongs to, if any.
+fn pool_of(provider: Provider, path: &str) -> Option<&str> {
+    path.starts_with(provider.pools_field())
+        .then(|| path.split_inclusive(']').next())
+        .flatten()
+        .filter(|pool| pool.ends_with(']'))
+}
+
+/// Returns whether a cause concerns the spec's current value, and so ends when that changes.
+fn is_about_spec(cause: &str) -> bool {
+    [IMPORT, AUTOSCALED, ADOPTING].contains(&cause)
+}
+
+fn record(status: &mut IntentStatus, path: &str, value: Option<&Value>, cause: &str) {
+    let values = &mut status.stale_values;
+    let known: Vec<_> = (0..values.len())
+        .filter(|i| values[*i].path == path)
+        .collect();
+    if let Some(i) = known.iter().find(|i| values[**i].value.as_ref() == value) {
+        if is_about_spec(&values[*i].cause) && !is_about_spec(cause) {
+            cause.clone_into(&mut values[*i].cause);
+        }
+        return;
+    }
+    if known.len() >= MAX_PER_LEAF {
+        // The first value is the one that a user wrote.
+        values.remove(known[1]);
+    }
+    values.push(StaleValue {
+        path: path.to_owned(),
+        value: value.cloned(),
+        cause: cause.to_owned(),
+    });
+}
+
+impl Situation<'_> {
+    fn config(&self) -> &Value {
+        &self.object["spec"][self.provider.config_field()]
+    }
+
+    fn annotation(&self, name: &str) -> &str {
+        self.object["metadata"]["annotations"][name]
+            .as_str()
+            .unwrap_or_default()
+    }
+
+    fn leaves(&self, config: &Value) -> Leaves {
+        risk::leaves(self.provider, config)
+    }
+
+    fn settled_base(&self) -> Leaves {
+        let settle =
+            |operation| self.leaves(&merge::apply_to_base(self.provider, self.base, operation));
+        self.succeeded
+            .as_ref()
+            .map_or_else(|| self.leaves(self.base), settle)
+    }
+
+    /// Updates the stale values. `adopted` is the config with the values that the merge adopts from the cloud.
+    pub fn remember(&self, status: &mut IntentStatus, adopted: &Value) {
+        let file: Value = serde_json::from_str(self.annotation(LAST_APPLIED)).unwrap_or_default();
+        let file = self.leaves(&file["spec"][self.provider.config_field()]);
+        let (desired, upstream, base) = (
+            self.leaves(self.config()),
+            self.leaves(self.upstream),
+            self.settled_base(),
+        );
+        let (old_base, adopted) = (self.leaves(self.base), self.leaves(adopted));
+        let is_gone = |stale: &&StaleValue| {
+            stale.value.is_none()
+                && stale.cause != ADOPTING
+                && !desired.contains_key(&stale.path)
+                && !upstream.contains_key(&stale.path)
+        };
+        let gone: BTreeSet<_> = status
+            .stale_values
+            .iter()
+            .filter(is_gone)
+            .map(|stale| stale.path.clone())
+            .collect();
+        // A push of a value that came from the cloud is no edit, and so supersedes nothing.
+        let from_cloud: BTreeSet<_> = status
+            .stale_values
+            .iter()
+            .filter(|stale| {
+                stale.cause == ADOPTING && base.get(&stale.path) == stale.value.as_ref()
+            })
+            .map(|stale| stale.path.clone())
+            .collect();
+        status.stale_values.retain(|stale| {
+            let (path, value) = (stale.path.as_str(), stale.value.as_ref());
+            let is_in_spec = desired.get(path) == value;
+            // A push supersedes the earlier values, unless the spec has gone back to one. Its own value stays stale if the cloud
+            // has left that already.
+            let is_superseded = if base.get(path) == value {
+                upstream.get(path) == value
+            } else {
+                !is_in_spec
+            };
+            let is_pushed =
+                old_base.get(path) != base.get(path) && is_superseded && !from_cloud.contains(path);
+            let has_file_caught_up = file.get(path).is_some_and(|value| {
+                [&desired, &upstream, &base]
+                    .iter()
+                    .all(|side| side.get(path) == Some(value))
+            });
+            let is_edited = is_about_spec(&stale.cause) && !is_in_spec;
+            !(is_pushed
+                || has_file_caught_up
+                || is_edited
+                || gone.contains(path)
+                || pool_of(self.provider, path).is_some_and(|pool| gone.contains(pool)))
+        });
+        for (path, value) in differences(&desired, &adopted) {
+            record(status, path, value, CHANGED_IN_CLOUD);
+        }
+        for (path, value) in differences(&adopted, &desired) {
+            record(status, path, value, ADOPTING);
+        }
+        for (path, value) in differences(&file, &adopted) {
+            record(status, path, value, APPLIED_FILE);
+        }
+        if self.config()["imported"] == true && self.base.is_null() {
+            for (path, value) in desired
+                .iter()
+                .filter(|(path, value)| upstream.get(*path) != Some(value))
+            {
+                record(status, path, Some(value), IMPORT);
+            }
+        }
+    }
+
+    /// Takes the held changes out of `outcome`, and lists them in `status`. `token` makes the IDs of new ones unique.
+    pub fn hold(&self, status: &mut IntentStatus, outcome: &mut MergeOutcome, token: &str) {
+        let (earlier, synced) = (
+            std::mem::take(&mut status.held_operations),
+            self.leaves(&outcome.synced),
+        );
+        status.stale_values.retain(|stale| {
+            stale.cause != ADOPTING || synced.get(&stale.path) != stale.value.as_ref()
+        });
+        let sides = [
+            self.leaves(self.config()),
+            self.leaves(self.upstream),
+            self.settled_base(),
+        ];
+        let mut may_run = |change: Change, operation: Operation| {
+            let effects = risk::effects(self.provider, self.upstream, &operation);
+            let reasons: Vec<_> = effects
+                .iter()
+                .filter_map(|effect| hold_reason(status, effect, &sides))
+                .collect();
+            let Some(reason) = reasons.first() else {
+                return true;
+            };
+            let (path, desired) = (change.path.to_string(), change.to);
+            let known = earlier
+                .iter()
+                .find(|held| held.path == path && held.desired == desired);
+            let id = known.map_or_else(|| new_id(&path, token), |held| held.id.clone());
+            let confirmed = self
+                .annotation(CONFIRM)
+                .split(',')
+                .any(|named| named.trim() == id);
+            let (risk, effect) = summarize(&effects);
+            status.held_operations.push(HeldOperation {
+                id,
+                path,
+                desired,
+                risk: risk.to_string(),
+                effect,
+                reason: (*reason).to_owned(),
+                confirmed,
+            });
+            confirmed
+        };
+        outcome.pushes.retain(|push| {
+            let (call, changes) = (push.call.to_owned(), vec![push.change.clone()]);
+            may_run(
+                push.change.clone(),
+                Operation::UpdateCluster { call, changes },
+            )
+        });
+        outcome.delete.retain(|name| {
+            let path = Path::default().field(self.provider.pools_field()).key(name);
+            may_run(
+                Change { path, to: None },
+                Operation::DeletePool { name: name.clone() },
+            )
+        });
+        // Half of a stale list of authorized networks could lock everyone out, so its removals wait for its additions.
+        let is_network = |path: &str| path.starts_with("masterAuthorizedNetworks");
+        if status
+            .held_operations
+            .iter()
+            .any(|held| !held.confirmed && is_network(&held.path))
+        {
+            outcome.pushes.retain(|push| {
+                let path = push.change.path.to_string();
+                let is_stale = |stale: &StaleValue| stale.path == path && stale.value.is_none();
+                !(is_network(&path)
+                    && push.change.to.is_none()
+                    && status.stale_values.iter().any(is_stale))
+            });
+        }
+    }
+}
+
+/// Returns why an effect needs a confirmation, if it does.
+fn hold_reason(
+    status: &mut IntentStatus,
+    effect: &Effect,
+    [desired, upstream, base]: &[Leaves; 3],
+) -> Option<&'static str> {
+    let (path, value) = (effect.path.as_str(), desired.get(&effect.path));
+    // The fields of an atomic group are sent together, also those that nobody edited.
+    if effect.risk != Risk::Safe && value.is_some() && value == base.get(path) {
+        return Some("only a related field has changed in the spec");
+    }
+    if effect.is_autoscalable && effect.risk != Risk::Safe {
+        let has_moved = |stale: &StaleValue| stale.path == path && stale.cause == CHANGED_IN_CLOUD;
+        if base.get(path) != upstream.get(path) || status.stale_values.iter().any(has_moved) {
+            record(status, path, value, AUTOSCALED);
+        }
+    }
+    let mut known = status
+        .stale_values
+        .iter()
+        .filter(|stale| stale.path == path)
+        .enumerate();
+    let (index, stale) = known.find(|(_, stale)| stale.value.as_ref() == value)?;
+    // Adding nodes is held only where a file and an autoscaler would take turns.
+    if effect.risk == Risk::Safe
+        && stale.cause != APPLIED_FILE
+        && (index > 0 || stale.cause != CHANGED_IN_CLOUD)
+    {
+        return None;
+    }
+    Some(match stale.cause.as_str() {
+        IMPORT => "the cloud had another value at the import",
+        ADOPTING => "the value came from the cloud, which has changed again",
+        AUTOSCALED => "an autoscaler may be sizing the pool",
+        APPLIED_FILE => "the applied file lacks a later change",
+        _ => "the spec went back to its state before a change in the cloud",
+    })
+}
+
+/// Returns the highest risk of some effects, and one phrase for all of them.
+pub(crate) fn summarize(effects: &[Effect]) -> (Risk, String) {
+    let phrases: BTreeSet<_> = effects.iter().map(|effect| effect.what.as_str()).collect();
+    let risk = effects
+        .iter()
+        .map(|effect| effect.risk)
+        .max()
+        .unwrap_or_default();
+    (risk, Vec::from_iter(phrases).join(" and "))
+}
+
+/// Returns an ID that shows its path and is never used again, so that a confirmation left in a file releases nothing later.
+fn new_id(path: &str, token: &str) -> String {
+    let words: Vec<_> = path
+        .split(|c: char| !c.is_ascii_alphanumeric())
+        .filter(|word| !word.is_empty())
+        .collect();
+    let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one((path, token));
+    format!("{}-{:08x}", words.join("-").to_lowercase(), hash >> 32)
+}
+
+/// Describes a held change, and how to release it.
+pub(crate) fn describe(held: &HeldOperation) -> String {
+    let HeldOperation {
+        id,
+        path,
+        effect,
+        reason,
+        ..
+    } = held;
+    format!(
+        "{path}: would {effect}, and is held because {reason}; correct the spec, or confirm with the annotation {CONFIRM}={id}"
+    )
+}
