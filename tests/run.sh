@@ -3,7 +3,7 @@
 #
 #   ./tests/run.sh            format, lints, licences, unit, property and end-to-end tests, and the demo; CI runs this
 #   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, the semver check, and the demo on real members
-#   ./tests/run.sh STAGE…     some stages: format licences build clients test demo lint; moto fuzz schedules semver real-demo
+#   ./tests/run.sh STAGE…     some stages: format licences build clients test models demo lint; moto fuzz schedules semver real-demo
 #
 # A test that cannot run on this machine is listed as skipped. With CI=true a missing program fails the run.
 set -euo pipefail
@@ -192,6 +192,8 @@ run_tests() {
     build
     counted cargo test --locked --doc
     start_members
+    mkdir -p "$work/traffic"
+    export EVENKEEL_CLOUD_TRAFFIC=$work/traffic
     if cargo nextest --version >/dev/null 2>&1; then
         # From these lists nextest runs without cargo, whose lock the linter holds.
         cargo metadata --locked --format-version 1 >"$work/cargo.json"
@@ -203,6 +205,26 @@ run_tests() {
         counted cargo test --locked --tests --no-fail-fast -- --test-threads=3 "${skip[@]}"
     fi
     stop_members
+}
+
+# Validates the requests that the tests sent to the simulated cloud, and its responses, against the providers' own API models.
+models() {
+    local folder=$target/cloud-models wanted=tests/cloud-models/requirements.txt
+    if ! cmp -s "$wanted" "$folder/requirements.txt"; then
+        rm -rf "$folder"
+        [ -x "$target/clients/python/bin/python" ] || python_client "$target/clients/python" || true
+        if ! "$target/clients/python/bin/python" -m pip install -q --disable-pip-version-check --no-deps --no-compile \
+            --target "$folder" -r "$wanted"; then
+            skip_stage "the providers' API models"
+            return
+        fi
+        cp "$wanted" "$folder"
+    fi
+    if ! [ -d "$work/traffic" ]; then
+        mkdir "$work/traffic"
+        EVENKEEL_CLOUD_TRAFFIC=$work/traffic counted cargo test --locked --test integration -- hosted:: --skip e2e:: --skip "${long[0]}" --skip "${long[1]}"
+    fi
+    python3 -B tests/cloud-models/validate.py "$folder" "$work/traffic"
 }
 
 schedules() {
@@ -274,6 +296,7 @@ fuzz() {
     export -f fuzzer fuzz_one
     export work
     # One worker has one core: as many targets at a time as there are cores.
+    # shellcheck disable=SC2016 # The inner shell expands $1.
     cargo fuzz list --fuzz-dir tests/fuzz | xargs -P "$(nproc)" -I{} bash -c 'fuzz_one "$1"' fuzz {}
 }
 
@@ -316,7 +339,7 @@ stage() {
     times+=($((SECONDS - start)))
 }
 
-default=(format licences build clients test demo lint)
+default=(format licences build clients test models demo lint)
 all=("${default[@]}" real-demo moto schedules semver fuzz)
 case $* in
     "") chosen=("${default[@]}") ;;
