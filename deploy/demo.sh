@@ -327,6 +327,26 @@ show hub get works -A
 say "Ready pods by cluster and zone"
 zones "${clusters[@]}"
 
+if [ -z "$kubeconfig" ]; then
+    say "One policy runs a whole namespace in every cluster, and its status is that of the worst cluster"
+    hub create namespace tools
+    hub apply -f - <<MANIFESTS
+apiVersion: policy.karmada.io/v1alpha1
+kind: PropagationPolicy
+metadata:
+  name: everything
+  namespace: tools
+spec:
+  resourceSelectors:
+  - {apiVersion: "*", kind: "*"}
+  statusAggregation: Worst
+  placement: {}
+MANIFESTS
+    hub create deployment cache -n tools --image "$image" --replicas 2
+    await 60 "cache reads 2/2" hub wait deployment/cache -n tools '--for=jsonpath={.status.readyReplicas}=2' --timeout=1s
+    show hub get deployments,resourcebindings -n tools
+fi
+
 say "A hosted cluster in a simulated GKE"
 hub apply -f - <<MANIFESTS
 apiVersion: hosted.evenkeel.io/v1alpha1

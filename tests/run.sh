@@ -108,6 +108,13 @@ clients() {
     python_client "$folder/python" || missing "the Python client"
     javascript_client "$folder/javascript" || missing "the JavaScript client"
     helm_client "$folder/helm" || missing helm
+    helm4_client "$folder/helm4" || missing "helm 4"
+}
+
+# Helm 4 waits by the conventions of kstatus, as Flux does.
+helm4_client() {
+    [ -x "$programs/helm4/bin/helm" ] || micromamba create -q -y -p "$programs/helm4" -c conda-forge kubernetes-helm=4.2 >/dev/null || return 1
+    mkdir -p "$1" && ln -sf "$programs/helm4/bin/helm" "$1/helm"
 }
 
 helm_client() {

@@ -4,7 +4,9 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 use evenkeel_control_plane::{
-    cli::{Cli, Command, backup, ca, discover, encryption, migrate, restore, revoke, token},
+    cli::{
+        Cli, Command, backup, ca, discover, encryption, import, migrate, restore, revoke, token,
+    },
     config::{ServeFlags, Settings},
     server::{ControlPlane, log, open_files},
 };
@@ -57,6 +59,7 @@ async fn run(cli: Cli) -> Outcome {
         Some(Command::Ca(command)) => ca::run(&command).await?,
         Some(Command::Encryption(command)) => encryption::run(&command).await?,
         Some(Command::Discover(flags)) => discover::run(&flags).await?,
+        Some(Command::Import(command)) => import::run(&command).await?,
         Some(Command::Backup(flags)) => backup::backup(&flags).await?,
         Some(Command::Restore(flags)) => restore::run(&flags).await?,
         Some(Command::Migrate(command)) => migrate::run(&command).await?,

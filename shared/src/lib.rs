@@ -3,7 +3,7 @@
 //! This crate does no I/O, never blocks and never reads a clock.
 //!
 //! - API types: [`cluster`], [`hosted`], [`work`], [`binding`], [`policy`], [`placement`], [`overrides`], [`topology`],
-//!   [`explanation`], [`restriction`], [`quota`] and [`rebalancer`], with their schemas in [`openapi`].
+//!   [`explanation`], [`restriction`], [`quota`], [`customization`] and [`rebalancer`], with their schemas in [`openapi`].
 //! - Names: [`names`] of derived objects, [`well_known`] labels, annotations and conditions, and the [`identity`] of agents.
 //! - Decoding and validation: [`json`], [`decode`], [`validate`] and [`field`] errors.
 //! - Helpers: [`condition`], [`taint`], [`quantity`], [`selector`], [`job`], [`backoff`] and API server [`health`].
@@ -14,6 +14,7 @@ pub mod binding;
 pub mod cluster;
 mod compat;
 pub mod condition;
+pub mod customization;
 pub mod decode;
 pub mod explanation;
 #[expect(

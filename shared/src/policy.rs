@@ -58,6 +58,13 @@ words! {
         Never = "Never",
     }
 
+    /// How the replica counters of a duplicated workload are aggregated into its template's status.
+    pub enum StatusAggregation {
+        /// The counters of all clusters are added up.
+        Sum = "Sum",
+        /// The counters are those of the cluster that is furthest from its desired state.
+        Worst = "Worst",
+    }
     /// The source of a scheduling priority.
     pub enum SchedulePrioritySource {
         /// A PriorityClass in the control plane.
@@ -106,11 +113,18 @@ wire! {
         pub schedule_priority: Option<SchedulePriority>,
     }
 
-    /// Selects resource templates of one kind, by name or by labels.
+    /// The fields that Evenkeel adds to the spec of a propagation policy. They are decoded from the same JSON as the spec.
+    pub struct PropagationExtensions {
+        /// How a duplicated workload's replicas show in its template's status: `Sum` over all clusters, or those of the `Worst`
+        /// cluster, which Helm and Flux need to wait for it. Defaults to the control plane's `--status-aggregation`.
+        pub status_aggregation: Option<StatusAggregation>,
+    }
+
+    /// Selects resource templates by kind, and by name or by labels.
     pub struct ResourceSelector {
-        /// The API group and version of the resources, such as `apps/v1`. Required.
+        /// The API group and version of the resources, such as `apps/v1`, or `*` for all groups. Required.
         pub api_version: String,
-        /// The kind of the resources, such as `Deployment`. Required.
+        /// The kind of the resources, such as `Deployment`, or `*` for all that do not belong to the control plane. Required.
         pub kind: String,
         /// The namespace of the resources. In a namespaced policy, it defaults to and must equal the policy's namespace.
         pub namespace: String,

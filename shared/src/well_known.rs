@@ -27,6 +27,12 @@ pub const POLICY_NAMESPACE_ANNOTATION: &str = "propagationpolicy.karmada.io/name
 pub const POLICY_NAME_ANNOTATION: &str = "propagationpolicy.karmada.io/name";
 /// The name of the ClusterPropagationPolicy that claimed a resource template.
 pub const CLUSTER_POLICY_NAME_ANNOTATION: &str = "clusterpropagationpolicy.karmada.io/name";
+/// The annotations that name the policy that claimed a resource template.
+pub const POLICY_ANNOTATIONS: [&str; 3] = [
+    POLICY_NAMESPACE_ANNOTATION,
+    POLICY_NAME_ANNOTATION,
+    CLUSTER_POLICY_NAME_ANNOTATION,
+];
 /// The namespace of the ResourceBinding that a Work and its manifests come from.
 pub const BINDING_NAMESPACE_ANNOTATION: &str = "resourcebinding.karmada.io/namespace";
 /// The name of the ResourceBinding that a Work and its manifests come from.
@@ -134,6 +140,10 @@ pub const REASON_DISPATCHING: &str = "Dispatching";
 pub const REASON_SUSPEND_DISPATCHING: &str = "SuspendDispatching";
 /// The condition on a Work and its binding, present only while the workload's pods fail to run, with the member's reason.
 pub const DEGRADED: &str = "Degraded";
+/// The condition on a Work and its binding, present only while the resource interpreter has a problem with the object.
+pub const INTERPRETED: &str = "Interpreted";
+/// Interpreted is False: a script of a ResourceInterpreterCustomization failed.
+pub const REASON_SCRIPT_FAILED: &str = "ScriptFailed";
 /// On a Work that is being deleted: the agent left its object in the member to protect data.
 pub const RELEASED: &str = "Released";
 

@@ -90,6 +90,7 @@ impl Client {
         subresource: Option<&str>,
     ) -> ResourceRequest {
         let namespace = namespace.filter(|namespace| !namespace.is_empty());
+        let kind = crate::server::unconverted::kind_for(&self.server, kind, namespace, name);
         ResourceRequest {
             user: Arc::clone(&self.user),
             attributes: Attributes {
@@ -109,7 +110,7 @@ impl Client {
             now: clock::now(),
             is_external: false,
             leader: self.leader.clone(),
-            kind: Arc::clone(kind),
+            kind,
         }
     }
 
@@ -235,7 +236,7 @@ impl Client {
     ) -> Result<ObjectResponse, StatusError> {
         let name = meta::name(&object).to_owned();
         let request = self.request(kind, "update", namespace, &name, subresource);
-        let object = with_type_meta(object, kind);
+        let object = with_type_meta(object, &request.kind);
         update::update(
             &self.server,
             &request,
@@ -260,6 +261,7 @@ impl Client {
                 "metadata.resourceVersion is required",
             ));
         };
+        let kind = &request.kind;
         write::complete(&mut object, kind);
         let change = Change::Put(encode::encode(&object, kind));
         let precondition = Precondition::At(revision);

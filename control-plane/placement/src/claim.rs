@@ -2,7 +2,10 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use evenkeel_shared::policy::{PreemptionBehavior, PropagationSpec, ResourceSelector};
+use evenkeel_shared::{
+    policy::{PreemptionBehavior, PropagationSpec, ResourceSelector},
+    well_known,
+};
 
 pub use crate::compat::claim::*;
 use crate::selector;
@@ -47,8 +50,13 @@ const CONTROL_PLANE_GROUPS: &[&str] = &[
     "cluster.open-cluster-management.io",
     "coordination.k8s.io",
     "events.k8s.io",
-    "multicluster.x-k8s.io",
 ];
+
+/// The kinds of `multicluster.x-k8s.io` that describe the fleet. Its ServiceExport and ServiceImport are ordinary templates.
+const INVENTORY_KINDS: &[&str] = &["ClusterProfile", "PlacementDecision"];
+
+/// In a selector's `apiVersion` or `kind`: any value.
+pub const WILDCARD: &str = "*";
 
 /// Core kinds that are never resource templates. A namespace is propagated automatically with the objects in it.
 const CONTROL_PLANE_CORE_KINDS: &[&str] = &["Event", "Node", "Namespace"];
@@ -58,7 +66,39 @@ pub fn is_template_kind(group: &str, kind: &str) -> bool {
     if group.is_empty() {
         return !CONTROL_PLANE_CORE_KINDS.contains(&kind);
     }
+    if group == "multicluster.x-k8s.io" {
+        return !INVENTORY_KINDS.contains(&kind);
+    }
     !CONTROL_PLANE_GROUPS.contains(&group) && !group.ends_with(".evenkeel.io")
+}
+
+/// Returns whether a selector has a wildcard.
+pub fn is_wildcard(selector: &ResourceSelector) -> bool {
+    selector.api_version == WILDCARD || selector.kind == WILDCARD
+}
+
+/// Returns whether a selector's `apiVersion` and `kind` match a kind, in any of its versions.
+pub fn selects_kind(selector: &ResourceSelector, kind_group: &str, kind: &str) -> bool {
+    let is_match = (selector.api_version == WILDCARD || group(&selector.api_version) == kind_group)
+        && (selector.kind == WILDCARD || selector.kind == kind);
+    is_match
+        && (!is_wildcard(selector)
+            || (is_template_kind(kind_group, kind) && kind_group != "config.karmada.io"))
+}
+
+/// Returns whether an object serves the control plane or its clients, so that no wildcard selects it: Helm's release records,
+/// the default RBAC objects, and what each cluster creates in every namespace by itself.
+fn belongs_to_control_plane(template: Template<'_>) -> bool {
+    let has_label =
+        |key: &str, value: &str| template.labels.get(key).is_some_and(|found| found == value);
+    match (group(template.api_version), template.kind, template.name) {
+        ("", "ServiceAccount", "default") | ("", "ConfigMap", "kube-root-ca.crt") => true,
+        ("", "Secret" | "ConfigMap", name) if name.starts_with("sh.helm.release.") => true,
+        _ => {
+            has_label("kubernetes.io/bootstrapping", "rbac-defaults")
+                || has_label(well_known::SYSTEM_LABEL, "true")
+        }
+    }
 }
 
 /// How specifically a policy selects a template. The most specific policy wins among equal explicit priorities.
@@ -79,8 +119,8 @@ fn group(api_version: &str) -> &str {
 /// Returns the implicit priority with which a selector matches a template, if it does. The label selector is ignored if a
 /// name is set. The version in `apiVersion` is always ignored, because all versions of a kind serve the same objects.
 pub fn selects(selector: &ResourceSelector, template: Template<'_>) -> Option<ImplicitPriority> {
-    if group(&selector.api_version) != group(template.api_version)
-        || selector.kind != template.kind
+    if !selects_kind(selector, group(template.api_version), template.kind)
+        || (is_wildcard(selector) && belongs_to_control_plane(template))
         || (!selector.namespace.is_empty() && selector.namespace != template.namespace)
     {
         return None;
@@ -111,8 +151,9 @@ pub fn implicit_priority(
 ///
 /// 1. a policy in the template's namespace beats a cluster-wide one;
 /// 2. the higher explicit priority wins;
-/// 3. the higher implicit priority wins;
-/// 4. the name that sorts first wins.
+/// 3. a selector that names the kind beats a wildcard;
+/// 4. the higher implicit priority wins;
+/// 5. the name that sorts first wins.
 pub fn claim<'a>(
     template: Template<'_>,
     policies: impl IntoIterator<Item = CandidatePolicy<'a>>,
@@ -121,7 +162,13 @@ pub fn claim<'a>(
         .into_iter()
         .filter(|policy| !policy.terminating)
         .filter(|policy| policy.namespace.is_empty() || policy.namespace == template.namespace)
-        .filter_map(|policy| Some((implicit_priority(policy.spec, template)?, policy)))
+        .filter_map(|policy| {
+            let selectors = policy.spec.resource_selectors.iter();
+            let ranks = selectors.filter_map(|selector| {
+                Some((!is_wildcard(selector), selects(selector, template)?))
+            });
+            Some((ranks.max()?, policy))
+        })
         .max_by_key(|(closeness, policy)| {
             (
                 !policy.namespace.is_empty(),

@@ -125,7 +125,8 @@ pub fn admission_warnings(spec: &PropagationSpec) -> Vec<String> {
         let group = api_version.split_once('/').map_or("", |(group, _)| group);
         // A namespace is propagated automatically with the objects in it, so selecting one is harmless.
         let is_namespace = kind == "Namespace" && group.is_empty();
-        if !is_namespace && !is_template_kind(group, kind) {
+        if !is_namespace && api_version != crate::claim::WILDCARD && !is_template_kind(group, kind)
+        {
             warnings.push(format!(
                 "spec.resourceSelectors[{i}]: selects nothing: objects of this kind belong to the control plane and are never propagated"
             ));

@@ -7,14 +7,14 @@ use evenkeel_shared::{
         BindingSuspension, ObjectReference, ResourceBinding, ResourceBindingSpec,
         WorkloadAffinityGroups,
     },
-    placement::{Placement, WorkloadAffinityTerm},
-    policy::{ConflictResolution, PropagationSpec},
+    placement::{Placement, ReplicaSchedulingType, WorkloadAffinityTerm},
+    policy::{ConflictResolution, PropagationSpec, StatusAggregation},
     well_known,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
 use super::{
-    lazy,
+    claim_marks, lazy,
     template::{TemplateInfo, group_of},
 };
 
@@ -27,6 +27,7 @@ pub struct Claim {
     /// The policy's permanent ID.
     pub id: String,
     pub spec: PropagationSpec,
+    pub status_aggregation: Option<StatusAggregation>,
 }
 
 /// The settings that a dependency inherits from the workloads that need it. If they differ, the setting that is on wins.
@@ -53,18 +54,13 @@ impl InheritedSettings {
     }
 }
 
-/// The labels that name a binding's policy. They are removed, with the annotations below, when the policy changes.
-const POLICY_LABELS: &[&str] = &[
-    well_known::POLICY_ID_LABEL,
-    well_known::CLUSTER_POLICY_ID_LABEL,
-];
-const POLICY_ANNOTATIONS: &[&str] = &[
-    well_known::POLICY_NAMESPACE_ANNOTATION,
-    well_known::POLICY_NAME_ANNOTATION,
-    well_known::CLUSTER_POLICY_NAME_ANNOTATION,
-    lazy::GENERATION_ANNOTATION,
-    lazy::DIGEST_ANNOTATION,
-];
+/// On a binding: its policy's `statusAggregation`. Like the binding's spec, it outlives the policy.
+const STATUS_AGGREGATION_ANNOTATION: &str = "policy.evenkeel.io/status-aggregation";
+
+/// Returns the `statusAggregation` that a binding has from its policy.
+pub fn status_aggregation(binding: &ResourceBinding) -> Option<StatusAggregation> {
+    annotation(binding, STATUS_AGGREGATION_ANNOTATION).map(StatusAggregation::from)
+}
 
 /// Returns the key of the permanent ID label, which differs between ResourceBindings and ClusterResourceBindings.
 pub fn id_label(namespace: &str) -> &'static str {
@@ -153,6 +149,11 @@ pub fn desired(
     let mut binding = current.cloned().unwrap_or_default();
     metadata(&mut binding.metadata, template, Some(claim));
     spec(&mut binding.spec, template, &claim.spec);
+    annotate(
+        &mut binding,
+        STATUS_AGGREGATION_ANNOTATION,
+        claim.status_aggregation.as_ref().map(ToString::to_string),
+    );
     binding
 }
 
@@ -183,6 +184,47 @@ pub fn with_current_placement(
     binding
 }
 
+/// Returns whether `propagateDeps` is set in a template's policy or, without a policy, in its binding.
+pub fn propagates_dependencies(claim: Option<&Claim>, current: Option<&ResourceBinding>) -> bool {
+    let from_binding = current.is_some_and(|binding| binding.spec.propagate_deps);
+    claim.map_or(from_binding, |claim| claim.spec.propagate_deps)
+}
+
+/// On the binding of a custom resource: the scheduler assigned it no replicas. Without this annotation, clusters that all have
+/// zero were assigned while its replicas were unknown, and they keep running the template's number.
+const SCALED_TO_ZERO_ANNOTATION: &str = "propagation.evenkeel.io/scaled-to-zero";
+
+fn has_replicas(binding: &ResourceBinding) -> bool {
+    binding
+        .spec
+        .clusters
+        .iter()
+        .any(|target| target.replicas > 0)
+}
+
+/// Records that the scheduler has assigned the replicas of a custom resource, or has found them unknown.
+pub fn record_assignment(binding: &mut ResourceBinding, is_known: bool) {
+    let is_zero = is_known && !has_replicas(binding);
+    annotate(
+        binding,
+        SCALED_TO_ZERO_ANNOTATION,
+        is_zero.then(|| "true".to_owned()),
+    );
+}
+
+/// Returns whether the replicas of a custom resource's clusters are the scheduler's decision.
+pub fn is_assigned(binding: &ResourceBinding) -> bool {
+    has_replicas(binding) || annotation(binding, SCALED_TO_ZERO_ANNOTATION).is_some()
+}
+
+/// Returns whether a placement gives each cluster only a share of the replicas.
+pub fn divides(placement: &Placement) -> bool {
+    let strategy = placement.replica_scheduling.as_ref();
+    strategy.is_some_and(|strategy| {
+        strategy.replica_scheduling_type != Some(ReplicaSchedulingType::Duplicated)
+    }) || !placement.topology_spread_constraints.is_empty()
+}
+
 /// Returns whether a binding has target clusters or eviction tasks.
 pub fn is_placed(binding: &ResourceBinding) -> bool {
     let spec = &binding.spec;
@@ -192,10 +234,15 @@ pub fn is_placed(binding: &ResourceBinding) -> bool {
 /// Removes the labels and annotations of a binding's policy, so that another policy can claim the template.
 fn unclaim(metadata: &mut ObjectMeta) {
     if let Some(labels) = &mut metadata.labels {
-        labels.retain(|key, _| !POLICY_LABELS.contains(&key.as_str()));
+        labels.retain(|key, _| !claim_marks::LABELS.contains(&key.as_str()));
     }
     let annotations = metadata.annotations.take().map(|mut annotations| {
-        annotations.retain(|key, _| !POLICY_ANNOTATIONS.contains(&key.as_str()));
+        for key in well_known::POLICY_ANNOTATIONS
+            .into_iter()
+            .chain([lazy::GENERATION_ANNOTATION, lazy::DIGEST_ANNOTATION])
+        {
+            annotations.remove(key);
+        }
         annotations
     });
     // The store drops an empty map, and the binding must equal what is read back.
@@ -286,6 +333,7 @@ fn spec(spec: &mut ResourceBindingSpec, template: &TemplateInfo, policy: &Propag
     spec.resource = reference(template);
     spec.replicas = template.replicas.unwrap_or_default();
     spec.replica_requirements.clone_from(&template.requirements);
+    spec.components.clone_from(&template.components);
     spec.placement = Some(policy.placement.clone());
     spec.workload_affinity_groups = groups(template, &policy.placement);
     spec.propagate_deps = policy.propagate_deps;
@@ -323,7 +371,7 @@ fn spec(spec: &mut ResourceBindingSpec, template: &TemplateInfo, policy: &Propag
 
 /// On a binding: the affinity term that selected its clusters. It is written together with the clusters, because the status
 /// follows in a later write, and a reconcile in between would fall back to the previous term.
-const AFFINITY_ANNOTATION: &str = "placement.evenkeel.io/affinity";
+pub const AFFINITY_ANNOTATION: &str = "placement.evenkeel.io/affinity";
 
 /// Returns the name of the affinity term that selected a binding's clusters, or an empty string.
 pub fn affinity_in_use(binding: &ResourceBinding) -> &str {

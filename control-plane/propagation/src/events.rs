@@ -39,7 +39,8 @@ pub fn scheduling_event(
         let same = previous.reason == decision.reason;
         same && (!decision.scheduled || previous.message == decision.message)
     });
-    if is_unchanged {
+    // An import would otherwise warn of every workload.
+    if is_unchanged || decision.reason == crate::imported::AWAITING_TAKEOVER {
         return None;
     }
     let mut message = decision.message.clone();
@@ -97,5 +98,15 @@ pub fn problem_events(
     let failed = failed.map(|message| TemplateEvent::warning("ApplyFailed", &message));
     let degraded = changed(well_known::DEGRADED)
         .map(|message| TemplateEvent::warning("PodsNotRunning", &message));
-    failed.into_iter().chain(degraded).collect()
+    let interpreter = problems
+        .interpreter
+        .as_ref()
+        .zip(changed(well_known::INTERPRETED));
+    let interpreter =
+        interpreter.map(|((reason, _), message)| TemplateEvent::warning(reason, &message));
+    failed
+        .into_iter()
+        .chain(degraded)
+        .chain(interpreter)
+        .collect()
 }

@@ -13,7 +13,6 @@ use evenkeel_placement::{decision::Decision, division::completions};
 use evenkeel_shared::{
     binding::{AggregatedStatusItem, ResourceBinding, ResourceBindingSpec, TargetCluster},
     job::{final_condition, is_job},
-    placement::ReplicaSchedulingType,
     well_known,
     work::Work,
 };
@@ -23,8 +22,7 @@ use serde_json::{Value, json};
 
 use super::{
     binding::{annotate, annotation},
-    prune::prune,
-    work::desired_clusters,
+    work::{desired_clusters, prune},
 };
 
 /// On a binding, until the whole Job has finished: the [`Outcome`] by cluster, as JSON.
@@ -186,10 +184,7 @@ pub fn keep_whole(decision: &mut Decision, binding: &ResourceBindingSpec) {
 
 fn is_divided(binding: &ResourceBindingSpec, clusters: &[TargetCluster]) -> bool {
     binding.placement.as_ref().is_some_and(|placement| {
-        let strategy = placement.replica_scheduling.as_ref();
-        strategy.is_some_and(|strategy| {
-            strategy.replica_scheduling_type != Some(ReplicaSchedulingType::Duplicated)
-        }) || !placement.topology_spread_constraints.is_empty()
+        super::binding::divides(placement)
             // The constraints of the pod template may spread it as well.
             || clusters.iter().any(|target| target.replicas != binding.replicas)
     })

@@ -12,6 +12,7 @@ use sha2::{Digest, Sha256};
 
 use super::{
     binding::{Claim, annotation},
+    claim_marks,
     template::TemplateInfo,
 };
 
@@ -22,13 +23,18 @@ pub const DIGEST_ANNOTATION: &str = "policy.evenkeel.io/activated-digest";
 
 /// Returns a digest of a template's user-written fields. It is stored, so changing this function activates all policies.
 pub fn digest(template: &Value) -> String {
+    let mut metadata = template["metadata"].clone();
+    claim_marks::remove(&mut metadata);
+    digest_with(template, &metadata)
+}
+
+fn digest_with(template: &Value, metadata: &Value) -> String {
     let mut hasher = Sha256::new();
     for (field, value) in template.as_object().into_iter().flatten() {
         if !["apiVersion", "metadata", "status"].contains(&field.as_str()) {
             hasher.update(format!("{field}={value};"));
         }
     }
-    let metadata = &template["metadata"];
     hasher.update(format!(
         "{};{}",
         metadata["labels"], metadata["annotations"]
@@ -53,13 +59,17 @@ pub fn defer(
         return;
     }
     let is_unchanged = match annotation(current, DIGEST_ANNOTATION).zip(object) {
-        Some((seen, object)) => seen == digest(object),
+        // A stored digest may include the claim marks that a template brought from Karmada.
+        Some((seen, object)) => {
+            seen == digest(object) || seen == digest_with(object, &object["metadata"])
+        }
         None => annotation(current, GENERATION_ANNOTATION)
             .is_none_or(|seen| seen == template.generation.to_string()),
     };
     if !is_unchanged {
         return;
     }
+    claim.status_aggregation = super::binding::status_aggregation(current);
     let applied = &current.spec;
     let spec = &mut claim.spec;
     spec.placement = applied.placement.clone().unwrap_or_default();

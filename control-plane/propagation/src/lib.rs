@@ -3,36 +3,35 @@
 //! The crate does no I/O. [`plan`] runs all stages for one template and returns the next writes, which the control plane's
 //! propagation controller applies. The stages are:
 //!
-//! - [`template`], [`replicas`], [`dependencies`]: interpret a resource template
+//! - [`template`]: asks `evenkeel_interpreter` about a resource template
 //! - [`policies`], [`lazy`]: find the policy that claims it, and when a `Lazy` policy takes effect
-//! - [`binding`]: builds the ResourceBinding
+//! - [`binding`], [`claim_marks`]: build the ResourceBinding, and name its policy on the template
 //! - [`plan::scheduler`]: chooses the clusters, by calling `evenkeel_placement`
 //! - [`restriction`], [`quota`]: limit the clusters and the resources of a namespace
 //! - [`failover`], [`plan::rebalance`]: evict and rebalance replicas
+//! - [`imported`]: keeps a placement that was imported from Karmada
 //! - [`jobs`]: assigns the completions of a Job to clusters
-//! - [`work`], [`prune`], [`overrides`]: render the Work for each cluster
-//! - [`status`], [`aggregate`]: compute the status of the binding and of the template
+//! - [`work`], [`overrides`]: render the Work for each cluster
+//! - [`status`]: computes the status of the binding, and the reports from which the interpreter computes the template's
 //! - [`events`], [`explain`]: produce Events and PlacementExplanations
 //!
 //! [`namespaces`] propagates a Namespace to the clusters that get its objects, and [`skipped`] lists the namespaces that are
 //! never propagated. [`affected`] determines which templates to reconcile after a cluster changes.
 
 pub mod affected;
-pub mod aggregate;
 pub mod binding;
-pub mod dependencies;
+pub mod claim_marks;
 pub mod events;
 pub mod explain;
 pub mod failover;
+pub mod imported;
 pub mod jobs;
 pub mod lazy;
 pub mod namespaces;
 pub mod overrides;
 pub mod plan;
 pub mod policies;
-pub mod prune;
 pub mod quota;
-pub mod replicas;
 pub mod restriction;
 pub mod skipped;
 pub mod status;

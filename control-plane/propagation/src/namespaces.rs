@@ -18,9 +18,8 @@ use serde_json::Value;
 use super::{
     overrides,
     overrides::{AppliedOverrides, OverrideError},
-    prune::prune,
     skipped::SkippedNamespaces,
-    work::{derived_id, with_tracking_metadata},
+    work::{derived_id, prune, with_tracking_metadata},
 };
 use crate::plan::{Action, PlannedAction};
 

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use evenkeel_placement::claim::{CandidatePolicy, claim, reclaim};
+use evenkeel_placement::claim::{CandidatePolicy, claim, is_wildcard, reclaim};
 use evenkeel_shared::{
     binding::ResourceBinding,
-    policy::{ActivationPreference, PropagationPolicy, PropagationSpec},
+    policy::{ActivationPreference, PropagationExtensions, PropagationPolicy, PropagationSpec},
     well_known,
 };
 use serde_json::Value;
 
-use super::{binding, binding::Claim, lazy, template::TemplateInfo};
+use super::{binding, binding::Claim, lazy, overrides, template::TemplateInfo};
 
 /// A PropagationPolicy or a ClusterPropagationPolicy.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,14 +24,47 @@ pub struct Policy {
     /// Whether the policy could not be decoded. It then claims no new templates, and keeps those that it has.
     pub undecodable: bool,
     pub spec: PropagationSpec,
+    pub extensions: PropagationExtensions,
+    /// The limit of the wildcards, if the policy's author may not write every kind.
+    pub limit: Option<WildcardLimit>,
     /// The resourceVersion of a `Lazy` policy.
     pub lazy_since: Option<u64>,
+}
+
+/// The kinds to which the wildcards of a policy are limited.
+#[derive(Clone, Debug, PartialEq)]
+pub struct WildcardLimit {
+    /// The value of [`overrides::KINDS_ANNOTATION`].
+    kinds: String,
+    /// The policy without its wildcards, which is what applies to other kinds.
+    named_only: PropagationSpec,
 }
 
 impl Policy {
     /// Decodes a PropagationPolicy or a ClusterPropagationPolicy that is stored at `revision`. Both kinds have one shape.
     pub fn decode(json: &[u8], revision: u64) -> serde_json::Result<Self> {
+        #[derive(Default, serde::Deserialize)]
+        #[serde(default)]
+        struct Extended {
+            spec: PropagationExtensions,
+        }
         let policy: PropagationPolicy = serde_json::from_slice(json)?;
+        let Extended { spec: extensions } = serde_json::from_slice(json)?;
+        let kinds = policy
+            .metadata
+            .annotations
+            .as_ref()
+            .and_then(|all| all.get(overrides::KINDS_ANNOTATION));
+        let limit = kinds.map(|kinds| {
+            let mut named_only = policy.spec.clone();
+            named_only
+                .resource_selectors
+                .retain(|selector| !is_wildcard(selector));
+            WildcardLimit {
+                kinds: kinds.clone(),
+                named_only,
+            }
+        });
         let label = if policy.namespace().is_empty() {
             well_known::CLUSTER_POLICY_ID_LABEL
         } else {
@@ -54,6 +87,8 @@ impl Policy {
             lazy_since: (policy.spec.activation_preference == Some(ActivationPreference::Lazy))
                 .then_some(revision),
             spec: policy.spec,
+            extensions,
+            limit,
         })
     }
 
@@ -66,6 +101,8 @@ impl Policy {
             terminating: false,
             undecodable: true,
             spec: PropagationSpec::default(),
+            extensions: PropagationExtensions::default(),
+            limit: None,
             lazy_since: None,
         }
     }
@@ -86,14 +123,19 @@ impl Policy {
             name: self.name.clone(),
             id: self.id.clone(),
             spec: self.spec.clone(),
+            status_aggregation: self.extensions.status_aggregation.clone(),
         }
     }
 
-    fn contender(&self) -> CandidatePolicy<'_> {
+    fn contender(&self, template: &TemplateInfo) -> CandidatePolicy<'_> {
+        let limit = self
+            .limit
+            .as_ref()
+            .filter(|limit| !overrides::lists_kind(&limit.kinds, template.selectable()));
         CandidatePolicy {
             namespace: &self.namespace,
             name: &self.name,
-            spec: &self.spec,
+            spec: limit.map_or(&self.spec, |limit| &limit.named_only),
             terminating: self.terminating,
         }
     }
@@ -125,7 +167,7 @@ impl ClaimState {
 pub fn best_match(policies: &[Arc<Policy>], template: &TemplateInfo) -> Option<Claim> {
     let chosen = claim(
         template.selectable(),
-        policies.iter().map(|policy| policy.contender()),
+        policies.iter().map(|policy| policy.contender(template)),
     )?;
     policies
         .iter()
@@ -144,7 +186,7 @@ pub fn activated(
     template: &TemplateInfo,
     current: Option<&ResourceBinding>,
 ) -> Result<ClaimState, String> {
-    let contenders = policies.iter().map(|policy| policy.contender());
+    let contenders = policies.iter().map(|policy| policy.contender(template));
     let current = current.filter(|binding| binding::is_bound_to(binding, template));
     let chosen = match current.and_then(binding::claiming_policy) {
         Some(holder) => {

@@ -3,18 +3,16 @@
 //! The usage is read from the manifests after overrides, because an override can change replicas and requests. Only the clusters
 //! of the placement count, so the overlap of an eviction or a rebalancing move is free.
 
+use evenkeel_interpreter::{Interpreter, builtin};
 use evenkeel_shared::{
-    binding::ResourceBinding,
+    binding::{ReplicaRequirements, ResourceBinding},
     cluster::ResourceList,
     quantity::Quantity,
     quota::{FederatedResourceQuota, requested_resource},
 };
 use serde_json::Value;
 
-use crate::{
-    binding::annotation,
-    replicas::{replicas, requirements},
-};
+use crate::binding::annotation;
 
 /// The reason of the Scheduled condition while a change does not fit a quota. Karmada uses the same reason.
 pub const QUOTA_EXCEEDED: &str = "QuotaExceeded";
@@ -74,19 +72,37 @@ fn usage_of_replicas(requests: Option<&ResourceList>, replicas: i64) -> Resource
     usage
 }
 
-/// Returns the pods and the requests of one manifest. A kind without replicas uses nothing.
-pub fn usage_of_manifest(manifest: &Value) -> ResourceList {
-    let requests = requirements(manifest).map(|requirements| requirements.resource_request);
-    // An override can remove the count, and the member then defaults it to 1.
-    let field = if manifest["kind"] == "Job" {
-        "parallelism"
-    } else {
-        "replicas"
+/// Returns the pods and the requests of one manifest. A kind without replicas or components uses nothing.
+pub fn usage_of_manifest(interpreter: &Interpreter, manifest: &Value) -> ResourceList {
+    let usage = |requirements: Option<ReplicaRequirements>, count: i32| {
+        usage_of_replicas(
+            requirements
+                .map(|requirements| requirements.resource_request)
+                .as_ref(),
+            count.into(),
+        )
     };
-    let count = replicas(manifest).map_or(0, |count| {
-        count.max(manifest["spec"][field].is_null().into())
-    });
-    usage_of_replicas(requests.as_ref(), count.into())
+    let components = interpreter.components(manifest).unwrap_or_default();
+    let mut sum = ResourceList::new();
+    if let (Ok(Some(replicas)), true) = (interpreter.replicas(manifest), components.is_empty()) {
+        // An override can remove the count, and the member then defaults it to 1.
+        let is_defaulted = match builtin::kind(manifest) {
+            Some("Job") => manifest["spec"]["parallelism"].is_null(),
+            Some(_) => manifest["spec"]["replicas"].is_null(),
+            None => false,
+        };
+        sum = usage(
+            replicas.requirements,
+            replicas.count.max(is_defaulted.into()),
+        );
+    }
+    for component in components {
+        add(
+            &mut sum,
+            &usage(component.replica_requirements, component.replicas),
+        );
+    }
+    sum
 }
 
 /// Returns the usage that was recorded on a binding.

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use evenkeel_interpreter::Report;
 use evenkeel_placement::{decision::Decision, fleet::ClusterView};
 use evenkeel_shared::{
-    binding::{AggregatedStatusItem, ResourceBinding, ResourceBindingSpec, ResourceBindingStatus},
+    binding::{AggregatedStatusItem, ResourceBinding, ResourceBindingStatus},
     condition,
     json::limits::Extent,
     well_known,
@@ -12,12 +13,8 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use serde_json::Value;
 
-use super::{
-    aggregate::{rollout, sanitize::sanitize},
-    jobs::Assignment,
-};
+use super::{jobs::Assignment, work};
 
 /// The `appliedMessage` of a cluster that is not Ready.
 pub const STALE: &str = "stale: the cluster is not Ready; showing its last reported status";
@@ -56,6 +53,8 @@ pub struct Problems {
     pub has_failure: bool,
     /// The `Degraded` conditions of the Works in Ready clusters, by cluster.
     pub degraded: Vec<(String, Condition)>,
+    /// The reason and the message of `Interpreted=False`.
+    pub interpreter: Option<(&'static str, String)>,
 }
 
 impl Problems {
@@ -67,6 +66,7 @@ impl Problems {
         let mut problems = Self {
             has_failure: !delivery.errors.is_empty() || delivery.job.unassigned > 0,
             degraded: Vec::new(),
+            interpreter: None,
         };
         for (name, work) in works {
             if work.metadata.deletion_timestamp.is_some() || delivery.outdated.contains(name) {
@@ -74,6 +74,16 @@ impl Problems {
             }
             let applied = work.current_condition(well_known::APPLIED);
             problems.has_failure |= applied.is_some_and(|applied| applied.status != "True");
+            if let Some(failed) = work.current_condition(well_known::INTERPRETED) {
+                let message =
+                    &failed.message[..failed.message.floor_char_boundary(MAX_MESSAGE_BYTES)];
+                problems.interpreter.get_or_insert_with(|| {
+                    (
+                        well_known::REASON_SCRIPT_FAILED,
+                        format!("In {name}: {message}"),
+                    )
+                });
+            }
             if let Some(degraded) = work.current_condition(well_known::DEGRADED)
                 && degraded.status == "True"
                 && cluster(name).is_some_and(|cluster| cluster.ready)
@@ -196,48 +206,17 @@ pub fn created_replicas<'a>(
         .collect()
 }
 
-/// Prepares the items for aggregation into the template's status.
-///
-/// - Values that cannot be true are removed.
-/// - A stale item contributes no ready or available replicas, and no conditions.
-/// - For a duplicated workload, the sum reaches the template's replicas long before the last cluster is done, which
-///   `kubectl rollout status` would take for success. Its new generation therefore counts as observed only once every member
-///   object is healthy or has exceeded its progress deadline.
+/// Returns the reports from which the interpreter aggregates the template's status.
 pub fn for_aggregation(
-    items: &[AggregatedStatusItem],
-    spec: &ResourceBindingSpec,
-) -> Vec<AggregatedStatusItem> {
-    const DROPPED_WHEN_STALE: &[&str] = &[
-        "readyReplicas",
-        "availableReplicas",
-        "numberReady",
-        "numberAvailable",
-        "conditions",
-    ];
-    let assigned = spec
-        .clusters
-        .iter()
-        .map(|target| i64::from(target.replicas));
-    let is_duplicated = assigned.sum::<i64>() > i64::from(spec.replicas);
-    let mut items = items.to_vec();
-    for item in &mut items {
-        if let Some(status) = &mut item.status {
-            sanitize(status);
-        }
-        if is_duplicated && item.health != Some(Health::Healthy) && !rollout::is_stuck(item) {
-            let status = item.status.as_mut().and_then(Value::as_object_mut);
-            status.and_then(|status| status.remove("resourceTemplateGeneration"));
-        }
-        if !item.applied_message.contains(STALE) {
-            continue;
-        }
-        if let Some(status) = item.status.as_mut().and_then(Value::as_object_mut) {
-            for field in DROPPED_WHEN_STALE {
-                status.remove(*field);
-            }
-        }
-    }
-    items
+    items: Vec<AggregatedStatusItem>,
+    works: &BTreeMap<String, Work>,
+) -> Vec<Report> {
+    let report = |item: AggregatedStatusItem| Report {
+        is_stale: item.applied_message.contains(STALE),
+        desired_replicas: works.get(&item.cluster_name).and_then(work::replicas),
+        item,
+    };
+    items.into_iter().map(report).collect()
 }
 
 /// Returns the desired status of a binding.
@@ -320,6 +299,17 @@ pub fn render(
             .conditions
             .retain(|one| one.type_ != well_known::DEGRADED),
     }
+    match &problems.interpreter {
+        Some((reason, message)) => {
+            condition::set(
+                &mut status.conditions,
+                condition::new(well_known::INTERPRETED, "False", reason, message, now),
+            );
+        }
+        None => status
+            .conditions
+            .retain(|one| one.type_ != well_known::INTERPRETED),
+    }
     status.aggregated_status = items;
     status
 }
@@ -363,7 +353,7 @@ fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
 }
 
 /// Joins the first few items, and counts the others.
-fn join_truncated(mut items: Vec<String>) -> String {
+pub(crate) fn join_truncated(mut items: Vec<String>) -> String {
     let more = items.len().saturating_sub(MAX_NAMED_CLUSTERS);
     items.truncate(MAX_NAMED_CLUSTERS);
     match more {
@@ -380,26 +370,6 @@ mod tests {
 
     /// After scaling from two to five replicas in each of three clusters, `kubectl rollout status` must not report success when
     /// only six of the fifteen exist.
-    #[test]
-    fn a_duplicated_workload_is_observed_once_healthy_or_stuck() {
-        let observed = |replicas: [i32; 2], health: &str, progressing: &str| {
-            let targets = [("a", replicas[0]), ("b", replicas[1])];
-            let targets =
-                targets.map(|(name, replicas)| json!({"name": name, "replicas": replicas}));
-            let spec = serde_json::from_value(json!({"replicas": 5, "clusters": targets,
-                "resource": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}}));
-            let item = serde_json::from_value(
-                json!({"clusterName": "a", "health": health, "status": {
-                "resourceTemplateGeneration": 3, "conditions": [{"type": "Progressing", "status": progressing}]}}),
-            );
-            let items = for_aggregation(&[item.expect("an item")], &spec.expect("a spec"));
-            items[0].status.as_ref().expect("a status")["resourceTemplateGeneration"] == 3
-        };
-        assert!(!observed([5, 5], "Unhealthy", "True"));
-        assert!(observed([5, 5], "Healthy", "True"));
-        assert!(observed([5, 5], "Unhealthy", "False"), "stuck");
-        assert!(observed([3, 2], "Unhealthy", "True"), "divided");
-    }
 
     #[test]
     fn a_deployment_without_a_replica_count_has_zero() {

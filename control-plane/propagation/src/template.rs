@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use evenkeel_interpreter::{
+    Interpreter, builtin,
+    script::{Operation, ScriptError},
+};
 pub use evenkeel_placement::claim::is_template_kind;
 use evenkeel_placement::{claim::Template, decision::cells::PodTemplateInfo};
-use evenkeel_shared::binding::ReplicaRequirements;
+use evenkeel_shared::binding::{Component, ReplicaRequirements};
 use serde_json::Value;
-
-use super::replicas::{pod, replicas, requirements};
 
 /// The identity, labels and scheduling inputs of a resource template.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,9 +30,48 @@ pub struct TemplateInfo {
     pub requirements: Option<ReplicaRequirements>,
     /// The pod labels and constraints that topology spreading uses.
     pub pod: Option<PodTemplateInfo>,
+    /// The components of a workload with several pod templates.
+    pub components: Vec<Component>,
+    /// The failure of a script. The workload then stays as and where it is.
+    pub error: Option<ScriptError>,
 }
 
 impl TemplateInfo {
+    /// Reads a template with its scheduling inputs.
+    pub fn interpreted(
+        object: &Value,
+        interpreter: &Interpreter,
+        propagates_dependencies: bool,
+    ) -> Self {
+        let mut info = Self::of(object);
+        info.error = info
+            .interpret(object, interpreter, propagates_dependencies)
+            .err();
+        info
+    }
+
+    fn interpret(
+        &mut self,
+        object: &Value,
+        interpreter: &Interpreter,
+        propagates_dependencies: bool,
+    ) -> Result<(), ScriptError> {
+        if let Some(replicas) = interpreter.replicas(object)? {
+            (self.replicas, self.requirements) = (Some(replicas.count), replicas.requirements);
+            self.pod = pod(object);
+            // Replicas must not be moved by a script that will fail to set them.
+            if interpreter.has_script(Operation::ReviseReplica) {
+                interpreter.revise_replicas(&mut object.clone(), replicas.count)?;
+            }
+        }
+        self.components = interpreter.components(object)?;
+        if propagates_dependencies && interpreter.has_script(Operation::GetDependencies) {
+            interpreter.dependencies(object)?;
+        }
+        Ok(())
+    }
+
+    /// Reads the identity and the labels of a template.
     pub fn of(object: &Value) -> Self {
         let text = |pointer: &str| {
             object
@@ -44,6 +85,8 @@ impl TemplateInfo {
             .and_then(Value::as_object)
             .into_iter()
             .flatten()
+            // A selector on a claim mark would undo its own claim, over and over.
+            .filter(|(key, _)| !crate::claim_marks::LABELS.contains(&key.as_str()))
             .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())))
             .collect();
         Self {
@@ -59,9 +102,11 @@ impl TemplateInfo {
             resource_version: text("/metadata/resourceVersion"),
             labels,
             terminating: object.pointer("/metadata/deletionTimestamp").is_some(),
-            replicas: replicas(object),
-            requirements: requirements(object),
-            pod: pod(object),
+            replicas: None,
+            requirements: None,
+            pod: None,
+            components: Vec::new(),
+            error: None,
         }
     }
 
@@ -77,6 +122,25 @@ impl TemplateInfo {
     }
 }
 
+/// Returns the pod labels and constraints that topology spreading uses.
+pub fn pod(object: &Value) -> Option<PodTemplateInfo> {
+    fn read<T: serde::de::DeserializeOwned + Default>(pod: &Value, pointer: &str) -> T {
+        pod.pointer(pointer)
+            .and_then(|value| T::deserialize(value).ok())
+            .unwrap_or_default()
+    }
+    let pod = Interpreter::pod_template(object)?;
+    Some(PodTemplateInfo {
+        labels: read(pod, "/metadata/labels"),
+        constraints: read(pod, "/spec/topologySpreadConstraints"),
+        // These kinds always have a selector. For other kinds, the caller checks whether a Service selects the pods.
+        selected: matches!(
+            builtin::kind(object),
+            Some("Deployment" | "StatefulSet" | "ReplicaSet")
+        ),
+    })
+}
+
 /// Returns the group of an `apiVersion`. The core group is empty.
 pub fn group_of(api_version: &str) -> &str {
     api_version.split_once('/').unwrap_or_default().0
@@ -85,6 +149,14 @@ pub fn group_of(api_version: &str) -> &str {
 /// Returns whether a kind is a volume or a claim, whose deletion may destroy data.
 pub fn is_volume(api_version: &str, kind: &str) -> bool {
     api_version == "v1" && ["PersistentVolumeClaim", "PersistentVolume"].contains(&kind)
+}
+
+/// Explains to a user why the replicas of a kind cannot be divided.
+pub fn unknown_replicas(kind: &str) -> String {
+    format!(
+        "the replicas of {kind} are unknown: its CRD has no scale subresource, and no ResourceInterpreterCustomization defines \
+         GetReplicas and ReviseReplica"
+    )
 }
 
 #[cfg(test)]

@@ -5,6 +5,10 @@ use std::{
     sync::Arc,
 };
 
+use evenkeel_interpreter::{
+    Interpreter, RULES_ANNOTATION, builtin,
+    script::{Operation, ScriptError},
+};
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     binding::{ResourceBinding, ResourceBindingSpec},
@@ -18,12 +22,10 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use super::{
-    binding::{binding_annotations, id_label, is_suspended, permanent_id},
-    jobs,
+    binding::{binding_annotations, id_label, is_assigned, is_suspended, permanent_id},
+    claim_marks, jobs,
     overrides::{self, OverrideError, Policy},
-    prune::prune,
-    replicas::{replicas, set_completions, set_replicas},
-    template::is_volume,
+    template::{TemplateInfo, is_volume},
 };
 use crate::failover::{graceful_eviction, state_preservation};
 
@@ -60,135 +62,241 @@ pub struct WorkParams<'a> {
     pub current: Option<&'a Work>,
 }
 
-/// Renders the desired Work of a binding for one cluster, keeping the metadata that other writers added. `metadata` is the
-/// template's metadata, and `pruned` is the template after [`prune`].
-///
-/// # Errors
-/// An override policy cannot be applied. No Work is rendered then, rather than a wrong one.
-pub fn render(
-    metadata: &Value,
-    pruned: &Value,
-    binding: &ResourceBinding,
-    cluster: &ClusterView,
-    overrides: &[Arc<Policy>],
-    params: WorkParams<'_>,
-) -> Result<Work, OverrideError> {
-    let (name, current) = (params.name.to_owned(), params.current);
-    let (view, cluster) = (cluster, cluster.name.as_str());
-    let mut copy = pruned.clone();
-    divide(&mut copy, &binding.spec, cluster);
-    if let Some(share) = params.completions {
-        set_completions(&mut copy, share);
-    }
-    let state = state_preservation::labels(&binding.spec, cluster);
-    if !state.is_empty() {
-        let labels = metadata_map(&mut copy, "labels");
-        labels.extend(state.into_iter().map(|(key, value)| (key, value.into())));
-    }
-    let applied = overrides::apply(&mut copy, overrides.iter().map(Arc::as_ref), view)?;
-    let reference = &binding.spec.resource;
-    let namespace = names::execution_namespace(cluster);
-    let work_id = current
-        .and_then(|work| {
-            work.metadata
-                .labels
-                .as_ref()?
-                .get(well_known::WORK_ID_LABEL)
-        })
-        .cloned()
-        .unwrap_or_else(|| derived_id(permanent_id(binding), cluster));
-    let own = copy["metadata"]["annotations"][well_known::CONFLICT_RESOLUTION_ANNOTATION].as_str();
-    // The template's annotation wins over the policy. An unknown value counts as `abort`.
-    let conflict = match (own, &binding.spec.conflict_resolution) {
-        (Some(well_known::CONFLICT_OVERWRITE), _) | (None, Some(ConflictResolution::Overwrite)) => {
-            well_known::CONFLICT_OVERWRITE
-        }
-        _ => well_known::CONFLICT_ABORT,
-    };
-    let ids = BTreeMap::from([
-        (
-            id_label(&reference.namespace).to_owned(),
-            permanent_id(binding).to_owned(),
-        ),
-        (well_known::WORK_ID_LABEL.to_owned(), work_id),
-    ]);
-    let mut manifest_annotations = binding_annotations(binding.namespace(), binding.name());
-    manifest_annotations.insert(
-        well_known::CONFLICT_RESOLUTION_ANNOTATION.to_owned(),
-        conflict.to_owned(),
-    );
+/// On a Work: the replicas in its manifest, where no built-in rule gives them. Failover reads them without running a script.
+const REPLICAS_ANNOTATION: &str = "interpreter.evenkeel.io/replicas";
 
-    let mut work = current.cloned().unwrap_or_default();
-    work.status = None;
-    work.metadata.name = Some(name.clone());
-    work.metadata.namespace = Some(namespace.clone());
-    work.metadata
-        .labels
-        .get_or_insert_default()
-        .extend(ids.clone());
-    let work_annotations = work.metadata.annotations.get_or_insert_default();
-    work_annotations.retain(|key, _| !overrides::APPLIED_ANNOTATIONS.contains(&key.as_str()));
-    work_annotations.extend(manifest_annotations.clone());
-    work_annotations.extend(overrides::applied_annotations(&applied));
-    let share = params
-        .completions
-        .or(pruned["spec"]["completions"].as_i64());
-    if let Some(share) = share.filter(|_| evenkeel_shared::job::is_job(pruned)) {
-        work_annotations.insert(jobs::SHARE_ANNOTATION.to_owned(), share.to_string());
-    }
-    let placement = binding.spec.placement.as_ref();
-    let spreads = placement.is_some_and(|placement| {
-        !placement.topology_spread_constraints.is_empty()
-            || placement.inherit_topology_spread_constraints
-    });
-    if spreads {
-        work_annotations.insert(REPORT_CELLS_ANNOTATION.to_owned(), "true".to_owned());
-    } else {
-        work_annotations.remove(REPORT_CELLS_ANNOTATION);
-    }
-    let finalizers = work.metadata.finalizers.get_or_insert_default();
-    // The agent removes the finalizer once it has deleted or released the member object.
-    if !finalizers
-        .iter()
-        .any(|name| name == well_known::EXECUTION_FINALIZER)
+/// Returns the replicas in a Work's manifest.
+pub fn replicas(work: &Work) -> Option<i64> {
+    match work
+        .metadata
+        .annotations
+        .as_ref()
+        .and_then(|all| all.get(REPLICAS_ANNOTATION))
     {
-        finalizers.push(well_known::EXECUTION_FINALIZER.to_owned());
+        Some(recorded) => recorded.parse().ok(),
+        None => builtin::replicas::replicas(work.spec.workload.manifests.first()?).map(i64::from),
     }
-    manifest_annotations.insert(well_known::WORK_NAMESPACE_ANNOTATION.to_owned(), namespace);
-    manifest_annotations.insert(well_known::WORK_NAME_ANNOTATION.to_owned(), name);
-    let manifest = with_tracking_metadata(copy, metadata, ids, manifest_annotations);
-    work.spec = WorkSpec {
-        workload: WorkloadTemplate {
-            manifests: vec![manifest],
-        },
-        suspend_dispatching: is_suspended(&binding.spec, cluster),
-        // A volume survives the deletion of its Work, unless the deletion of its template clears this field first.
-        preserve_resources_on_deletion: binding.spec.preserve_resources_on_deletion == Some(true)
-            || is_volume(&reference.api_version, &reference.kind),
-    };
-    Ok(work)
 }
 
-/// Returns a cluster's manifest after overrides and without tracking metadata, or `None` if an override fails.
-pub fn overridden(
-    template: &Value,
-    binding: &ResourceBindingSpec,
-    cluster: &ClusterView,
-    overrides: &[Arc<Policy>],
-) -> Option<Value> {
-    let mut copy = template.clone();
-    prune(&mut copy);
-    divide(&mut copy, binding, &cluster.name);
-    overrides::apply(&mut copy, overrides.iter().map(Arc::as_ref), cluster).ok()?;
-    Some(copy)
+/// Returns the generation of the template from which a Work was rendered.
+pub fn template_generation(work: &Work) -> Option<i64> {
+    let annotations = &work.spec.workload.manifests.first()?["metadata"]["annotations"];
+    annotations[well_known::TEMPLATE_GENERATION_ANNOTATION]
+        .as_str()?
+        .parse()
+        .ok()
 }
 
-/// Sets a manifest's replicas to the cluster's share.
-fn divide(manifest: &mut Value, binding: &ResourceBindingSpec, cluster: &str) {
-    let mut targets = binding.clusters.iter();
-    let target = targets.find(|target| target.name == cluster);
-    if let (Some(target), Some(_)) = (target, replicas(manifest)) {
-        set_replicas(manifest, target.replicas);
+/// Removes from a template what must not reach a member.
+pub fn prune(template: &mut Value) {
+    builtin::prune::prune(template);
+    if let Some(metadata) = template.get_mut("metadata") {
+        claim_marks::remove(metadata);
+    }
+}
+
+/// The reason why a Work cannot be rendered. None is rendered then, rather than a wrong one.
+#[derive(Debug, thiserror::Error)]
+pub enum RenderError {
+    #[error(transparent)]
+    Override(#[from] OverrideError),
+    #[error(transparent)]
+    Script(#[from] ScriptError),
+}
+
+/// What the Works of one template have in common.
+pub struct Renderer<'a> {
+    metadata: &'a Value,
+    /// The template after [`prune`], which gives the same result for hundreds of clusters.
+    pruned: Value,
+    /// The template's replicas.
+    replicas: Option<i32>,
+    interpreter: &'a Interpreter,
+    agent_rules: Option<String>,
+    overrides: &'a [Arc<Policy>],
+}
+
+impl<'a> Renderer<'a> {
+    pub fn new(
+        template: &'a Value,
+        info: &TemplateInfo,
+        interpreter: &'a Interpreter,
+        overrides: &'a [Arc<Policy>],
+    ) -> Self {
+        let mut pruned = template.clone();
+        prune(&mut pruned);
+        let agent_rules = interpreter.agent_rules(&pruned);
+        Self {
+            metadata: &template["metadata"],
+            pruned,
+            replicas: info.replicas,
+            interpreter,
+            agent_rules,
+            overrides,
+        }
+    }
+
+    /// Returns the manifest with a cluster's share of the replicas.
+    fn divided(&self, binding: &ResourceBinding, cluster: &str) -> Result<Value, ScriptError> {
+        let mut manifest = self.pruned.clone();
+        let target = binding
+            .spec
+            .clusters
+            .iter()
+            .find(|target| target.name == cluster);
+        let Some((target, all)) = target.zip(self.replicas) else {
+            return Ok(manifest);
+        };
+        // As in Karmada, a script revises nothing in a cluster that runs all replicas.
+        let is_whole =
+            target.replicas == all && self.interpreter.has_script(Operation::ReviseReplica);
+        if !is_whole && (builtin::replicas::replicas(&manifest).is_some() || is_assigned(binding)) {
+            self.interpreter
+                .revise_replicas(&mut manifest, target.replicas)?;
+        }
+        Ok(manifest)
+    }
+
+    /// Returns a cluster's manifest after overrides and without tracking metadata, or `None` if it cannot be rendered.
+    pub fn overridden(&self, binding: &ResourceBinding, cluster: &ClusterView) -> Option<Value> {
+        let mut manifest = self.divided(binding, &cluster.name).ok()?;
+        overrides::apply(
+            &mut manifest,
+            self.overrides.iter().map(Arc::as_ref),
+            cluster,
+        )
+        .ok()?;
+        Some(manifest)
+    }
+
+    /// Returns the replicas in a manifest.
+    pub fn replicas_in(&self, manifest: &Value) -> Option<i64> {
+        self.interpreter
+            .replicas(manifest)
+            .ok()?
+            .map(|replicas| replicas.count.into())
+    }
+
+    /// Renders the desired Work of a binding for one cluster, keeping the metadata that other writers added.
+    pub fn render(
+        &self,
+        binding: &ResourceBinding,
+        cluster: &ClusterView,
+        params: WorkParams<'_>,
+    ) -> Result<Work, RenderError> {
+        let Self {
+            metadata,
+            pruned,
+            overrides,
+            ..
+        } = self;
+        let (name, current) = (params.name.to_owned(), params.current);
+        let (view, cluster) = (cluster, cluster.name.as_str());
+        let mut copy = self.divided(binding, cluster)?;
+        if let Some(share) = params.completions {
+            builtin::replicas::set_completions(&mut copy, share);
+        }
+        let state = state_preservation::labels(&binding.spec, cluster);
+        if !state.is_empty() {
+            let labels = metadata_map(&mut copy, "labels");
+            labels.extend(state.into_iter().map(|(key, value)| (key, value.into())));
+        }
+        let applied = overrides::apply(&mut copy, overrides.iter().map(Arc::as_ref), view)?;
+        let reference = &binding.spec.resource;
+        let namespace = names::execution_namespace(cluster);
+        let work_id = current
+            .and_then(|work| {
+                work.metadata
+                    .labels
+                    .as_ref()?
+                    .get(well_known::WORK_ID_LABEL)
+            })
+            .cloned()
+            .unwrap_or_else(|| derived_id(permanent_id(binding), cluster));
+        let own =
+            copy["metadata"]["annotations"][well_known::CONFLICT_RESOLUTION_ANNOTATION].as_str();
+        // The template's annotation wins over the policy. An unknown value counts as `abort`.
+        let conflict = match (own, &binding.spec.conflict_resolution) {
+            (Some(well_known::CONFLICT_OVERWRITE), _)
+            | (None, Some(ConflictResolution::Overwrite)) => well_known::CONFLICT_OVERWRITE,
+            _ => well_known::CONFLICT_ABORT,
+        };
+        let ids = BTreeMap::from([
+            (
+                id_label(&reference.namespace).to_owned(),
+                permanent_id(binding).to_owned(),
+            ),
+            (well_known::WORK_ID_LABEL.to_owned(), work_id),
+        ]);
+        let mut manifest_annotations = binding_annotations(binding.namespace(), binding.name());
+        manifest_annotations.insert(
+            well_known::CONFLICT_RESOLUTION_ANNOTATION.to_owned(),
+            conflict.to_owned(),
+        );
+
+        let mut work = current.cloned().unwrap_or_default();
+        work.status = None;
+        work.metadata.name = Some(name.clone());
+        work.metadata.namespace = Some(namespace.clone());
+        work.metadata
+            .labels
+            .get_or_insert_default()
+            .extend(ids.clone());
+        let work_annotations = work.metadata.annotations.get_or_insert_default();
+        work_annotations.retain(|key, _| !overrides::APPLIED_ANNOTATIONS.contains(&key.as_str()));
+        work_annotations.extend(manifest_annotations.clone());
+        work_annotations.extend(overrides::applied_annotations(&applied));
+        let has_rule = builtin::replicas::replicas(&copy).is_some()
+            && !self.interpreter.has_script(Operation::GetReplicas);
+        let replicas = self
+            .replicas
+            .filter(|_| !has_rule)
+            .and_then(|_| self.replicas_in(&copy));
+        for (key, value) in [
+            (RULES_ANNOTATION, self.agent_rules.clone()),
+            (REPLICAS_ANNOTATION, replicas.map(|count| count.to_string())),
+        ] {
+            work_annotations.remove(key);
+            work_annotations.extend(value.map(|value| (key.to_owned(), value)));
+        }
+        let share = params
+            .completions
+            .or(pruned["spec"]["completions"].as_i64());
+        if let Some(share) = share.filter(|_| evenkeel_shared::job::is_job(pruned)) {
+            work_annotations.insert(jobs::SHARE_ANNOTATION.to_owned(), share.to_string());
+        }
+        let placement = binding.spec.placement.as_ref();
+        let spreads = placement.is_some_and(|placement| {
+            !placement.topology_spread_constraints.is_empty()
+                || placement.inherit_topology_spread_constraints
+        });
+        if spreads {
+            work_annotations.insert(REPORT_CELLS_ANNOTATION.to_owned(), "true".to_owned());
+        } else {
+            work_annotations.remove(REPORT_CELLS_ANNOTATION);
+        }
+        let finalizers = work.metadata.finalizers.get_or_insert_default();
+        // The agent removes the finalizer once it has deleted or released the member object.
+        if !finalizers
+            .iter()
+            .any(|name| name == well_known::EXECUTION_FINALIZER)
+        {
+            finalizers.push(well_known::EXECUTION_FINALIZER.to_owned());
+        }
+        manifest_annotations.insert(well_known::WORK_NAMESPACE_ANNOTATION.to_owned(), namespace);
+        manifest_annotations.insert(well_known::WORK_NAME_ANNOTATION.to_owned(), name);
+        let manifest = with_tracking_metadata(copy, metadata, ids, manifest_annotations);
+        work.spec = WorkSpec {
+            workload: WorkloadTemplate {
+                manifests: vec![manifest],
+            },
+            suspend_dispatching: is_suspended(&binding.spec, cluster),
+            // A volume survives the deletion of its Work, unless the deletion of its template clears this field first.
+            preserve_resources_on_deletion: binding.spec.preserve_resources_on_deletion
+                == Some(true)
+                || is_volume(&reference.api_version, &reference.kind),
+        };
+        Ok(work)
     }
 }
 

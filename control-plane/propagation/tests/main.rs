@@ -1,5 +1,4 @@
 //! The tests of the planner, in one binary.
 
-mod interpreter_vectors;
 mod override_vectors;
 mod plan;

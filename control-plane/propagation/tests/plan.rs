@@ -58,6 +58,7 @@ fn deployment(generation: i64) -> Value {
 
 fn claim(placement: &Value) -> Claim {
     Claim {
+        status_aggregation: None,
         namespace: "shop".into(),
         name: "everywhere".into(),
         id: "p-1".into(),
@@ -165,6 +166,14 @@ impl World {
                 work.metadata.deletion_timestamp = Some(Time(now()));
             }
             Action::UpdateTemplateStatus(template) => self.template = Some(template),
+            Action::MarkTemplate(patch) => {
+                for field in ["labels", "annotations"] {
+                    for (key, value) in patch["metadata"][field].as_object().into_iter().flatten() {
+                        self.template.as_mut().expect("it exists")["metadata"][field][key] =
+                            value.clone();
+                    }
+                }
+            }
         }
     }
 

@@ -10,14 +10,18 @@ use evenkeel_api::{
     kind::{KindScope, Registry, Storage, Table},
     status::StatusError,
 };
+use evenkeel_interpreter::builtin::may_have_dependencies;
+use evenkeel_placement::claim::WILDCARD;
 use evenkeel_propagation::{
-    dependencies::dependencies,
     overrides::{KINDS_ANNOTATION, qualified_kind},
     template::{group_of, is_template_kind},
 };
 use serde_json::{Value, json};
 
-use super::permission::{Authorizers, Permission, items, text};
+use super::{
+    interpreter::CUSTOMIZATIONS,
+    permission::{Authorizers, Permission, items, text},
+};
 
 const RBAC: &str = "rbac.authorization.k8s.io";
 /// The paths at which an overrider can turn a manifest into another object.
@@ -30,7 +34,7 @@ const IDENTITY_PATHS: [&str; 6] = [
     "/metadata/namespace",
 ];
 
-/// Checks the author of a propagation policy, an override policy or a FederatedResourceQuota.
+/// Checks the author of a propagation policy, an override policy, a FederatedResourceQuota or a customization.
 pub struct PolicyAuthorship {
     pub authorizers: Authorizers,
     pub registry: Arc<Registry>,
@@ -77,7 +81,11 @@ impl<'a> Selected<'a> {
         if (self.group, self.kind) == ("", "Secret") {
             needed.push(on("get", "", "secrets", self.name));
         }
-        if spec["propagateDeps"] == true && dependencies(&json!({"kind": self.kind})).is_some() {
+        if spec["propagateDeps"] == true
+            && may_have_dependencies(
+                &json!({"apiVersion": format!("{}/v1", self.group), "kind": self.kind}),
+            )
+        {
             needed.push(on("get", "", "secrets", ""));
         }
         // An override of rules or of a role reference would bypass RBAC's escalation check.
@@ -96,6 +104,10 @@ impl<'a> Selected<'a> {
 fn is_selectable(group: &str, kind: &str, scope: KindScope, namespace: &str) -> bool {
     let is_propagated = is_template_kind(group, kind) || (group, kind) == ("", "Namespace");
     is_propagated && (namespace.is_empty() || scope == KindScope::Namespaced)
+}
+
+fn is_wildcard(selector: &Value) -> bool {
+    selector["apiVersion"] == WILDCARD || selector["kind"] == WILDCARD
 }
 
 /// Returns the usual plural of a kind whose CRD is not installed yet.
@@ -123,7 +135,10 @@ impl PolicyAuthorship {
             );
             let served = table.find_kind(group, kind);
             let scope = served.map_or(KindScope::Namespaced, |served| served.scope);
-            if kind.is_empty() || !is_selectable(group, kind, scope, namespace) {
+            if kind.is_empty()
+                || is_wildcard(selector)
+                || !is_selectable(group, kind, scope, namespace)
+            {
                 continue;
             }
             let plural =
@@ -153,7 +168,7 @@ impl PolicyAuthorship {
         Ok(())
     }
 
-    /// Returns the kinds to which an override policy without selectors is limited, or `None` if its author may write all.
+    /// Returns the kinds to which wildcards, or an override policy without selectors, are limited, or `None` if its author may write all.
     fn permitted_kinds(
         &self,
         user: &UserInfo,
@@ -194,6 +209,34 @@ impl PolicyAuthorship {
         Some(Vec::from_iter(names).join(","))
     }
 
+    /// Checks the author of a ResourceInterpreterCustomization, whose scripts read and rewrite every object of its target kind.
+    fn check_customization(&self, user: &UserInfo, spec: &Value) -> Result<(), String> {
+        let (group, kind) = (
+            group_of(text(&spec["target"]["apiVersion"])),
+            text(&spec["target"]["kind"]),
+        );
+        let table = self.registry.table();
+        let plural = table
+            .find_kind(group, kind)
+            .map_or_else(|| guess_plural(kind), |served| served.plural.to_owned());
+        let selected = Selected {
+            group,
+            kind,
+            plural: &plural,
+            namespace: "",
+            name: "",
+        };
+        let mut needed =
+            selected.permissions(&json!({"overriders": {"plaintext": [{"path": ""}]}}));
+        if !spec["customizations"]["dependencyInterpretation"].is_null() {
+            needed.push(Permission::read_secret("", ""));
+        }
+        needed
+            .iter()
+            .try_for_each(|permission| permission.require(&self.authorizers, user))
+            .map_err(|why| format!("spec.target is {kind}, and {why}"))
+    }
+
     /// Checks a changed spec. Returns the value of [`KINDS_ANNOTATION`].
     fn check(
         &self,
@@ -232,9 +275,10 @@ impl PolicyAuthorship {
         }
         let selects_all = attributes.resource.ends_with("overridepolicies")
             && items(&spec["resourceSelectors"]).next().is_none();
-        Ok(selects_all
-            .then(|| self.permitted_kinds(user, &table, namespace, spec))
-            .flatten())
+        Ok((selects_all
+            || items(&spec["resourceSelectors"]).any(|(_, selector)| is_wildcard(selector)))
+        .then(|| self.permitted_kinds(user, &table, namespace, spec))
+        .flatten())
     }
 }
 
@@ -255,6 +299,21 @@ impl Admission for PolicyAuthorship {
         old: Option<&Value>,
         new: Option<&mut Value>,
     ) -> Result<(), StatusError> {
+        let forbidden = |why: String| {
+            StatusError::forbidden(
+                &attributes.group,
+                &attributes.resource,
+                &attributes.name,
+                &why,
+            )
+        };
+        if (attributes.group.as_str(), attributes.resource.as_str()) == CUSTOMIZATIONS {
+            let changed = new.filter(|new| old.is_none_or(|old| old["spec"] != new["spec"]));
+            return changed.map_or(Ok(()), |new| {
+                self.check_customization(user, &new["spec"])
+                    .map_err(forbidden)
+            });
+        }
         let Some(new) = new.filter(|_| is_checked(attributes)) else {
             return Ok(());
         };
@@ -263,14 +322,9 @@ impl Admission for PolicyAuthorship {
             Some(old) => old["metadata"]["annotations"][KINDS_ANNOTATION]
                 .as_str()
                 .map(str::to_owned),
-            None => self.check(user, attributes, &new["spec"]).map_err(|why| {
-                StatusError::forbidden(
-                    &attributes.group,
-                    &attributes.resource,
-                    &attributes.name,
-                    &why,
-                )
-            })?,
+            None => self
+                .check(user, attributes, &new["spec"])
+                .map_err(forbidden)?,
         };
         if let Some(kinds) = limit {
             new["metadata"]["annotations"][KINDS_ANNOTATION] = kinds.into();

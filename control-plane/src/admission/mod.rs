@@ -3,16 +3,20 @@
 mod authorship;
 mod deletion;
 mod hosted;
+mod interpreter;
 pub mod permission;
 mod policy;
 mod restricted;
 mod secret_references;
+mod token_secrets;
 mod unenforced;
 
 pub use authorship::PolicyAuthorship;
 pub use deletion::DeletionProtection;
 pub use hosted::HostedPreview;
+pub use interpreter::InterpreterChecks;
 pub use policy::PolicyChecks;
 pub use restricted::RestrictionWarnings;
 pub use secret_references::SecretReferences;
+pub use token_secrets::{TokenSecrets, is_token_permitted};
 pub use unenforced::UnenforcedWarnings;

@@ -30,10 +30,12 @@ impl<'a> Permission<'a> {
     }
 
     pub fn is_granted(&self, authorizers: &Authorizers, user: &UserInfo) -> bool {
+        let (resource, subresource) = self.resource.split_once('/').unwrap_or((self.resource, ""));
         let attributes = Attributes {
             verb: self.verb.to_owned(),
             group: self.group.to_owned(),
-            resource: self.resource.to_owned(),
+            resource: resource.to_owned(),
+            subresource: subresource.to_owned(),
             namespace: self.namespace.to_owned(),
             name: self.name.to_owned(),
             ..Attributes::default()

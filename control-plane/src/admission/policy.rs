@@ -7,8 +7,9 @@ use evenkeel_api::{
     kind::{KindScope, Registry},
     status::StatusError,
 };
+use evenkeel_placement::claim::{WILDCARD, is_wildcard, selects_kind};
 use evenkeel_propagation::{skipped, skipped::SkippedNamespaces};
-use evenkeel_shared::field::FieldError;
+use evenkeel_shared::{field::FieldError, policy::ResourceSelector};
 use evenkeel_store::{Key, Store};
 use serde_json::Value;
 
@@ -102,13 +103,43 @@ impl PolicyChecks {
         let (api_version, name) = (text("apiVersion"), text("kind"));
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
         let table = self.registry.table();
+        let decoded = ResourceSelector {
+            api_version: api_version.to_owned(),
+            kind: name.to_owned(),
+            ..ResourceSelector::default()
+        };
+        if is_wildcard(&decoded) {
+            let is_unbounded = namespace.is_empty()
+                && ["namespace", "name", "labelSelector"]
+                    .iter()
+                    .all(|field| selector[field].is_null());
+            return if !table
+                .kinds
+                .iter()
+                .any(|kind| selects_kind(&decoded, kind.group, kind.kind))
+            {
+                Some(format!(
+                    "selects nothing: no served kind matches apiVersion {api_version:?} and kind {name:?}"
+                ))
+            } else if is_unbounded && name == WILDCARD && group.is_empty() {
+                Some("selects the objects of all namespaces, with their Secrets; set a namespace or a labelSelector to narrow it".to_owned())
+            } else {
+                None
+            };
+        }
         let Some(kind) = table.find_kind(group, name) else {
             let similar = table.kinds.iter().find(|kind| {
                 kind.kind.eq_ignore_ascii_case(name) || kind.plural.eq_ignore_ascii_case(name)
             });
             let hint = similar.map_or_else(
-                || "wildcards are not supported, and a custom kind needs its CRD in the control plane".to_owned(),
-                |kind| format!("did you mean apiVersion {:?} and kind {:?}?", kind.api_version(), kind.kind),
+                || "a custom kind needs its CRD in the control plane".to_owned(),
+                |kind| {
+                    format!(
+                        "did you mean apiVersion {:?} and kind {:?}?",
+                        kind.api_version(),
+                        kind.kind
+                    )
+                },
             );
             return Some(format!(
                 "selects nothing: the kind {name:?} is not served in {api_version:?}; {hint}"

@@ -1,13 +1,8 @@
 //! The authorizer for agents, modelled on the Node authorizer. An agent reads and writes only the objects of its own
 //! cluster, and never lists the fleet.
 //!
-//! Karmada's agent needs more permissions. Those that concern its own cluster are granted: its two Secrets, its Leases and its
-//! Works. The following are denied on purpose, because each exposes other members' or the operator's objects:
-//!
-//! - listing and watching all Clusters (Karmada's agent compares cluster IDs; here admission does that)
-//! - watching all Services and the resource interpreter configurations
-//! - creating namespaces (the control plane creates them)
-//! - Leases and Secrets under any other name
+//! Karmada's agent also gets its two Secrets, its election Lease and the resource interpreter's configuration. Its lists of all
+//! Clusters and Services are narrowed by [`super::karmada`] before they arrive here.
 
 use evenkeel_api::auth::{Attributes, Authorizer, Decision, UserInfo};
 use evenkeel_shared::{
@@ -96,6 +91,8 @@ pub fn authorize_agent(
                 request.namespace == "default" && (writes || verb == "create")
             }
         }
+        ("config.karmada.io", _, "") => reads,
+        ("", "services", "") => reads && named(super::karmada::NO_SERVICE),
         ("", "namespaces", "") => {
             verb == "get"
                 && (named(&execution_namespace(cluster))
@@ -349,6 +346,7 @@ mod tests {
         create                             certificates.k8s.io/certificatesigningrequests - *
         get,list,watch                     certificates.k8s.io/certificatesigningrequests - csr-of-north
         get,list                           certificates.k8s.io/certificatesigningrequests - csr-of-nobody
+        get,list,watch                     config.karmada.io/resourceinterpretercustomizations - *
         create                             authorization.k8s.io/selfsubjectaccessreviews - *
         create                             authorization.k8s.io/selfsubjectrulesreviews - *
         create                             authentication.k8s.io/selfsubjectreviews - *
@@ -438,7 +436,7 @@ mod tests {
                 ![namespace, name].iter().any(|part| part.contains("north2"))
                     || kind.ends_with("events")
                     || name == "north2" && namespace == "karmada-es-north"
-                    || ["certificatesigningrequests", "reviews"]
+                    || ["certificatesigningrequests", "reviews", "customizations"]
                         .iter()
                         .any(|end| kind.ends_with(end)),
                 "{kind} {namespace} {name}"

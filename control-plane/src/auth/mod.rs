@@ -8,6 +8,7 @@
 //! - [`bootstrap`]: the authorizer for bootstrap tokens
 //! - [`certificates`]: client certificate authentication and revocation
 //! - [`admission`]: restrictions on what agents and bootstrap token users write; `agent_cluster` has those for the Cluster
+//! - [`karmada`]: adapts the requests of `karmadactl register` and karmada-agent
 //! - [`redaction`]: hides Secrets in Works
 //! - [`binding_views`]: read access to the virtual resources of bindings
 //! - [`signers`]: permission to approve and sign CertificateSigningRequests
@@ -20,6 +21,7 @@ pub mod binding_views;
 pub mod bootstrap;
 pub mod certificates;
 pub mod defaults;
+pub mod karmada;
 pub mod keys;
 pub mod redaction;
 pub mod setup;

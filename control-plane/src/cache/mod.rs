@@ -1,6 +1,8 @@
 //! Caches of stored objects that are shared by several controllers and by admission.
 
+mod decoded;
 pub mod fleet;
+pub mod interpreters;
 pub mod quotas;
 pub mod readiness;
 pub mod restrictions;

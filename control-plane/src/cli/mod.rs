@@ -6,6 +6,7 @@ pub mod backup;
 pub mod ca;
 pub mod discover;
 pub mod encryption;
+pub mod import;
 pub mod migrate;
 pub mod remote;
 pub mod restore;
@@ -66,6 +67,9 @@ pub enum Command {
     Encryption(encryption::EncryptionCommand),
     /// List the EKS, AKS or GKE clusters that a credential can see, as manifests that import them
     Discover(discover::DiscoverFlags),
+    /// Copy the objects and placements of another control plane. This one must be running
+    #[command(subcommand)]
+    Import(import::ImportCommand),
     /// Back up the embedded store to a file, whether or not the control plane is running
     Backup(backup::BackupFlags),
     /// Restore a backup into an empty data directory

@@ -343,6 +343,16 @@ pub struct ServeFlags {
     )]
     pub skipped_propagating_namespaces: Option<String>,
 
+    /// The statusAggregation of policies that set none: Sum adds up the replicas of a duplicated workload, and Worst shows those of
+    /// its worst cluster, which Helm and Flux need to wait for it [default: Sum]
+    #[arg(
+        long,
+        env = "EVENKEEL_STATUS_AGGREGATION",
+        value_name = "MODE",
+        help_heading = "Placement"
+    )]
+    pub status_aggregation: Option<String>,
+
     /// How often each hosted cluster is refreshed from its cloud. Edits of a HostedCluster are reconciled at once [default: 5m]
     #[arg(
         long,
@@ -543,6 +553,7 @@ impl ServeFlags {
             max_requests_in_flight_per_identity max_request_rate_per_identity max_watches max_request_body
             request_timeout shutdown_timeout log_format log_level audit_log audit_level audit_max_size
             audit_max_backups extra_ca_cert encryption_key_file reinitialize cluster_removal_timeout max_cpu_per_identity
+            status_aggregation
         }
     }
 }

@@ -4,6 +4,7 @@ use std::{path::Path, time::Duration};
 
 use evenkeel_placement::topology_spread::{config::DefaultConstraints, defaults::Defaults};
 use evenkeel_propagation::skipped::SkippedNamespaces;
+use evenkeel_shared::policy::StatusAggregation;
 
 use super::{
     flags::ServeFlags,
@@ -49,6 +50,21 @@ pub fn skipped_namespaces(flags: &ServeFlags) -> Result<SkippedNamespaces, Setti
         None => Ok(SkippedNamespaces::default()),
         Some(patterns) => SkippedNamespaces::parse(patterns)
             .or_else(|why| invalid_flag("skipped-propagating-namespaces", why)),
+    }
+}
+
+/// Returns the `statusAggregation` of policies that set none.
+pub fn status_aggregation(flags: &ServeFlags) -> Result<StatusAggregation, SettingsError> {
+    let given = flags.status_aggregation.as_deref().unwrap_or("Sum");
+    match StatusAggregation::KNOWN
+        .iter()
+        .find(|known| known.eq_ignore_ascii_case(given))
+    {
+        Some(known) => Ok(StatusAggregation::from(*known)),
+        None => invalid_flag(
+            "status-aggregation",
+            format!("{given:?} is neither Sum nor Worst"),
+        ),
     }
 }
 

@@ -90,6 +90,8 @@ pub struct Settings {
     pub spread_defaults: Defaults,
     /// The namespaces whose objects are not propagated.
     pub skipped_namespaces: evenkeel_propagation::skipped::SkippedNamespaces,
+    /// The `statusAggregation` of policies that set none.
+    pub status_aggregation: evenkeel_shared::policy::StatusAggregation,
     /// The interval at which a hosted cluster is refreshed from its cloud.
     pub hosted_interval: Duration,
     /// A PEM file with CA certificates to trust for cloud APIs, in addition to the system's.
@@ -135,6 +137,7 @@ impl Settings {
             failover: failover(&flags, liveness)?,
             spread_defaults: placement::defaults(&flags)?,
             skipped_namespaces: placement::skipped_namespaces(&flags)?,
+            status_aggregation: placement::status_aggregation(&flags)?,
             cluster_health: liveness,
             push: push_mode(&flags)?,
             hosted_interval: hosted_interval(&flags)?,

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     admission, auth,
     auth::AuthChains,
-    cache::{fleet::Fleet, restrictions::RestrictionCache},
+    cache::{fleet::Fleet, interpreters::Interpreters, restrictions::RestrictionCache},
     clock,
     config::Settings,
     controllers::cluster_health::{heartbeats::Heartbeats, isolation::Isolation},
@@ -74,6 +74,9 @@ pub(super) fn build(
             authorizers: Arc::clone(&chains.authorizers),
             registry: Arc::clone(registry),
         }))
+        .admission(Arc::new(admission::TokenSecrets {
+            authorizers: Arc::clone(&chains.authorizers),
+        }))
         .admission(Arc::new(admission::SecretReferences {
             authorizers: Arc::clone(&chains.authorizers),
         }))
@@ -82,6 +85,12 @@ pub(super) fn build(
             fleet: Arc::clone(fleet),
             restrictions: RestrictionCache::default(),
         }))
+        .admission(Arc::new(admission::InterpreterChecks {
+            store: store.clone(),
+            registry: Arc::clone(registry),
+            interpreters: Interpreters::default(),
+        }))
+        .request_filter(auth::karmada::filter)
         .admission(Arc::new(admission::UnenforcedWarnings))
         .admission(Arc::new(admission::HostedPreview))
         .redaction(auth::redaction::of_works(Arc::clone(&chains.authorizers)));

@@ -11,6 +11,7 @@ use std::{
 
 use evenkeel_api::{
     Server,
+    auth::serviceaccount::keys::Keys,
     kind::{Kind, Registry},
     lifecycle,
     loopback::Client,
@@ -40,7 +41,7 @@ use crate::{
         },
         event_ttl,
         hosted::setup::{HostedMetrics as HostedFigures, HostedSetup},
-        inventory,
+        inventory, policy_metadata,
         propagation::{
             Controller as Propagation, Standby, eviction_gate::EvictionGate,
             eviction_metrics::Metrics as FailoverMetrics, metrics::Metrics as PlacementMetrics,
@@ -49,7 +50,10 @@ use crate::{
         quota,
         rebalancer::Controller as Rebalancer,
         registration,
-        registration::{ClusterIndex, controller::Registration, signer::Lifetimes},
+        registration::{
+            ClusterIndex, bootstrap_signer, controller::Registration, signer::Lifetimes,
+        },
+        token_secrets,
     },
     pki,
     pki::Pki,
@@ -291,6 +295,23 @@ impl ControllerContext {
             client: self.client.clone(),
             events: Arc::clone(&events),
         });
+        runtime.spawn(policy_metadata::Controller {
+            client: self.client.clone(),
+            kinds: [
+                self.kind("policy.karmada.io", "PropagationPolicy")?,
+                self.kind("policy.karmada.io", "ClusterPropagationPolicy")?,
+            ],
+        });
+        runtime.spawn(token_secrets::Controller {
+            client: self.client.clone(),
+            secrets: self.kind("", "Secret")?,
+            keys: Keys::new(self.store.clone()),
+            pki: Arc::clone(&self.pki),
+        });
+        runtime.spawn(bootstrap_signer::Controller {
+            client: self.client.clone(),
+            config_maps: self.kind("", "ConfigMap")?,
+        });
         runtime.spawn(system_namespaces::Controller {
             client: self.client.clone(),
             namespaces: Arc::clone(&kinds.namespaces),
@@ -416,6 +437,7 @@ impl ControllerContext {
         );
         let propagation = propagation
             .with_defaults(self.settings.spread_defaults.clone())
+            .with_status_aggregation(self.settings.status_aggregation.clone())
             .with_skipped_namespaces(self.settings.skipped_namespaces.clone());
         let propagation = Arc::new(propagation.with_metrics(placement));
         self.registry.register(propagation.explanations());

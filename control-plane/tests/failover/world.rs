@@ -133,6 +133,7 @@ impl World {
                 "spec": {"replicas": replicas, "template": {}},
             }),
             claim: Claim {
+                status_aggregation: None,
                 namespace: "shop".into(),
                 name: "p".into(),
                 id: "p-1".into(),
@@ -571,6 +572,13 @@ impl World {
             }
             Action::DeleteWork { cluster } => self.delete(&cluster),
             Action::UpdateTemplateStatus(template) => self.template = template,
+            Action::MarkTemplate(patch) => {
+                for field in ["labels", "annotations"] {
+                    for (key, value) in patch["metadata"][field].as_object().into_iter().flatten() {
+                        self.template["metadata"][field][key] = value.clone();
+                    }
+                }
+            }
         }
     }
 

@@ -211,13 +211,22 @@ async fn an_agent_has_no_access_to_another_cluster() {
             assert!(denied, "{what}: {code}");
         }
     }
+    // karmada-agent lists all Clusters, and is shown its own.
     for list in [
         CLUSTERS.to_owned(),
+        format!("{CLUSTERS}?watch=true&timeoutSeconds=1"),
+    ] {
+        let shown = connection.get(&list).await.unwrap().text().to_string();
+        assert!(
+            shown.contains("alpha") && !shown.contains("beta"),
+            "{shown}"
+        );
+    }
+    for list in [
         "/apis/work.karmada.io/v1alpha1/works".into(),
         "/api/v1/secrets".into(),
         "/api/v1/namespaces".into(),
         LEASES.to_owned(),
-        format!("{CLUSTERS}?watch=true&timeoutSeconds=1"),
         "/apis/certificates.k8s.io/v1/certificatesigningrequests".into(),
     ] {
         assert_eq!(

@@ -2,6 +2,7 @@
 //!
 //! With `EVENKEEL_TEST_KUBECONFIG` the tests that do not break the member run against that real cluster.
 
+mod applications;
 mod audit;
 mod certificates;
 mod clients;

@@ -1,5 +1,6 @@
 //! Applies one manifest to the member.
 
+use evenkeel_interpreter::builtin::retention;
 use evenkeel_shared::{
     well_known::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION},
     work::Work,
@@ -9,15 +10,15 @@ use serde_json::Value;
 use super::{
     autoscaler,
     conflict::{Conflict, conflict},
-    duplicate_keys, job, managed_fields,
-    manifest::{ObjectKey, digest, without_tracking_metadata},
+    duplicate_keys,
+    interpreter::{Interpretation, Rules},
+    job, managed_fields,
+    manifest::{ObjectKey, digest, with_tracking_metadata, without_tracking_metadata},
     member,
     member::{RestMapping, with_effective_namespace},
     ownership::{Ownership, belongs_to, classify_ownership, owning_work},
     reconcile::{AppliedObject, ReconcileOutcome, Reconciler},
     redact::redact_secret_error,
-    reflect::reflect,
-    retention,
     status::ApplyOutcome,
     tombstone,
 };
@@ -36,6 +37,7 @@ impl Reconciler {
         desired: &Value,
         reconciled: &mut ReconcileOutcome,
     ) -> Result<AppliedObject, ApplyOutcome> {
+        let rules = Rules::of(work);
         let mut attempts = MAX_ATTEMPTS;
         loop {
             let live = member::read(&self.member, mapping, key).await;
@@ -60,14 +62,29 @@ impl Reconciler {
             if shared {
                 manifest = without_tracking_metadata(manifest);
             }
+            let retained = match live.map(|live| (live, rules.retained(&manifest, live))) {
+                Some((live, Err(why))) => {
+                    return Err(ApplyOutcome::Rejected {
+                        why,
+                        status: rules.interpret(live).status,
+                    });
+                }
+                Some((_, Ok(retained))) => {
+                    retained.map(|retained| with_tracking_metadata(&retained, work))
+                }
+                None => None,
+            };
             let path = mapping.path(key);
             attempts -= 1;
-            match self.write(work, key, &path, &manifest, live, &claim).await {
+            match self
+                .write(work, key, &path, (&manifest, retained), live, &claim)
+                .await
+            {
                 Ok(applied) => {
                     return Ok(AppliedObject {
                         manifest_hash: digest(desired),
                         shared,
-                        ..AppliedObject::from_live(mapping.clone(), &manifest, &applied)
+                        ..AppliedObject::from_live(mapping.clone(), rules, &manifest, &applied)
                     });
                 }
                 Err(failure)
@@ -77,7 +94,7 @@ impl Reconciler {
                     let is_known = reconciled.objects.contains_key(key);
                     return Err(failure_outcome(
                         &redact_secret_error(key, failure),
-                        own,
+                        own.map(|live| rules.interpret(live)),
                         is_known,
                     ));
                 }
@@ -132,13 +149,13 @@ impl Reconciler {
         }))
     }
 
-    /// Writes a manifest, makes the agent the only owner of its fields, and returns the stored object.
+    /// Writes a manifest, makes the agent the only owner of its fields, and returns the stored object. `retained` is the result of a `Retain` script.
     async fn write(
         &self,
         work: &Work,
         key: &ObjectKey,
         path: &str,
-        manifest: &Value,
+        (manifest, retained): (&Value, Option<Value>),
         live: Option<&Value>,
         claim: &Ownership,
     ) -> Result<Value, RequestError> {
@@ -149,6 +166,12 @@ impl Reconciler {
         let overwrite = resolution == CONFLICT_OVERWRITE;
         let mut sent = manifest.clone();
         tombstone::annotate(&mut sent, work, live);
+        let retained = retained
+            .filter(|retained| retained != manifest)
+            .map(|mut retained| {
+                tombstone::annotate(&mut retained, work, live);
+                retained
+            });
         let mut live = live.cloned();
         if let Some(found) = live.take() {
             // An object of karmada-agent has the managed label, and is adopted without Overwrite.
@@ -156,6 +179,12 @@ impl Reconciler {
             let entries = managed_fields::inherit(&found, &sent, takeover);
             let inherited = member::set_managed_fields(&self.member, path, found, entries).await?;
             // Retention depends on who owns the replicas now: the apply removes an inherited field that it does not name.
+            if let Some(retained) = retained {
+                retention::apply_retained(&mut sent, &retained, &inherited);
+                // The retained values must still be the live ones.
+                sent["metadata"]["resourceVersion"] =
+                    inherited["metadata"]["resourceVersion"].clone();
+            }
             self.retain(key, &mut sent, &inherited).await?;
             live = Some(inherited);
         }
@@ -252,9 +281,13 @@ fn is_unavailable(failure: &RequestError) -> bool {
     failure.is_passing() && failure.code() != Some(500)
 }
 
-/// Returns the outcome of a failed write. `own` is the live object if this Work created it, and `is_known` says whether this
+/// Returns the outcome of a failed write. `own` describes the live object if this Work created it, and `is_known` says whether this
 /// process has applied it before. Only the first write after an agent restart may have been unnecessary.
-fn failure_outcome(failure: &RequestError, own: Option<&Value>, is_known: bool) -> ApplyOutcome {
+fn failure_outcome(
+    failure: &RequestError,
+    own: Option<Interpretation>,
+    is_known: bool,
+) -> ApplyOutcome {
     let why = match conflict(failure) {
         Some(Conflict::Applied(fields)) => format!(
             "{fields}; to take ownership, set conflictResolution: Overwrite in the propagation policy"
@@ -265,7 +298,7 @@ fn failure_outcome(failure: &RequestError, own: Option<&Value>, is_known: bool) 
         Some(_) if is_unavailable(failure) && !is_known => ApplyOutcome::Unavailable(why),
         Some(live) => ApplyOutcome::Rejected {
             why,
-            status: reflect(live).ok().flatten(),
+            status: live.status,
         },
         None => ApplyOutcome::Failed(why),
     }

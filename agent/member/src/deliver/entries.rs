@@ -12,8 +12,10 @@ use serde_json::Value;
 use tokio::{task::AbortHandle, time::Instant};
 
 use super::{
+    interpreter::Rules,
     manifest::{ObjectKey, with_tracking_metadata},
     member::RestMapping,
+    projection::projection,
     reconcile::{AppliedObject, AppliedObjects, version},
 };
 use crate::{backoff::Backoff, status::pod_locations::only_cells_changed, watcher::Event};
@@ -168,7 +170,7 @@ pub fn observation_effect(
     };
     let live = match observation {
         Observation::Deleted(last) => {
-            placed.status = AppliedObject::from_live(placed.mapping.clone(), &desired, last).status;
+            placed.status = placed.rules.interpret(last).status;
             placed.deletion_observed = true;
             return invalidate(placed, Effect::Drift);
         }
@@ -181,16 +183,28 @@ pub fn observation_effect(
         Observation::Changed(live) if version(live) < placed.version => return Effect::Unchanged,
         Observation::Listed(live) | Observation::Changed(live) => live,
     };
-    let seen = AppliedObject::from_live(placed.mapping.clone(), &desired, live);
+    let seen =
+        AppliedObject::from_live(placed.mapping.clone(), placed.rules.clone(), &desired, live);
     placed.version = seen.version;
     if placed.projection.is_none() {
         return Effect::Unchanged;
     }
     if placed.projection != seen.projection {
-        placed.projection = None;
-        return Effect::Drift;
+        // A change that a script retains is no drift.
+        let retained = placed.rules.retained(&desired, live).ok().flatten();
+        if retained
+            .is_none_or(|retained| projection(&desired, &retained) != projection(&desired, live))
+        {
+            placed.projection = None;
+            return Effect::Drift;
+        }
+        placed.projection = seen.projection;
     }
-    if placed.status != seen.status || placed.health != seen.health {
+    if placed.status != seen.status
+        || placed.health != seen.health
+        || placed.script_error != seen.script_error
+    {
+        placed.script_error = seen.script_error;
         placed.status = seen.status;
         placed.health = seen.health;
         return Effect::StatusChanged;
@@ -271,6 +285,7 @@ impl ControllerState {
                     return;
                 }
                 if entry.work.spec != work.spec
+                    || Rules::of(&entry.work) != Rules::of(&work)
                     || entry.work.metadata.generation != work.metadata.generation
                     || entry.work.metadata.deletion_timestamp != work.metadata.deletion_timestamp
                 {

@@ -1,5 +1,6 @@
 //! A Job runs once: the agent does not recreate a Job that has finished, or that may have.
 
+use evenkeel_interpreter::builtin::reflect::reflect;
 use evenkeel_shared::{
     job::final_condition,
     well_known::TEMPLATE_UID_ANNOTATION,
@@ -10,7 +11,6 @@ use serde_json::Value;
 use super::{
     manifest::ObjectKey,
     reconcile::AppliedObject,
-    reflect::reflect,
     status::{ApplyOutcome, key_of},
 };
 

@@ -7,12 +7,12 @@
 //! |---|---|
 //! | Object keys, tracking metadata and apply order | [`manifest`] |
 //! | Object and field ownership | [`ownership`], [`conflict`], [`managed_fields`] |
-//! | Fields that the member controls | [`retention`], [`autoscaler`] |
+//! | Fields that the member controls | [`interpreter`], [`autoscaler`] |
 //! | Manifests that server-side apply rejects | [`duplicate_keys`] |
 //! | Running a Job only once | [`job`] |
 //! | Caching large Works as digests | [`abridged`] |
 //! | Drift detection | [`projection`] |
-//! | Status reporting | [`reflect`], [`health`], [`diagnosis`], [`redact`] |
+//! | Status reporting | [`interpreter`], [`diagnosis`], [`redact`] |
 
 mod abridged;
 mod apply;
@@ -22,7 +22,7 @@ mod diagnosis;
 mod duplicate_keys;
 mod engine;
 mod entries;
-mod health;
+mod interpreter;
 mod job;
 mod managed_fields;
 mod manifest;
@@ -31,15 +31,11 @@ mod ownership;
 mod projection;
 mod reconcile;
 mod redact;
-mod reflect;
 mod removal;
-mod retention;
 mod status;
 #[cfg(test)]
 mod tests;
 mod tombstone;
-#[cfg(test)]
-mod vectors;
 
 pub use engine::{WorkController, works_path};
 

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use evenkeel_interpreter::builtin::retention::{drift_checked_fields, was_autoscaled};
 use evenkeel_shared::{
     well_known::EXECUTION_FINALIZER,
     work::{Health, Work, WorkStatus},
@@ -11,12 +12,10 @@ use serde_json::{Value, json};
 use super::{
     abridged::is_abridged,
     diagnosis,
-    health::health,
+    interpreter::{Interpretation, Rules},
     manifest::{ObjectKey, digest, with_tracking_metadata},
     member::{RestMapping, with_effective_namespace},
     projection::projection,
-    reflect::reflect,
-    retention::{drift_checked_fields, was_autoscaled},
     status,
     status::{ApplyOutcome, PodDiagnosis},
 };
@@ -39,6 +38,10 @@ pub struct AppliedObject {
     pub version: u64,
     pub status: Option<Value>,
     pub health: Health,
+    /// The failure of a script that interprets the status.
+    pub script_error: Option<String>,
+    /// The interpreter's rules with which the object was applied.
+    pub rules: Rules,
     /// Whether the object is a pre-existing Namespace. It lacks the managed label, so the watch does not see it.
     pub shared: bool,
     /// Whether a HorizontalPodAutoscaler was the last to set the replicas.
@@ -49,14 +52,12 @@ pub struct AppliedObject {
 
 impl AppliedObject {
     /// Builds the cached state from a live object.
-    pub fn from_live(served: RestMapping, desired: &Value, live: &Value) -> Self {
-        let (status, health) = match reflect(live) {
-            Ok(status) => (status, health(live)),
-            Err(error) => {
-                tracing::debug!(%error, "failed to extract object status");
-                (None, Health::Unknown)
-            }
-        };
+    pub fn from_live(served: RestMapping, rules: Rules, desired: &Value, live: &Value) -> Self {
+        let Interpretation {
+            status,
+            health,
+            error,
+        } = rules.interpret(live);
         Self {
             mapping: served,
             manifest_hash: digest(desired),
@@ -64,6 +65,8 @@ impl AppliedObject {
             version: version(live),
             status,
             health,
+            script_error: error,
+            rules,
             shared: false,
             autoscaled: was_autoscaled(desired, live),
             deletion_observed: false,
@@ -334,7 +337,9 @@ impl Reconciler {
         reconciled: &mut ReconcileOutcome,
     ) -> ApplyOutcome {
         let current = reconciled.objects.get(key).is_some_and(|applied| {
-            applied.projection.is_some() && applied.manifest_hash == digest(&desired)
+            applied.projection.is_some()
+                && applied.manifest_hash == digest(&desired)
+                && applied.rules == Rules::of(work)
         });
         if !current {
             match self.apply(work, key, &served, &desired, reconciled).await {
@@ -348,6 +353,14 @@ impl Reconciler {
             }
         }
         match reconciled.objects.get(key) {
+            Some(AppliedObject {
+                script_error: Some(why),
+                status,
+                ..
+            }) => ApplyOutcome::Uninterpreted {
+                why: why.clone(),
+                status: status.clone(),
+            },
             Some(applied) => ApplyOutcome::Applied {
                 status: applied.status.clone(),
                 health: applied.health.clone(),

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use evenkeel_shared::{
     condition,
     well_known::{
-        APPLIED, DEGRADED, DISPATCHING, REASON_APPLIED_FAILED, REASON_APPLIED_SUCCESSFUL,
-        REASON_DISPATCHING, REASON_SUSPEND_DISPATCHING, RELEASED,
+        APPLIED, DEGRADED, DISPATCHING, INTERPRETED, REASON_APPLIED_FAILED,
+        REASON_APPLIED_SUCCESSFUL, REASON_DISPATCHING, REASON_SCRIPT_FAILED,
+        REASON_SUSPEND_DISPATCHING, RELEASED,
     },
     work::{Health, ManifestStatus, ResourceIdentifier, Work, WorkStatus},
 };
@@ -27,6 +28,8 @@ pub enum ApplyOutcome {
         status: Option<Value>,
         health: Health,
     },
+    /// The manifest is applied, and a script failed on the object. Without a `status`, the last reported one is kept.
+    Uninterpreted { why: String, status: Option<Value> },
     /// The manifest was not applied, for this reason.
     Failed(String),
     /// The manifest was not applied, and `status` describes the object of an earlier manifest.
@@ -79,7 +82,7 @@ pub fn suspended(work: &Work, unchanged: bool, now: Timestamp) -> WorkStatus {
     let mut status = work.status.clone().unwrap_or_default();
     if unchanged {
         for condition in &mut status.conditions {
-            if [APPLIED, DEGRADED].contains(&condition.type_.as_str()) {
+            if [APPLIED, DEGRADED, INTERPRETED].contains(&condition.type_.as_str()) {
                 condition.observed_generation = work.metadata.generation;
             }
         }
@@ -148,6 +151,19 @@ pub fn after_apply(
             status.conditions.retain(|one| one.type_ != DEGRADED);
         }
     }
+    let script_error = results.iter().find_map(|result| match &result.outcome {
+        ApplyOutcome::Uninterpreted { why, .. } => Some(why),
+        _ => None,
+    });
+    match script_error {
+        Some(why) => {
+            condition::set(
+                &mut status.conditions,
+                observed(work, (INTERPRETED, "False", REASON_SCRIPT_FAILED), why, now),
+            );
+        }
+        None => status.conditions.retain(|one| one.type_ != INTERPRETED),
+    }
     let degraded = condition::find(&status.conditions, DEGRADED).map(|one| one.message.clone());
     let mut before: BTreeMap<_, _> = std::mem::take(&mut status.manifest_statuses)
         .into_iter()
@@ -167,6 +183,10 @@ pub fn after_apply(
                     (status.clone(), Some(Health::Unhealthy))
                 }
                 ApplyOutcome::Applied { status, health } => (status.clone(), Some(health.clone())),
+                ApplyOutcome::Uninterpreted { status, .. } => (
+                    status.clone().or_else(|| last?.status),
+                    Some(Health::Unknown),
+                ),
                 ApplyOutcome::Rejected { status, .. } => (status.clone(), Some(Health::Unknown)),
                 ApplyOutcome::Unavailable(_) if is_current => {
                     last.map(|last| (last.status, last.health))?
@@ -199,7 +219,7 @@ fn applied(
     let mut unavailable = false;
     for result in results {
         let why = match &result.outcome {
-            ApplyOutcome::Applied { .. } => continue,
+            ApplyOutcome::Applied { .. } | ApplyOutcome::Uninterpreted { .. } => continue,
             ApplyOutcome::Failed(why) | ApplyOutcome::Rejected { why, .. } => why,
             ApplyOutcome::Unavailable(why) => {
                 unavailable = true;
@@ -224,7 +244,9 @@ fn applied(
         && results.iter().all(|result| {
             matches!(
                 result.outcome,
-                ApplyOutcome::Applied { .. } | ApplyOutcome::Unavailable(_)
+                ApplyOutcome::Applied { .. }
+                    | ApplyOutcome::Uninterpreted { .. }
+                    | ApplyOutcome::Unavailable(_)
             )
         });
     if only_unavailable && is_current {

@@ -1,4 +1,5 @@
 //! Conversion between the versions of a CRD with strategy `None`: the object is only pruned to the target version's schema.
+//! With strategy `Webhook` nothing is converted, and `server::unconverted` rejects the requests that would need it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -22,6 +23,8 @@ pub(super) struct CrdConversion {
     pub served: String,
     /// The `group/version` that is stored.
     pub storage: String,
+    /// The storage version of a CRD with strategy `Webhook`. `storage` then equals `served`.
+    pub webhook_storage: Option<String>,
     /// The schemas of all versions, by `group/version`.
     pub all: Arc<BTreeMap<String, VersionSchemas>>,
 }
@@ -55,6 +58,10 @@ impl Conversion for CrdConversion {
         {
             prune::object(object, &version.props);
         }
+    }
+
+    fn webhook_storage_version(&self) -> Option<&str> {
+        self.webhook_storage.as_deref()
     }
 
     fn merge_schema(&self, api_version: &str) -> Option<TypeRef> {

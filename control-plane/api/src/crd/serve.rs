@@ -53,9 +53,16 @@ pub(super) fn build_kinds(crd: &Value, replaced: &CancellationToken) -> Option<V
         .iter()
         .filter(|version| version["served"] == true)
         .map(|version| {
+            let served = format!("{group}/{}", text(version, "/name"));
+            let has_webhook = spec["conversion"]["strategy"] == "Webhook";
             let conversion = converts.then(|| CrdConversion {
-                served: format!("{group}/{}", text(version, "/name")),
-                storage: storage.clone(),
+                storage: if has_webhook {
+                    served.clone()
+                } else {
+                    storage.clone()
+                },
+                webhook_storage: has_webhook.then(|| storage.clone()),
+                served,
                 all: Arc::clone(&all),
             });
             let kind = kind(crd, version, &all, conversion)?;

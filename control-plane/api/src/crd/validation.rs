@@ -177,18 +177,43 @@ fn spec(spec: &Value, errors: &mut Vec<FieldError>) {
     }
     versions(spec, errors);
     names(&spec["names"], errors);
-    let strategy = text(spec, "/conversion/strategy");
-    if strategy.is_empty() {
-        errors.push(FieldError::required("spec.conversion.strategy", ""));
-    } else if strategy != "None" {
-        // This server does not call webhooks, so it rejects the `Webhook` strategy.
-        let known: &[&str] = if strategy == "Webhook" {
-            &["None"]
-        } else {
-            &["None", "Webhook"]
-        };
-        let path = "spec.conversion.strategy";
-        errors.push(FieldError::not_supported(path, &strategy.into(), known));
+    conversion(&spec["conversion"], errors);
+}
+
+/// Validates what a member would reject in any case. The webhook itself is never called here.
+fn conversion(conversion: &Value, errors: &mut Vec<FieldError>) {
+    let (client, reviews) = (
+        &conversion["webhook"]["clientConfig"],
+        items(conversion, "/webhook/conversionReviewVersions"),
+    );
+    let (client_path, reviews_path) = (
+        "spec.conversion.webhookClientConfig",
+        "spec.conversion.conversionReviewVersions",
+    );
+    match text(conversion, "/strategy") {
+        "" => errors.push(FieldError::required("spec.conversion.strategy", "")),
+        "None" => {}
+        "Webhook" => {
+            if client.is_null() {
+                errors.push(FieldError::required(
+                    client_path,
+                    "required when strategy is set to Webhook",
+                ));
+            } else if client["url"].is_null() == client["service"].is_null() {
+                errors.push(FieldError::required(
+                    client_path,
+                    "exactly one of url or service is required",
+                ));
+            }
+            if reviews.is_empty() {
+                errors.push(FieldError::required(reviews_path, ""));
+            }
+        }
+        other => errors.push(FieldError::not_supported(
+            "spec.conversion.strategy",
+            &other.into(),
+            &["None", "Webhook"],
+        )),
     }
 }
 

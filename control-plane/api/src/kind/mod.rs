@@ -288,6 +288,11 @@ pub trait Conversion: Send + Sync {
 
     /// Returns the merge schema of another version, given as `group/version`.
     fn merge_schema(&self, api_version: &str) -> Option<TypeRef>;
+    /// Returns the CRD's storage version if only a webhook could convert its objects. This server calls no webhook, so each object
+    /// stays in the version in which it was created, and is served in no other.
+    fn webhook_storage_version(&self) -> Option<&str> {
+        None
+    }
 }
 
 /// One kind in one version.

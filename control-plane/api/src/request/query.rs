@@ -15,6 +15,16 @@ pub struct Query(Vec<(String, String)>);
 const MAX_PARAMETERS: usize = 64;
 
 impl Query {
+    /// Adds a requirement to the `fieldSelector`.
+    pub(crate) fn add_field_requirement(&mut self, requirement: &str) {
+        let selector = match self.text("fieldSelector") {
+            "" => requirement.to_owned(),
+            given => format!("{requirement},{given}"),
+        };
+        self.0.retain(|(name, _)| name != "fieldSelector");
+        self.0.push(("fieldSelector".to_owned(), selector));
+    }
+
     /// Parses `a=b&c=d`. A pair with a malformed escape is skipped, as in kube-apiserver.
     pub fn parse(text: &str) -> Self {
         let mut pairs = Vec::new();

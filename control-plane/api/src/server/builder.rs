@@ -44,6 +44,7 @@ impl ServerBuilder {
                 user_limiter: UserLimiter::new(&limits),
                 cpu_budget: CpuBudget::new(DEFAULT_CORES_PER_IDENTITY),
                 redaction: None,
+                request_filter: |_, _| None,
                 classify_priority: Arc::new(|_, _| PriorityLevel::Others),
                 watches: Arc::new(Semaphore::new(limits.max_watches)),
                 limits,
@@ -122,6 +123,13 @@ impl ServerBuilder {
     #[must_use]
     pub fn redaction(mut self, redaction: RedactionFn) -> Self {
         self.server.redaction = Some(redaction);
+        self
+    }
+
+    /// Sets the function that adapts requests before they are authorized.
+    #[must_use]
+    pub fn request_filter(mut self, filter: super::RequestFilter) -> Self {
+        self.server.request_filter = filter;
         self
     }
 

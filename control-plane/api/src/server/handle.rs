@@ -13,7 +13,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use tokio::time::Instant;
 
 use super::{
-    Server,
+    Intervention, Server,
     body::Body,
     metrics::{LatencyLabels, RequestLabels},
     non_resource,
@@ -272,7 +272,7 @@ where
     }
     info.authenticated_user = authenticate(server, peer, bearer(&parts.headers))?;
     info.user = Arc::clone(&info.authenticated_user);
-    let query = Query::parse(parts.uri.query().unwrap_or_default());
+    let mut query = Query::parse(parts.uri.query().unwrap_or_default());
     query
         .duration("timeout")
         .map_err(StatusError::bad_request)?;
@@ -292,6 +292,14 @@ where
         let priority_level = (server.classify_priority)(&info.user, &info.attributes);
         info.priority_level = priority_level;
         let _share = acquire_user_permit(server, peer, info, priority_level)?;
+        match (server.request_filter)(&info.user, &info.attributes) {
+            Some(Intervention::Reject(status_error)) => return Err(status_error),
+            Some(Intervention::LimitToName(name)) => {
+                query.add_field_requirement(&format!("metadata.name={name}"));
+                info.attributes = attributes(verb, &resource, &query);
+            }
+            None => {}
+        }
         authorize_and_audit(server, info)?;
         let _place = if verb == "watch" {
             None

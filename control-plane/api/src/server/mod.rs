@@ -28,6 +28,7 @@ mod peer;
 mod priority;
 pub(crate) mod resource;
 pub(crate) mod serve;
+pub(crate) mod unconverted;
 mod user_limits;
 pub(crate) mod verb;
 pub mod version;
@@ -60,6 +61,18 @@ pub type ReadinessCheck = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// A function that returns this replica's role in one word, such as `leader`.
 pub type RoleFn = Arc<dyn Fn() -> &'static str + Send + Sync>;
+
+/// What a [`RequestFilter`] does to a request.
+pub enum Intervention {
+    /// A list or watch is limited to the object of this name, as if by a field selector.
+    LimitToName(String),
+    /// The request gets this error.
+    Reject(crate::status::StatusError),
+}
+
+/// A function that adapts the resource requests of some users before they are authorized.
+pub type RequestFilter =
+    fn(&crate::auth::UserInfo, &crate::auth::Attributes) -> Option<Intervention>;
 
 /// A function that returns, for a user who may not see all of a kind's objects, a conversion whose `read` removes the rest.
 pub type RedactionFn = Arc<dyn Fn(&UserInfo, &Kind) -> Option<Arc<dyn Conversion>> + Send + Sync>;
@@ -102,6 +115,7 @@ pub struct Server {
     user_limiter: user_limits::UserLimiter,
     cpu_budget: cpu_budget::CpuBudget,
     redaction: Option<RedactionFn>,
+    request_filter: RequestFilter,
     /// One permit for each watch that may be open.
     watches: Arc<Semaphore>,
     /// Cancelled when the server shuts down.

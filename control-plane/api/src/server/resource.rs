@@ -131,6 +131,7 @@ where
         leader: None,
         kind,
     };
+    super::unconverted::check(server, &call, info.verb)?;
     let accept = handle::header_text(&parts.headers, &header::ACCEPT);
     if call.kind.builtin {
         accept::check_media_type(accept)?;

@@ -4,6 +4,7 @@ mod cluster;
 pub(crate) mod explanation;
 mod hosted;
 pub(crate) mod inventory;
+mod policy;
 mod tenancy;
 mod topology;
 mod typed;
@@ -19,11 +20,11 @@ use evenkeel_api::{
 use evenkeel_shared::{
     binding::{ClusterResourceBinding, ResourceBinding},
     cluster::Cluster,
+    customization::ResourceInterpreterCustomization,
     openapi::Shape,
     overrides::{ClusterOverridePolicy, OverridePolicy, OverrideSpec},
     policy::{
         ClusterPropagationPolicy, ClusterTaintPolicy, ClusterTaintPolicySpec, PropagationPolicy,
-        PropagationSpec,
     },
     quota::FederatedResourceQuota,
     rebalancer::{RebalancerSpec, RebalancerStatus, WorkloadRebalancer},
@@ -52,12 +53,12 @@ pub fn kinds() -> Vec<Kind> {
     kinds.push(topology::kind());
     kinds.push(rebalancer());
     kinds.extend(tenancy::kinds());
+    kinds.extend(config());
     for kind in &mut kinds {
         let shape = shape(kind.kind);
         kind.schema = shape.as_ref().map(TypeRef::structural);
         kind.openapi = shape.as_ref().map(Packed::of_value);
     }
-    kinds.extend(config());
     kinds.extend(hosted::kinds());
     kinds.extend(inventory::profiles());
     kinds
@@ -70,8 +71,9 @@ fn shape(kind: &str) -> Option<Value> {
         Work::KIND => Work::shape(),
         ResourceBinding::KIND => ResourceBinding::shape(),
         ClusterResourceBinding::KIND => ClusterResourceBinding::shape(),
-        PropagationPolicy::KIND => PropagationPolicy::shape(),
-        ClusterPropagationPolicy::KIND => ClusterPropagationPolicy::shape(),
+        PropagationPolicy::KIND => policy::shape::<PropagationPolicy>(),
+        ClusterPropagationPolicy::KIND => policy::shape::<ClusterPropagationPolicy>(),
+        ResourceInterpreterCustomization::KIND => ResourceInterpreterCustomization::shape(),
         OverridePolicy::KIND => OverridePolicy::shape(),
         ClusterOverridePolicy::KIND => ClusterOverridePolicy::shape(),
         ClusterTaintPolicy::KIND => ClusterTaintPolicy::shape(),
@@ -170,14 +172,13 @@ fn policy() -> Vec<Kind> {
             age_column(),
         ]
     };
-    let propagation: Typed<PropagationSpec> = typed::PROPAGATION;
     let overrides: Typed<OverrideSpec> = typed::OVERRIDES;
     let taints: Typed<ClusterTaintPolicySpec> = typed::TAINTS;
     vec![
         Kind {
             short_names: &["pp"],
             columns: propagation_columns(),
-            strategy: Arc::new(propagation),
+            strategy: Arc::new(policy::PolicyStrategy),
             ..fleet_kind(
                 GROUP,
                 "v1alpha1",
@@ -190,7 +191,7 @@ fn policy() -> Vec<Kind> {
             short_names: &["cpp"],
             scope: KindScope::Cluster,
             columns: propagation_columns(),
-            strategy: Arc::new(propagation),
+            strategy: Arc::new(policy::PolicyStrategy),
             ..fleet_kind(
                 GROUP,
                 "v1alpha1",
@@ -257,12 +258,13 @@ fn rebalancer() -> Kind {
     }
 }
 
-/// Returns the kinds that karmada-agent lists at startup. Their objects are stored as written and have no effect.
+/// Returns the kinds that configure the resource interpreter. Webhook configurations are stored as written, for karmada-agent.
 fn config() -> Vec<Kind> {
     const GROUP: &str = "config.karmada.io";
     vec![
         Kind {
             short_names: &["ric"],
+            strategy: Arc::new(typed::CUSTOMIZATION),
             scope: KindScope::Cluster,
             columns: vec![
                 computed(

@@ -7,6 +7,7 @@ use evenkeel_api::{crd::Schema, kind::Strategy};
 use evenkeel_placement::{topology_spread, unsupported};
 use evenkeel_shared::{
     binding::{ResourceBindingSpec, ResourceBindingStatus},
+    customization::CustomizationSpec,
     decode,
     field::FieldError,
     openapi::Shape,
@@ -80,6 +81,14 @@ pub const PROPAGATION: Typed<PropagationSpec> = Typed {
 pub const OVERRIDES: Typed<OverrideSpec> = Typed {
     default: |_| {},
     validate: validate::override_policy,
+    warn: None,
+    status: None,
+};
+
+/// ResourceInterpreterCustomization.
+pub const CUSTOMIZATION: Typed<CustomizationSpec> = Typed {
+    default: |_| {},
+    validate: |spec, _| evenkeel_interpreter::script::validate(spec),
     warn: None,
     status: None,
 };

@@ -149,7 +149,7 @@ fn work_columns() -> Vec<Column> {
             "WHY-NOT",
             "string",
             "Why the Work is not applied, or why its pods are not running.",
-            |object, _| failure_message(object, &["Dispatching", "Applied"]),
+            |object, _| failure_message(object, &["Dispatching", "Applied", "Interpreted"]),
         ),
         age_column(),
     ]
@@ -193,7 +193,7 @@ fn binding_columns() -> Vec<Column> {
             "WHY-NOT",
             "string",
             "Why the binding is not scheduled or not fully applied, or why its pods are not running.",
-            |object, _| failure_message(object, &["Scheduled", "FullyApplied"]),
+            |object, _| failure_message(object, &["Scheduled", "FullyApplied", "Interpreted"]),
         ),
         age_column(),
     ]

@@ -113,7 +113,9 @@ fn end_reason(
     if !spec.clusters.is_empty() && target_names(spec).all(|name| observed.is_rolled_out(name)) {
         return Some(EndReason::Replaced);
     }
-    if !observed.any_rolled_out(target_names(spec)) {
+    if !observed.any_rolled_out(target_names(spec))
+        && !target_names(spec).any(|to| observed.never_reports(from, to))
+    {
         return None;
     }
     if task.suppress_deletion == Some(false) {

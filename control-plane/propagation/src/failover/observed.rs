@@ -13,8 +13,6 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::replicas::replicas;
-
 /// The clusters that became Ready so recently that their last reports may be out of date. An agent reports only changes, so
 /// no report confirms an unchanged status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -81,17 +79,32 @@ impl<'a> ObservedState<'a> {
 
     /// Returns the replica count in the manifest of a cluster's Work, unless the Work is terminating.
     pub fn desired_replicas(&self, cluster: &str) -> Option<i64> {
-        let manifest = self.work(cluster)?.spec.workload.manifests.first()?;
-        replicas(manifest).map(i64::from)
+        crate::work::replicas(self.work(cluster)?)
     }
 
     /// Returns the available replicas in a cluster, of any generation, or 0 without a report that counts.
     pub fn available(&self, cluster: &str) -> i64 {
-        let reported = self.reported(cluster);
-        let status = reported.and_then(|(_, reported)| reported.status.as_ref());
-        status.map_or(0, |status| {
-            status["availableReplicas"].as_i64().unwrap_or(0)
-        })
+        let Some((work, reported)) = self.reported(cluster) else {
+            return 0;
+        };
+        let status = reported.status.as_ref().unwrap_or(&Value::Null);
+        let counted = status["availableReplicas"].as_i64();
+        if work
+            .spec
+            .workload
+            .manifests
+            .first()
+            .and_then(evenkeel_interpreter::builtin::kind)
+            .is_some()
+        {
+            return counted.unwrap_or(0);
+        }
+        // A custom resource need not count its replicas. Its health then stands for all of them.
+        let is_healthy = work.is_applied() && reported.health == Some(Health::Healthy);
+        counted
+            .or(status["readyReplicas"].as_i64())
+            .or(crate::work::replicas(work).filter(|_| is_healthy))
+            .unwrap_or(0)
     }
 
     /// Returns the workload's health, or `None` without a Work. It is Unknown while the cluster is not Ready, and shortly after.
@@ -119,14 +132,26 @@ impl<'a> ObservedState<'a> {
         let Some(manifest) = work.spec.workload.manifests.first() else {
             return false;
         };
-        let annotations = &manifest["metadata"]["annotations"];
-        let rendered_generation = annotations[well_known::TEMPLATE_GENERATION_ANNOTATION].as_str();
-        let is_current =
-            rendered_generation.and_then(|text| text.parse().ok()) == Some(self.generation);
         reported.health == Some(Health::Healthy)
             && work.is_applied()
-            && is_current
+            && crate::work::template_generation(work) == Some(self.generation)
             && status_is_current(manifest, reported.status.as_ref(), self.generation)
+    }
+
+    /// Returns whether an object was applied in `from` and in `to`, and has a status in neither. No controller writes one for
+    /// its kind then, so it never becomes Healthy.
+    pub fn never_reports(&self, from: &str, to: &str) -> bool {
+        let is_silent = |reported: &ManifestStatus| {
+            reported.status.is_none() && reported.health == Some(Health::Unknown)
+        };
+        let last = self
+            .work(from)
+            .filter(|work| work.is_applied())
+            .and_then(|work| work.status.as_ref()?.manifest_statuses.first());
+        last.is_some_and(is_silent)
+            && self
+                .reported(to)
+                .is_some_and(|(work, reported)| work.is_applied() && is_silent(reported))
     }
 
     /// Returns whether [`Self::is_rolled_out`] holds for any of the clusters.

@@ -35,7 +35,7 @@ use self::{
 };
 use super::{binding::full_name, template::group_of};
 
-/// On a policy without selectors: the only kinds that it applies to, because its author may write no others. Each has the form
+/// On a policy with wildcards or without selectors: the only kinds that those select, because its author may write no others. Each has the form
 /// of [`qualified_kind`], and commas separate them. Only admission sets it.
 pub const KINDS_ANNOTATION: &str = "policy.evenkeel.io/limited-to-kinds";
 
@@ -45,6 +45,12 @@ pub fn qualified_kind(group: &str, kind: &str) -> String {
         "" => kind.to_owned(),
         group => format!("{kind}.{group}"),
     }
+}
+
+/// Returns whether a value of [`KINDS_ANNOTATION`] has the kind of a template.
+pub fn lists_kind(kinds: &str, template: Template<'_>) -> bool {
+    let kind = qualified_kind(group_of(template.api_version), template.kind);
+    kinds.split(',').any(|one| one == kind)
 }
 
 /// An OverridePolicy or a ClusterOverridePolicy.
@@ -156,16 +162,16 @@ pub fn closeness(policy: &Policy, template: Template<'_>) -> Option<ImplicitPrio
         return None;
     }
     let selectors = &policy.spec.resource_selectors;
+    let is_included = policy
+        .limited_to
+        .as_ref()
+        .is_none_or(|kinds| lists_kind(kinds, template));
     if selectors.is_empty() {
-        let kind = qualified_kind(group_of(template.api_version), template.kind);
-        let is_included = policy
-            .limited_to
-            .as_ref()
-            .is_none_or(|kinds| kinds.split(',').any(|one| one == kind));
         return is_included.then_some(ImplicitPriority::All);
     }
     selectors
         .iter()
+        .filter(|selector| is_included || !evenkeel_placement::claim::is_wildcard(selector))
         .filter_map(|selector| selects(selector, template))
         .max()
 }

@@ -59,6 +59,8 @@ pub enum Action {
     },
     /// The template with its new status.
     UpdateTemplateStatus(Value),
+    /// The merge patch that sets the template's claim marks.
+    MarkTemplate(Value),
 }
 
 impl Action {
@@ -73,6 +75,7 @@ impl Action {
             Self::UpdateWork { .. } => "update work",
             Self::DeleteWork { .. } => "delete work",
             Self::UpdateTemplateStatus(_) => "update template status",
+            Self::MarkTemplate(_) => "mark template",
         }
     }
 }

@@ -1,22 +1,28 @@
 //! Turns a placed binding and its Works into a plan, with the status of the binding and of the template.
 
-use evenkeel_placement::decision::Decision;
+use evenkeel_interpreter::{Aggregation, Interpreter, builtin};
+use evenkeel_placement::{
+    claim::{is_wildcard, selects_kind},
+    decision::Decision,
+};
 use evenkeel_shared::{
     binding::{AggregatedStatusItem, ResourceBinding, ResourceBindingStatus},
-    condition, job, well_known,
+    condition, job,
+    policy::StatusAggregation,
+    well_known,
 };
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::{Action, Placed, Plan, Snapshot, find_cluster, step, works::WorksPlan};
+use super::{Action, Placed, Plan, Snapshot, find_cluster, mark_template, step, works::WorksPlan};
 use crate::{
-    aggregate::aggregate,
-    events,
+    binding, events,
     failover::{
         eviction::{self, AdjustedDecision},
         graceful_eviction,
     },
-    jobs, status,
+    jobs, quota, status,
+    template::{TemplateInfo, group_of},
 };
 
 /// Starts a plan, without writes, from a decision and its eviction events.
@@ -55,7 +61,7 @@ pub(super) fn update_binding(
 /// Plans the Work writes of an unchanged binding, and the status updates of the binding and the template.
 pub(super) fn aggregate_status(
     snapshot: &Snapshot<'_>,
-    object: &Value,
+    (object, info): (&Value, &TemplateInfo),
     current: &ResourceBinding,
     adjusted: AdjustedDecision,
     works: WorksPlan,
@@ -92,27 +98,54 @@ pub(super) fn aggregate_status(
     };
     let staying = items.iter().filter(|item| counted(item)).cloned();
     let mut staying = staying.collect::<Vec<_>>();
+    let has_work = |cluster: &String| items.iter().any(|item| item.cluster_name == *cluster);
     if job::is_job(object) {
-        let has_work = |cluster: &String| items.iter().any(|item| item.cluster_name == *cluster);
         let is_undelivered = delivery.job.unassigned > 0 || !delivery.targets.iter().all(has_work);
         jobs::complete_reports(&mut staying, current, is_undelivered);
+    } else {
+        // A cluster whose Work cannot be created must not be left out of a status that says "ready".
+        let blocked = delivery
+            .errors
+            .keys()
+            .chain(&delivery.held)
+            .filter(|cluster| !has_work(cluster));
+        staying.extend(blocked.map(|cluster| AggregatedStatusItem {
+            cluster_name: cluster.clone(),
+            applied_message: delivery.errors.get(cluster).cloned().unwrap_or_default(),
+            ..AggregatedStatusItem::default()
+        }));
     }
-    if let Some(status) = aggregate(
+    let reports = status::for_aggregation(staying, &snapshot.works);
+    let aggregated = snapshot.interpreter.aggregate_status(
         object,
-        &status::for_aggregation(&staying, &current.spec),
-        now,
-    ) {
-        let mut object = object.clone();
-        object["status"] = status;
-        steps.push(step(
-            Action::UpdateTemplateStatus(object),
-            "the status of a member object changed",
-        ));
-    }
+        reports,
+        aggregation(snapshot, current, &delivery),
+    );
+    let failure = info
+        .error
+        .as_ref()
+        .or(aggregated.as_ref().err())
+        .map(ToString::to_string);
+    // Both writes are conditional on the template's version, so one plan makes only one.
+    steps.extend(match aggregated {
+        Ok(Some(status)) => {
+            let mut object = object.clone();
+            object["status"] = status;
+            Some(step(
+                Action::UpdateTemplateStatus(object),
+                "the status of a member object changed",
+            ))
+        }
+        _ => mark_template(object, current),
+    });
     let before = current.status.as_ref();
-    let problems = status::Problems::of(&snapshot.works, &delivery, |name| {
+    let mut problems = status::Problems::of(&snapshot.works, &delivery, |name| {
         find_cluster(snapshot.fleet, name)
     });
+    let failure = failure.map(|message| (well_known::REASON_SCRIPT_FAILED, message));
+    problems.interpreter = failure
+        .or(problems.interpreter)
+        .or_else(|| uninterpreted(snapshot, object, info, current));
     let status = status::render(current, &decision, items, &delivery, &problems, now);
     plan.problem_events = events::problem_events(before, &status, &problems);
     // A held eviction is reported when the condition's message changes, not on every reconcile.
@@ -137,4 +170,72 @@ pub(super) fn aggregate_status(
     }
     plan.steps = steps;
     plan
+}
+
+fn aggregation(
+    snapshot: &Snapshot<'_>,
+    binding: &ResourceBinding,
+    delivery: &status::Delivery,
+) -> Aggregation {
+    let replicas = i64::from(binding.spec.replicas);
+    let assigned = || {
+        binding
+            .spec
+            .clusters
+            .iter()
+            .map(|target| i64::from(target.replicas))
+    };
+    let mode = binding::status_aggregation(binding).or_else(|| snapshot.status_aggregation.clone());
+    let runs_all_everywhere = replicas > 0 && assigned().all(|count| count == replicas);
+    Aggregation {
+        is_duplicated: assigned().sum::<i64>() > replicas,
+        worst_of: (mode == Some(StatusAggregation::Worst) && runs_all_everywhere)
+            .then_some(replicas),
+        is_held: !delivery.held.is_empty(),
+    }
+}
+
+/// Returns the reason and the message if the policy asks for something that the interpreter cannot do for the template.
+fn uninterpreted(
+    snapshot: &Snapshot<'_>,
+    object: &Value,
+    info: &TemplateInfo,
+    binding: &ResourceBinding,
+) -> Option<(&'static str, String)> {
+    if !snapshot.ignored_dependencies.is_empty() {
+        let ignored = status::join_truncated(snapshot.ignored_dependencies.clone());
+        return Some((
+            "DependencyIgnored",
+            format!("These dependencies are not propagated: {ignored}"),
+        ));
+    }
+    let policy = &snapshot.claim.as_ref()?.spec;
+    let can_divide = snapshot.interpreter.can_divide(object);
+    // A wildcard selects many kinds that are no workloads.
+    let mut selectors = policy.resource_selectors.iter();
+    let is_named = selectors
+        .any(|one| !is_wildcard(one) && selects_kind(one, group_of(&info.api_version), &info.kind));
+    let is_workload = || {
+        is_named
+            || can_divide
+            || object["spec"]["replicas"].is_number()
+            || Interpreter::pod_template(object).is_some()
+    };
+    let is_kept_whole = info.replicas.is_some_and(|count| count > 0)
+        && !binding::is_assigned(binding)
+        && !quota::is_held(binding);
+    if is_kept_whole && builtin::kind(object).is_none() && !binding.spec.clusters.is_empty() {
+        let message = "Each cluster keeps the whole object, because dividing its replicas would delete it from a cluster. They are \
+            divided once the object or the policy's placement is edited.";
+        return Some(("DivisionPending", message.to_owned()));
+    }
+    let is_undivided = builtin::kind(object).is_none()
+        && binding::divides(&policy.placement)
+        && binding.spec.clusters.len() > 1
+        && !(can_divide && info.replicas.is_some())
+        && is_workload();
+    is_undivided.then(|| {
+        let cause = if can_divide { "the object does not set its replicas".to_owned() } else { crate::template::unknown_replicas(&info.kind) };
+        ("ReplicasUnknown", format!("The policy divides replicas, but each cluster gets the whole object, because {cause}."))
+    })
 }

@@ -26,9 +26,7 @@ pub struct Interpreted<'a> {
 
 /// Interprets the template of a snapshot.
 pub fn interpret<'a>(snapshot: &Snapshot<'a>, now: Timestamp) -> Interpreted<'a> {
-    let template = snapshot
-        .template
-        .map(|object| (object, TemplateInfo::of(object)));
+    let template = snapshot.template.zip(snapshot.interpreted_template());
     let template = template
         .filter(|(_, info)| !info.terminating && !snapshot.skipped.contains(&info.namespace));
     let is_schedulable = template.as_ref().is_some_and(|(_, info)| {
@@ -61,8 +59,8 @@ impl<'a> Interpreted<'a> {
                 Hold::Nothing
             }
         };
-        let works = works.map(|((object, _), current)| {
-            plan_works(snapshot, object, current, hold(current), now)
+        let works = works.map(|((object, info), current)| {
+            plan_works(snapshot, object, info, current, hold(current), now)
         });
         Self {
             template,

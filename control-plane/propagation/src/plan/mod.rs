@@ -29,7 +29,7 @@ pub use self::{
     schedule::{Placed, Scheduled, adjust_for_evictions, schedule},
     snapshot::{Priority, Snapshot},
 };
-use crate::{binding, quota, template::TemplateInfo};
+use crate::{binding, claim_marks, imported, quota};
 
 /// Returns the next writes for a template, whose policy [`crate::policies::activated`] has matched into the snapshot. Applying
 /// plan after plan leads to a state whose plan is empty.
@@ -51,7 +51,14 @@ pub fn render_and_aggregate(
         return match placed {
             Some(Placed { binding, .. }) => {
                 let reason = "a policy claims the template, or a workload depends on it";
-                Plan::of([step(Action::CreateBinding(binding), reason)])
+                let marks = snapshot
+                    .template
+                    .and_then(|template| mark_template(template, &binding));
+                Plan::of(
+                    [step(Action::CreateBinding(binding), reason)]
+                        .into_iter()
+                        .chain(marks),
+                )
             }
             None => Plan::of(removal::remove_works(snapshot)),
         };
@@ -60,7 +67,8 @@ pub fn render_and_aggregate(
         return Plan::of(removal::terminating(snapshot, current));
     }
     let Some((object, info)) = template.template else {
-        return Plan::of([step(Action::DeleteBinding, "the template is gone")]);
+        let deletion = step(Action::DeleteBinding, "the template is gone");
+        return Plan::of((!imported::awaits_template(current)).then_some(deletion));
     };
     if binding::has_former_owner(current, &info) {
         return Plan::of([step(Action::DeleteBinding, "the template was recreated")]);
@@ -73,15 +81,18 @@ pub fn render_and_aggregate(
         return Plan::of(released);
     }
     if placed.binding.metadata != current.metadata || placed.binding.spec != current.spec {
-        return update_binding(placed);
+        let marks = mark_template(object, &placed.binding);
+        let mut plan = update_binding(placed);
+        plan.steps.extend(marks);
+        return plan;
     }
     let works = template
         .works
         .filter(|_| placed.hold == Hold::Nothing && !quota::is_held(current))
-        .unwrap_or_else(|| plan_works(snapshot, object, current, placed.hold, template.now));
+        .unwrap_or_else(|| plan_works(snapshot, object, &info, current, placed.hold, template.now));
     aggregate_status(
         snapshot,
-        object,
+        (object, &info),
         current,
         placed.adjusted,
         works,
@@ -89,12 +100,21 @@ pub fn render_and_aggregate(
     )
 }
 
+/// Returns the step that gives a template the claim marks of its binding, if it lacks them.
+fn mark_template(template: &serde_json::Value, binding: &ResourceBinding) -> Option<PlannedAction> {
+    let patch = claim_marks::patch(template, binding)?;
+    Some(step(
+        Action::MarkTemplate(patch),
+        "the claim on the template changed",
+    ))
+}
+
 /// Schedules an existing binding without writing anything. Returns the binding as it would be, and the decision.
 pub fn dry_run(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<(ResourceBinding, Decision)> {
     let (object, _) = snapshot.template.zip(snapshot.binding.as_ref())?;
     let template = Interpreted::new(
         snapshot,
-        Some((object, TemplateInfo::of(object))),
+        Some((object, snapshot.interpreted_template()?)),
         true,
         now,
     );

@@ -1,14 +1,15 @@
 //! Places a template within the quotas of its namespace.
 
-use evenkeel_shared::{cluster::ResourceList, work::Work};
+use evenkeel_interpreter::builtin;
+use evenkeel_shared::{binding::TargetCluster, cluster::ResourceList, work::Work};
 use serde_json::Value;
 
 use super::{
     Interpreted, Placed, Snapshot, adjust_for_evictions, find_cluster, rebalance, schedule,
 };
-use crate::{binding, jobs, quota, replicas::replicas, work};
+use crate::{binding, jobs, quota, template::TemplateInfo, work, work::Renderer};
 
-/// How much of a template's change is held back because it does not fit a quota.
+/// How much of a template's change is held back, because it does not fit a quota or a script fails on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hold {
     Nothing,
@@ -19,13 +20,12 @@ pub enum Hold {
 }
 
 impl Hold {
-    /// Returns whether a cluster keeps its `current` Work instead of getting the manifest `next`. While only growth is held, a move
+    /// Returns whether a cluster keeps its `current` Work instead of getting one with `next` replicas. While only growth is held, a move
     /// still writes the Works that it needs: new ones, and those whose replicas change.
-    pub(super) fn keeps(self, current: Option<&Work>, next: &Value) -> bool {
-        let current = current.and_then(|work| work.spec.workload.manifests.first());
+    pub(super) fn keeps(self, current: Option<&Work>, next: impl FnOnce() -> Option<i64>) -> bool {
         match self {
             Self::Nothing => false,
-            Self::Growth => current.is_some_and(|current| replicas(current) == replicas(next)),
+            Self::Growth => current.is_some_and(|current| work::replicas(current) == next()),
             Self::Everything => true,
         }
     }
@@ -36,28 +36,37 @@ impl Hold {
 /// 1. A placement that fits all quotas, or that needs no more than the current one, is taken.
 /// 2. Otherwise the workload is placed with its current number of replicas, if that fits.
 /// 3. Otherwise nothing changes. This is the case if each replica requests more, or if a duplicated workload gains a cluster.
-pub fn place(snapshot: &Snapshot<'_>, template: &Interpreted<'_>) -> Option<Placed> {
+pub fn place<'a>(snapshot: &Snapshot<'a>, template: &Interpreted<'a>) -> Option<Placed> {
     let attempt = |hold| {
         Some(adjust_for_evictions(
             snapshot,
             schedule(snapshot, template, hold)?,
         ))
     };
+    if template.info().is_some_and(|info| info.error.is_some()) {
+        return attempt(Hold::Everything).map(|placed| Placed {
+            hold: Hold::Everything,
+            ..placed
+        });
+    }
     let mut placed = attempt(Hold::Nothing)?;
+    if let Some(whole) = kept_whole(snapshot, template, &placed) {
+        return place(snapshot, &whole);
+    }
     let workload = template
         .template
         .as_ref()
-        .filter(|(_, info)| info.replicas.is_some());
-    let Some((object, _)) = workload.filter(|_| !snapshot.quotas.quotas.is_empty()) else {
+        .filter(|(_, info)| info.replicas.is_some() || !info.components.is_empty());
+    let Some((object, info)) = workload.filter(|_| !snapshot.quotas.quotas.is_empty()) else {
         binding::annotate(&mut placed.binding, quota::USAGE_ANNOTATION, None);
         return Some(placed);
     };
     let before = current_usage(snapshot);
-    let mut usage = usage_of(snapshot, object, &placed);
+    let mut usage = usage_of(snapshot, object, info, &placed);
     if let Some(why) = snapshot.quotas.exceeded(&before, &usage) {
         placed = attempt(Hold::Growth)?;
         placed.hold = Hold::Growth;
-        usage = usage_of(snapshot, object, &placed);
+        usage = usage_of(snapshot, object, info, &placed);
         if !snapshot.binding.as_ref().is_some_and(binding::is_placed)
             || snapshot.quotas.exceeded(&before, &usage).is_some()
         {
@@ -86,6 +95,48 @@ pub fn place(snapshot: &Snapshot<'_>, template: &Interpreted<'_>) -> Option<Plac
     Some(placed)
 }
 
+/// Returns the template without its replicas, if they have become known and dividing them would delete the object from a cluster.
+/// An upgrade or a new script must not do that. An edit of the template or of the placement does.
+fn kept_whole<'a>(
+    snapshot: &Snapshot<'a>,
+    template: &Interpreted<'a>,
+    placed: &Placed,
+) -> Option<Interpreted<'a>> {
+    let (object, info) = template.template.as_ref()?;
+    let current = snapshot.binding.as_ref()?;
+    let became_known = info.replicas.is_some()
+        && builtin::kind(object).is_none()
+        && !binding::is_assigned(current);
+    let is_dropped = |old: &TargetCluster| {
+        placed
+            .binding
+            .spec
+            .clusters
+            .iter()
+            .all(|new| new.name != old.name)
+    };
+    let is_unedited = || {
+        current.spec.placement == placed.binding.spec.placement
+            && snapshot
+                .works
+                .values()
+                .any(|work| work::template_generation(work) == Some(info.generation))
+    };
+    (became_known && current.spec.clusters.iter().any(is_dropped) && is_unedited()).then(|| {
+        let whole = TemplateInfo {
+            replicas: None,
+            requirements: None,
+            ..info.clone()
+        };
+        Interpreted::new(
+            snapshot,
+            Some((object, whole)),
+            template.is_schedulable,
+            template.now,
+        )
+    })
+}
+
 /// Returns the usage that the workload was last granted. Without a record, it is that of its Works.
 fn current_usage(snapshot: &Snapshot<'_>) -> ResourceList {
     let Some(current) = &snapshot.binding else {
@@ -105,15 +156,23 @@ fn usage_of_work(snapshot: &Snapshot<'_>, cluster: &str) -> ResourceList {
         .works
         .get(cluster)
         .and_then(|work| work.spec.workload.manifests.first());
-    manifest.map(quota::usage_of_manifest).unwrap_or_default()
+    manifest
+        .map(|manifest| quota::usage_of_manifest(&snapshot.interpreter, manifest))
+        .unwrap_or_default()
 }
 
 /// Returns the usage of a template in the clusters of a binding.
-fn usage_of(snapshot: &Snapshot<'_>, template: &Value, placed: &Placed) -> ResourceList {
+fn usage_of(
+    snapshot: &Snapshot<'_>,
+    template: &Value,
+    info: &TemplateInfo,
+    placed: &Placed,
+) -> ResourceList {
     let mut usage = ResourceList::new();
     if jobs::is_finished(template) {
         return usage;
     }
+    let renderer = Renderer::new(template, info, &snapshot.interpreter, &snapshot.overrides);
     let mut binding = placed.binding.clone();
     rebalance::cancel(&mut binding);
     for target in &binding.spec.clusters {
@@ -121,12 +180,16 @@ fn usage_of(snapshot: &Snapshot<'_>, template: &Value, placed: &Placed) -> Resou
             continue;
         };
         // A Work stays as it is if its overrides fail, or if it is held back.
-        let manifest = work::overridden(template, &binding.spec, cluster, &snapshot.overrides);
+        let manifest = renderer.overridden(&binding, cluster);
         let current = snapshot.works.get(&target.name);
-        let manifest = manifest.filter(|manifest| !placed.hold.keeps(current, manifest));
+        let manifest = manifest.filter(|manifest| {
+            !placed
+                .hold
+                .keeps(current, || renderer.replicas_in(manifest))
+        });
         let used = manifest.map_or_else(
             || usage_of_work(snapshot, &target.name),
-            |manifest| quota::usage_of_manifest(&manifest),
+            |manifest| quota::usage_of_manifest(&snapshot.interpreter, &manifest),
         );
         quota::add(&mut usage, &used);
     }

@@ -18,7 +18,7 @@ use crate::{
     binding,
     binding::Claim,
     failover::{eviction, eviction::AdjustedDecision, observed::ObservedState},
-    jobs, lazy,
+    imported, jobs, lazy,
     template::TemplateInfo,
 };
 
@@ -42,6 +42,8 @@ enum Source<'a> {
         evictions: evictions::PendingEvictions,
         rebalance: RebalanceState,
         placement_changed: bool,
+        /// Whether the replicas are known, and from something other than a built-in rule.
+        has_custom_replicas: bool,
     },
     /// The workload stays where it is.
     Unchanged,
@@ -72,13 +74,19 @@ pub fn schedule<'a>(
         now: template.now,
     };
     let current = snapshot.binding.as_ref();
+    let awaited = current.and_then(|binding| imported::awaited(snapshot, binding));
     let stays = current.filter(|binding| {
         binding::is_bound_to(binding, info)
             && (snapshot.undecodable_policy.is_some() || binding::is_placed(binding))
-            && (snapshot.claim.is_none() || snapshot.template.is_some_and(jobs::is_finished))
+            && (snapshot.claim.is_none()
+                || awaited.is_some()
+                || snapshot.template.is_some_and(jobs::is_finished))
     });
     let ((binding, decision), source) = match (stays, &snapshot.claim) {
-        (Some(current), _) => (keep_placement(snapshot, info, current), Source::Unchanged),
+        (Some(current), _) => (
+            keep_placement(snapshot, info, current, awaited),
+            Source::Unchanged,
+        ),
         (None, Some(claim)) => {
             return Some(schedule_claimed(snapshot, info, claim, observed, hold));
         }
@@ -105,12 +113,20 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
         source,
     } = scheduled;
     let failover = snapshot.failover;
+    let assigned = match source {
+        Source::Policy {
+            has_custom_replicas,
+            ..
+        } if decision.scheduled => Some(has_custom_replicas),
+        _ => None,
+    };
     let adjusted = match source {
         Source::Policy {
             scheduler,
             evictions,
             rebalance,
             placement_changed,
+            ..
         } => {
             let adjusted = evictions::adjust(
                 &mut binding,
@@ -137,11 +153,17 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
         .spec
         .clusters
         .clone_from(&adjusted.decision.clusters);
+    if let Some(is_known) = assigned {
+        binding::record_assignment(&mut binding, is_known);
+    }
     binding::set_affinity_in_use(&mut binding, &adjusted.decision.affinity_name);
     binding.spec.required_by.clone_from(&snapshot.required_by);
     snapshot.inherited.apply(&mut binding.spec);
     record_preserved(snapshot, &mut binding);
     binding::annotate(&mut binding, UNNEEDED_ANNOTATION, None);
+    if adjusted.decision.reason != imported::AWAITING_TAKEOVER {
+        binding::annotate(&mut binding, imported::ANNOTATION, None);
+    }
     if let Some(template) = snapshot.template {
         jobs::record(&mut binding, template, &snapshot.works);
     }
@@ -173,6 +195,7 @@ fn schedule_claimed<'a>(
     {
         binding.spec.replicas = current.spec.replicas;
         if hold == Hold::Everything {
+            binding.spec.components.clone_from(&current.spec.components);
             binding
                 .spec
                 .replica_requirements
@@ -207,6 +230,13 @@ fn schedule_claimed<'a>(
             evictions,
             rebalance,
             placement_changed,
+            has_custom_replicas: info.replicas.is_some()
+                // A held workload is scheduled with the binding's replicas, which are zero if they were unknown.
+                && (hold == Hold::Nothing || current.is_some_and(binding::is_assigned))
+                && snapshot
+                    .template
+                    .and_then(evenkeel_interpreter::builtin::replicas::replicas)
+                    .is_none(),
         },
     }
 }
@@ -227,35 +257,39 @@ fn follows_dependents() -> Decision {
 const UNREADABLE_POLICY: &str = "PolicyUnreadable";
 
 /// Keeps the current placement, because the policy was deleted, does not select the template or cannot be decoded, or because
-/// a Job has finished. The clusters and their replica counts stay until the template is deleted or a policy claims it.
+/// a Job has finished or the binding was imported. The clusters and their replica counts stay until the template is deleted or a policy claims it.
 fn keep_placement(
     snapshot: &Snapshot<'_>,
     info: &TemplateInfo,
     current: &ResourceBinding,
+    awaited: Option<String>,
 ) -> (ResourceBinding, Decision) {
-    let is_claimed = snapshot.undecodable_policy.is_some() || snapshot.claim.is_some();
+    let is_claimed =
+        snapshot.undecodable_policy.is_some() || awaited.is_some() || snapshot.claim.is_some();
     let mut binding = binding::with_current_placement(info, current, is_claimed);
     if let Some(claim) = &snapshot.claim {
         binding.spec.preserve_resources_on_deletion = claim.spec.preserve_resources_on_deletion;
     }
     rebalance::cancel(&mut binding);
-    let (reason, message) = match &snapshot.undecodable_policy {
-        Some(policy) => (
+    let scheduled = snapshot.undecodable_policy.is_none() && awaited.is_none();
+    let (reason, message) = match (&snapshot.undecodable_policy, awaited) {
+        (None, Some(awaited)) => (imported::AWAITING_TAKEOVER, awaited),
+        (Some(policy), _) => (
             UNREADABLE_POLICY,
             format!("Failed to decode policy {policy}; the placement is kept."),
         ),
-        None if is_claimed => (
+        _ if is_claimed => (
             reason::SUCCESS,
             "The Job has finished and is not scheduled again.".to_owned(),
         ),
-        None => (
+        _ => (
             reason::SUCCESS,
             "No policy claims the template; its last placement is kept.".to_owned(),
         ),
     };
     let decision = Decision {
         clusters: decision::remaining_clusters(&binding.spec, snapshot.fleet),
-        scheduled: snapshot.undecodable_policy.is_none(),
+        scheduled,
         reason,
         message,
         affinity_name: binding::affinity_in_use(current).to_owned(),

@@ -3,6 +3,7 @@
 use std::{borrow::Cow, sync::Arc};
 
 use evenkeel_placement::{
+    capacity,
     decision::{
         self, Decision, SchedulingRequest, WaitReason, balance::Balance, cells::PodTemplateInfo,
     },
@@ -10,6 +11,7 @@ use evenkeel_placement::{
 };
 use evenkeel_shared::{
     binding::{GracefulEvictionTask, ResourceBinding, ResourceBindingSpec},
+    placement::SpreadField,
     well_known,
     work::CellPods,
 };
@@ -19,7 +21,7 @@ use super::{Hold, Priority, Snapshot};
 use crate::{
     binding,
     failover::{PLACEMENT_PRODUCER, taint_eviction},
-    jobs, quota, status,
+    imported, jobs, quota, status,
     template::TemplateInfo,
 };
 
@@ -53,6 +55,32 @@ fn without_placement_tasks(spec: &ResourceBindingSpec) -> Cow<'_, ResourceBindin
     let mut spec = spec.clone();
     spec.graceful_eviction_tasks.retain(|task| !own(task));
     Cow::Owned(spec)
+}
+
+/// For a workload with components that goes to one cluster, leaves out the clusters that cannot hold all components together.
+/// Also returns their number.
+fn with_capacity_for_components<'a>(
+    spec: &ResourceBindingSpec,
+    fleet: Cow<'a, [Arc<ClusterView>]>,
+) -> (Cow<'a, [Arc<ClusterView>]>, usize) {
+    let mut constraints = spec
+        .placement
+        .iter()
+        .flat_map(|placement| &placement.spread_constraints);
+    let is_single = constraints
+        .any(|one| one.spread_by_field == Some(SpreadField::Cluster) && one.max_groups == Some(1));
+    if spec.components.is_empty() || !is_single {
+        return (fleet, 0);
+    }
+    let fits = |cluster: &&Arc<ClusterView>| {
+        spec.clusters
+            .iter()
+            .any(|target| target.name == cluster.name)
+            || capacity::sets(cluster.resources.as_deref(), &spec.components) > 0
+    };
+    let fitting: Vec<_> = fleet.iter().filter(fits).cloned().collect();
+    let too_small = fleet.len() - fitting.len();
+    (fitting.into(), too_small)
 }
 
 /// Schedules the real and the trial bindings of one template.
@@ -90,9 +118,12 @@ impl<'a> Scheduler<'a> {
         Self {
             pod,
             pod_cells: pod_cells.collect(),
-            blocker: match hold {
-                Hold::Everything => Some((quota::QUOTA_EXCEEDED, "a quota is exceeded".to_owned())),
-                Hold::Nothing | Hold::Growth => blocker(snapshot),
+            blocker: match (&info.error, hold) {
+                (Some(error), _) => Some((well_known::REASON_SCRIPT_FAILED, error.to_string())),
+                (None, Hold::Everything) => {
+                    Some((quota::QUOTA_EXCEEDED, "a quota is exceeded".to_owned()))
+                }
+                (None, Hold::Nothing | Hold::Growth) => blocker(snapshot),
             },
             snapshot,
             now,
@@ -107,6 +138,10 @@ impl<'a> Scheduler<'a> {
     ) -> T {
         let status = binding.status.as_ref();
         let seen = status.map(status::reported_replicas).unwrap_or_default();
+        let mut spec = without_placement_tasks(&binding.spec);
+        if let Some(uid) = binding::annotation(binding, imported::FORMER_UID_ANNOTATION) {
+            uid.clone_into(&mut spec.to_mut().resource.uid);
+        }
         evaluate(SchedulingRequest {
             affinity_in_use: binding::affinity_in_use(binding),
             fresh: binding::is_reschedule_requested(binding),
@@ -120,7 +155,7 @@ impl<'a> Scheduler<'a> {
                 .as_ref()
                 .map(|(reason, why)| WaitReason { reason, why }),
             accounted: self.snapshot.explain,
-            ..SchedulingRequest::of(&without_placement_tasks(&binding.spec))
+            ..SchedulingRequest::of(&spec)
         })
     }
 
@@ -139,7 +174,16 @@ impl<'a> Scheduler<'a> {
     /// Chooses the clusters of a binding, and divides its replicas.
     pub fn schedule(&self, binding: &ResourceBinding) -> Decision {
         let (snapshot, spec, fleet) = (self.snapshot, &binding.spec, self.fleet(binding));
+        let (fleet, too_small) = with_capacity_for_components(spec, fleet);
         let mut decision = self.with_request(binding, |request| decision::decide(request, &fleet));
+        if too_small > 0 && !decision.scheduled && self.blocker.is_none() {
+            // Unlike NoClusterFit, this reason is retried when capacity is freed.
+            decision.reason = decision::reason::UNSCHEDULABLE;
+            decision.message = format!(
+                "{} {too_small} cluster(s) lack the capacity for all components.",
+                decision.message
+            );
+        }
         let restricted = snapshot.restrictions.describe(snapshot.fleet, spec);
         if !decision.scheduled && !restricted.is_empty() {
             if fleet.is_empty() && decision.reason == decision::reason::NO_CLUSTER_FIT {

@@ -5,11 +5,13 @@ use std::{
     sync::Arc,
 };
 
+use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::{
     fleet::ClusterView, reservations::OtherWorkloads, topology_spread::defaults::Defaults,
 };
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding},
+    policy::StatusAggregation,
     work::Work,
 };
 use serde_json::Value;
@@ -21,6 +23,7 @@ use crate::{
     quota::Quotas,
     restriction::Restrictions,
     skipped::SkippedNamespaces,
+    template::TemplateInfo,
 };
 
 /// The state that the planner reads for one template, at one moment.
@@ -28,6 +31,12 @@ use crate::{
 pub struct Snapshot<'a> {
     /// The template, or `None` if it was deleted.
     pub template: Option<&'a Value>,
+    /// The interpreter of the template's kind.
+    pub interpreter: Interpreter,
+    /// The dependencies of the template that are not propagated, each with the reason.
+    pub ignored_dependencies: Vec<String>,
+    /// The `statusAggregation` of policies that have none.
+    pub status_aggregation: Option<StatusAggregation>,
     /// The policy that claims the template.
     pub claim: Option<Claim>,
     /// The name of the claiming policy, if that policy cannot be decoded.
@@ -74,6 +83,22 @@ pub struct Snapshot<'a> {
     pub others: OtherWorkloads,
     /// Whether the scheduler records an explanation of its decision.
     pub explain: bool,
+}
+
+impl Snapshot<'_> {
+    /// Returns whether `propagateDeps` is set in the template's policy or, without a policy, in its binding.
+    pub fn propagates_dependencies(&self) -> bool {
+        crate::binding::propagates_dependencies(self.claim.as_ref(), self.binding.as_ref())
+    }
+
+    /// Returns the template with its scheduling inputs.
+    pub(super) fn interpreted_template(&self) -> Option<TemplateInfo> {
+        Some(TemplateInfo::interpreted(
+            self.template?,
+            &self.interpreter,
+            self.propagates_dependencies(),
+        ))
+    }
 }
 
 /// The scheduling priority from a policy's `schedulePriority`.

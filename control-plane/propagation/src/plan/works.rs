@@ -17,12 +17,10 @@ use super::{
 use crate::{
     failover::{graceful_eviction, handover, handover::Handover, observed::ObservedState},
     jobs,
-    prune::prune,
-    replicas::replicas,
     status::Delivery,
-    template::group_of,
+    template::{TemplateInfo, group_of},
     work,
-    work::WorkParams,
+    work::{Renderer, WorkParams},
 };
 
 /// The planned writes to a binding's Works, and the resulting delivery state.
@@ -36,6 +34,7 @@ pub(super) struct WorksPlan {
 pub(super) fn plan_works(
     snapshot: &Snapshot<'_>,
     template: &Value,
+    info: &TemplateInfo,
     binding: &ResourceBinding,
     hold: Hold,
     now: Timestamp,
@@ -50,9 +49,10 @@ pub(super) fn plan_works(
     };
     let rules = snapshot.failover.rules;
     let overrides = &snapshot.overrides;
+    let renderer = Renderer::new(template, info, &snapshot.interpreter, overrides);
     let overridden = |target: &TargetCluster| {
         let view = find_cluster(snapshot.fleet, &target.name).filter(|_| !overrides.is_empty())?;
-        replicas(&work::overridden(template, &binding.spec, view, overrides)?).map(i64::from)
+        renderer.replicas_in(&renderer.overridden(binding, view)?)
     };
     let pending_handover = handover::handover(&binding.spec, observed, rules, overridden);
     let requested = with_handover(binding, &pending_handover);
@@ -82,9 +82,6 @@ pub(super) fn plan_works(
     let unique = names::unique_name(group, &resource.kind, &resource.namespace, &resource.name);
     let is_karmada_name_valid = names::is_valid(&karmada_name);
     let waits = graceful_eviction::waits_for_purge(&binding.spec, observed, rules);
-    // Prune once, because the result is the same for hundreds of clusters.
-    let mut pruned = template.clone();
-    prune(&mut pruned);
     for &cluster in &targets {
         let current = snapshot.works.get(cluster);
         // A Work that is being evicted is not updated. With `purgeMode: Directly`, new Works wait until the old one is gone.
@@ -112,14 +109,11 @@ pub(super) fn plan_works(
             completions: job.completions.get(cluster).copied(),
             current,
         };
-        let mut work = match work::render(
-            &template["metadata"],
-            &pruned,
-            &requested,
-            view,
-            &snapshot.overrides,
-            slot,
-        ) {
+        let rendered = info.error.clone().map_or_else(
+            || renderer.render(&requested, view, slot),
+            |error| Err(error.into()),
+        );
+        let mut work = match rendered {
             Ok(work) => work,
             Err(error) => {
                 // Keep the existing Work, because an outdated manifest is safer than a wrong one.
@@ -145,13 +139,7 @@ pub(super) fn plan_works(
                 );
                 continue;
             }
-            if work
-                .spec
-                .workload
-                .manifests
-                .iter()
-                .any(|manifest| hold.keeps(current, manifest))
-            {
+            if hold.keeps(current, || work::replicas(&work)) {
                 held.insert(cluster);
                 continue;
             }

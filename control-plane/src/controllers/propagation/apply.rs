@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_api::{kind::Kind, loopback::Preconditions, status::StatusError};
 use evenkeel_propagation::plan::{Action, Snapshot};
-use evenkeel_shared::{names, work::Work};
+use evenkeel_shared::{names, well_known, work::Work};
 use serde_json::Value;
 
 use super::{Controller, encode, keys::BindingKeys};
@@ -51,6 +51,29 @@ impl Controller {
             }
             Action::CreateWork { .. } | Action::UpdateWork { .. } | Action::DeleteWork { .. } => {
                 self.apply_work_action(action, &snapshot.works).await
+            }
+            Action::MarkTemplate(patch) => {
+                let name = snapshot
+                    .template
+                    .and_then(|template| template["metadata"]["name"].as_str())
+                    .unwrap_or_default();
+                let patched = self
+                    .client
+                    .patch_merge(
+                        kind,
+                        namespace,
+                        name,
+                        None,
+                        &patch,
+                        well_known::CONTROL_PLANE_MANAGER,
+                    )
+                    .await;
+                // After a conflict the template's watch event brings the next attempt. A template that today's validation rejects
+                // is propagated without marks.
+                if let Err(failure) = patched {
+                    tracing::debug!(template = name, error = %failure.message, "failed to set the claim marks");
+                }
+                Ok(())
             }
             Action::UpdateTemplateStatus(template) => {
                 self.client.replace_status(kind, namespace, template).await

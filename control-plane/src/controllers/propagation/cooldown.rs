@@ -1,5 +1,7 @@
 //! Per-template cooldown: nine times the last planning time, at most 500 ms. Without it, each Work status update of a template
 //! in hundreds of clusters would trigger a full reconcile.
+//!
+//! A script that exceeds a limit starts a cooldown of its whole kind, so that many such templates cannot occupy the controller.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -18,6 +20,11 @@ const MAX_COOLDOWN: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub struct Cooldowns(Mutex<HashMap<TemplateKey, Instant>>);
 
+/// Returns the key that stands for a template's kind. No template has an empty name.
+fn kind_key(key: &TemplateKey) -> TemplateKey {
+    TemplateKey::new(key.resource.clone(), None, "")
+}
+
 impl Cooldowns {
     /// Starts a template's cooldown after planning that took `took`.
     pub fn start(&self, key: &TemplateKey, took: Duration) {
@@ -33,6 +40,16 @@ impl Cooldowns {
 
     /// Returns the remaining cooldown of a template.
     pub fn remaining(&self, key: &TemplateKey) -> Option<Duration> {
+        self.remaining_of(key)
+            .or_else(|| self.remaining_of(&kind_key(key)))
+    }
+
+    /// Starts the cooldown of all templates of a template's kind.
+    pub fn start_for_kind(&self, key: &TemplateKey, took: Duration) {
+        self.start(&kind_key(key), took);
+    }
+
+    fn remaining_of(&self, key: &TemplateKey) -> Option<Duration> {
         let mut cooldowns = self.0.lock();
         let remaining = cooldowns
             .get(key)?

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_api::status::StatusError;
+use evenkeel_interpreter::Interpreter;
 use evenkeel_propagation::{
-    binding::{Claim, InheritedSettings, is_bound_to},
-    dependencies::dependencies,
+    binding::{InheritedSettings, is_bound_to, propagates_dependencies},
     failover::graceful_eviction,
-    template::{TemplateInfo, group_of},
+    template::TemplateInfo,
 };
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding, TargetCluster},
@@ -35,32 +35,6 @@ pub(super) fn crds() -> Resource {
 }
 
 impl Controller {
-    /// Returns a template's dependencies if `propagateDeps` is set in its policy or, without a policy, in its binding.
-    pub(super) fn propagated_dependencies(
-        &self,
-        template: Option<&Value>,
-        claim: Option<&Claim>,
-        current: Option<&ResourceBinding>,
-    ) -> BTreeSet<TemplateKey> {
-        let template = template.filter(|_| propagates_dependencies(claim, current));
-        template
-            .map(|object| self.references_of(object))
-            .unwrap_or_default()
-    }
-
-    fn references_of(&self, object: &Value) -> BTreeSet<TemplateKey> {
-        let table = self.registry.table();
-        let named = dependencies(object).into_iter().flatten();
-        named
-            .filter(|dependency| !dependency.name.is_empty())
-            .filter_map(|dependency| {
-                let kind = table.find_kind(group_of(dependency.api_version), dependency.kind)?;
-                let namespace = Some(dependency.namespace.as_str());
-                Some(Key::new(kind.resource(), namespace, &dependency.name))
-            })
-            .collect()
-    }
-
     /// Returns the dependents of a template. Those that its binding `current` lists are read too: after a start the index of
     /// dependencies is incomplete, and a former dependent may still have old pods.
     pub(super) fn dependents(
@@ -109,7 +83,8 @@ impl Controller {
             if !propagates_dependencies(claim.policy(), Some(&binding)) {
                 continue;
             }
-            let clusters = if self.references_of(&workload).contains(key) {
+            let (_, interpreter) = self.interpreter(kind, &workload);
+            let clusters = if self.may_reference(&interpreter, &workload, key) {
                 clusters_of(&binding)
             } else {
                 let works = self.works(&keys)?.own;
@@ -119,7 +94,7 @@ impl Controller {
                 clusters.retain(|target| {
                     works
                         .get(&target.name)
-                        .is_some_and(|work| self.may_still_use(work, key))
+                        .is_some_and(|work| self.may_still_use(&interpreter, work, key))
                 });
                 found
                     .rollouts
@@ -144,10 +119,26 @@ impl Controller {
         Ok(found)
     }
 
+    /// Returns whether an object references a former or current dependency. While a script fails, it counts as doing so.
+    fn may_reference(
+        &self,
+        interpreter: &Interpreter,
+        object: &Value,
+        dependency: &TemplateKey,
+    ) -> bool {
+        let references = self.references_of(interpreter, object).ok();
+        references.is_none_or(|references| references.keys.contains(dependency))
+    }
+
     /// Returns whether pods of a Work may still use a dependency that the template no longer names.
-    fn may_still_use(&self, work: &Work, dependency: &TemplateKey) -> bool {
+    fn may_still_use(
+        &self,
+        interpreter: &Interpreter,
+        work: &Work,
+        dependency: &TemplateKey,
+    ) -> bool {
         let mut manifests = work.spec.workload.manifests.iter();
-        manifests.any(|manifest| self.references_of(manifest).contains(dependency))
+        manifests.any(|manifest| self.may_reference(interpreter, manifest, dependency))
             || !is_rolled_out(work)
     }
 
@@ -185,11 +176,6 @@ impl Controller {
         }
         Ok(found)
     }
-}
-
-fn propagates_dependencies(claim: Option<&Claim>, current: Option<&ResourceBinding>) -> bool {
-    let from_binding = current.is_some_and(|binding| binding.spec.propagate_deps);
-    claim.map_or(from_binding, |claim| claim.spec.propagate_deps)
 }
 
 fn target(cluster: &str) -> TargetCluster {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use evenkeel_placement::{selector::Requirements, topology_spread::Labels};
-use evenkeel_propagation::{binding::Claim, overrides, template::TemplateInfo};
+use evenkeel_propagation::{binding::Claim, overrides, template, template::TemplateInfo};
 use evenkeel_store::{ListQuery, Scope};
 use serde::Deserialize;
 
@@ -49,14 +49,12 @@ impl Controller {
     }
 
     /// Returns whether a Service selects the template's pods. It is checked only if default spread constraints depend on it.
-    pub(super) fn is_selected_by_service(&self, info: &TemplateInfo, claim: &Claim) -> bool {
+    pub(super) fn is_selected_by_service(&self, object: &serde_json::Value, claim: &Claim) -> bool {
         let placement = &claim.spec.placement;
         let uses_defaults = placement.inherit_topology_spread_constraints
             && placement.topology_spread_constraints.is_empty();
-        let pod = info.pod.as_ref();
-        let Some(pod) =
-            pod.filter(|pod| uses_defaults && !pod.selected && pod.constraints.is_empty())
-        else {
+        let pod = uses_defaults.then(|| template::pod(object)).flatten();
+        let Some(pod) = pod.filter(|pod| !pod.selected && pod.constraints.is_empty()) else {
             return false;
         };
         let table = self.registry.table();
@@ -70,7 +68,10 @@ impl Controller {
                 !selector.is_empty() && Requirements::of_pairs(&selector).matches(&pod.labels)
             })
         };
-        let scope = Scope::namespace(services.resource(), &info.namespace);
+        let scope = Scope::namespace(
+            services.resource(),
+            object["metadata"]["namespace"].as_str().unwrap_or_default(),
+        );
         let found = self.store.list(&scope, &ListQuery::default(), &selects);
         found.is_ok_and(|found| !found.objects.is_empty())
     }

@@ -19,6 +19,7 @@ mod namespace;
 mod notices;
 pub mod policy_cache;
 mod quota_ledger;
+mod references;
 mod reservations;
 mod snapshot;
 mod unschedulable;
@@ -49,7 +50,9 @@ use evenkeel_propagation::{
     skipped::SkippedNamespaces,
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
-use evenkeel_shared::{binding::ResourceBinding, condition, names, well_known};
+use evenkeel_shared::{
+    binding::ResourceBinding, condition, names, policy::StatusAggregation, well_known,
+};
 use evenkeel_store::{Key, Resource, Store};
 use futures::StreamExt;
 use parking_lot::{Mutex, RwLock};
@@ -70,7 +73,7 @@ use self::{
 };
 use super::cluster::controller::Kinds;
 use crate::{
-    cache::{fleet::Fleet, restrictions::RestrictionCache},
+    cache::{fleet::Fleet, interpreters::Interpreters, restrictions::RestrictionCache},
     clock,
     clock::Stopwatch,
 };
@@ -97,6 +100,9 @@ pub struct Controller {
     policies: PolicyCache<Policy>,
     overrides: PolicyCache<overrides::Policy>,
     restrictions: RestrictionCache,
+    interpreters: Interpreters,
+    /// The `statusAggregation` of policies that have none.
+    status_aggregation: StatusAggregation,
     quota_ledger: Mutex<QuotaLedger>,
     index: Index,
     dependencies: DependencyIndex,
@@ -164,7 +170,8 @@ impl evenkeel_runtime::Controller for Controller {
         match outcome {
             Ok(None) => ReconcileResult::Done,
             Ok(Some(after)) => ReconcileResult::RequeueAfter(after),
-            Err(failure) if failure.reason == "Conflict" => {
+            // The index of Works can lag behind a create.
+            Err(failure) if matches!(failure.reason, "Conflict" | "AlreadyExists") => {
                 tracing::debug!(template = ?key, error = %failure.message, "write conflict, requeueing");
                 ReconcileResult::RequeueAfter(CONFLICT_RETRY_DELAY)
             }
@@ -220,6 +227,8 @@ impl Controller {
             policies: PolicyCache::default(),
             overrides: PolicyCache::default(),
             restrictions: RestrictionCache::default(),
+            interpreters: Interpreters::default(),
+            status_aggregation: StatusAggregation::Sum,
             quota_ledger: Mutex::default(),
             index: Index::default(),
             dependencies: DependencyIndex::default(),
@@ -251,6 +260,13 @@ impl Controller {
     #[must_use]
     pub fn with_skipped_namespaces(mut self, skipped: SkippedNamespaces) -> Self {
         self.skipped = skipped;
+        self
+    }
+
+    /// Sets the `statusAggregation` of policies that have none.
+    #[must_use]
+    pub fn with_status_aggregation(mut self, status_aggregation: StatusAggregation) -> Self {
+        self.status_aggregation = status_aggregation;
         self
     }
 
@@ -304,6 +320,7 @@ impl Controller {
             watch = Stopwatch::start();
         };
         let ReconcileInputs {
+            kind,
             template,
             keys: place,
             deferred,
@@ -312,6 +329,7 @@ impl Controller {
             changes,
             rest,
         } = self.read_inputs(kind, key)?;
+        let kind = &kind;
         if self
             .rollouts
             .set(key, &rollouts)
@@ -323,10 +341,7 @@ impl Controller {
         }
         let mut snapshot: Snapshot<'_> = rest;
         self.update_waiting(key, snapshot.priority.value(), snapshot.binding.as_ref());
-        let (claim, binding) = (snapshot.claim.as_ref(), snapshot.binding.as_ref());
-        let dependencies = self.propagated_dependencies(template.as_ref(), claim, binding);
-        self.queue
-            .add_all(self.dependencies.set(key, &dependencies));
+        snapshot.ignored_dependencies = self.track_dependencies(key, template.as_ref(), &snapshot);
         let (failover, warm_up_left) = self.eviction_gate.state();
         let now = clock::now();
         snapshot.template = template.as_ref();
@@ -348,6 +363,9 @@ impl Controller {
             }
         }
         self.cooldowns.start(key, started_at.elapsed());
+        if snapshot.interpreter.exceeded_limit() {
+            self.cooldowns.start_for_kind(key, started_at.elapsed());
+        }
         let Plan {
             steps,
             evictions: moves,

@@ -3,9 +3,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use evenkeel_api::status::StatusError;
-use evenkeel_propagation::{
-    events::TemplateEvent, plan::Snapshot, replicas::replicas, skipped, template::is_volume,
-};
+use evenkeel_interpreter::{Interpreter, builtin};
+use evenkeel_propagation::{events::TemplateEvent, plan::Snapshot, skipped, template::is_volume};
 use evenkeel_shared::{condition, names, well_known, work::Work};
 use evenkeel_store::{Key, Object};
 use jiff::Timestamp;
@@ -134,17 +133,22 @@ impl Controller {
                     "The policy {policy} is Lazy, and propagates this object when the object is next edited."
                 ),
             ),
-            (None, None, None) if has_pods(template) && !snapshot.fleet.is_empty() => {
+            (None, None, None)
+                if has_pods(template) && (is_hook(template) || !snapshot.fleet.is_empty()) =>
+            {
                 let created: Timestamp = metadata["creationTimestamp"].as_str()?.parse().ok()?;
                 let age = now.as_second() - created.as_second();
                 if !UNSELECTED_AGE.contains(&age) {
                     let left = u64::try_from(UNSELECTED_AGE.start - age).ok();
                     return left.map(Duration::from_secs);
                 }
-                TemplateEvent::normal(
-                    "NoPolicy",
-                    "No PropagationPolicy or ClusterPropagationPolicy selects this workload, so it runs in no cluster.",
-                )
+                let message = "No PropagationPolicy or ClusterPropagationPolicy selects this workload, so it runs in no cluster.";
+                if is_hook(template) {
+                    let hint = "It is a hook, and the release waits for it to finish. Create the policy before the release.";
+                    TemplateEvent::warning("NoPolicy", &format!("{message} {hint}"))
+                } else {
+                    TemplateEvent::normal("NoPolicy", message)
+                }
             }
             _ => return None,
         };
@@ -198,7 +202,15 @@ impl Controller {
 }
 
 fn has_pods(template: &Value) -> bool {
-    replicas(template).is_some() || template["kind"] == "DaemonSet" || template["kind"] == "CronJob"
+    Interpreter::pod_template(template).is_some()
+        || matches!(builtin::kind(template), Some("DaemonSet" | "CronJob"))
+}
+
+/// Returns whether a template is a hook of Helm or Argo CD, which waits for it to finish.
+fn is_hook(template: &Value) -> bool {
+    ["helm.sh/hook", "argocd.argoproj.io/hook"]
+        .iter()
+        .any(|key| template["metadata"]["annotations"][key].is_string())
 }
 
 fn left_behind(work: &Work) -> Option<LeftBehind> {

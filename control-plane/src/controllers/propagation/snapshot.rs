@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use evenkeel_api::{kind::Kind, status::StatusError};
+use evenkeel_interpreter::Interpreter;
 use evenkeel_propagation::{
     binding::Claim,
     plan::{Priority, Snapshot},
@@ -15,10 +16,12 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Controller, decode, index::TemplateKey, keys::BindingKeys};
-use crate::cache::{fleet::Views, quotas};
+use crate::cache::{fleet::Views, interpreters::stored_kind, quotas};
 
 /// The inputs of one reconcile. It owns the data that the [`Snapshot`] borrows.
 pub(super) struct ReconcileInputs {
+    /// The template's kind, in the version in which it is stored.
+    pub kind: Arc<Kind>,
     pub template: Option<Value>,
     pub keys: BindingKeys,
     /// The `Lazy` policy that waits for an edit of the template.
@@ -43,9 +46,13 @@ impl Controller {
             Some(object) => Some(decode::<Value>(&object.json)?),
             None => None,
         };
+        let (kind, interpreter) = match &template {
+            Some(template) => self.interpreter(kind, template),
+            None => (Arc::clone(kind), Interpreter::default()),
+        };
         let info = template.as_ref().map(TemplateInfo::of);
         let overrides = info.as_ref().map(|info| self.matching_overrides(info));
-        let (keys, binding) = self.locate(kind, key)?;
+        let (keys, binding) = self.locate(&kind, key)?;
         let both = template.as_ref().zip(info.as_ref());
         let claimed = both.map(|(object, info)| {
             self.policies
@@ -58,10 +65,10 @@ impl Controller {
             Some(Ok(ClaimState::Unclaimed)) | None => (None, None, None),
         };
         let awaited = claim.as_ref().map(|claim| self.missing_overrides(claim));
-        let served = info
+        let served = template
             .as_ref()
             .zip(claim.as_ref())
-            .is_some_and(|(info, claim)| self.is_selected_by_service(info, claim));
+            .is_some_and(|(template, claim)| self.is_selected_by_service(template, claim));
         let priority = claim.as_ref().map(|claim| self.priority(claim));
         let works = self.works(&keys)?;
         let dependents = self.dependents(key, template.as_ref(), binding.as_ref(), &works.own)?;
@@ -74,6 +81,7 @@ impl Controller {
             .map(|namespace| quotas::of_namespace(&self.store, namespace));
         let (fleet, changes) = self.fleet.views();
         Ok(ReconcileInputs {
+            kind,
             template,
             keys,
             deferred,
@@ -81,6 +89,8 @@ impl Controller {
             fleet,
             changes,
             rest: Snapshot {
+                interpreter,
+                status_aggregation: Some(self.status_aggregation.clone()),
                 claim,
                 undecodable_policy: unread,
                 missing_overrides: awaited.unwrap_or_default(),
@@ -106,6 +116,21 @@ impl Controller {
                 ..Snapshot::default()
             },
         })
+    }
+
+    /// Returns a template's kind in the version in which it is stored, and its interpreter.
+    pub(super) fn interpreter(
+        &self,
+        kind: &Arc<Kind>,
+        template: &Value,
+    ) -> (Arc<Kind>, Interpreter) {
+        let kind = stored_kind(&self.registry.table(), kind, template);
+        let interpreter = self.interpreters.of(
+            &self.store,
+            &kind,
+            template["apiVersion"].as_str().unwrap_or_default(),
+        );
+        (kind, interpreter)
     }
 
     /// Looks up the PriorityClass that a policy names.

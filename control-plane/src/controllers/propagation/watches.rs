@@ -1,13 +1,13 @@
 //! Watches the inputs of propagation, and enqueues the templates that a change affects.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
-use evenkeel_api::kind::{KindScope, Storage, Table};
-use evenkeel_placement::fleet::ClusterView;
+use evenkeel_api::kind::{Kind, KindScope, Storage, Table};
+use evenkeel_placement::{claim::selects_kind, fleet::ClusterView};
 use evenkeel_propagation::{
     affected::{AffectedTemplates, affected_templates},
     failover::GateState,
@@ -15,7 +15,10 @@ use evenkeel_propagation::{
     template::is_template_kind,
 };
 use evenkeel_runtime::{Runtime, WorkQueue};
-use evenkeel_shared::{policy::ResourceSelector, quota::FederatedResourceQuota};
+use evenkeel_shared::{
+    customization::ResourceInterpreterCustomization, policy::ResourceSelector,
+    quota::FederatedResourceQuota,
+};
 use evenkeel_store::{Event, EventKind, Key, ListQuery, Object, Resource, Scope};
 use futures::future::join_all;
 
@@ -23,7 +26,7 @@ use super::{
     Controller, decode, dependents::crds, index::TemplateKey, policy_cache::CachedPolicy,
     reservations::RESERVATION_TIMEOUT, snapshot::priority_classes,
 };
-use crate::cache::{quotas, restrictions};
+use crate::cache::{interpreters, quotas, restrictions};
 
 /// Changes of the fleet within this time are handled as one batch.
 const FLEET_DEBOUNCE: Duration = Duration::from_millis(200);
@@ -39,7 +42,8 @@ impl Controller {
         runtime: &Runtime,
     ) -> WorkQueue<TemplateKey> {
         let mut served = self.registry.changes();
-        let templates = self.new_templates(&served.borrow_and_update());
+        let mut before = Arc::clone(&served.borrow_and_update());
+        let templates = self.new_templates(&before);
         // A namespace is not a template, but is reconciled like one.
         let templates = templates
             .into_iter()
@@ -67,6 +71,8 @@ impl Controller {
                 for resource in this.new_templates(&table) {
                     this.watch(&tasks, resource, Self::template_changed).await;
                 }
+                this.enqueue_redefined(&before, &table);
+                before = table;
             }
         });
         runtime.spawn_task(Arc::clone(self).watch_fleet());
@@ -109,6 +115,10 @@ impl Controller {
     fn template_changed(&self, event: &Event) {
         let key = &event.object.key;
         self.queue.add(key.clone());
+        self.enqueue_selecting_dependents(event);
+        if key.resource == interpreters::resource() {
+            self.enqueue_customized(event);
+        }
         if key.resource == priority_classes() {
             self.enqueue_bound("");
         }
@@ -120,6 +130,43 @@ impl Controller {
                 .is_some_and(|before| before.attributes.labels != event.object.attributes.labels)
         {
             self.enqueue_bound(key.name());
+        }
+    }
+
+    /// Enqueues the templates of the kinds that a customization interprets or interpreted.
+    fn enqueue_customized(&self, event: &Event) {
+        for object in event.previous.iter().chain([&event.object]) {
+            if let Ok(ResourceInterpreterCustomization { spec, .. }) = decode(&object.json) {
+                let (api_version, kind) = (spec.target.api_version, spec.target.kind);
+                self.enqueue_selected(
+                    "",
+                    &[ResourceSelector {
+                        api_version,
+                        kind,
+                        ..ResourceSelector::default()
+                    }],
+                );
+            }
+        }
+    }
+
+    /// Enqueues the templates of the CRDs that were served anew, because their subresources may have changed.
+    fn enqueue_redefined(&self, before: &Table, after: &Table) {
+        let is_same = |kind: &Arc<Kind>| {
+            before
+                .find(kind.group, kind.version, kind.plural)
+                .is_some_and(|old| Arc::ptr_eq(old, kind))
+        };
+        let redefined: HashSet<_> = after
+            .kinds
+            .iter()
+            .filter(|kind| kind.custom && !is_same(kind))
+            .map(|kind| kind.resource())
+            .collect();
+        if !redefined.is_empty() {
+            let mut bound = self.index.bound();
+            bound.retain(|key| redefined.contains(&key.resource));
+            self.queue.add_background(bound);
         }
     }
 
@@ -265,14 +312,14 @@ impl Controller {
     /// Enqueues the templates that a policy's selectors may match. `namespace` is the policy's namespace.
     pub(super) fn enqueue_selected(&self, namespace: &str, selectors: &[ResourceSelector]) {
         let table = self.registry.table();
-        for selector in selectors {
-            let group = selector
-                .api_version
-                .split_once('/')
-                .map_or("", |(group, _)| group);
-            let Some(kind) = table.find_kind(group, &selector.kind) else {
-                continue;
-            };
+        let selected = selectors.iter().flat_map(|selector| {
+            let kinds = table
+                .kinds
+                .iter()
+                .filter(|kind| selects_kind(selector, kind.group, kind.kind));
+            kinds.map(move |kind| (selector, kind))
+        });
+        for (selector, kind) in selected {
             let namespace = [namespace, selector.namespace.as_str()]
                 .into_iter()
                 .find(|namespace| !namespace.is_empty())

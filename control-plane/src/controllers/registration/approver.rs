@@ -17,7 +17,8 @@ pub const BOUND_CLUSTER: &str = "bootstrap.evenkeel.io/cluster-name";
 /// The result of reviewing a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Approval {
-    /// The request is for this cluster's agent, and the requester is entitled to that identity.
+    /// The request is for this cluster's agent, and the requester is entitled to that identity. The cluster is empty for a
+    /// registrar.
     Approve { cluster: String, why: String },
     /// An administrator must approve or deny the request.
     Manual,
@@ -61,6 +62,15 @@ pub fn review_request(request: &CertificateRequest, fleet: &dyn ClusterLookup) -
     if !is_bootstrap_user && !agent {
         return Approval::Manual;
     }
+    if subject.is_registrar() && is_in(BOOTSTRAP_AGENTS_GROUP) {
+        if let Err(why) = check_client_certificate(request, &subject) {
+            return Approval::Reject(why);
+        }
+        return Approval::Approve {
+            cluster: String::new(),
+            why: "the first step of karmadactl register, which grants nothing".into(),
+        };
+    }
     let cluster = match requested_cluster(request, &subject) {
         Ok(cluster) => cluster,
         Err(why) => return Approval::Reject(why),
@@ -78,10 +88,7 @@ pub fn review_request(request: &CertificateRequest, fleet: &dyn ClusterLookup) -
 
 /// Returns the cluster that a request is for, if it asks for an agent's certificate and nothing more.
 fn requested_cluster(request: &CertificateRequest, subject: &Subject) -> Result<String, String> {
-    let spec = &request.spec;
-    if spec.signer_name != AGENT_SIGNER {
-        return Err(format!("an agent's signerName must be {AGENT_SIGNER}"));
-    }
+    check_client_certificate(request, subject)?;
     if subject.organizations != [AGENTS_GROUP] || subject.has_other_attributes {
         return Err(format!(
             "an agent's subject must have the organization {AGENTS_GROUP}, a common name, and nothing else"
@@ -93,6 +100,15 @@ fn requested_cluster(request: &CertificateRequest, subject: &Subject) -> Result<
         return Err(format!(
             "\"{cluster}\" is not a valid cluster name: {reason}"
         ));
+    }
+    Ok(cluster.to_owned())
+}
+
+/// Checks that a request asks the agents' signer for a plain client certificate.
+fn check_client_certificate(request: &CertificateRequest, subject: &Subject) -> Result<(), String> {
+    let spec = &request.spec;
+    if spec.signer_name != AGENT_SIGNER {
+        return Err(format!("an agent's signerName must be {AGENT_SIGNER}"));
     }
     if let Some(extension) = subject.forbidden_extension {
         return Err(format!("an agent's request must not contain {extension}"));
@@ -109,7 +125,7 @@ fn requested_cluster(request: &CertificateRequest, subject: &Subject) -> Result<
                 .into(),
         );
     }
-    Ok(cluster.to_owned())
+    Ok(())
 }
 
 /// Returns why `name` is not a valid cluster name, or `None` if it is valid.

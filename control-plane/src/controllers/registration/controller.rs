@@ -218,9 +218,11 @@ impl Controller {
                 .await
                 .map(|()| None),
             Action::Approve { cluster, why } => {
-                self.registration
-                    .record_token_use(request, &cluster)
-                    .await?;
+                if !cluster.is_empty() {
+                    self.registration
+                        .record_token_use(request, &cluster)
+                        .await?;
+                }
                 let next = self
                     .add_condition(object, "approval", "Approved", "AutoApproved", &why)
                     .await?;

@@ -12,6 +12,8 @@ use x509_parser::{
     prelude::FromDer as _,
 };
 
+use crate::auth::karmada::{REGISTRAR_USER, REGISTRARS_GROUP};
+
 /// The fields of a CertificateSigningRequest that approval and signing use.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -73,6 +75,11 @@ pub struct Subject {
 }
 
 impl Subject {
+    /// Returns whether this is the identity of `karmadactl register`, which has no permissions.
+    pub fn is_registrar(&self) -> bool {
+        self.common_name == REGISTRAR_USER && self.organizations == [REGISTRARS_GROUP]
+    }
+
     /// Returns the SHA-256 digest of the public key, in base64.
     pub fn key_digest(&self) -> String {
         BASE64_STANDARD.encode(Sha256::digest(&self.public_key))
@@ -147,9 +154,20 @@ impl CertificateRequest {
                 ParsedExtension::SubjectAlternativeName(_) => Some("subject alternative names"),
                 _ => Some("an unsupported extension"),
             });
+        let has_other_attributes = parts != 1 + organizations.len();
+        // `karmadactl register` asks for its RBAC generator's certificate in the shape of an agent's.
+        let (common_name, organizations) = match names.remove(0) {
+            name if name == "system:karmada:agent:rbac-generator"
+                && organizations == [evenkeel_shared::identity::AGENTS_GROUP]
+                && self.metadata.name.starts_with("agent-rbac-generator-") =>
+            {
+                (REGISTRAR_USER.to_owned(), vec![REGISTRARS_GROUP.to_owned()])
+            }
+            name => (name, organizations),
+        };
         Ok(Subject {
-            common_name: names.remove(0),
-            has_other_attributes: parts != 1 + organizations.len(),
+            common_name,
+            has_other_attributes,
             organizations,
             forbidden_extension,
             public_key: info.subject_pki.raw.to_vec(),

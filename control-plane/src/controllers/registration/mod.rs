@@ -3,6 +3,7 @@
 //! - [`token`] creates bootstrap tokens and the join command.
 //! - [`token_uses`] decides when a token is spent.
 //! - [`cluster_info`] holds the agent's manifest and reads the control plane's address and CA pin.
+//! - [`bootstrap_signer`] signs cluster-info for `karmadactl register`.
 //! - [`csr`] decodes a CertificateSigningRequest.
 //! - [`approver`] decides which requests are approved automatically.
 //! - [`plan`] decides the next action for a request.
@@ -14,6 +15,7 @@
 //! - [`controller`] watches requests and applies the actions.
 
 pub mod approver;
+pub mod bootstrap_signer;
 pub mod cluster_index;
 pub mod cluster_info;
 pub mod cluster_record;

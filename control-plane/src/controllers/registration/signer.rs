@@ -77,7 +77,16 @@ pub fn sign(
         })
         .collect();
     let certificate = ca
-        .issue(params, &parsed.public_key, lifetimes.of(request), now)
+        .issue(
+            params,
+            &parsed.public_key,
+            if requested.is_registrar() {
+                MIN_LIFETIME
+            } else {
+                lifetimes.of(request)
+            },
+            now,
+        )
         .map_err(|error| error.to_string())?;
     Ok(crate::pki::certificate_pem(certificate.der()))
 }

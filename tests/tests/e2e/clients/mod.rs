@@ -20,12 +20,12 @@ use tokio::{
 const CHECK_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Returns the path of `tests/clients`.
-fn sources_dir() -> PathBuf {
+pub fn sources_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients")
 }
 
 /// Returns `target/clients/PATH`, a file that `tests/run.sh clients` installs.
-fn installed_path(path: &str) -> PathBuf {
+pub fn installed_path(path: &str) -> PathBuf {
     let own = std::env::current_exe().expect("the test's own path");
     let mut candidates = own
         .ancestors()

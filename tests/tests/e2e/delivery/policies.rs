@@ -67,7 +67,6 @@ async fn an_ineffective_policy_gets_a_warning() {
             "m1",
             "did you mean apiVersion \"apps/v1\" and kind \"Deployment\"?",
         ),
-        ("*/*", "m1", "spec.resourceSelectors[0]: selects nothing"),
         (
             "rbac.authorization.k8s.io/v1/ClusterRole",
             "m1",

@@ -26,7 +26,7 @@ const PASSWORD: [&str; 2] = ["correct-horse-battery", "Y29ycmVjdC1ob3JzZS1iYXR0Z
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 
 /// Starts a control plane without members, and returns its API in the namespace `default`.
-async fn start_alone(flags: &[&str]) -> (ControlPlane, ApiServer) {
+pub async fn start_alone(flags: &[&str]) -> (ControlPlane, ApiServer) {
     let control_plane =
         ControlPlane::start_with(evenkeel_tests::harness::Timings::SHORT, flags).await;
     let hub = ApiServer::for_control_plane(&control_plane, "default").await;
@@ -51,7 +51,7 @@ async fn code(endpoint: &Endpoint, path: &str) -> u16 {
 }
 
 #[track_caller]
-fn assert_contains(text: &str, expected: &str) {
+pub fn assert_contains(text: &str, expected: &str) {
     assert!(text.contains(expected), "{expected:?} is not in: {text}");
 }
 
@@ -77,7 +77,7 @@ fn restriction(spec: &str) -> String {
 
 impl ApiServer {
     /// Binds a ClusterRole to a user in the namespace.
-    async fn grant(&self, user: &str, role: &str) {
+    pub async fn grant(&self, user: &str, role: &str) {
         self.run(&format!(
             "create rolebinding {user}-{role} --clusterrole={role} --user={user}"
         ))
@@ -85,7 +85,7 @@ impl ApiServer {
     }
 
     /// Applies manifests as a user. Returns the warnings, or the error.
-    async fn apply_as(&self, user: &str, manifests: &str) -> Result<String, String> {
+    pub async fn apply_as(&self, user: &str, manifests: &str) -> Result<String, String> {
         let printed = self
             .try_with(
                 &format!("--as={user} apply --validate=false -f -"),

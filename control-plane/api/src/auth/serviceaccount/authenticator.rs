@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use evenkeel_store::Store;
 
-use super::{BINDABLE, ISSUER, get_core_object, keys::Keys, token, uid};
+use super::{BINDABLE, ISSUER, get_core_object, keys::Keys, secret_token, token, uid};
 use crate::auth::{
     Authenticator, BadCredential, Clock, Credentials, UserInfo, rbac::service_account_user,
 };
@@ -57,6 +57,15 @@ impl ServiceAccountAuthenticator {
     }
 }
 
+fn user(namespace: &str, account: &str, uid: &str) -> UserInfo {
+    UserInfo {
+        name: service_account_user(namespace, account),
+        uid: uid.to_owned(),
+        groups: vec![GROUP.into(), format!("{GROUP}:{namespace}")],
+        extra: BTreeMap::new(),
+    }
+}
+
 impl Authenticator for ServiceAccountAuthenticator {
     fn authenticate(
         &self,
@@ -65,6 +74,30 @@ impl Authenticator for ServiceAccountAuthenticator {
         let Some(text) = credentials.bearer else {
             return Ok(None);
         };
+        if let Some(claims) = secret_token::unverified_claims(text) {
+            // Such a token has no audience, and is for this server only.
+            let is_for_server = credentials.audiences.is_empty()
+                || credentials
+                    .audiences
+                    .iter()
+                    .any(|audience| audience == ISSUER);
+            return secret_token::verify(&self.store, &self.keys, text, &claims)
+                .and(
+                    is_for_server
+                        .then_some(())
+                        .ok_or_else(|| "its audience does not match".to_owned()),
+                )
+                .map(|()| {
+                    Some(user(
+                        &claims.namespace,
+                        &claims.account,
+                        &claims.account_uid,
+                    ))
+                })
+                .map_err(|reason| {
+                    BadCredential(format!("token of service account {}: {reason}", claims.sub))
+                });
+        }
         let Some(claims) = token::unverified_claims(text) else {
             return Ok(None);
         };
@@ -101,13 +134,8 @@ impl Authenticator for ServiceAccountAuthenticator {
             vec![format!("JTI={}", claims.jti)],
         );
         Ok(Some(UserInfo {
-            name: service_account_user(&kubernetes_claims.namespace, &account.name),
-            uid: account.uid.clone(),
-            groups: vec![
-                GROUP.into(),
-                format!("{GROUP}:{}", kubernetes_claims.namespace),
-            ],
             extra,
+            ..user(&kubernetes_claims.namespace, &account.name, &account.uid)
         }))
     }
 

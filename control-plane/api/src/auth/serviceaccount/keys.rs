@@ -5,6 +5,7 @@
 //! 2. The newest key signs, and every key in the Secret verifies. Removing a key from the Secret revokes its tokens.
 //! 3. A new key is added when the newest is [`ROTATION`] old.
 //! 4. A key is removed when all of its tokens have expired, which is [`MAX_LIFETIME`] after the next key was added.
+//! 5. The key [`SECRET_TOKEN_KEY`] is not rotated, because the tokens that it signs do not expire.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -34,6 +35,9 @@ pub const ROTATION: SignedDuration = SignedDuration::from_hours(90 * 24);
 /// The maximum lifetime of a token.
 pub const MAX_LIFETIME: SignedDuration = SignedDuration::from_hours(365 * 24);
 
+/// The name of the key that signs the tokens in Secrets. It is added when the first one is needed.
+pub const SECRET_TOKEN_KEY: &str = "secret-tokens";
+
 const PREFIX: &str = "key-";
 
 /// The error for a signing key that is missing or unusable. It contains no key material.
@@ -60,7 +64,7 @@ impl KeyRing {
         let data = serde_json::from_slice(secret)
             .map_or_else(|_| BTreeMap::new(), |secret: Secret| secret.data);
         let keys = data.into_iter().filter_map(|(name, text)| {
-            creation_time(&name)?;
+            (name == SECRET_TOKEN_KEY || creation_time(&name).is_some()).then_some(())?;
             let bytes = BASE64_STANDARD.decode(text).ok()?;
             let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &bytes);
             if pair.is_err() {
@@ -73,7 +77,11 @@ impl KeyRing {
 
     /// Returns the name of the current signing key.
     pub fn signer(&self) -> Result<&str, KeyError> {
-        let newest = self.0.keys().max_by_key(|name| creation_time(name));
+        let newest = self
+            .0
+            .keys()
+            .filter(|name| *name != SECRET_TOKEN_KEY)
+            .max_by_key(|name| creation_time(name));
         newest.map(String::as_str).ok_or(KeyError::None)
     }
 
@@ -138,6 +146,12 @@ impl Keys {
     }
 }
 
+/// Generates a key, in the form in which the Secret holds it.
+pub fn generate() -> Result<String, KeyError> {
+    let pair = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new());
+    Ok(BASE64_STANDARD.encode(pair.map_err(|_| KeyError::Unusable)?.as_ref()))
+}
+
 /// Returns the Secret after key rotation, or `None` if nothing is due. `secret` is the current one, or `null` if missing.
 ///
 /// # Errors
@@ -161,11 +175,8 @@ pub fn rotate(secret: &Value, now: Timestamp) -> Result<Option<Value>, KeyError>
         .last()
         .is_none_or(|(created, _)| now.duration_since(*created) >= ROTATION)
     {
-        let pair =
-            EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new())
-                .map_err(|_| KeyError::Unusable)?;
         let name = format!("{PREFIX}{}", now.as_second());
-        next["data"][&name] = BASE64_STANDARD.encode(pair.as_ref()).into();
+        next["data"][&name] = generate()?.into();
         keys.push((now, name));
         changed = true;
     }

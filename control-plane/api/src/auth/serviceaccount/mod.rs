@@ -2,6 +2,7 @@
 //!
 //! - [`keys`]: the signing keys and their rotation
 //! - [`token`]: the JWT format
+//! - [`secret_token`]: long-lived tokens in Secrets
 //! - [`authenticator`](self): the authenticator
 //! - [`request`](self): the TokenRequest API at `serviceaccounts/NAME/token`
 //!
@@ -11,6 +12,7 @@
 mod authenticator;
 pub mod keys;
 mod request;
+pub mod secret_token;
 #[cfg(test)]
 mod tests;
 pub mod token;

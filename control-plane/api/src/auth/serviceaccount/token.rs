@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
     ISSUER,
@@ -82,16 +82,34 @@ pub(super) enum TokenError {
 
 /// Returns the claims of a token that names this server as its issuer. They must not be trusted until [`verify`] passes.
 pub(super) fn unverified_claims(text: &str) -> Option<Claims> {
-    let (_, rest) = text
-        .split_once('.')
-        .filter(|_| text.len() <= MAX_TOKEN_BYTES)?;
-    let (claims, _) = rest.split_once('.')?;
-    let claims: Claims = serde_json::from_slice(&BASE64.decode(claims).ok()?).ok()?;
-    (claims.iss == ISSUER).then_some(claims)
+    payload::<Claims>(text).filter(|claims| claims.iss == ISSUER)
+}
+
+/// Decodes the part of a token at `index`, without verifying it.
+fn part<T: DeserializeOwned>(text: &str, index: usize) -> Option<T> {
+    let mut parts = text.split('.');
+    let is_token = text.len() <= MAX_TOKEN_BYTES && parts.clone().count() >= 3;
+    serde_json::from_slice(&BASE64.decode(parts.nth(index).filter(|_| is_token)?).ok()?).ok()
+}
+
+pub(super) fn payload<T: DeserializeOwned>(text: &str) -> Option<T> {
+    part(text, 1)
+}
+
+/// Returns the name of the key that a token claims to be signed with.
+pub(super) fn key_id(text: &str) -> Option<String> {
+    part::<JwtHeader>(text, 0).map(|header| header.kid)
 }
 
 pub(super) fn sign(ring: &KeyRing, claims: &Claims) -> Result<String, KeyError> {
-    let kid = ring.signer()?;
+    sign_with(ring, ring.signer()?, claims)
+}
+
+pub(super) fn sign_with(
+    ring: &KeyRing,
+    kid: &str,
+    claims: &impl Serialize,
+) -> Result<String, KeyError> {
     let header = JwtHeader {
         alg: "ES256".into(),
         kid: kid.into(),
@@ -108,18 +126,22 @@ pub(super) fn sign(ring: &KeyRing, claims: &Claims) -> Result<String, KeyError> 
     Ok(format!("{message}.{}", BASE64.encode(signature)))
 }
 
-/// Verifies a token's signature and validity period, and returns its claims.
-pub(super) fn verify(ring: &KeyRing, text: &str, now: Timestamp) -> Result<Claims, TokenError> {
+pub(super) fn verify_signature(ring: &KeyRing, text: &str) -> Result<(), TokenError> {
     let (message, signature) = text.rsplit_once('.').ok_or(TokenError::Malformed)?;
-    let (header, _) = message.split_once('.').ok_or(TokenError::Malformed)?;
-    let decode = |text: &str| BASE64.decode(text).map_err(|_| TokenError::Malformed);
-    let header: JwtHeader =
-        serde_json::from_slice(&decode(header)?).map_err(|_| TokenError::Malformed)?;
-    let claims = unverified_claims(text).ok_or(TokenError::Malformed)?;
-    if header.alg != "ES256" || !ring.verifies(&header.kid, message.as_bytes(), &decode(signature)?)
-    {
+    let header: JwtHeader = part(text, 0).ok_or(TokenError::Malformed)?;
+    let signature = BASE64
+        .decode(signature)
+        .map_err(|_| TokenError::Malformed)?;
+    if header.alg != "ES256" || !ring.verifies(&header.kid, message.as_bytes(), &signature) {
         return Err(TokenError::Signature);
     }
+    Ok(())
+}
+
+/// Verifies a token's signature and validity period, and returns its claims.
+pub(super) fn verify(ring: &KeyRing, text: &str, now: Timestamp) -> Result<Claims, TokenError> {
+    let claims = unverified_claims(text).ok_or(TokenError::Malformed)?;
+    verify_signature(ring, text)?;
     if now.as_second() >= claims.exp {
         return Err(TokenError::Expired);
     }

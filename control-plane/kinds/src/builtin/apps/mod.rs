@@ -379,8 +379,17 @@ impl Strategy for Deployment {
     }
 
     fn bumps_generation(&self, new: &Value, old: &Value) -> bool {
-        new["spec"] != old["spec"]
-            || at(new, "/metadata/annotations") != at(old, "/metadata/annotations")
+        // The control plane's claim marks would otherwise start a rollout.
+        fn annotations(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+            let all = at(object, "/metadata/annotations")
+                .as_object()
+                .into_iter()
+                .flatten();
+            all.filter(|(key, _)| {
+                !evenkeel_shared::well_known::POLICY_ANNOTATIONS.contains(&key.as_str())
+            })
+        }
+        new["spec"] != old["spec"] || !annotations(new).eq(annotations(old))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Service, as a resource template. Each member cluster allocates its own cluster IPs and node ports.
 
 mod addresses;
+mod placeholder;
 mod update;
 mod validation;
 
@@ -128,21 +129,31 @@ impl Strategy for Service {
         if let Some(spec) = child(object, "spec") {
             addresses::default_ip_fields(spec);
         }
+        placeholder::add(object);
         fill(object, "status", json!({"loadBalancer": {}}));
         Ok(())
     }
 
     fn prepare_update(
         &self,
-        _: &RequestContext,
+        context: &RequestContext,
         new: &mut Value,
         old: &Value,
     ) -> Result<(), StatusError> {
-        update::prepare(new, old);
+        let had_placeholder = placeholder::remove(new);
+        update::prepare(new, &placeholder::without(old));
+        // A controller that only labels a stored Service must not change its spec.
+        if had_placeholder
+            || context.user.name != evenkeel_shared::well_known::CONTROL_PLANE_MANAGER
+        {
+            placeholder::add(new);
+        }
         Ok(())
     }
 
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
+        let (new, old) = (&placeholder::without(new), old.map(placeholder::without));
+        let old = old.as_ref();
         let (spec, before) = (&new["spec"], old.map(|old| &old["spec"]));
         let mut faults = FieldErrors::default();
         addresses::validate_allocation(spec, before, &mut faults);

@@ -1,8 +1,9 @@
 //! Status aggregation: computes the status of a resource template from the statuses of its member objects.
 //!
 //! This file sums the replica counters of workloads. [`rollout`] adds their conditions and revisions, `job` handles Jobs and
-//! CronJobs, and `kinds` handles the remaining kinds. [`sanitize`] cleans each member's report first.
+//! CronJobs, and `kinds` and `conditions` handle the remaining kinds. [`sanitize`] cleans each member's report first.
 
+mod conditions;
 mod job;
 mod kinds;
 pub mod rollout;
@@ -24,6 +25,7 @@ const DEPLOYMENT: &[SummedField] = &[
 ];
 const REPLICA_SET: &[SummedField] = &[
     ("replicas", true),
+    ("fullyLabeledReplicas", false),
     ("readyReplicas", false),
     ("availableReplicas", false),
 ];
@@ -44,14 +46,34 @@ const DAEMON_SET: &[SummedField] = &[
     ("numberUnavailable", false),
 ];
 
-/// Returns the aggregated status of a template, or `None` if its status is up to date or the kind has no rule.
-/// The summed workload kinds keep the fields that are not aggregated.
-pub fn aggregate(
+/// Returns whether a built-in rule aggregates the status of a template.
+pub(crate) fn has_rule(template: &Value) -> bool {
+    const KINDS: [&str; 13] = [
+        "CronJob",
+        "DaemonSet",
+        "Deployment",
+        "HorizontalPodAutoscaler",
+        "Ingress",
+        "Job",
+        "PersistentVolume",
+        "PersistentVolumeClaim",
+        "Pod",
+        "PodDisruptionBudget",
+        "ReplicaSet",
+        "Service",
+        "StatefulSet",
+    ];
+    super::kind(template).is_some_and(|kind| KINDS.contains(&kind))
+}
+
+/// Returns the aggregated status as Karmada has it, or `None` if there is nothing to aggregate. The summed workload kinds keep
+/// the fields that are not aggregated.
+pub fn status(
     template: &Value,
     items: &[AggregatedStatusItem],
     now: Timestamp,
-) -> Option<Value> {
-    let status = match template["kind"].as_str()? {
+) -> Option<Map<String, Value>> {
+    Some(match super::kind(template)? {
         "Deployment" => {
             let mut status = summed(template, items, DEPLOYMENT);
             rollout::conditions(&mut status, &template["metadata"], items, now);
@@ -67,14 +89,27 @@ pub fn aggregate(
         "Job" => job::job(template, items, now)?,
         "CronJob" => job::cron_job(items),
         kind => kinds::aggregate_kind(kind, template, items)?,
-    };
-    let current = template
-        .get("status")
-        .and_then(Value::as_object)
-        .cloned()
-        .unwrap_or_default();
-    (without_empty_fields(&status) != without_empty_fields(&current))
-        .then_some(Value::Object(status))
+    })
+}
+
+/// Returns [`status`], with the conditions that Karmada leaves out.
+pub(crate) fn status_with_conditions(
+    template: &Value,
+    items: &[AggregatedStatusItem],
+    now: Timestamp,
+) -> Option<Map<String, Value>> {
+    let mut status = status(template, items, now)?;
+    let conditions = conditions::conditions(template, items, now);
+    if !conditions.is_empty() {
+        status.insert("conditions".to_owned(), conditions.into());
+    }
+    Some(status)
+}
+
+/// Returns whether a status differs from the template's in more than empty fields.
+pub fn differs(template: &Value, status: &Map<String, Value>) -> bool {
+    let current = template["status"].as_object().map(without_empty_fields);
+    without_empty_fields(status) != current.unwrap_or_default()
 }
 
 /// Sums the members' counters. `observedGeneration` advances only when every member object was rendered from the template's
@@ -129,7 +164,7 @@ fn true_condition<'a>(status: &'a Value, type_: &str) -> Option<&'a Value> {
         .find(|condition| condition["type"] == type_ && condition["status"] == "True")
 }
 
-fn is_true(status: &Value, type_: &str) -> bool {
+pub(crate) fn is_true(status: &Value, type_: &str) -> bool {
     true_condition(status, type_).is_some()
 }
 

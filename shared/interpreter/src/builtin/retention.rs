@@ -67,6 +67,51 @@ pub fn retain_job_selector(manifest: &mut Value, live: &Value) {
     }
 }
 
+/// Carries the result of a `Retain` script into a manifest for server-side apply.
+///
+/// A retained field that another manager owns is left out, so that the apply neither resets it nor takes it over. Any other
+/// retained value is written, because the apply would remove a field that only the agent owns.
+pub fn apply_retained(manifest: &mut Value, retained: &Value, live: &Value) {
+    fn merge(manifest: &mut Value, retained: &Value, live: &Value, owners: &[&Value]) {
+        let (Some(fields), Some(retained)) = (manifest.as_object_mut(), retained.as_object())
+        else {
+            return;
+        };
+        fields.retain(|name, value| value.is_null() || retained.contains_key(name));
+        for (name, value) in retained {
+            let before = fields.remove(name);
+            let owners: Vec<_> = owners
+                .iter()
+                .filter_map(|owned| owned.get(format!("f:{name}")))
+                .collect();
+            let is_owned = !owners.is_empty() && live[name] == *value;
+            let next = match before {
+                Some(before) if before == *value => Some(before),
+                before if value.is_object() => {
+                    let mut merged = before
+                        .filter(Value::is_object)
+                        .unwrap_or_else(|| serde_json::json!({}));
+                    merge(&mut merged, value, &live[name], &owners);
+                    Some(merged).filter(|merged| !is_owned || *merged != serde_json::json!({}))
+                }
+                // Another manager may own only some items of a list.
+                Some(_) if value.is_array() => Some(value.clone()),
+                _ => (!is_owned).then(|| value.clone()),
+            };
+            fields.extend(next.map(|value| (name.clone(), value)));
+        }
+    }
+    let entries = live["metadata"]["managedFields"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    let owners: Vec<_> = entries
+        .filter(|entry| entry["manager"] != AGENT_MANAGER)
+        .map(|entry| &entry["fieldsV1"])
+        .collect();
+    merge(manifest, retained, live, &owners);
+}
+
 fn remove_replicas(manifest: &mut Value) {
     if let Some(spec) = manifest.get_mut("spec").and_then(Value::as_object_mut) {
         spec.remove("replicas");

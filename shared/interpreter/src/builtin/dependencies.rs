@@ -3,21 +3,46 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// A reference to a dependency, by name or by label selector.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
 pub struct Dependency {
-    pub api_version: &'static str,
-    pub kind: &'static str,
+    pub api_version: String,
+    pub kind: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub label_selector: Option<LabelSelector>,
+}
+
+impl Dependency {
+    fn named(kind: &str, namespace: &str, name: &str) -> Self {
+        Self {
+            api_version: "v1".to_owned(),
+            kind: kind.to_owned(),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+            label_selector: None,
+        }
+    }
+
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        if self.api_version.is_empty()
+            || self.kind.is_empty()
+            || (self.name.is_empty() && self.label_selector.is_none())
+        {
+            return Err(
+                "each dependency needs an apiVersion, a kind, and a name or a labelSelector"
+                    .to_owned(),
+            );
+        }
+        Ok(())
+    }
 }
 
 /// The JSON pointers at which a pod volume can name a Secret.
@@ -38,14 +63,13 @@ const VOLUME_SECRET_PATHS: [&str; 10] = [
 pub fn dependencies(object: &Value) -> Option<Vec<Dependency>> {
     let text = |pointer: &str| object.pointer(pointer).and_then(Value::as_str);
     let namespace = text("/metadata/namespace").unwrap_or_default();
-    let named = |kind: &'static str, name: &str| Dependency {
-        api_version: "v1",
-        kind,
-        namespace: namespace.to_owned(),
-        name: name.to_owned(),
-        label_selector: None,
+    let named = |kind: &str, name: &str| Dependency::named(kind, namespace, name);
+    let kind = match super::group_kind(object) {
+        ("multicluster.x-k8s.io", kind @ "ServiceImport") => kind,
+        ("helm.toolkit.fluxcd.io", "HelmRelease") => return Some(helm_release(object, namespace)),
+        _ => super::kind(object)?,
     };
-    let pod = match text("/kind")? {
+    let pod = match kind {
         "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" | "Job" => "/spec/template/spec",
         "CronJob" => "/spec/jobTemplate/spec/template/spec",
         "Pod" => "/spec",
@@ -62,7 +86,7 @@ pub fn dependencies(object: &Value) -> Option<Vec<Dependency>> {
             let derived = format!("derived-{}", text("/metadata/name").unwrap_or_default());
             let label = ("kubernetes.io/service-name".to_owned(), derived.clone());
             let slices = Dependency {
-                api_version: "discovery.k8s.io/v1",
+                api_version: "discovery.k8s.io/v1".to_owned(),
                 name: String::new(),
                 label_selector: Some(LabelSelector {
                     match_labels: Some(BTreeMap::from([label])),
@@ -74,22 +98,54 @@ pub fn dependencies(object: &Value) -> Option<Vec<Dependency>> {
         }
         _ => return None,
     };
+    Some(pod_dependencies(
+        object.pointer(pod).unwrap_or(&Value::Null),
+        namespace,
+        object,
+    ))
+}
+
+/// Returns the dependencies of a pod spec in `workload`, sorted by kind and name.
+pub(crate) fn pod_dependencies(spec: &Value, namespace: &str, workload: &Value) -> Vec<Dependency> {
     let mut referenced = BTreeSet::new();
-    if let Some(spec) = object.pointer(pod) {
-        collect_pod_references(spec, &mut referenced);
-    }
-    // The member creates a claim of this name from the StatefulSet's `volumeClaimTemplates`.
-    for claim in items(object, "/spec/volumeClaimTemplates") {
+    collect_pod_references(spec, &mut referenced);
+    // The member creates a claim of this name from the workload's `volumeClaimTemplates`.
+    for claim in items(workload, "/spec/volumeClaimTemplates") {
         let name = claim["metadata"]["name"].as_str().unwrap_or_default();
         referenced.remove(&("PersistentVolumeClaim", name));
     }
-    Some(
-        referenced
-            .into_iter()
-            .filter(|(_, name)| !name.is_empty())
-            .map(|(kind, name)| named(kind, name))
-            .collect(),
-    )
+    let named = referenced.into_iter().filter(|(_, name)| !name.is_empty());
+    named
+        .map(|(kind, name)| Dependency::named(kind, namespace, name))
+        .collect()
+}
+
+/// Returns what Flux needs to install a HelmRelease: its source, its values and its service account.
+fn helm_release(release: &Value, namespace: &str) -> Vec<Dependency> {
+    let spec = &release["spec"];
+    let referenced = |reference: &Value| {
+        let namespace = reference["namespace"].as_str().unwrap_or(namespace);
+        Some(Dependency::named(
+            reference["kind"].as_str()?,
+            namespace,
+            reference["name"].as_str()?,
+        ))
+    };
+    let sources = [&spec["chart"]["spec"]["sourceRef"], &spec["chartRef"]]
+        .into_iter()
+        .filter_map(referenced);
+    let sources = sources.map(|source| Dependency {
+        api_version: "source.toolkit.fluxcd.io/v1".to_owned(),
+        ..source
+    });
+    let account = spec["serviceAccountName"]
+        .as_str()
+        .filter(|name| *name != "default");
+    let account = account.map(|name| Dependency::named("ServiceAccount", namespace, name));
+    sources
+        .chain(items(spec, "/valuesFrom").filter_map(referenced))
+        .chain(account)
+        .collect()
 }
 
 fn items<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = &'a Value> + use<'a> {

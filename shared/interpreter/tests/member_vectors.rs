@@ -2,10 +2,11 @@
 
 use std::io::Read;
 
+use evenkeel_interpreter::builtin::{reflect::reflect, retention::retain};
 use evenkeel_shared::{well_known::TEMPLATE_GENERATION_ANNOTATION, work::Health};
 use serde_json::{Value, json};
 
-use super::{health::health, reflect::reflect, retention::retain};
+use crate::health::health;
 
 /// Returns whether Karmada fails on this case only because the template generation annotation is missing, which Evenkeel allows.
 fn lacks_generation(case: &Value) -> bool {
@@ -29,8 +30,11 @@ fn cases(op: &str) -> Vec<Value> {
         .collect()
 }
 
-/// The fields, by kind, that Evenkeel reports in addition to Karmada's, for `kubectl rollout status` and `kubectl wait`.
-const EXTRA_FIELDS: [(&str, &[&str]); 2] = [
+/// The fields, by kind, that Evenkeel reports in addition to Karmada's, for kubectl, Helm and GitOps tools.
+const EXTRA_FIELDS: [(&str, &[&str]); 5] = [
+    ("ReplicaSet", &["fullyLabeledReplicas"]),
+    ("HorizontalPodAutoscaler", &["conditions"]),
+    ("PodDisruptionBudget", &["conditions"]),
     ("Deployment", &["conditions"]),
     (
         "StatefulSet",

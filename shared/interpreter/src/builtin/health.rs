@@ -1,10 +1,8 @@
-//! Assesses the health of an object in the member.
-//!
-//! Common built-in kinds have their own rules. Other kinds are assessed by the conventional Ready condition, or else by
-//! Available. An object with neither condition is healthy if it exists.
+//! The health of Kubernetes' kinds, and of the workloads of Argo Rollouts and Kruise.
 
-use evenkeel_shared::work::Health;
 use serde_json::Value;
+
+use crate::conventions::health::is_outdated;
 
 fn number(object: &Value, pointer: &str) -> i64 {
     object
@@ -29,7 +27,8 @@ fn has_address(object: &Value) -> bool {
     })
 }
 
-fn builtin_health(object: &Value) -> Option<bool> {
+/// Returns whether an object is healthy, or `None` if its kind has no rule.
+pub(crate) fn is_healthy(object: &Value) -> Option<bool> {
     let updated = || number(object, "/status/updatedReplicas");
     let desired_replicas = || number(object, "/spec/replicas");
     let available = || number(object, "/status/availableReplicas");
@@ -80,115 +79,38 @@ fn builtin_health(object: &Value) -> Option<bool> {
             ("policy/v1", "PodDisruptionBudget") => {
                 number(object, "/status/currentHealthy") >= number(object, "/status/desiredHealthy")
             }
-            _ => return None,
+            _ => match super::group_kind(object) {
+                // A Rollout stays Available while it is paused, progressing or aborted.
+                ("argoproj.io", "Rollout") => !is_outdated(object) && phase()? == "Healthy",
+                // Kruise's workloads have no Ready condition. A partition leaves pods at the old revision on purpose.
+                ("apps.kruise.io", "CloneSet" | "StatefulSet") => {
+                    let is_partitioned = |pointer: &str| {
+                        object
+                            .pointer(pointer)
+                            .is_some_and(|partition| *partition != 0)
+                    };
+                    let keeps_old = on_delete()
+                        || [
+                            "/spec/updateStrategy/partition",
+                            "/spec/updateStrategy/rollingUpdate/partition",
+                        ]
+                        .into_iter()
+                        .any(is_partitioned);
+                    is_observed(object)
+                        && (keeps_old || updated() >= desired_replicas())
+                        && available() >= desired_replicas()
+                }
+                _ => return None,
+            },
         },
     )
 }
 
 /// Returns the status of the condition of this type.
-fn condition_status<'a>(object: &'a Value, type_: &str) -> Option<&'a str> {
+pub(crate) fn condition_status<'a>(object: &'a Value, type_: &str) -> Option<&'a str> {
     let conditions = object.pointer("/status/conditions")?.as_array()?;
     let condition = conditions
         .iter()
         .find(|condition| condition["type"] == type_)?;
     condition["status"].as_str()
-}
-
-/// Assesses an object of a kind without a built-in rule by its conditions.
-fn health_from_conditions(object: &Value) -> Health {
-    let status =
-        condition_status(object, "Ready").or_else(|| condition_status(object, "Available"));
-    let Some(status) = status else {
-        return Health::Healthy;
-    };
-    // A condition for an older generation does not describe the current one.
-    let observed = object.pointer("/status/observedGeneration");
-    match status {
-        _ if observed.is_some() && !is_observed(object) => Health::Unhealthy,
-        "True" => Health::Healthy,
-        "False" => Health::Unhealthy,
-        _ => Health::Unknown,
-    }
-}
-
-/// Returns the health of an object.
-pub fn health(object: &Value) -> Health {
-    match builtin_health(object) {
-        Some(false) => Health::Unhealthy,
-        Some(true) => Health::Healthy,
-        None => health_from_conditions(object),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn kinds_without_a_rule_are_assessed_by_conditions() {
-        let object = |generation: i64, status: Value| {
-            json!({"apiVersion": "x.io/v1", "kind": "Database",
-            "metadata": {"generation": generation}, "status": status})
-        };
-        let with_condition =
-            |type_: &str, status: &str| json!({"conditions": [{"type": type_, "status": status}]});
-        let mut behind = with_condition("Ready", "True");
-        behind["observedGeneration"] = json!(1);
-        for (name, object, expected) in [
-            ("nothing", object(1, json!(null)), Health::Healthy),
-            (
-                "another condition",
-                object(1, with_condition("Synced", "False")),
-                Health::Healthy,
-            ),
-            (
-                "ready",
-                object(1, with_condition("Ready", "True")),
-                Health::Healthy,
-            ),
-            (
-                "not ready",
-                object(1, with_condition("Ready", "False")),
-                Health::Unhealthy,
-            ),
-            (
-                "not known",
-                object(1, with_condition("Ready", "Unknown")),
-                Health::Unknown,
-            ),
-            (
-                "not available",
-                object(1, with_condition("Available", "False")),
-                Health::Unhealthy,
-            ),
-            (
-                "ready at an older generation",
-                object(2, behind.clone()),
-                Health::Unhealthy,
-            ),
-            (
-                "ready at the current generation",
-                object(1, behind),
-                Health::Healthy,
-            ),
-        ] {
-            assert_eq!(health(&object), expected, "{name}");
-        }
-    }
-
-    #[test]
-    fn a_job_is_healthy_until_it_fails() {
-        let job = |type_: &str| {
-            json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {},
-            "status": {"conditions": [{"type": type_, "status": "True"}]}})
-        };
-        assert_eq!(health(&job("Complete")), Health::Healthy);
-        assert_eq!(health(&job("Failed")), Health::Unhealthy);
-        assert_eq!(
-            health(&json!({"apiVersion": "batch/v1", "kind": "Job"})),
-            Health::Healthy
-        );
-    }
 }

@@ -22,7 +22,7 @@ const ANNOTATIONS: &[&str] = &[
     well_known::RELEASED_FROM_ANNOTATION,
 ];
 
-/// Removes the fields that must not be in a Work. As in Karmada, the rules depend on the kind alone, not on its group.
+/// Removes the fields that must not be in a Work.
 pub fn prune(object: &mut Value) {
     if let Some(fields) = object.as_object_mut() {
         fields.remove("status");
@@ -33,7 +33,7 @@ pub fn prune(object: &mut Value) {
         }
     }
     remove(object, "/metadata/annotations", ANNOTATIONS);
-    match object["kind"].as_str().unwrap_or_default() {
+    match super::kind(object).unwrap_or_default() {
         // The member's controller fills in the rules.
         "ClusterRole" if object["aggregationRule"].is_object() => remove(object, "", &["rules"]),
         "Deployment" => remove(

@@ -1,5 +1,5 @@
 //! Extracts the part of an object's status that is reported in its Work. Common built-in kinds report the same fields as in
-//! Karmada, plus those that `kubectl rollout status` needs. All other kinds report their whole status.
+//! Karmada, plus those that `kubectl rollout status`, Helm and GitOps tools need. All other kinds report their whole status.
 
 use evenkeel_shared::well_known::TEMPLATE_GENERATION_ANNOTATION;
 use serde_json::{Map, Value, json};
@@ -37,7 +37,12 @@ const STATUS_FIELDS: [StatusFields; 10] = [
     StatusFields {
         api_version: "apps/v1",
         kind: "ReplicaSet",
-        fields: &["observedGeneration", "readyReplicas", "availableReplicas"],
+        fields: &[
+            "observedGeneration",
+            "fullyLabeledReplicas",
+            "readyReplicas",
+            "availableReplicas",
+        ],
         numbers: &["replicas"],
         generations: true,
         conditions: &[],
@@ -117,7 +122,7 @@ const STATUS_FIELDS: [StatusFields; 10] = [
             "expectedPods",
         ],
         generations: false,
-        conditions: &[],
+        conditions: &["DisruptionAllowed"],
     },
     StatusFields {
         api_version: "autoscaling/v2",
@@ -125,7 +130,7 @@ const STATUS_FIELDS: [StatusFields; 10] = [
         fields: &["currentReplicas"],
         numbers: &["desiredReplicas"],
         generations: false,
-        conditions: &[],
+        conditions: &["AbleToScale", "ScalingActive"],
     },
     StatusFields {
         api_version: "v1",
@@ -144,6 +149,8 @@ pub enum ReflectError {
     NotAnObject,
     #[error("the template's generation is not a number: {0:?}")]
     Generation(String),
+    #[error(transparent)]
+    Script(#[from] crate::script::ScriptError),
 }
 
 fn is_non_empty(value: &Value) -> bool {

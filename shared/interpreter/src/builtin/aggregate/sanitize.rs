@@ -17,6 +17,7 @@ const MAX_PODS: i64 = 200_000;
 /// The counters that are summed, each with the counters that it cannot exceed. Those come first.
 const COUNTERS: &[(&str, &[&str])] = &[
     ("replicas", &[]),
+    ("fullyLabeledReplicas", &["replicas"]),
     ("readyReplicas", &["replicas"]),
     ("availableReplicas", &["replicas", "readyReplicas"]),
     ("updatedReplicas", &["replicas"]),

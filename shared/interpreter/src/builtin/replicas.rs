@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use evenkeel_placement::decision::cells::PodTemplateInfo;
 use evenkeel_shared::{
     binding::{NodeClaim, ReplicaRequirements},
     quantity::Quantity,
@@ -19,7 +18,7 @@ pub fn replicas(object: &Value) -> Option<i32> {
             .and_then(Value::as_i64)
             .map(|number| i32::try_from(number).unwrap_or(i32::MAX))
     };
-    match object["kind"].as_str()? {
+    match super::kind(object)? {
         "Deployment" | "StatefulSet" | "ReplicaSet" => Some(number("/spec/replicas").unwrap_or(0)),
         "Job" => {
             let parallelism = number("/spec/parallelism").unwrap_or(0);
@@ -31,8 +30,8 @@ pub fn replicas(object: &Value) -> Option<i32> {
 }
 
 /// Returns the pod template of a workload, or the Pod itself, or `None` for a kind that is not divided.
-fn pod_template(object: &Value) -> Option<&Value> {
-    match object["kind"].as_str()? {
+pub(crate) fn pod_template(object: &Value) -> Option<&Value> {
+    match super::kind(object)? {
         "Deployment" | "StatefulSet" | "ReplicaSet" | "Job" => object.pointer("/spec/template"),
         "Pod" => Some(object),
         _ => None,
@@ -43,8 +42,8 @@ fn pod_template(object: &Value) -> Option<&Value> {
 ///
 /// The requests are the sum over all containers and sidecars, or those of the largest init container or of the pod itself if
 /// that is more, plus the pod overhead. A limit without a request counts as the request.
-pub fn requirements(object: &Value) -> Option<ReplicaRequirements> {
-    let spec = &pod_template(object)?["spec"];
+pub(crate) fn pod_requirements(pod_template: &Value) -> Option<ReplicaRequirements> {
+    let spec = &pod_template["spec"];
     let mut requests = Requests::new();
     let containers = |field: &str| spec[field].as_array().into_iter().flatten();
     let sidecars =
@@ -113,21 +112,9 @@ fn read<T: DeserializeOwned>(value: Option<&Value>) -> Option<T> {
     value.and_then(|value| serde_json::from_value(value.clone()).ok())
 }
 
-/// Returns the pod labels and constraints that topology spreading uses.
-pub fn pod(object: &Value) -> Option<PodTemplateInfo> {
-    let pod = pod_template(object)?;
-    Some(PodTemplateInfo {
-        labels: read(pod.pointer("/metadata/labels")).unwrap_or_default(),
-        constraints: read(pod.pointer("/spec/topologySpreadConstraints")).unwrap_or_default(),
-        // These kinds always have a selector. For other kinds, the caller checks whether a Service selects the pods.
-        selected: ["Deployment", "StatefulSet", "ReplicaSet"]
-            .contains(&object["kind"].as_str().unwrap_or_default()),
-    })
-}
-
 /// Sets the replica count of a manifest. A manifest without that field, or of a kind without replicas, is not changed.
-pub fn set_replicas(object: &mut Value, replicas: i32) {
-    let field = match object["kind"].as_str() {
+pub(crate) fn set_replicas(object: &mut Value, replicas: i32) {
+    let field = match super::kind(object) {
         Some("Deployment" | "StatefulSet" | "ReplicaSet") => "/spec/replicas",
         Some("Job") => "/spec/parallelism",
         _ => return,

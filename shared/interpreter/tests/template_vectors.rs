@@ -6,14 +6,29 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use evenkeel_propagation::{
-    aggregate::aggregate,
-    dependencies::dependencies,
-    prune::prune,
-    replicas::{replicas, requirements, set_replicas},
+use evenkeel_interpreter::{
+    Interpreter,
+    builtin::{aggregate, dependencies::dependencies, prune::prune, replicas::replicas},
 };
 use evenkeel_shared::binding::{AggregatedStatusItem, ReplicaRequirements};
 use serde_json::{Map, Value, json};
+
+fn aggregate(
+    template: &Value,
+    items: &[AggregatedStatusItem],
+    now: jiff::Timestamp,
+) -> Option<Value> {
+    aggregate::status(template, items, now)
+        .filter(|status| aggregate::differs(template, status))
+        .map(Value::Object)
+}
+
+fn requirements(object: &Value) -> Option<ReplicaRequirements> {
+    Interpreter::default()
+        .replicas(object)
+        .unwrap()?
+        .requirements
+}
 
 fn cases(op: &str) -> Vec<Value> {
     let folders = match std::env::var_os("EVENKEEL_KARMADA_VECTORS") {
@@ -98,6 +113,8 @@ fn report(mismatches: &[String]) {
 fn pruning_matches_karmada() {
     let mismatches = cases("prune")
         .iter()
+        // Karmada prunes a custom resource by the rules of Kubernetes' kind of the same name, which loses its fields.
+        .filter(|case| case["id"] != "interpreter-p-0126")
         .filter(|case| case["expect"].get("object").is_some())
         .filter_map(|case| {
             let mut object = case["input"]["object"].clone();
@@ -212,10 +229,12 @@ fn revised_replicas_match_karmada() {
         .filter_map(|case| {
             let mut object = case["input"]["object"].clone();
             let replicas = case["input"]["replicas"].as_i64().unwrap_or_default();
-            set_replicas(
-                &mut object,
-                i32::try_from(replicas).expect("a number of replicas"),
-            );
+            Interpreter::default()
+                .revise_replicas(
+                    &mut object,
+                    i32::try_from(replicas).expect("a number of replicas"),
+                )
+                .unwrap();
             // Where Karmada returns an error (no rule, or no replica field), the manifest stays unchanged.
             let expected = match case["expect"].get("error") {
                 Some(_) => &case["input"]["object"],
@@ -238,7 +257,10 @@ fn aggregated_status_matches_karmada() {
             let object = &case["input"]["object"];
             let items: Vec<AggregatedStatusItem> =
                 serde_json::from_value(case["input"]["items"].clone()).expect("items decode");
-            if is_known_stateful_set_deviation(object, &items) {
+            // Karmada does not sum `fullyLabeledReplicas`, without which kstatus never counts a ReplicaSet as current.
+            let counts_labeled = object["kind"] == "ReplicaSet"
+                && case["input"].to_string().contains("fullyLabeledReplicas");
+            if counts_labeled || is_known_stateful_set_deviation(object, &items) {
                 return None;
             }
             let got = aggregate(object, &items, now);

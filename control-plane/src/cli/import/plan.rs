@@ -1,0 +1,522 @@
+//! Chooses which of Karmada's objects are imported, in which form, and in which order.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+use evenkeel_interpreter::builtin;
+use evenkeel_propagation::{
+    binding::AFFINITY_ANNOTATION, imported, overrides::qualified_kind, skipped::SkippedNamespaces,
+    template::group_of,
+};
+use evenkeel_shared::{job, well_known};
+use serde_json::{Value, json};
+
+use super::server::Resource;
+
+/// The order of creation. A binding precedes its template, so that no policy places the template anew, and whatever shapes a
+/// manifest precedes both. A quota comes last, because it would hold back workloads that run already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    Namespaces,
+    Clusters,
+    Rules,
+    Bindings,
+    Crds,
+    Templates,
+    Policies,
+    Quotas,
+}
+
+/// The group, kind, namespace and name of an object.
+pub type Identity = [String; 4];
+
+/// An object to create.
+pub struct Item {
+    pub stage: Stage,
+    pub resource: Resource,
+    pub object: Value,
+    /// The entries of its users' field managers.
+    pub managed_fields: Vec<Value>,
+    /// The template that a binding is for, or else the object itself.
+    pub template: Identity,
+}
+
+impl fmt::Display for Item {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&describe(&self.object))
+    }
+}
+
+#[derive(Default)]
+pub struct Plan {
+    /// Sorted by stage.
+    pub items: Vec<Item>,
+    pub notes: Vec<String>,
+    pub left_behind: Vec<String>,
+    /// The templates whose binding cannot be imported.
+    pub unplaceable: Vec<Identity>,
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn describe(object: &Value) -> String {
+    let [_, kind, namespace, name] = identity(object, &object["metadata"]);
+    format!(
+        "{kind} {}",
+        evenkeel_propagation::binding::full_name((&namespace, &name))
+    )
+}
+
+fn identity(typed: &Value, named: &Value) -> Identity {
+    [
+        group_of(text(&typed["apiVersion"])),
+        text(&typed["kind"]),
+        text(&named["namespace"]),
+        text(&named["name"]),
+    ]
+    .map(str::to_owned)
+}
+
+/// Returns the storage version of the kind that a CRD defines.
+pub fn defined_resource(crd: &Value) -> Option<Resource> {
+    let spec = &crd["spec"];
+    let stored = spec["versions"]
+        .as_array()?
+        .iter()
+        .find(|version| version["storage"] == true)?;
+    Some(Resource {
+        api_version: format!("{}/{}", text(&spec["group"]), text(&stored["name"])),
+        kind: text(&spec["names"]["kind"]).to_owned(),
+        plural: text(&spec["names"]["plural"]).to_owned(),
+    })
+}
+
+/// Returns whether a kind holds only what each control plane makes by itself.
+pub fn is_transient(resource: &Resource) -> bool {
+    matches!(
+        (resource.group(), resource.kind.as_str()),
+        ("" | "events.k8s.io", "Event" | "Node")
+            | ("work.karmada.io", "Work")
+            | ("apps.karmada.io", "WorkloadRebalancer")
+            | ("certificates.k8s.io", "CertificateSigningRequest")
+            | ("networking.k8s.io", "IPAddress" | "ServiceCIDR")
+            | ("coordination.k8s.io", _)
+    )
+}
+
+/// Returns whether an object is a part of Karmada's own installation. One that has a binding is not.
+fn is_installation(object: &Value) -> bool {
+    let metadata = &object["metadata"];
+    let [group, kind, namespace, name] = identity(object, metadata);
+    let is_system = |namespace: &str| SkippedNamespaces::default().contains(namespace);
+    is_system(&namespace)
+        || metadata["labels"][well_known::SYSTEM_LABEL] == "true"
+        || metadata["labels"]["kubernetes.io/bootstrapping"] == "rbac-defaults"
+        || match (group.as_str(), kind.as_str()) {
+            ("", "Namespace") => name == "default" || is_system(&name),
+            ("", "ServiceAccount") => name == "default",
+            ("", "ConfigMap") => name == "kube-root-ca.crt",
+            ("", "Service" | "Endpoints") | ("discovery.k8s.io", _) => {
+                namespace == "default" && name == "kubernetes"
+            }
+            ("apiextensions.k8s.io", _) => {
+                name.ends_with(".karmada.io") || name.ends_with(".multicluster.x-k8s.io")
+            }
+            ("apiregistration.k8s.io" | "flowcontrol.apiserver.k8s.io", _) => true,
+            ("admissionregistration.k8s.io", _) => object["webhooks"][0]["name"]
+                .as_str()
+                .is_some_and(|name| name.ends_with(".karmada.io")),
+            ("rbac.authorization.k8s.io", _) => name.starts_with("system:"),
+            ("scheduling.k8s.io", _) => name.starts_with("system-"),
+            _ => false,
+        }
+}
+
+fn stage(resource: &Resource) -> Stage {
+    match (resource.group(), resource.kind.as_str()) {
+        ("", "Namespace") => Stage::Namespaces,
+        ("cluster.karmada.io", _) => Stage::Clusters,
+        ("config.karmada.io", _)
+        | ("policy.karmada.io", "OverridePolicy" | "ClusterOverridePolicy") => Stage::Rules,
+        ("work.karmada.io", _) => Stage::Bindings,
+        ("apiextensions.k8s.io", _) => Stage::Crds,
+        ("policy.karmada.io", "FederatedResourceQuota") => Stage::Quotas,
+        ("policy.karmada.io", _) => Stage::Policies,
+        _ => Stage::Templates,
+    }
+}
+
+fn remove(object: &mut Value, pointer: &str, fields: &[&str]) {
+    if let Some(Value::Object(map)) = object.pointer_mut(pointer) {
+        map.retain(|field, _| !fields.contains(&field.as_str()));
+    }
+}
+
+/// Removes what belongs to Karmada's API server and controllers. Returns the entries of the users' field managers.
+fn clean(object: &mut Value) -> Vec<Value> {
+    let is_users = |entry: &&Value| {
+        let manager = text(&entry["manager"]);
+        entry["subresource"].is_null()
+            && !manager.starts_with("karmada")
+            && !manager.starts_with("kube-")
+    };
+    let managed_fields = object["metadata"]["managedFields"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(is_users)
+        .cloned()
+        .collect();
+    remove(object, "", &["status"]);
+    remove(
+        object,
+        "/metadata",
+        &[
+            "uid",
+            "resourceVersion",
+            "generation",
+            "creationTimestamp",
+            "managedFields",
+            "ownerReferences",
+            "selfLink",
+        ],
+    );
+    // No controller here would remove these.
+    if let Some(Value::Array(finalizers)) = object.pointer_mut("/metadata/finalizers") {
+        finalizers.retain(|name| {
+            !text(name).contains("karmada.io/") && !text(name).contains("kubernetes.io/")
+        });
+    }
+    match builtin::kind(object) {
+        Some("Job") if object["spec"]["manualSelector"] != true => {
+            remove(object, "/spec", &["selector"]);
+            remove(
+                object,
+                "/spec/template/metadata/labels",
+                &job::GENERATED_LABELS,
+            );
+            remove(
+                object,
+                "/metadata/labels",
+                &["controller-uid", "batch.kubernetes.io/controller-uid"],
+            );
+        }
+        Some("Service") if object["spec"]["clusterIP"] != "None" => {
+            remove(object, "/spec", &["clusterIP", "clusterIPs"]);
+        }
+        Some("Secret") if object["type"] == "kubernetes.io/service-account-token" => {
+            remove(object, "", &["data"]);
+            remove(
+                object,
+                "/metadata/annotations",
+                &["kubernetes.io/service-account.uid"],
+            );
+        }
+        _ => {}
+    }
+    managed_fields
+}
+
+impl Plan {
+    /// Makes a Cluster wait for its agent. With Karmada's credentials, both control planes would write to the member at once.
+    fn adapt_cluster(&mut self, cluster: &mut Value) {
+        if cluster["spec"]["syncMode"] != "Pull" {
+            self.notes.push(format!(
+                "{} is imported in pull mode, and needs an agent.",
+                describe(cluster)
+            ));
+        }
+        cluster["spec"]["syncMode"] = "Pull".into();
+        remove(
+            cluster,
+            "/spec",
+            &[
+                "secretRef",
+                "impersonatorSecretRef",
+                "proxyURL",
+                "proxyHeader",
+                "insecureSkipTLSVerification",
+            ],
+        );
+        if let Some(Value::Array(taints)) = cluster.pointer_mut("/spec/taints") {
+            taints.retain(|taint| {
+                taint["key"] != well_known::TAINT_NOT_READY
+                    && taint["key"] != well_known::TAINT_UNREACHABLE
+            });
+        }
+    }
+
+    /// Compares how both control planes divide a custom resource. Returns false if its clusters would get more replicas here.
+    fn check_division(&mut self, binding: &Value, can_divide: bool) -> bool {
+        let spec = &binding["spec"];
+        let (all, targets) = (
+            spec["replicas"].as_i64().unwrap_or(0),
+            spec["clusters"].as_array().map_or(&[][..], Vec::as_slice),
+        );
+        let has_shares = targets
+            .iter()
+            .any(|target| target["replicas"].as_i64().unwrap_or(0) < all);
+        if has_shares && !can_divide {
+            self.left_behind.push(format!(
+                "{}: Karmada divides it by a bundled script or a webhook. Create a ResourceInterpreterCustomization for {} in Karmada, and import again",
+                describe(binding),
+                text(&spec["resource"]["kind"])
+            ));
+            return false;
+        }
+        if can_divide
+            && all == 0
+            && targets.len() > 1
+            && spec["placement"]["replicaScheduling"]["replicaSchedulingType"] == "Divided"
+        {
+            self.notes.push(format!("{}: Karmada runs all replicas in each cluster, and Evenkeel will divide them as the policy says.", describe(binding)));
+        }
+        true
+    }
+
+    /// Marks a binding as imported, and keeps what decided its placement.
+    fn adapt_binding(&mut self, binding: &mut Value, policies: &BTreeSet<(String, String)>) {
+        for task in binding["spec"]["gracefulEvictionTasks"]
+            .as_array()
+            .into_iter()
+            .flatten()
+        {
+            let cluster = text(&task["fromCluster"]);
+            self.left_behind.push(format!("{}: the eviction from {cluster} has not ended; the object there is no longer managed", describe(binding)));
+        }
+        let annotations = &binding["metadata"]["annotations"];
+        let holder = match annotations[well_known::CLUSTER_POLICY_NAME_ANNOTATION].as_str() {
+            Some(name) => ("", name),
+            None => (
+                text(&annotations[well_known::POLICY_NAMESPACE_ANNOTATION]),
+                text(&annotations[well_known::POLICY_NAME_ANNOTATION]),
+            ),
+        };
+        if !policies.contains(&(holder.0.to_owned(), holder.1.to_owned())) {
+            evenkeel_propagation::claim_marks::remove(&mut binding["metadata"]);
+        }
+        let added = [
+            (imported::ANNOTATION, json!("karmada")),
+            (
+                imported::FORMER_UID_ANNOTATION,
+                binding["spec"]["resource"]["uid"].clone(),
+            ),
+            (
+                AFFINITY_ANNOTATION,
+                binding["status"]["schedulerObservingAffinityName"].clone(),
+            ),
+        ];
+        for (key, value) in added.into_iter().filter(|(_, value)| value.is_string()) {
+            binding["metadata"]["annotations"][key] = value;
+        }
+        remove(
+            binding,
+            "/spec",
+            &[
+                "gracefulEvictionTasks",
+                "requiredBy",
+                "rescheduleTriggeredAt",
+            ],
+        );
+        remove(binding, "/spec/resource", &["uid", "resourceVersion"]);
+    }
+}
+
+/// Plans the import of Karmada's `objects` into a control plane that serves `served`.
+pub fn plan(mut objects: BTreeMap<Resource, Vec<Value>>, served: &[Resource]) -> Plan {
+    for objects in objects.values_mut() {
+        objects.retain(|object| object["metadata"]["deletionTimestamp"].is_null());
+    }
+    let all = || {
+        objects
+            .iter()
+            .flat_map(|(resource, objects)| objects.iter().map(move |object| (resource, object)))
+    };
+    let bindings = all().filter(|(resource, _)| stage(resource) == Stage::Bindings);
+    let bound: BTreeSet<_> = bindings
+        .map(|(_, binding)| identity(&binding["spec"]["resource"], &binding["spec"]["resource"]))
+        .collect();
+    let existing: BTreeSet<_> = all()
+        .map(|(_, object)| identity(object, &object["metadata"]))
+        .collect();
+    let policies = existing.iter().filter(|[group, kind, ..]| {
+        group == "policy.karmada.io" && kind.ends_with("PropagationPolicy")
+    });
+    let policies = policies
+        .map(|[.., namespace, name]| (namespace.clone(), name.clone()))
+        .collect();
+    let mut custom_kinds = BTreeMap::new();
+    for (_, crd) in all().filter(|(resource, _)| resource.kind == "CustomResourceDefinition") {
+        if let Some(defined) = defined_resource(crd)
+            .filter(|_| !is_installation(crd) || bound.contains(&identity(crd, &crd["metadata"])))
+        {
+            let divides = |(_, one): (&Resource, &Value)| {
+                let spec = &one["spec"];
+                spec["target"] == json!({"apiVersion": defined.api_version, "kind": defined.kind})
+                    && spec["customizations"]["replicaRevision"].is_object()
+            };
+            let has_scale = crd["spec"]["versions"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .any(|one| one["storage"] == true && one["subresources"]["scale"].is_object());
+            custom_kinds.insert(defined.to_string(), has_scale || all().any(divides));
+        }
+    }
+
+    let mut plan = Plan::default();
+    for (resource, objects) in objects {
+        for mut object in objects {
+            let (stage, own) = (stage(&resource), identity(&object, &object["metadata"]));
+            let reference = &object["spec"]["resource"];
+            let template = if stage == Stage::Bindings {
+                identity(reference, reference)
+            } else {
+                own.clone()
+            };
+            // The binding of a dependency follows from the workloads that need it.
+            let is_derived = stage == Stage::Bindings
+                && (object["spec"]["placement"].is_null() || !existing.contains(&template));
+            let is_rule = matches!(stage, Stage::Rules | Stage::Policies);
+            if is_derived || (is_installation(&object) && !bound.contains(&template) && !is_rule) {
+                continue;
+            }
+            let kind = qualified_kind(&template[0], &template[1]);
+            let is_served = custom_kinds.contains_key(&kind)
+                || served.iter().any(|one| one.to_string() == kind);
+            if stage == Stage::Bindings {
+                if !is_served {
+                    continue;
+                }
+                if let Some(can_divide) = custom_kinds.get(&kind)
+                    && !plan.check_division(&object, *can_divide)
+                {
+                    plan.unplaceable.push(template);
+                    continue;
+                }
+            }
+            if !is_served || resource.kind == "ResourceInterpreterWebhookConfiguration" {
+                let why = if is_served {
+                    "Evenkeel does not call interpreter webhooks"
+                } else {
+                    "Evenkeel does not serve this kind"
+                };
+                plan.left_behind
+                    .push(format!("{}: {why}", describe(&object)));
+                continue;
+            }
+            if stage == Stage::Bindings && SkippedNamespaces::default().contains(&own[2]) {
+                plan.notes.push(format!("{}: its namespace is propagated only if --skipped-propagating-namespaces allows it.", describe(&object)));
+            }
+            match stage {
+                Stage::Clusters => plan.adapt_cluster(&mut object),
+                Stage::Bindings => plan.adapt_binding(&mut object, &policies),
+                _ if object["metadata"]["ownerReferences"].is_array() => plan
+                    .notes
+                    .push(format!("{} loses its ownerReferences.", describe(&object))),
+                _ => {}
+            }
+            let mut managed_fields = clean(&mut object);
+            managed_fields.retain(|_| !matches!(stage, Stage::Clusters | Stage::Bindings));
+            plan.items.push(Item {
+                stage,
+                resource: resource.clone(),
+                object,
+                managed_fields,
+                template,
+            });
+        }
+    }
+    plan.items.sort_by_key(|item| item.stage);
+    plan
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn plan_of(manifests: &[&str]) -> Plan {
+        let mut objects = BTreeMap::<_, Vec<_>>::new();
+        for manifest in manifests {
+            let object: Value = serde_saphyr::from_str(manifest).unwrap();
+            let (api_version, kind) = (
+                text(&object["apiVersion"]).into(),
+                text(&object["kind"]).into(),
+            );
+            objects
+                .entry(Resource {
+                    api_version,
+                    kind,
+                    plural: String::new(),
+                })
+                .or_default()
+                .push(object);
+        }
+        let served: Vec<_> = objects
+            .keys()
+            .filter(|resource| !["Herd", "Remedy"].contains(&&*resource.kind))
+            .cloned()
+            .collect();
+        plan(objects, &served)
+    }
+
+    const CRD: &str = "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: herds.x.io},
+        spec: {group: x.io, names: {kind: Herd}, versions: [{name: v1, storage: true, subresources: {}}]}}";
+    const HERD: &str = "{apiVersion: x.io/v1, kind: Herd, metadata: {namespace: shop, name: web}}";
+    const BINDING: &str = "{apiVersion: work.karmada.io/v1alpha2, kind: ResourceBinding, metadata: {namespace: shop, name: web-herd},
+        spec: {resource: {apiVersion: x.io/v1, kind: Herd, namespace: shop, name: web, uid: old}, replicas: 6,
+               placement: {replicaScheduling: {replicaSchedulingType: Divided}}, clusters: [{name: a, replicas: 2}, {name: b, replicas: 4}]}}";
+
+    #[test]
+    fn a_division_that_evenkeel_would_not_repeat_is_reported() {
+        let plan = plan_of(&[CRD, HERD, BINDING]);
+        assert!(
+            plan.left_behind[0].contains("bundled script"),
+            "{:?}",
+            plan.left_behind
+        );
+        assert_eq!(plan.unplaceable, [["x.io", "Herd", "shop", "web"]]);
+
+        let scaled = CRD.replace("subresources: {}", "subresources: {scale: {}}");
+        let plan = plan_of(&[&scaled, HERD, BINDING]);
+        assert_eq!(
+            plan.items.iter().map(|item| item.stage).collect::<Vec<_>>(),
+            [Stage::Bindings, Stage::Crds, Stage::Templates]
+        );
+        assert!(plan.notes.is_empty() && plan.left_behind.is_empty());
+        let undivided = BINDING.replace("replicas: 6,", "");
+        assert!(
+            plan_of(&[&scaled, HERD, &undivided]).notes[0].contains("Evenkeel will divide them")
+        );
+    }
+
+    #[test]
+    fn karmadas_own_objects_and_credentials_stay_behind() {
+        let plan = plan_of(&[
+            "{apiVersion: v1, kind: Secret, metadata: {namespace: karmada-cluster, name: a}}",
+            "{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: 'system:karmada:a:agent'}}",
+            "{apiVersion: remedy.karmada.io/v1alpha1, kind: Remedy, metadata: {name: dns}}",
+            "{apiVersion: cluster.karmada.io/v1alpha1, kind: Cluster, metadata: {name: a, finalizers: [karmada.io/cluster-controller, x.io/own]},
+              spec: {syncMode: Push, secretRef: {name: a}, taints: [{key: cluster.karmada.io/not-ready}, {key: gpu}]}}",
+        ]);
+        assert_eq!(
+            plan.left_behind,
+            ["Remedy dns: Evenkeel does not serve this kind"]
+        );
+        let [cluster] = &plan.items[..] else {
+            panic!("one object is imported")
+        };
+        assert_eq!(
+            cluster.object["spec"],
+            json!({"syncMode": "Pull", "taints": [{"key": "gpu"}]})
+        );
+        assert_eq!(
+            cluster.object["metadata"]["finalizers"],
+            json!(["x.io/own"])
+        );
+    }
+}

@@ -1,0 +1,240 @@
+//! Aggregates the statuses of a template's member objects into the template's status.
+
+use std::collections::BTreeSet;
+
+use evenkeel_shared::{binding::AggregatedStatusItem, condition::whole_second, work::Health};
+use jiff::Timestamp;
+use serde_json::{Map, Value, json};
+
+use crate::{
+    Interpreter,
+    builtin::{self, aggregate, aggregate::sanitize::sanitize},
+    conventions,
+    script::{self, Operation, ScriptError},
+};
+
+/// What a cluster that is not Ready can no longer vouch for.
+const DROPPED_WHEN_STALE: [&str; 5] = [
+    "readyReplicas",
+    "availableReplicas",
+    "numberReady",
+    "numberAvailable",
+    "conditions",
+];
+
+/// The state of a template in one cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Report {
+    pub item: AggregatedStatusItem,
+    /// Whether the cluster is not Ready, so that the item is its last report.
+    pub is_stale: bool,
+    /// The replicas in the cluster's manifest.
+    pub desired_replicas: Option<i64>,
+}
+
+/// How the reports of a template relate to each other.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Aggregation {
+    /// Whether the clusters together run more replicas than the template has.
+    pub is_duplicated: bool,
+    /// The template's replicas, if each cluster runs all of them and the counters are to be those of the worst cluster.
+    pub worst_of: Option<i64>,
+    /// Whether a quota keeps the template's latest change from a cluster.
+    pub is_held: bool,
+}
+
+impl Interpreter {
+    /// Returns the new status of a template, or `None` if it is up to date or the kind has none to aggregate.
+    pub fn aggregate_status(
+        &self,
+        template: &Value,
+        mut reports: Vec<Report>,
+        how: Aggregation,
+    ) -> Result<Option<Value>, ScriptError> {
+        let has_script = self.has_status && self.has_script(Operation::AggregateStatus);
+        let has_rule = aggregate::has_rule(template);
+        for report in &mut reports {
+            if has_script {
+                // A script expects a status that is whole or absent.
+                report.item.status.take_if(|_| report.is_stale);
+            } else {
+                prepare(report, has_rule, how);
+            }
+        }
+        let counters = self.counters(&reports);
+        if let Some(replicas) = how.worst_of {
+            keep_worst(&mut reports, &counters, replicas);
+        }
+        let items: Vec<_> = reports.into_iter().map(|report| report.item).collect();
+        let status = if has_script {
+            self.scripted_status(template, &items)?
+        } else if has_rule {
+            aggregate::status_with_conditions(template, &items, self.now)
+        } else if self.has_status && builtin::follows_conventions(template) {
+            conventions::status::aggregate(template, &items, &counters, how.is_held)
+        } else {
+            None
+        };
+        Ok(status.and_then(|status| {
+            let is_changed = if has_rule {
+                aggregate::differs(template, &status)
+            } else {
+                template["status"].as_object() != Some(&status)
+            };
+            is_changed.then_some(Value::Object(status))
+        }))
+    }
+
+    fn scripted_status(
+        &self,
+        template: &Value,
+        items: &[AggregatedStatusItem],
+    ) -> Result<Option<Map<String, Value>>, ScriptError> {
+        let items = if items.is_empty() {
+            Value::Null
+        } else {
+            json!(items)
+        };
+        let decode =
+            |results: Vec<Value>| script::result(&results, 0, "the object").map(Value::Object);
+        let Some(mut object) = self
+            .run(Operation::AggregateStatus, &[template, &items], decode)
+            .next()
+            .transpose()?
+        else {
+            return Ok(None);
+        };
+        let mut status = object["status"].take();
+        keep_timestamps(&mut status, &template["status"], whole_second(self.now));
+        Ok(status.as_object_mut().map(std::mem::take))
+    }
+
+    /// Returns the JSON pointers of the replica counters in the reported statuses.
+    fn counters(&self, reports: &[Report]) -> BTreeSet<String> {
+        let statuses = || {
+            reports
+                .iter()
+                .filter_map(|report| report.item.status.as_ref())
+        };
+        let fields = statuses().filter_map(Value::as_object).flat_map(Map::keys);
+        let named = fields
+            .filter(|field| *field == "replicas" || field.ends_with("Replicas"))
+            .map(|field| format!("/{field}"));
+        let scaled = self
+            .scale
+            .as_ref()
+            .and_then(|scale| scale.status_replicas.strip_prefix("/status"));
+        let mut counters: BTreeSet<_> = named.chain(scaled.map(str::to_owned)).collect();
+        counters.retain(|pointer| {
+            statuses().any(|status| status.pointer(pointer).is_some_and(Value::is_i64))
+        });
+        counters
+    }
+}
+
+/// Prepares a report for the built-in rules and the conventions.
+///
+/// - For a built-in rule, values that cannot be true are removed.
+/// - A stale report contributes no ready or available replicas, and no conditions.
+/// - For a duplicated workload, the sum reaches the template's replicas long before the last cluster is done, which
+///   `kubectl rollout status` would take for success. Its new generation therefore counts as observed only once every member
+///   object is healthy or has exceeded its progress deadline.
+fn prepare(Report { item, is_stale, .. }: &mut Report, has_rule: bool, how: Aggregation) {
+    if let Some(status) = item.status.as_mut().filter(|_| has_rule) {
+        sanitize(status);
+    }
+    let is_in_progress =
+        item.health != Some(Health::Healthy) && !aggregate::rollout::is_stuck(item);
+    let Some(Value::Object(status)) = &mut item.status else {
+        return;
+    };
+    if how.is_duplicated && is_in_progress {
+        status.remove("resourceTemplateGeneration");
+    }
+    if *is_stale {
+        status.retain(|field, _| !DROPPED_WHEN_STALE.contains(&field.as_str()));
+    }
+}
+
+/// Rewrites the counters so that their sums are the worst cluster's numbers, whichever rule adds them up.
+///
+/// A cluster may be meant to run another number than the template's `replicas`, through an override or its own autoscaler. It
+/// counts by how far it is from that number. Surplus pods are worse than missing ones, because they show an unfinished rollout.
+fn keep_worst(reports: &mut [Report], counters: &BTreeSet<String>, replicas: i64) {
+    let number =
+        |report: &Report, pointer: &str| report.item.status.as_ref()?.pointer(pointer)?.as_i64();
+    let targets: Vec<i64> = reports
+        .iter()
+        .map(|report| {
+            let settled =
+                number(report, "/replicas").filter(|_| report.item.health == Some(Health::Healthy));
+            // Unlike `replicas`, this counter leaves out the surge of a rollout.
+            let scaled_up = number(report, "/updatedReplicas").unwrap_or(0);
+            settled.unwrap_or(report.desired_replicas.unwrap_or(replicas).max(scaled_up))
+        })
+        .collect();
+    for pointer in counters {
+        let reported = || {
+            reports
+                .iter()
+                .map(|report| number(report, pointer).unwrap_or(0))
+        };
+        let relative = || {
+            reported().zip(&targets).map(|(count, target)| {
+                let shifted = replicas
+                    .saturating_add(count.saturating_sub(*target))
+                    .max(0);
+                if count < *target {
+                    shifted.min(count)
+                } else {
+                    shifted
+                }
+            })
+        };
+        let mut worst = match pointer.as_str() {
+            "/unavailableReplicas" | "/terminatingReplicas" => reported().max(),
+            "/replicas" => relative()
+                .max()
+                .filter(|most| *most > replicas)
+                .or(relative().min()),
+            _ => relative().min(),
+        };
+        for counter in reports
+            .iter_mut()
+            .filter_map(|report| report.item.status.as_mut()?.pointer_mut(pointer))
+        {
+            *counter = worst.take().unwrap_or(0).into();
+        }
+    }
+}
+
+/// Keeps the old timestamps of each object in a status that differs only by being stamped with `now`. Scripts stamp their
+/// conditions on every call, and each new status would cause the next call.
+fn keep_timestamps(new: &mut Value, old: &Value, now: Timestamp) {
+    match (new, old) {
+        (Value::Array(new), Value::Array(old)) => {
+            new.iter_mut()
+                .zip(old)
+                .for_each(|(new, old)| keep_timestamps(new, old, now));
+        }
+        (Value::Object(new), Value::Object(old)) => {
+            for (field, value) in new.iter_mut() {
+                keep_timestamps(value, old.get(field).unwrap_or(&Value::Null), now);
+            }
+            let is_stamp = |value: &Value| {
+                value
+                    .as_str()
+                    .is_some_and(|text| text.parse().is_ok_and(|time: Timestamp| time == now))
+            };
+            let says_the_same = new.len() == old.len()
+                && new.iter().all(|(field, value)| {
+                    old.get(field)
+                        .is_some_and(|old| old == value || is_stamp(value))
+                });
+            if says_the_same {
+                new.clone_from(old);
+            }
+        }
+        _ => {}
+    }
+}

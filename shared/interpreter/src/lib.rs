@@ -1,0 +1,144 @@
+//! The resource interpreter: the one place that knows what a kind means.
+//!
+//! [`Interpreter`] answers each question from the first source that has a rule for it:
+//!
+//! 1. the Lua [`script`] of a ResourceInterpreterCustomization, which runs in a sandbox (`lua`);
+//! 2. the [`builtin`] rules, by group and kind;
+//! 3. the `conventions` that most custom resources follow: the scale subresource, an embedded pod template, and conditions.
+//!
+//! A script that fails is an error, and does not fall through to the next source. The control plane asks about templates
+//! (`template`) and their status (`aggregation`), and the agent about the objects in its member (`member`).
+
+mod aggregation;
+pub mod builtin;
+mod conventions;
+mod lua;
+mod member;
+pub mod script;
+mod template;
+
+use std::{collections::HashMap, sync::Arc};
+
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use self::script::{Operation, Script, ScriptError};
+pub use self::{
+    aggregation::{Aggregation, Report},
+    template::Replicas,
+};
+
+/// On a Work: the part of its kind's [`Interpreter`] that the agent needs, as JSON. Built-in rules need none.
+pub const RULES_ANNOTATION: &str = "interpreter.evenkeel.io/rules";
+
+/// The JSON pointers of a kind's scale subresource.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Scale {
+    pub spec_replicas: String,
+    pub status_replicas: String,
+}
+
+/// The results of a script, by its index and its arguments.
+type Results = HashMap<(usize, String), Result<Vec<Value>, ScriptError>>;
+
+/// The interpreter of one kind, for the duration of one reconcile. The default one has only the built-in rules.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Interpreter {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    scripts: Vec<Script>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scale: Option<Scale>,
+    /// Whether the kind has a status subresource.
+    has_status: bool,
+    /// The time that scripts see.
+    #[serde(skip)]
+    now: Timestamp,
+    /// A template that goes to a thousand clusters has only a few distinct manifests, and each is interpreted once.
+    #[serde(skip)]
+    results: Arc<Mutex<Results>>,
+}
+
+impl Interpreter {
+    /// Creates the interpreter of a kind from its scripts and its subresources. Of two scripts for one operation the first
+    /// applies, except that the dependencies of all are united.
+    pub fn new(
+        scripts: Vec<Script>,
+        scale: Option<Scale>,
+        has_status: bool,
+        now: Timestamp,
+    ) -> Self {
+        Self {
+            scripts,
+            scale,
+            has_status,
+            now,
+            results: Arc::default(),
+        }
+    }
+
+    /// Returns the value of [`RULES_ANNOTATION`] for a Work with this manifest, or `None` if the agent needs nothing.
+    pub fn agent_rules(&self, manifest: &Value) -> Option<String> {
+        let scripts = self
+            .scripts
+            .iter()
+            .filter(|script| script.operation.runs_in_agent());
+        let is_custom = builtin::kind(manifest).is_none();
+        let rules = Self::new(
+            scripts.cloned().collect(),
+            self.scale.clone().filter(|_| is_custom),
+            self.has_status && is_custom,
+            self.now,
+        );
+        let is_needed = !rules.scripts.is_empty() || rules.scale.is_some() || rules.has_status;
+        is_needed.then(|| serde_json::json!(rules).to_string())
+    }
+
+    /// Decodes the value of [`RULES_ANNOTATION`].
+    pub fn from_agent_rules(rules: Option<&str>, now: Timestamp) -> Result<Self, String> {
+        let decoded = rules.map_or_else(|| Ok(Self::default()), serde_json::from_str);
+        let decoded = decoded.map_err(|error| {
+            format!("failed to decode the annotation {RULES_ANNOTATION}: {error}")
+        })?;
+        Ok(Self { now, ..decoded })
+    }
+
+    /// Returns whether a script implements an operation.
+    pub fn has_script(&self, operation: Operation) -> bool {
+        self.scripts
+            .iter()
+            .any(|script| script.operation == operation)
+    }
+
+    /// Returns whether a script has been stopped for exceeding a limit.
+    pub fn exceeded_limit(&self) -> bool {
+        self.results
+            .lock()
+            .values()
+            .any(|result| result.as_ref().is_err_and(|error| error.exceeded_limit))
+    }
+
+    /// Runs the scripts of an operation one by one, as the iterator is consumed. `decode` checks the values that each returns.
+    fn run<'a, T>(
+        &'a self,
+        operation: Operation,
+        arguments: &'a [&'a Value],
+        decode: impl Fn(Vec<Value>) -> Result<T, String> + 'a,
+    ) -> impl Iterator<Item = Result<T, ScriptError>> + 'a {
+        let scripts = self.scripts.iter().enumerate();
+        scripts
+            .filter(move |(_, script)| script.operation == operation)
+            .map(move |(index, script)| {
+                let key = (index, serde_json::json!(arguments).to_string());
+                let mut results = self.results.lock();
+                let returned = results
+                    .entry(key)
+                    .or_insert_with(|| script.call(arguments, self.now))
+                    .clone()?;
+                decode(returned).map_err(|why| script.error(&why))
+            })
+    }
+}

@@ -1,0 +1,42 @@
+{{- range $kind := list "Deployment" "StatefulSet" "ReplicaSet" }}
+---
+apiVersion: apps/v1
+kind: {{ $kind }}
+metadata:
+  name: {{ lower $kind }}
+spec:
+  replicas: {{ $.Values.replicas }}
+  selector:
+    matchLabels: {app: {{ lower $kind }} }
+  template:
+    metadata:
+      labels: {app: {{ lower $kind }} }
+    spec:
+      containers:
+        - name: app
+          image: {{ eq $kind "Deployment" | ternary $.Values.image "helper" | quote }}
+{{- end }}
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: single
+spec:
+  containers:
+    - {name: app, image: helper}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: shop
+spec:
+  type: LoadBalancer
+  selector: {app: deployment}
+  ports:
+    - port: 80
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ .Release.Namespace }}
+rules: []
