@@ -123,6 +123,11 @@ fn compile_expression<'p>(
     Ok((expanded, type_))
 }
 
+/// Without optimization, thirteen levels of nesting overflow the parser's usual stack. An expression with more than a few brackets
+/// is therefore parsed on a thread of its own, whose stack takes memory only as far as it is used.
+const MAX_BRACKETS_IN_PLACE: usize = 6;
+const PARSER_STACK_BYTES: usize = 64 << 20;
+
 fn parse(text: &str) -> Result<IdedExpr, String> {
     if text.len() > MAX_LENGTH {
         return Err(format!("may not be longer than {MAX_LENGTH} bytes"));
@@ -141,6 +146,21 @@ fn parse(text: &str) -> Result<IdedExpr, String> {
             }
         }
     }
+    if text.matches(['(', '[', '{', '?']).count() <= MAX_BRACKETS_IN_PLACE {
+        return run_parser(text);
+    }
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().stack_size(PARSER_STACK_BYTES);
+        let parsing = thread
+            .spawn_scoped(scope, || run_parser(text))
+            .map_err(|error| format!("cannot be parsed now: {error}"))?;
+        parsing
+            .join()
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
+fn run_parser(text: &str) -> Result<IdedExpr, String> {
     // The parser miscounts once it exceeds its own recursion limit, so that limit is disabled. The precheck bounds the depth.
     let parser = Parser::new().max_recursion_depth(u16::MAX - 1);
     parser
@@ -198,6 +218,8 @@ mod tests {
             assert_eq!(why.as_deref(), Some("may not be nested deeper than 100"));
         }
         parse(&format!("[{}]", "f(a.?b) ? '(' : 2, ".repeat(200))).unwrap();
+        parse(&format!("{}1{}", "f(".repeat(98), ")".repeat(98))).unwrap();
+        parse(".map(x, xdyn(size(.orValue(||{[dyn(.all(x, true||: .exists(k, v, dyn(in .s.exists(k, v, .exists(k, v, has(type(").unwrap_err();
         parse(&("true || ".repeat(200) + "true")).unwrap();
     }
 

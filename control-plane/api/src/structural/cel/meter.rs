@@ -56,6 +56,8 @@ pub(super) fn instrument(expr: &mut IdedExpr) {
         Expr::Call(call) if matches!(call.func_name.as_str(), "_+_" | "quote") => {
             call.args.iter_mut().for_each(charge_for_size);
         }
+        // The interpreter fails on `a.?b` if the field is absent, and `a[?"b"]` means the same.
+        Expr::Call(call) if call.func_name == "_?._" => "_[?_]".clone_into(&mut call.func_name),
         Expr::List(_) | Expr::Map(_) => children_mut(expr, &mut charge_for_size),
         _ => {}
     }

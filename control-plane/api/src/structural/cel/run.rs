@@ -247,6 +247,21 @@ mod tests {
     }
 
     #[test]
+    fn an_optional_field_may_be_absent() {
+        let properties = json!({"a": {"type": "object", "properties": {"b": {"type": "integer"}}}});
+        let schema = spec(&properties, &json!([{"rule": "self.?a.?b.orValue(1) > 0"}]));
+        for (value, errors) in [
+            (json!({}), 0),
+            (json!({"a": {}}), 0),
+            (json!({"a": {"b": 2}}), 0),
+            (json!({"a": {"b": 0}}), 1),
+        ] {
+            let found = error_messages(&schema, &json!({"spec": value}), None);
+            assert_eq!(found.len(), errors, "{value}: {found:?}");
+        }
+    }
+
+    #[test]
     fn violations_have_kube_apiserver_messages() {
         let schema = spec(
             &json!({
