@@ -90,6 +90,29 @@ subjects:
     name: evenkeel-agent
     namespace: evenkeel-system
 ---
+# The cluster proxy sends a user's request as that user, so the member's RBAC decides. Use resourceNames to limit who that can be.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: evenkeel-agent-proxy
+rules:
+  - apiGroups: [""]
+    resources: ["users", "groups", "serviceaccounts"]
+    verbs: ["impersonate"]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: evenkeel-agent-proxy
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: evenkeel-agent-proxy
+subjects:
+  - kind: ServiceAccount
+    name: evenkeel-agent
+    namespace: evenkeel-system
+---
 # The agent stores its key and certificate in one Secret.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

@@ -105,6 +105,7 @@ build() { cargo build --locked --bins --tests; }
 clients() {
     local folder=$target/clients
     mkdir -p "$folder"
+    python_client "$folder/oidc" oidc || missing "the OIDC provider"
     python_client "$folder/python" || missing "the Python client"
     javascript_client "$folder/javascript" || missing "the JavaScript client"
     helm_client "$folder/helm" || missing helm
@@ -122,8 +123,9 @@ helm_client() {
     mkdir -p "$1" && ln -sf "$programs/bin/helm" "$1/helm"
 }
 
+# python_client FOLDER [NAME]: installs the requirements of tests/clients/NAME.
 python_client() {
-    local wanted=tests/clients/python/requirements.txt
+    local wanted=tests/clients/${2:-python}/requirements.txt
     cmp -s "$wanted" "$1/requirements.txt" && return
     rm -rf "$1"
     if ! python3 -m venv "$1" >/dev/null 2>&1; then

@@ -14,6 +14,7 @@ pub mod readiness;
 mod register;
 pub mod run;
 mod transport;
+mod tunnel;
 
 pub use run::{CONTROL_PLANE_TIMEOUT, RunError, run};
 // The fleet simulator uses the same server selection.

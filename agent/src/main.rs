@@ -55,7 +55,18 @@ fn settings() -> Result<Settings, ConfigError> {
 /// Reads the environment variables that do not correspond to flags.
 fn read_environment() -> Environment {
     let path = |name: &str| std::env::var_os(name).map(PathBuf::from);
+    let text = |name: &str| {
+        [name, &name.to_lowercase()]
+            .into_iter()
+            .find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+    };
+    let kubeconfigs = std::env::var_os("KUBECONFIG").unwrap_or_default();
     Environment {
+        kubeconfigs: std::env::split_paths(&kubeconfigs)
+            .filter(|path| !path.as_os_str().is_empty())
+            .collect(),
+        https_proxy: text("HTTPS_PROXY"),
+        no_proxy: text("NO_PROXY").unwrap_or_default(),
         in_cluster: path("KUBERNETES_SERVICE_HOST").is_some(),
         state_home: path("STATE_DIRECTORY")
             .or_else(|| path("XDG_STATE_HOME"))

@@ -7,6 +7,7 @@ use evenkeel_member::{
     backoff::Backoff,
     client::ApiClient,
     member::MemberRuntime,
+    proxy::MemberProxy,
     status::watchers::ClusterState,
     watcher::{WatchTarget, list_and_watch},
 };
@@ -31,6 +32,7 @@ use crate::{
     readiness::Readiness,
     register::{CLUSTERS_PATH, RegisterError, Registration, find_registered, member_id, register},
     transport::{Channel, MemberError, connect_member},
+    tunnel,
 };
 
 /// The timeout of a request to the control plane.
@@ -129,8 +131,12 @@ async fn run_agent(
     settings: &Settings,
     readiness: &Arc<Readiness>,
 ) -> Result<Infallible, RunError> {
-    let (member, endpoint) = connect_member(&settings.member).await?;
-    let member = ApiClient::new(member, MEMBER_TIMEOUT);
+    let clients = connect_member(&settings.member).await?;
+    let member = ApiClient::new(clients.client, MEMBER_TIMEOUT);
+    if settings.serves_proxy && clients.for_proxy.is_none() {
+        tracing::warn!("the cluster proxy is off, because the kubeconfig impersonates a user");
+    }
+    let proxy = clients.for_proxy.filter(|_| settings.serves_proxy);
     let store = match &settings.identity {
         IdentityLocation::Directory(directory) => IdentityStore::Directory(directory.clone()),
         IdentityLocation::Secret { name } => IdentityStore::Secret {
@@ -163,7 +169,8 @@ async fn run_agent(
         control: ApiClient::new(channel.client(), CONTROL_PLANE_TIMEOUT),
         channel: channel.clone(),
         member,
-        endpoint,
+        proxy: proxy.map(|client| Arc::new(MemberProxy::new(&settings.cluster, client))),
+        endpoint: clients.url,
         was_registered: false,
     };
     let mut rejoiner = Rejoiner::new(bootstrapper.clone(), store.clone());
@@ -205,6 +212,7 @@ struct Membership<'a> {
     channel: Channel,
     control: ApiClient,
     member: ApiClient,
+    proxy: Option<Arc<MemberProxy>>,
     endpoint: http::Uri,
     /// Whether the member has been registered since the agent started.
     was_registered: bool,
@@ -312,6 +320,18 @@ impl Membership<'_> {
             settings.timings.lease_duration,
         );
         tasks.spawn(heartbeat(lease, settings.timings.lease_interval, metrics));
+        tasks.spawn(tunnel::announce(
+            control.clone(),
+            cluster_state.subscribe(),
+            self.proxy.is_some(),
+        ));
+        if let Some(proxy) = &self.proxy {
+            tasks.spawn(tunnel::run(
+                self.channel.clone(),
+                Arc::clone(proxy),
+                cluster_state.subscribe(),
+            ));
+        }
         let runtime = MemberRuntime {
             cluster: settings.cluster.clone(),
             control: control.clone(),

@@ -9,6 +9,7 @@
 //! - [`auth`]: authentication, the authorizers for agents and bootstrap tokens, and the RBAC defaults
 //! - [`admission`]: the permissions that policies and Secret references need, deletion protection, and warnings
 //! - [`pki`]: the CA, the serving certificate and the admin kubeconfig
+//! - [`proxy`]: the cluster proxy, and the pods of the `fleet` context
 //! - [`controllers`]: one module per controller
 //! - [`cache`]: the in-memory caches of clusters and their topology
 //! - [`clock`]: the wall clock and the monotonic clock
@@ -24,4 +25,5 @@ pub mod clock;
 pub mod config;
 pub mod controllers;
 pub mod pki;
+pub mod proxy;
 pub mod server;

@@ -5,7 +5,8 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser};
 use evenkeel_control_plane::{
     cli::{
-        Cli, Command, backup, ca, discover, encryption, import, migrate, restore, revoke, token,
+        Cli, Command, backup, ca, discover, encryption, import, kubeconfig, migrate, restore,
+        revoke, token,
     },
     config::{ServeFlags, Settings},
     server::{ControlPlane, log, open_files},
@@ -55,6 +56,7 @@ async fn run(cli: Cli) -> Outcome {
         None => return serve(cli.serve).await,
         Some(Command::Serve(flags)) => return serve(*flags).await,
         Some(Command::Token(command)) => token::run(&command).await?,
+        Some(Command::Kubeconfig(flags)) => kubeconfig::run(&flags).await?,
         Some(Command::Revoke(flags)) => revoke::run(&flags).await?,
         Some(Command::Ca(command)) => ca::run(&command).await?,
         Some(Command::Encryption(command)) => encryption::run(&command).await?,

@@ -1,5 +1,5 @@
 # Limits the agent to common application kinds. Apply this in a member cluster, after the agent's manifest: it replaces the rules of
-# the role that allows every kind. See docs/operations/agent.md.
+# the roles that allow every kind and every user. See docs/operations/agent.md.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -23,3 +23,16 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch, delete]
+  # The context `fleet` finds the owners of pods and shows their logs. For exec and port-forward, add get and create on pods/exec and
+  # pods/portforward.
+  - apiGroups: ["", apps]
+    resources: [pods/log, replicasets]
+    verbs: [get]
+---
+# An agent that may impersonate anyone is an administrator too. To allow the cluster proxy for some, give this role a rule with
+# resourceNames.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: evenkeel-agent-proxy
+rules: []

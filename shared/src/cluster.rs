@@ -38,7 +38,7 @@ wire! {
         pub api_endpoint: String,
         /// The Secret with the token and CA bundle that the control plane uses to connect to the cluster.
         pub secret_ref: Option<LocalSecretReference>,
-        /// The Secret with a token for impersonation. Accepted for compatibility with Karmada; Evenkeel does not use it.
+        /// In push mode, the Secret with the token that the cluster proxy impersonates with. The default is that of `secretRef`.
         pub impersonator_secret_ref: Option<LocalSecretReference>,
         /// If true, the control plane does not verify the serving certificate of the cluster's API server.
         #[serde(rename = "insecureSkipTLSVerification")]

@@ -32,6 +32,7 @@ pub mod openapi;
 pub mod overrides;
 pub mod placement;
 pub mod policy;
+pub mod proxy;
 pub mod quantity;
 pub mod quota;
 pub mod rebalancer;

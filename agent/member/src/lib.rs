@@ -4,6 +4,7 @@
 //! - [`member`]: starts all tasks for one member
 //! - [`status`]: collects the Cluster's status and topology
 //! - [`deliver`]: the Work controller
+//! - [`proxy`]: the member's end of the cluster proxy
 //! - [`watcher`]: the list-and-watch loop
 //! - [`client`]: single API requests with a timeout
 //!
@@ -20,6 +21,7 @@ mod fake;
 mod json;
 pub mod member;
 pub mod metrics;
+pub mod proxy;
 mod response;
 pub mod status;
 pub mod watcher;

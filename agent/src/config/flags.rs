@@ -173,7 +173,7 @@ pub struct Flags {
         help_heading = "Member cluster"
     )]
     pub topology_key: Option<Vec<String>>,
-    /// Kubeconfig of the member cluster. If unset, the agent uses its pod's service account. $KUBECONFIG is not read.
+    /// Kubeconfig of the member cluster. If unset, the agent uses its pod's service account, or $KUBECONFIG outside a pod.
     #[arg(
         long,
         env = "EVENKEEL_AGENT_KUBECONFIG",
@@ -189,6 +189,9 @@ pub struct Flags {
         help_heading = "Member cluster"
     )]
     pub context: Option<String>,
+    /// Whether users of the control plane can reach this cluster's API, logs and exec through the agent [default: true]
+    #[arg(long, env = "EVENKEEL_AGENT_CLUSTER_PROXY", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Member cluster")]
+    pub cluster_proxy: Option<bool>,
     /// Directory for the agent's private key and client certificate [default: a Secret if --kubeconfig is unset; otherwise
     /// evenkeel-agent/<cluster> in $STATE_DIRECTORY, $XDG_STATE_HOME or ~/.local/state]
     #[arg(
@@ -329,6 +332,7 @@ impl Flags {
             topology_key,
             kubeconfig,
             context,
+            cluster_proxy,
             identity_dir,
             identity_secret,
             cluster_status_update_frequency,

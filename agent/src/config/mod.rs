@@ -10,7 +10,7 @@ use evenkeel_shared::{topology::NODE_LABELS, validate::names};
 pub use flags::{Command, DurationFlag, Flags, LogFormat};
 use http::Uri;
 
-use crate::transport::Servers;
+use crate::transport::{HttpProxy, Servers};
 
 /// The lower limit of the renewal interval, because each renewal is a write to the control plane.
 const MIN_LEASE_INTERVAL: Duration = Duration::from_millis(100);
@@ -24,6 +24,8 @@ const MAX_CLUSTER_NAME_LENGTH: usize = 48;
 pub enum ConfigError {
     #[error("--config {path}: {reason}")]
     File { path: PathBuf, reason: String },
+    #[error("HTTPS_PROXY {0}")]
+    Proxy(&'static str),
     #[error("--{flag} is missing: {reason}")]
     Missing {
         flag: &'static str,
@@ -98,6 +100,8 @@ pub struct Settings {
     /// The node labels that are reported in addition to the default topology labels.
     pub topology_keys: Vec<String>,
     pub member: MemberAccess,
+    /// Whether the agent serves the cluster proxy.
+    pub serves_proxy: bool,
     pub identity: IdentityLocation,
     pub timings: Timings,
     pub health_bind: SocketAddr,
@@ -112,6 +116,11 @@ pub struct Environment {
     pub in_cluster: bool,
     /// The state directory, from `$STATE_DIRECTORY`, `$XDG_STATE_HOME` or `$HOME`.
     pub state_home: Option<PathBuf>,
+    /// The files of `$KUBECONFIG`.
+    pub kubeconfigs: Vec<PathBuf>,
+    /// The values of `$HTTPS_PROXY` and `$NO_PROXY`.
+    pub https_proxy: Option<String>,
+    pub no_proxy: String,
 }
 
 /// Reads the flags of a configuration file.
@@ -179,10 +188,13 @@ impl Settings {
             label_value("cluster-zones", Some(zone))?;
         }
         let topology_keys = topology_keys(flags.topology_key.unwrap_or_default())?;
-        let in_pod = flags.kubeconfig.is_none();
-        let member = match flags.kubeconfig {
-            Some(path) => MemberAccess::Kubeconfig {
-                path,
+        let inherited = (!environment.in_cluster && !environment.kubeconfigs.is_empty())
+            .then(|| environment.kubeconfigs.clone());
+        let paths = flags.kubeconfig.map(|path| vec![path]).or(inherited);
+        let in_pod = paths.is_none();
+        let member = match paths {
+            Some(paths) => MemberAccess::Kubeconfig {
+                paths,
                 context: flags.context,
             },
             None if flags.context.is_some() => {
@@ -196,7 +208,7 @@ impl Settings {
             None => {
                 return Err(ConfigError::Missing {
                     flag: "kubeconfig",
-                    reason: "outside a pod, the agent needs a kubeconfig for the member cluster ($KUBECONFIG is not read)",
+                    reason: "outside a pod, the agent needs a kubeconfig for the member cluster, and $KUBECONFIG is not set",
                 });
             }
         };
@@ -240,6 +252,12 @@ impl Settings {
             cluster: cluster.clone(),
             // With half an interval of reconnect jitter, the next heartbeat still arrives well within the grace period.
             reconnect_jitter: timings.lease_interval / 2,
+            proxy: environment
+                .https_proxy
+                .as_ref()
+                .map(|url| HttpProxy::new(url, &environment.no_proxy))
+                .transpose()
+                .map_err(ConfigError::Proxy)?,
         };
         let log_level = flags.log_level.unwrap_or_else(|| "info".to_owned());
         if let Err(error) = tracing_subscriber::EnvFilter::try_new(&log_level) {
@@ -255,6 +273,7 @@ impl Settings {
             zones: flags.cluster_zones,
             topology_keys,
             member,
+            serves_proxy: flags.cluster_proxy.unwrap_or(true),
             identity,
             timings,
             health_bind: flags

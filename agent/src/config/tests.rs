@@ -8,6 +8,7 @@ fn environment() -> Environment {
     Environment {
         in_cluster: false,
         state_home: Some("/var/lib".into()),
+        ..Environment::default()
     }
 }
 

@@ -103,6 +103,7 @@ mod tests {
                 fallback: Vec::new(),
                 cluster: "m1".to_owned(),
                 reconnect_jitter: Duration::from_secs(5),
+                proxy: None,
             },
             cluster: "m1".to_owned(),
             token,

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Connector, Servers,
+    Connector, HttpProxy, Servers,
     cancellable_body::CancellableBody,
     endpoints::{EndpointSelector, FailoverReason},
 };
@@ -53,6 +53,7 @@ pub struct Channel(Arc<Shared>);
 struct Shared {
     selector: Mutex<EndpointSelector>,
     reconnect_jitter: Duration,
+    proxy: Option<HttpProxy>,
     connection: RwLock<Connection>,
     readiness: Arc<Readiness>,
 }
@@ -77,11 +78,14 @@ impl Connection {
         server: Uri,
         from: Instant,
         cancelled: CancellationToken,
+        proxy: Option<&HttpProxy>,
     ) -> Self {
         let mut tls = (*credentials.tls).clone();
         tls.alpn_protocols = vec![b"h2".to_vec()];
         let connected = Arc::new(AtomicBool::new(false));
-        let connector = Connector::new(Some(Arc::new(tls)), None).once(Arc::clone(&connected));
+        let connector = Connector::new(Some(Arc::new(tls)), None)
+            .through(proxy)
+            .once(Arc::clone(&connected));
         let client = Client::builder(TokioExecutor::new())
             .http2_only(true)
             .http2_initial_stream_window_size(STREAM_WINDOW)
@@ -122,10 +126,17 @@ impl Channel {
         let now = Instant::now();
         let selector = EndpointSelector::new(servers, now);
         let first = selector.current().clone();
-        let connection = Connection::new(credentials, first, now, CancellationToken::new());
+        let connection = Connection::new(
+            credentials,
+            first,
+            now,
+            CancellationToken::new(),
+            servers.proxy.as_ref(),
+        );
         Self(Arc::new(Shared {
             selector: Mutex::new(selector),
             reconnect_jitter: servers.reconnect_jitter,
+            proxy: servers.proxy.clone(),
             connection: RwLock::new(connection),
             readiness,
         }))
@@ -140,12 +151,33 @@ impl Channel {
             connection.not_before,
             connection.cancelled.clone(),
         );
-        *connection = Connection::new(credentials, server, from, cancelled);
+        *connection = Connection::new(credentials, server, from, cancelled, self.0.proxy.as_ref());
     }
 
     /// Returns a Kubernetes client that uses this channel.
     pub fn client(&self) -> kube::Client {
         kube::Client::new(self.clone(), "default")
+    }
+
+    /// Sends a request to the current server on an HTTP/1.1 connection of its own, which can be upgraded.
+    pub async fn send_separately(
+        &self,
+        mut request: Request<Body>,
+    ) -> Result<Response<hyper::body::Incoming>, tower::BoxError> {
+        let Connection {
+            credentials,
+            server,
+            ..
+        } = self.0.connection().await;
+        let mut tls = (*credentials.tls).clone();
+        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+        tls.max_fragment_size = Some(evenkeel_member::proxy::stream::CHUNK_BYTES + 32);
+        let connector = Connector::new(Some(Arc::new(tls)), None).through(self.0.proxy.as_ref());
+        *request.uri_mut() = at(&server, request.uri())?;
+        Ok(Client::builder(TokioExecutor::new())
+            .build(connector)
+            .request(request)
+            .await?)
     }
 
     /// Waits out any reconnect backoff. The returned token is cancelled when the agent leaves the current server.
@@ -175,7 +207,8 @@ impl Channel {
             };
             let credentials = self.0.connection.read().credentials.clone();
             let (now, cancelled) = (Instant::now(), CancellationToken::new());
-            let candidate = Connection::new(credentials, server, now, cancelled);
+            let candidate =
+                Connection::new(credentials, server, now, cancelled, self.0.proxy.as_ref());
             let is_serving = is_ready(&candidate).await;
             let mut connection = self.0.connection.write();
             self.0
@@ -216,7 +249,13 @@ impl Shared {
         let next = selector.current().clone();
         tracing::info!(from = %connection.server, to = %next, ?why, ?rest, "control plane server unavailable, reconnecting after backoff");
         let credentials = connection.credentials.clone();
-        let next = Connection::new(credentials, next, now + rest, CancellationToken::new());
+        let next = Connection::new(
+            credentials,
+            next,
+            now + rest,
+            CancellationToken::new(),
+            self.proxy.as_ref(),
+        );
         std::mem::replace(&mut *connection, next).cancelled.cancel();
     }
 

@@ -22,6 +22,8 @@ use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
+use super::HttpProxy;
+
 /// The timeout for name resolution, the TCP connect and the TLS handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -33,6 +35,7 @@ pub struct Connector {
     server_name: Option<ServerName<'static>>,
     /// If present, the connector connects only once, and sets this flag when it has.
     connected: Option<Arc<AtomicBool>>,
+    proxy: Option<HttpProxy>,
 }
 
 impl Connector {
@@ -41,7 +44,15 @@ impl Connector {
             tls,
             server_name,
             connected: None,
+            proxy: None,
         }
+    }
+
+    /// Makes the connector use a proxy for the hosts that it serves.
+    #[must_use]
+    pub fn through(mut self, proxy: Option<&HttpProxy>) -> Self {
+        self.proxy = proxy.cloned();
+        self
     }
 
     /// Limits the connector to one connection, and sets `connected` when that is established.
@@ -81,7 +92,10 @@ impl Connector {
             .trim_end_matches(']');
         let secure = uri.scheme_str() == Some("https");
         let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
-        let tcp = TcpStream::connect((host, port)).await?;
+        let tcp = match self.proxy.as_ref().and_then(|proxy| proxy.connect(uri)) {
+            Some(tunnel) => tunnel.await?,
+            None => TcpStream::connect((host, port)).await?,
+        };
         tcp.set_nodelay(true)?;
         if !secure {
             return Ok(Stream::Plain(TokioIo::new(tcp)));

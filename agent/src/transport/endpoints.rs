@@ -36,6 +36,7 @@ pub struct Servers {
     pub cluster: String,
     /// The time window over which agents that lose a server reconnect.
     pub reconnect_jitter: Duration,
+    pub proxy: Option<super::HttpProxy>,
 }
 
 /// The reason for leaving a server.
@@ -205,6 +206,7 @@ mod tests {
             fallback: uris(fallback),
             cluster: cluster.to_owned(),
             reconnect_jitter: RECONNECT_JITTER,
+            proxy: None,
         };
         EndpointSelector::new(&servers, Instant::now())
     }

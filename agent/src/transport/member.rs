@@ -20,7 +20,8 @@ use super::Connector;
 #[derive(Clone, Debug)]
 pub enum MemberAccess {
     Kubeconfig {
-        path: PathBuf,
+        /// The files, which are merged as by kubectl.
+        paths: Vec<PathBuf>,
         context: Option<String>,
     },
     InCluster,
@@ -29,6 +30,7 @@ pub enum MemberAccess {
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 const STREAM_WINDOW: u32 = 512 * 1024;
 const CONNECTION_WINDOW: u32 = 2 * 1024 * 1024;
+const MAX_IDLE_PROXY_CONNECTIONS: usize = 8;
 
 /// A configuration error that prevents building the client.
 #[derive(Debug, thiserror::Error)]
@@ -45,28 +47,62 @@ pub enum MemberError {
     ServerName(String),
 }
 
-/// Returns a client for the member and its API server's URL. The client connects on the first request.
-pub async fn connect(access: &MemberAccess) -> Result<(kube::Client, http::Uri), MemberError> {
+/// The clients of the member. They connect on the first request.
+pub struct MemberClients {
+    pub client: kube::Client,
+    /// The client of the cluster proxy. There is none if the kubeconfig impersonates, because callers would get its groups too.
+    pub for_proxy: Option<kube::Client>,
+    /// The URL of the API server.
+    pub url: http::Uri,
+}
+
+async fn read_config(paths: &[PathBuf], context: Option<String>) -> Result<Config, MemberError> {
+    let failed =
+        |path: &std::path::Path, cause: kube::config::KubeconfigError| MemberError::Kubeconfig {
+            path: path.display().to_string(),
+            cause: evenkeel_member::client::error_chain(&cause),
+        };
+    let mut merged = Kubeconfig::default();
+    // As for kubectl, a list may name files that do not exist.
+    for path in paths
+        .iter()
+        .filter(|path| path.exists() || !paths.iter().any(|other| other.exists()))
+    {
+        merged = Kubeconfig::read_from(path)
+            .and_then(|next| merged.merge(next))
+            .map_err(|cause| failed(path, cause))?;
+    }
+    let servers = merged
+        .clusters
+        .iter()
+        .filter_map(|named| named.cluster.as_ref());
+    let proxies: Vec<http::Uri> = servers
+        .filter_map(|server| server.proxy_url.as_ref()?.parse().ok())
+        .collect();
+    let options = KubeConfigOptions {
+        context,
+        ..KubeConfigOptions::default()
+    };
+    let config = Config::from_custom_kubeconfig(merged, &options)
+        .await
+        .map_err(|cause| failed(&paths[0], cause))?;
+    // A proxy that is not in the file comes from HTTPS_PROXY, which is meant for the control plane.
+    match config
+        .proxy_url
+        .clone()
+        .filter(|proxy| proxies.contains(proxy))
+    {
+        Some(proxy) => Err(MemberError::Proxy(proxy)),
+        None => Ok(config),
+    }
+}
+
+/// Builds the clients of the member.
+pub async fn connect(access: &MemberAccess) -> Result<MemberClients, MemberError> {
     let config = match access {
         MemberAccess::InCluster => Config::incluster()?,
-        MemberAccess::Kubeconfig { path, context } => {
-            let to_error = |cause: kube::config::KubeconfigError| MemberError::Kubeconfig {
-                path: path.display().to_string(),
-                cause: evenkeel_member::client::error_chain(&cause),
-            };
-            let kubeconfig = Kubeconfig::read_from(path).map_err(to_error)?;
-            let options = KubeConfigOptions {
-                context: context.clone(),
-                ..KubeConfigOptions::default()
-            };
-            Config::from_custom_kubeconfig(kubeconfig, &options)
-                .await
-                .map_err(to_error)?
-        }
+        MemberAccess::Kubeconfig { paths, context } => read_config(paths, context.clone()).await?,
     };
-    if let Some(proxy) = config.proxy_url {
-        return Err(MemberError::Proxy(proxy));
-    }
     let server_name = match &config.tls_server_name {
         Some(name) => Some(
             ServerName::try_from(name.clone())
@@ -75,6 +111,15 @@ pub async fn connect(access: &MemberAccess) -> Result<(kube::Client, http::Uri),
         None => None,
     };
     let mut tls = config.rustls_client_config()?;
+    tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+    let http1 = Client::builder(TokioExecutor::new())
+        .http1_read_buf_exact_size(evenkeel_member::proxy::stream::CHUNK_BYTES)
+        .pool_max_idle_per_host(MAX_IDLE_PROXY_CONNECTIONS)
+        .pool_timer(TokioTimer::new())
+        .build::<_, Body>(Connector::new(
+            Some(Arc::new(tls.clone())),
+            server_name.clone(),
+        ));
     tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     let http = Client::builder(TokioExecutor::new())
         .http2_initial_stream_window_size(STREAM_WINDOW)
@@ -85,12 +130,23 @@ pub async fn connect(access: &MemberAccess) -> Result<(kube::Client, http::Uri),
         .timer(TokioTimer::new())
         .pool_timer(TokioTimer::new())
         .build::<_, Body>(Connector::new(Some(Arc::new(tls)), server_name));
-    let service = ServiceBuilder::new()
-        .layer(config.base_uri_layer())
-        .layer(config.extra_headers_layer()?)
-        .option_layer(config.auth_layer()?)
-        .map_err(tower::BoxError::from)
-        .service(http);
-    let url = config.cluster_url.clone();
-    Ok((kube::Client::new(service, config.default_namespace), url))
+    let authenticated = |http: Client<Connector, Body>| {
+        let service = ServiceBuilder::new()
+            .layer(config.base_uri_layer())
+            .layer(config.extra_headers_layer()?)
+            .option_layer(config.auth_layer()?)
+            .map_err(tower::BoxError::from)
+            .service(http);
+        Ok::<_, MemberError>(kube::Client::new(service, &config.default_namespace))
+    };
+    Ok(MemberClients {
+        client: authenticated(http)?,
+        for_proxy: config
+            .auth_info
+            .impersonate
+            .is_none()
+            .then(|| authenticated(http1))
+            .transpose()?,
+        url: config.cluster_url.clone(),
+    })
 }

@@ -6,11 +6,13 @@ mod cancellable_body;
 mod channel;
 mod connector;
 mod endpoints;
+mod http_proxy;
 mod member;
 mod trust;
 
 pub use channel::{Channel, Credentials};
 pub use connector::Connector;
 pub use endpoints::{EndpointSelector, FailoverReason, Servers};
+pub use http_proxy::HttpProxy;
 pub use member::{MemberAccess, MemberError, connect as connect_member};
 pub use trust::{TrustError, client_config, matches_pin, unverified};

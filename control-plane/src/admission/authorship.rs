@@ -111,7 +111,7 @@ fn is_wildcard(selector: &Value) -> bool {
 }
 
 /// Returns the usual plural of a kind whose CRD is not installed yet.
-fn guess_plural(kind: &str) -> String {
+pub fn guess_plural(kind: &str) -> String {
     let singular = kind.to_lowercase();
     match singular.strip_suffix('y') {
         Some(stem) if !stem.ends_with(['a', 'e', 'o', 'u']) => format!("{stem}ies"),

@@ -11,7 +11,7 @@ mod secret_references;
 mod token_secrets;
 mod unenforced;
 
-pub use authorship::PolicyAuthorship;
+pub use authorship::{PolicyAuthorship, guess_plural};
 pub use deletion::DeletionProtection;
 pub use hosted::HostedPreview;
 pub use interpreter::InterpreterChecks;

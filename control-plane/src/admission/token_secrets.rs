@@ -1,6 +1,6 @@
 //! A token Secret is filled only if its author may request a token of that service account.
 //!
-//! In Kubernetes, whoever can write a Secret can also run a pod as any account of the namespace. No pods run here, and the
+//! In Kubernetes, an editor of a namespace can run a pod as any of its accounts anyway. No pods run here, and the
 //! ClusterRoleBindings of a chart give its accounts wide permissions in the control plane.
 
 use evenkeel_api::{

@@ -68,6 +68,7 @@ pub fn authorize_agent(
         | ("topology.evenkeel.io", "clustertopologies", "status") => {
             (verb == "get" || writes) && named(cluster)
         }
+        ("cluster.karmada.io", "clusters", "tunnel") => verb == "create" && named(cluster),
         ("topology.evenkeel.io", "clustertopologies", "") => own(cluster),
         ("coordination.k8s.io", "leases", "") => match request.namespace.as_str() {
             CLUSTER_NAMESPACE => own(cluster),

@@ -165,6 +165,7 @@ pub fn objects() -> Vec<DefaultObject> {
     let view: Vec<_> = rules(FLEET, READ)
         .into_iter()
         .chain(rules(WORKLOADS, READ))
+        .chain(rules(&[("", &["pods/log"])], READ))
         .chain(rules(
             &[
                 ("", &["events", "namespaces"]),
@@ -176,6 +177,10 @@ pub fn objects() -> Vec<DefaultObject> {
     let edit: Vec<_> = rules(WORKLOADS, WRITE)
         .into_iter()
         .chain(rules(&[("", &["secrets"])], &[READ, WRITE].concat()))
+        .chain(rules(
+            &[("", &["pods/attach", "pods/exec", "pods/portforward"])],
+            &["create", "get"],
+        ))
         .collect();
     let admin = rules(
         &[(GROUP, &["rolebindings", "roles"])],

@@ -7,6 +7,7 @@
 //! - [`agent`]: the authorizer for agents
 //! - [`bootstrap`]: the authorizer for bootstrap tokens
 //! - [`certificates`]: client certificate authentication and revocation
+//! - [`oidc`]: authentication by the ID tokens of OpenID Connect
 //! - [`admission`]: restrictions on what agents and bootstrap token users write; `agent_cluster` has those for the Cluster
 //! - [`karmada`]: adapts the requests of `karmadactl register` and karmada-agent
 //! - [`redaction`]: hides Secrets in Works
@@ -23,6 +24,7 @@ pub mod certificates;
 pub mod defaults;
 pub mod karmada;
 pub mod keys;
+pub mod oidc;
 pub mod redaction;
 pub mod setup;
 pub mod signers;

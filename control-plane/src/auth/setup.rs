@@ -47,7 +47,13 @@ pub struct AuthChains {
 }
 
 impl AuthChains {
-    pub fn new(store: &Store, pki: &Arc<Pki>, clock: &Clock, stop: &CancellationToken) -> Self {
+    pub fn new(
+        store: &Store,
+        pki: &Arc<Pki>,
+        clock: &Clock,
+        oidc: Option<Arc<super::oidc::Oidc>>,
+        stop: &CancellationToken,
+    ) -> Self {
         let (rbac, rbac_informer) = Rbac::of_store(store, stop.clone());
         let (fleet, fleet_informer) = ClusterIndex::of_store(store, stop.clone());
         let requester: CsrRequesterLookup = {
@@ -62,7 +68,7 @@ impl AuthChains {
             })
         };
         let keys = Keys::new(store.clone());
-        let authenticators: Arc<[Arc<dyn Authenticator>]> = Arc::new([
+        let built_in: [Arc<dyn Authenticator>; 3] = [
             Arc::new(ClientCertAuthenticator::new(
                 Arc::clone(clock),
                 Arc::clone(&fleet),
@@ -74,7 +80,12 @@ impl AuthChains {
                 Arc::clone(clock),
             )) as _,
             Arc::new(BootstrapTokenAuthenticator::new(secrets, Arc::clone(clock))) as _,
-        ]);
+        ];
+        let authenticators: Arc<[Arc<dyn Authenticator>]> = oidc
+            .map(|oidc| oidc as _)
+            .into_iter()
+            .chain(built_in)
+            .collect();
         let authorizers: Arc<[Arc<dyn Authorizer>]> = Arc::new([
             Arc::new(Masters) as _,
             Arc::new(AgentAuthorizer::new(Arc::clone(&requester))) as _,

@@ -7,6 +7,7 @@ pub mod ca;
 pub mod discover;
 pub mod encryption;
 pub mod import;
+pub mod kubeconfig;
 pub mod migrate;
 pub mod remote;
 pub mod restore;
@@ -57,6 +58,8 @@ pub enum Command {
     Serve(Box<ServeFlags>),
     /// Create, list and delete the bootstrap tokens that clusters join with. The control plane must be running
     Token(token::TokenCommand),
+    /// Print a kubeconfig for the administrator, a user or an OIDC login, with the context `fleet`. The control plane must be running
+    Kubeconfig(Box<kubeconfig::KubeconfigFlags>),
     /// Revoke the credentials of a cluster or a user at once. The control plane must be running
     Revoke(revoke::RevokeFlags),
     /// Rotate the CA. The control plane must be running

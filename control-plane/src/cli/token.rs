@@ -23,7 +23,7 @@ use crate::{
 };
 
 const DRY_RUN_CLUSTER: &str = "/apis/cluster.karmada.io/v1alpha1/clusters?dryRun=All";
-const CLUSTER_INFO: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
+pub(super) const CLUSTER_INFO: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
 
 /// Manage the bootstrap tokens that clusters join with. The control plane must be running
 #[derive(Debug, Args)]
@@ -72,6 +72,9 @@ pub struct CreateFlags {
     /// Print a manifest to apply in the member cluster instead of a command line. Requires --cluster-name
     #[arg(long, env = "EVENKEEL_TOKEN_MANIFEST", requires = "cluster_name")]
     pub manifest: bool,
+    /// Leave the cluster proxy out of the manifest or the command line, so that no user reaches the member's API, logs or exec
+    #[arg(long, env = "EVENKEEL_TOKEN_NO_CLUSTER_PROXY")]
+    pub no_cluster_proxy: bool,
     /// The agent image in the manifest [default: evenkeel-agent at this version, which must already be on the nodes]
     #[arg(long, env = "EVENKEEL_AGENT_IMAGE", value_name = "IMAGE")]
     pub image: Option<Image>,
@@ -180,11 +183,28 @@ async fn create(flags: &CreateFlags) -> Result<String, TokenCommandError> {
         cluster: flags.cluster_name.as_deref(),
         image: flags.image.as_ref().map_or(AGENT_IMAGE, |image| &image.0),
     };
-    Ok(if flags.manifest {
-        joining.manifest(AGENT_MANIFEST).trim_end().to_owned()
-    } else {
-        joining.command()
+    Ok(match (flags.manifest, flags.no_cluster_proxy) {
+        (true, false) => joining.manifest(AGENT_MANIFEST).trim_end().to_owned(),
+        (true, true) => joining
+            .manifest(&without_proxy(AGENT_MANIFEST))
+            .trim_end()
+            .to_owned(),
+        (false, false) => joining.command(),
+        (false, true) => format!("{} --cluster-proxy=false", joining.command().trim_end()),
     })
+}
+
+/// Returns the agent's manifest without the role of the cluster proxy, and with the proxy turned off.
+fn without_proxy(manifest: &str) -> String {
+    const LAST_ARGUMENT: &str = "            - --log-format=json\n";
+    let documents: Vec<_> = manifest
+        .split("\n---\n")
+        .filter(|document| !document.contains("name: evenkeel-agent-proxy\n"))
+        .collect();
+    documents.join("\n---\n").replace(
+        LAST_ARGUMENT,
+        &format!("{LAST_ARGUMENT}            - --cluster-proxy=false\n"),
+    )
 }
 
 async fn list(data: &DataDir) -> Result<String, TokenCommandError> {

@@ -111,6 +111,25 @@ pub struct ServeFlags {
     )]
     pub tls_key: Option<PathBuf>,
 
+    /// File with kube-apiserver's AuthenticationConfiguration, whose `jwt` issuers log people in. It is reloaded when it changes
+    #[arg(
+        long,
+        env = "EVENKEEL_AUTHENTICATION_CONFIG",
+        value_name = "FILE",
+        help_heading = "Serving"
+    )]
+    pub authentication_config: Option<PathBuf>,
+
+    /// The address at which the other replicas reach this one, for the cluster proxy [default: --bind, or this machine's address
+    /// towards etcd]
+    #[arg(
+        long,
+        env = "EVENKEEL_PEER_ADDRESS",
+        value_name = "HOST:PORT",
+        help_heading = "Serving"
+    )]
+    pub peer_address: Option<String>,
+
     /// The storage backend: `embedded` for a file in the data directory, or etcd://HOST:PORT,HOST:PORT/PREFIX (etcds://… for
     /// TLS). Several control planes can share one etcd prefix [default: embedded]
     #[arg(
@@ -439,6 +458,15 @@ pub struct ServeFlags {
     )]
     pub max_watches: Option<usize>,
 
+    /// Maximum number of open requests of one user that member clusters answer, or 0 for no limit. Further ones get 429 [default: 128]
+    #[arg(
+        long,
+        env = "EVENKEEL_MAX_PROXY_STREAMS_PER_IDENTITY",
+        value_name = "COUNT",
+        help_heading = "Limits"
+    )]
+    pub max_proxy_streams_per_identity: Option<usize>,
+
     /// Maximum size of a request body. A larger one gets 413 [default: 3Mi]
     #[arg(
         long,
@@ -553,7 +581,7 @@ impl ServeFlags {
             max_requests_in_flight_per_identity max_request_rate_per_identity max_watches max_request_body
             request_timeout shutdown_timeout log_format log_level audit_log audit_level audit_max_size
             audit_max_backups extra_ca_cert encryption_key_file reinitialize cluster_removal_timeout max_cpu_per_identity
-            status_aggregation
+            status_aggregation authentication_config peer_address max_proxy_streams_per_identity
         }
     }
 }

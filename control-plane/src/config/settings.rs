@@ -78,6 +78,8 @@ pub struct Settings {
     pub bind: SocketAddr,
     pub advertise: Vec<String>,
     pub ca_files: Option<CaFiles>,
+    pub authentication_config: Option<PathBuf>,
+    pub peer_address: Option<String>,
     pub storage: Storage,
     pub encryption_key_file: Option<PathBuf>,
     /// Whether a lost store or CA is created anew.
@@ -102,6 +104,7 @@ pub struct Settings {
     pub cloud_env: EnvVars,
     pub limits: Limits,
     pub cores_per_identity: f64,
+    pub proxy_streams_per_identity: usize,
     pub log_format: LogFormat,
     pub log_level: String,
     /// The audit log's settings, or `None` if it is off.
@@ -133,6 +136,11 @@ impl Settings {
         let liveness = cluster_health(&flags)?;
         Ok(Self {
             ca_files: ca_files(&flags)?,
+            authentication_config: flags.authentication_config.clone(),
+            peer_address: peer_address(&flags)?,
+            proxy_streams_per_identity: flags
+                .max_proxy_streams_per_identity
+                .unwrap_or(crate::proxy::DEFAULT_STREAMS_PER_IDENTITY),
             storage: Storage::resolve(&flags)?,
             failover: failover(&flags, liveness)?,
             spread_defaults: placement::defaults(&flags)?,
@@ -196,9 +204,30 @@ fn read_config_file(path: &PathBuf) -> Result<ServeFlags, SettingsError> {
 }
 
 /// Describes a YAML error in the words of the file's author, with its line.
-pub(super) fn describe_yaml_error(error: &serde_saphyr::Error) -> String {
+pub fn describe_yaml_error(error: &serde_saphyr::Error) -> String {
     let message = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
     message.replace("expected sequence start", "expected a list, such as [a, b]")
+}
+
+fn peer_address(flags: &ServeFlags) -> Result<Option<String>, SettingsError> {
+    let is_valid = |text: &str| {
+        text.parse::<http::uri::Authority>()
+            .is_ok_and(|address| address.port_u16().is_some() && !address.host().is_empty())
+    };
+    match &flags.peer_address {
+        Some(text) if !is_valid(text) => {
+            invalid_flag("peer-address", format!("{text:?} is not HOST:PORT"))
+        }
+        Some(_)
+            if flags
+                .store
+                .as_deref()
+                .is_none_or(|store| store == "embedded") =>
+        {
+            invalid_flag("peer-address", "needs --store etcd://… or etcds://…")
+        }
+        address => Ok(address.clone()),
+    }
 }
 
 fn ca_files(flags: &ServeFlags) -> Result<Option<CaFiles>, SettingsError> {

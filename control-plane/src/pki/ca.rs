@@ -215,6 +215,11 @@ impl CertificateAuthority {
             .map_err(|error| PkiError::Issue(error.to_string()))
     }
 
+    pub(super) fn sign(&self, message: &[u8]) -> Result<Vec<u8>, PkiError> {
+        rcgen::SigningKey::sign(self.issuer.key(), message)
+            .map_err(|error| PkiError::Issue(error.to_string()))
+    }
+
     pub fn certificate(&self) -> &CertificateDer<'static> {
         &self.certificate
     }

@@ -12,11 +12,13 @@ mod error;
 pub(crate) mod files;
 mod inspect;
 pub mod kubeconfig;
+pub mod replica;
 mod serving;
 pub mod shared_ca;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod user;
 
 use std::{
     fmt,

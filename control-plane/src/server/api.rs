@@ -18,6 +18,7 @@ use super::{
     encryption::Encryption,
     metrics,
     revoke::Revoker,
+    user_certificate::UserCertificates,
 };
 use crate::{
     admission, auth,
@@ -27,6 +28,7 @@ use crate::{
     config::Settings,
     controllers::cluster_health::{heartbeats::Heartbeats, isolation::Isolation},
     pki::Pki,
+    proxy::{self, Proxy, peers::Peers},
 };
 
 #[expect(
@@ -45,6 +47,7 @@ pub(super) fn build(
     isolation: &Isolation,
     fleet: &Arc<Fleet>,
     operations: &Operations,
+    peers: Peers,
     audit: Option<&audit::AuditLog>,
 ) -> Arc<Server> {
     let namespaces = Resource::new("", "namespaces");
@@ -104,7 +107,14 @@ pub(super) fn build(
     if let Some(log) = audit {
         builder = builder.audit(log.audit());
     }
+    let proxy_metrics = proxy::Metrics::default();
     let server = builder
+        .relay(Arc::new(Proxy::new(
+            store.clone(),
+            peers,
+            settings.proxy_streams_per_identity,
+            proxy_metrics.clone(),
+        )))
         .limits(settings.limits.clone())
         .version(VersionInfo::of(env!("CARGO_PKG_VERSION")))
         .namespaces(namespaces)
@@ -124,6 +134,10 @@ pub(super) fn build(
         .route(
             Encryption::PATH,
             Arc::new(AdminRoute(operations.encryption.clone())),
+        )
+        .route(
+            UserCertificates::PATH,
+            Arc::new(AdminRoute(UserCertificates(Arc::clone(pki)))),
         )
         .route(CA_BUNDLE_PATH, Arc::new(CaBundleRoute(Arc::clone(pki))))
         .public_path(CA_BUNDLE_PATH)
@@ -153,6 +167,7 @@ pub(super) fn build(
             }),
         )
         .build();
+    proxy_metrics.register(&mut server.metrics_registry().lock());
     metrics::register_certificates(&mut server.metrics_registry().lock(), Arc::clone(pki));
     if let Some(log) = audit {
         log.register(&mut server.metrics_registry().lock());

@@ -14,6 +14,7 @@ pub mod open_files;
 mod open_store;
 mod periodic;
 pub mod revoke;
+pub mod user_certificate;
 
 use std::{
     io,
@@ -48,16 +49,20 @@ use self::{
     revoke::Revoker,
 };
 use crate::{
-    auth::{AuthChains, keys},
+    auth::{
+        AuthChains, keys,
+        oidc::{self, Oidc},
+    },
     cache::fleet::Fleet,
     clock,
     clock::Stopwatch,
-    config::{Settings, audit::Target},
+    config::{Settings, audit::Target, storage::Storage},
     controllers::{
         cluster_health::{heartbeats::Heartbeats, isolation::Isolation, relay},
         propagation::Controller as Propagation,
     },
     pki::{Pki, PkiError, PkiOptions, shared_ca::SharedCaError},
+    proxy::peers::{self, Peers},
 };
 
 /// The delay between failing readiness and closing the listener at shutdown.
@@ -111,6 +116,8 @@ pub enum ServeError {
     SharedCa(#[from] SharedCaError),
     #[error("failed to create system namespaces, RBAC defaults or signing keys: {}", .0.message)]
     Prerequisites(Box<StatusError>),
+    #[error("--authentication-config: {0}")]
+    Authentication(String),
     #[error("--hosted-ca: {0}")]
     HostedCa(io::Error),
     #[error("--hosted-ca: {0}")]
@@ -166,6 +173,14 @@ impl ControlPlane {
                 )
             }
         };
+        let oidc = settings
+            .authentication_config
+            .clone()
+            .map(|path| Oidc::load(path, settings.cloud_env.clone()));
+        let oidc = oidc
+            .transpose()
+            .map_err(ServeError::Authentication)?
+            .map(Arc::new);
         let store = open_store::open(&settings).await?;
         let pki = Arc::new(Pki::open(
             &PkiOptions {
@@ -185,7 +200,18 @@ impl ControlPlane {
         let ready = Arc::new(Readiness::default());
         let stop = CancellationToken::new();
         let controllers = TaskTracker::new();
-        let chains = AuthChains::new(&store, &pki, &clock::wall(), &stop);
+        let chains = AuthChains::new(&store, &pki, &clock::wall(), oidc.clone(), &stop);
+        if let Some(oidc) = oidc {
+            let reloading = async move {
+                periodic::repeat(
+                    "reload --authentication-config",
+                    oidc::RELOAD_PERIOD,
+                    || std::future::ready(oidc.reload()),
+                )
+                .await;
+            };
+            controllers.spawn(stop.clone().run_until_cancelled_owned(reloading));
+        }
         chains
             .fleet
             .removals()
@@ -211,6 +237,30 @@ impl ControlPlane {
         registry.register(chains.reviews.iter().cloned());
         registry.register([evenkeel_kinds::service_accounts(chains.tokens.clone())]);
         let isolation = Isolation::new(store.clone(), &settings.cluster_health);
+        let peers = Peers {
+            replica: Arc::clone(&replica),
+            store: store.clone(),
+            pki: Arc::clone(&pki),
+        };
+        if let Storage::Etcd(etcd) = &settings.storage {
+            let (peers, configured, etcd) = (
+                peers.clone(),
+                settings.peer_address.clone(),
+                etcd.endpoints[0].clone(),
+            );
+            controllers.spawn(stop.clone().run_until_cancelled_owned(async move {
+                let own = match configured {
+                    Some(own) => own,
+                    None => peers::default_address(address, &etcd).await,
+                };
+                periodic::repeat(
+                    "publish this replica's address",
+                    Duration::from_secs(1),
+                    || peers.publish(&own),
+                )
+                .await;
+            }));
+        }
         let server = api::build(
             &settings,
             &store,
@@ -223,6 +273,7 @@ impl ControlPlane {
             &isolation,
             &fleet,
             &operations,
+            peers,
             audit.as_ref(),
         );
         controllers.spawn(chains.informers);
@@ -416,7 +467,7 @@ impl Readiness {
 }
 
 /// Returns the identity of the controllers, as admission and managedFields see it.
-fn controller_user() -> Arc<UserInfo> {
+pub(crate) fn controller_user() -> Arc<UserInfo> {
     Arc::new(UserInfo {
         name: well_known::CONTROL_PLANE_MANAGER.to_owned(),
         groups: vec![MASTERS.to_owned()],

@@ -75,6 +75,7 @@ impl ServerSelector {
             fallback: Vec::new(),
             cluster: cluster.to_owned(),
             reconnect_jitter: interval / 2,
+            proxy: None,
         };
         Self {
             spread: servers.reconnect_jitter,

@@ -1,4 +1,5 @@
-//! A fake kubelet for all nodes of a real control plane. It runs nothing, and reports each scheduled pod by its images:
+//! A fake kubelet for all nodes of a real control plane. [`super::streams`] serves its logs and exec. It runs nothing, and
+//! reports each scheduled pod by its images:
 //!
 //! | an image contains | the pod |
 //! |---|---|
@@ -90,7 +91,7 @@ fn status(pod: &Value) -> Value {
         json!({"type": type_, "status": if holds { "True" } else { "False" }, "lastTransitionTime": now})
     });
     let containers = containers().map(|one| {
-        json!({"name": one["name"], "image": one["image"], "imageID": "", "restartCount": 0, "ready": ready, "state": state})
+        json!({"name": one["name"], "image": one["image"], "imageID": "", "containerID": "fake://0", "restartCount": 0, "ready": ready, "state": state})
     });
     json!({"phase": phase, "startTime": now, "conditions": conditions, "containerStatuses": containers.collect::<Vec<_>>()})
 }

@@ -23,6 +23,7 @@ const START_TIMEOUT: Duration = Duration::from_mins(3);
 /// A running cluster. It stops when it is dropped.
 pub struct Kubernetes {
     kubelet: Option<AbortOnDropHandle<()>>,
+    _streams: AbortOnDropHandle<()>,
     /// The processes, in the order of [`PROGRAMS`].
     processes: Vec<Process>,
     /// The administrator's kubeconfig.
@@ -51,8 +52,10 @@ impl Kubernetes {
         );
         let server = format!("https://127.0.0.1:{}", ports[0]);
         let kubeconfig = crate::kubeconfig::with_token(name, &server, ca.certificate(), &token);
+        let (streams_port, streams) = super::streams::serve(name, &identity).await;
         let mut cluster = Self {
             kubelet: None,
+            _streams: streams,
             processes: Vec::new(),
             kubeconfig: folder.write("kubeconfig", &kubeconfig),
             ports,
@@ -60,7 +63,11 @@ impl Kubernetes {
         };
         let objects = cluster.launch().await;
         for index in 0..population.nodes {
-            let node = population.node(index, clock::now());
+            let mut node = population.node(index, clock::now());
+            node["status"]["addresses"] =
+                serde_json::json!([{"type": "InternalIP", "address": "127.0.0.1"}]);
+            node["status"]["daemonEndpoints"] =
+                serde_json::json!({"kubeletEndpoint": {"Port": streams_port}});
             let created = objects.create("/api/v1/nodes", &node).await;
             created.unwrap_or_else(|error| panic!("{error}"));
         }

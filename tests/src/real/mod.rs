@@ -11,6 +11,8 @@ mod kubelet;
 pub mod kubernetes;
 pub mod objects;
 pub mod proxy;
+mod spdy;
+mod streams;
 
 pub use cleanup::Cleanup;
 pub use kubernetes::Kubernetes;

@@ -33,6 +33,7 @@ mod member;
 mod placement;
 mod policies;
 mod propagation;
+mod proxy;
 mod push;
 mod replicas;
 mod restore;

@@ -74,6 +74,7 @@ fn channel(primary: SocketAddr, fallback: SocketAddr) -> Channel {
         fallback: vec![uri(fallback)],
         cluster: "m1".to_owned(),
         reconnect_jitter: Duration::from_millis(10),
+        proxy: None,
     };
     let (tls, _) = unverified().unwrap();
     let credentials = Credentials { tls, bearer: None };

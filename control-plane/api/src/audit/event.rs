@@ -118,6 +118,24 @@ impl AuditedRequest<'_> {
             annotations["authorization.k8s.io/decision"] = decision.into();
             annotations["authorization.k8s.io/reason"] = reason.as_str().into();
         }
+        if let Some(inner) = &record.inner {
+            for (key, text) in [
+                ("verb", &inner.verb),
+                ("apiGroup", &inner.group),
+                ("resource", &inner.resource),
+                ("subresource", &inner.subresource),
+                ("namespace", &inner.namespace),
+                ("name", &inner.name),
+                ("path", &inner.path),
+            ] {
+                if !text.is_empty() {
+                    annotations[format!("proxy.evenkeel.io/{key}")] = text.as_str().into();
+                }
+            }
+        }
+        if let Some(cluster) = &record.answered_by {
+            annotations["proxy.evenkeel.io/cluster"] = cluster.as_str().into();
+        }
         if self.add_bodies(&mut event, &captured) {
             annotations["audit.k8s.io/truncated"] = "true".into();
         }

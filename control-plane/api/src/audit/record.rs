@@ -24,6 +24,10 @@ pub(crate) struct AuditContext {
     pub decision: Option<(bool, String)>,
     pub error: Option<StatusError>,
     pub panicked: bool,
+    /// The request that `clusters/proxy` passes on.
+    pub inner: Option<Box<crate::auth::Attributes>>,
+    /// The cluster that answered a relayed request.
+    pub answered_by: Option<String>,
     captured: Mutex<CapturedData>,
 }
 
@@ -49,6 +53,8 @@ impl AuditContext {
             decision: None,
             error: None,
             panicked: false,
+            inner: None,
+            answered_by: None,
             captured: Mutex::default(),
         }
     }

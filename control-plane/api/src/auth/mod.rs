@@ -71,6 +71,11 @@ pub trait Authenticator: Send + Sync {
         0
     }
 
+    /// Returns whether a bearer token is from a person's login. Those expire within minutes, and that does not end a relayed stream.
+    fn is_login(&self, _bearer: &str) -> bool {
+        false
+    }
+
     /// Returns the audiences of a bearer token, or `None` if this authenticator knows none. Such a token is for this server.
     fn audiences(&self, _bearer: &str) -> Option<Vec<String>> {
         None

@@ -1,4 +1,4 @@
-//! Response bodies: a single buffer, a list that is encoded while it is sent, or a stream of watch events.
+//! Response bodies: a single buffer, a list that is encoded while it is sent, a stream of watch events, or a relay's response.
 
 use std::{
     pin::Pin,
@@ -11,7 +11,7 @@ use futures::Stream;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Server, watch_access::WatchAccess};
+use super::{Server, relay::Relayed, watch_access::WatchAccess};
 use crate::{audit::WatchAuditGuard, render::list::ListEncoder};
 
 /// The body of a response.
@@ -26,6 +26,7 @@ enum Content {
     Whole(Bytes),
     List(Box<ListEncoder>),
     Watch(Watch),
+    Relayed(Box<Relayed>),
 }
 
 /// A watch stream, with the permit that counts it against `max_watches` until it is dropped.
@@ -58,6 +59,10 @@ impl Body {
         Self::new(server, Content::Watch(watch))
     }
 
+    pub(super) fn relayed(server: &Arc<Server>, relayed: Relayed) -> Self {
+        Self::new(server, Content::Relayed(Box::new(relayed)))
+    }
+
     fn new(server: &Arc<Server>, content: Content) -> Self {
         Self {
             content,
@@ -70,10 +75,34 @@ impl Body {
         matches!(self.content, Content::Watch(_))
     }
 
-    /// Makes a watch continue only while its access is valid.
+    /// Returns whether this is a watch, or a relayed stream that may last as long.
+    pub(super) fn is_long_running(&self) -> bool {
+        self.is_watch()
+            || matches!(&self.content, Content::Relayed(relayed) if relayed.is_long_running)
+    }
+
+    pub(super) fn is_relayed(&self) -> bool {
+        matches!(self.content, Content::Relayed(_))
+    }
+
+    /// Completes when a relayed body must end early.
+    pub(super) fn poll_cut_off(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let Content::Relayed(relayed) = &mut self.content else {
+            return Poll::Pending;
+        };
+        if relayed.is_cut_off(&self.server, context) {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
+    }
+
+    /// Makes a watch or a relayed body continue only while its access is valid.
     pub(super) fn set_watch_access(&mut self, access: WatchAccess) {
-        if let Content::Watch(watch) = &mut self.content {
-            watch.access = Some(Box::new(access));
+        match &mut self.content {
+            Content::Watch(watch) => watch.access = Some(Box::new(access)),
+            Content::Relayed(relayed) => relayed.access = Some(access),
+            Content::Whole(_) | Content::List(_) => {}
         }
     }
 
@@ -103,6 +132,9 @@ impl HttpBody for Body {
         let chunk = match &mut this.content {
             Content::Whole(bytes) => Some(std::mem::take(bytes)).filter(|bytes| !bytes.is_empty()),
             Content::List(list) => list.next_chunk(),
+            Content::Relayed(relayed) => {
+                std::task::ready!(relayed.poll_chunk(&this.server, context))
+            }
             Content::Watch(watch) => {
                 let (access, server) = (watch.access.as_mut(), &this.server);
                 match watch.events.as_mut().poll_next(context) {
@@ -128,7 +160,7 @@ impl HttpBody for Body {
         match &self.content {
             Content::Whole(bytes) => bytes.is_empty(),
             Content::List(list) => list.remaining() == 0,
-            Content::Watch(_) => false,
+            Content::Watch(_) | Content::Relayed(_) => false,
         }
     }
 
@@ -136,7 +168,36 @@ impl HttpBody for Body {
         match &self.content {
             Content::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
             Content::List(list) => SizeHint::with_exact(list.remaining()),
-            Content::Watch(_) => SizeHint::new(),
+            Content::Watch(_) | Content::Relayed(_) => SizeHint::new(),
         }
+    }
+}
+
+/// A body on a connection. One that ended early fails here, which resets its stream.
+pub(super) struct WireBody(pub Body);
+
+impl HttpBody for WireBody {
+    type Data = Bytes;
+    type Error = std::io::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        Poll::Ready(
+            match std::task::ready!(Pin::new(&mut self.0).poll_frame(context)) {
+                Some(Ok(frame)) => Some(Ok(frame)),
+                None => matches!(&self.0.content, Content::Relayed(relayed) if relayed.is_broken)
+                    .then(|| Err(std::io::ErrorKind::UnexpectedEof.into())),
+            },
+        )
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.size_hint()
     }
 }

@@ -45,6 +45,7 @@ impl ServerBuilder {
                 cpu_budget: CpuBudget::new(DEFAULT_CORES_PER_IDENTITY),
                 redaction: None,
                 request_filter: |_, _| None,
+                relay: None,
                 classify_priority: Arc::new(|_, _| PriorityLevel::Others),
                 watches: Arc::new(Semaphore::new(limits.max_watches)),
                 limits,
@@ -130,6 +131,13 @@ impl ServerBuilder {
     #[must_use]
     pub fn request_filter(mut self, filter: super::RequestFilter) -> Self {
         self.server.request_filter = filter;
+        self
+    }
+
+    /// Sets the relay, which answers some requests in place of the store.
+    #[must_use]
+    pub fn relay(mut self, relay: Arc<dyn super::relay::Relay>) -> Self {
+        self.server.relay = Some(relay);
         self
     }
 

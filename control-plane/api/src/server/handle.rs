@@ -19,7 +19,7 @@ use super::{
     non_resource,
     peer::Peer,
     priority::{PriorityLevel, Seat},
-    resource,
+    relay, resource,
     user_limits::UserPermit,
     verb::select,
     watch_access::WatchAccess,
@@ -49,6 +49,10 @@ pub(super) struct RequestInfo {
     pub resource: &'static str,
     /// The audit context, or `None` if the audit log is disabled.
     pub audit_context: Option<AuditContext>,
+    /// Whether the path began with the relay's alias.
+    pub is_aliased: bool,
+    /// The client's connection, if the response switches protocols.
+    pub upgrade: Option<relay::PendingUpgrade>,
 }
 
 /// Handles a request. No client input should cause a panic. If one happens anyway, the response is a 500, and other requests on
@@ -63,7 +67,8 @@ where
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     let started = Instant::now();
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
+    let aliased = relay::remove_alias(&server, &mut parts);
     let anonymous = Arc::new(UserInfo::default());
     let mut info = RequestInfo {
         authenticated_user: Arc::clone(&anonymous),
@@ -77,6 +82,8 @@ where
             .audit
             .as_ref()
             .map(|_| AuditContext::new(&parts.headers, clock::now())),
+        is_aliased: aliased.is_some(),
+        upgrade: None,
     };
     let result = tokio::time::timeout(
         server.limits.request_timeout,
@@ -104,20 +111,34 @@ where
             ),
         ),
     };
-    if response.body().is_watch() {
+    let is_relayed = response.body().is_relayed();
+    if is_relayed || response.body().is_watch() {
+        let is_login = |token| {
+            server
+                .authenticators
+                .iter()
+                .any(|authenticator| authenticator.is_login(token))
+        };
         response.body_mut().set_watch_access(WatchAccess {
+            is_login: is_relayed && bearer(&parts.headers).is_some_and(is_login),
             peer: Arc::clone(&peer),
             bearer: bearer(&parts.headers).map(str::to_owned),
             authenticated_user: Arc::clone(&info.authenticated_user),
             user: Arc::clone(&info.user),
             attributes: info.attributes.clone(),
             verified: None,
-            idle_check: (info.priority_level == PriorityLevel::Others)
+            idle_check: (is_relayed || info.priority_level == PriorityLevel::Others)
                 .then(WatchAccess::idle_timer),
         });
     }
+    if let Some(original) = aliased {
+        parts.uri = original;
+    }
     write_audit_event(&server, &peer, &parts, &info, &mut response);
     observe_request(&server, &parts, &info, &response, started);
+    if let Some(upgrade) = info.upgrade {
+        upgrade.complete(&server, &mut response);
+    }
     response
 }
 
@@ -159,7 +180,7 @@ fn write_audit_event(
         confidential: audit.is_confidential(&info.attributes),
         record,
     };
-    let is_watch = response.body().is_watch();
+    let is_watch = response.body().is_long_running();
     if let Some(audit_guard) = audit.log_request(&request, response, is_watch) {
         response.body_mut().set_audit_guard(audit_guard);
     }
@@ -282,11 +303,30 @@ where
     })?;
     if let Route::Resource(resource) = route {
         let watch = query.flag("watch");
-        let Some(verb) = path::verb(&parts.method, &resource, watch) else {
+        let is_proxy =
+            resource.resource == "clusters" && resource.subresource.as_deref() == Some("proxy");
+        let preflight = (is_proxy && parts.method == Method::OPTIONS).then_some("get");
+        let Some(mut verb) = path::verb(&parts.method, &resource, watch).or(preflight) else {
             return Err(StatusError::method_not_allowed());
         };
-        info.verb = verb;
         info.attributes = attributes(verb, &resource, &query);
+        let relay = server.relay.as_ref().filter(|relay| {
+            !resource.malformed && relay.claims(&info.attributes, info.is_aliased, &parts.headers)
+        });
+        // A GET that is upgraded opens a shell, so it must not pass as a read.
+        if relay.is_some() && relay::is_upgrade(parts) {
+            if !matches!(verb, "get" | "create") {
+                return Err(StatusError::bad_request(format!(
+                    "a request to {verb} cannot be upgraded"
+                )));
+            }
+            verb = "create";
+            verb.clone_into(&mut info.attributes.verb);
+        }
+        info.verb = verb;
+        if let Some(record) = info.audit_context.as_mut().filter(|_| is_proxy) {
+            record.inner = relay::inner_attributes(&parts.method, path, &query).map(Box::new);
+        }
         set_audit_level(server, info);
         impersonate(server, &parts.headers, info)?;
         let priority_level = (server.classify_priority)(&info.user, &info.attributes);
@@ -301,6 +341,10 @@ where
             None => {}
         }
         authorize_and_audit(server, info)?;
+        // A relayed request takes no seat, because it waits for another server.
+        if let Some(relay) = relay {
+            return Box::pin(relay::answer(server, relay, parts, &query, body, info)).await;
+        }
         let _place = if verb == "watch" {
             None
         } else {
@@ -367,7 +411,7 @@ fn is_public(server: &Server, path: &str, method: &Method) -> bool {
         })
 }
 
-fn attributes(verb: &str, path: &path::ResourcePath, query: &Query) -> Attributes {
+pub(super) fn attributes(verb: &str, path: &path::ResourcePath, query: &Query) -> Attributes {
     let field_selector = query.get("fieldSelector").unwrap_or_default();
     let name = match (&path.name, verb) {
         (Some(name), _) => name.clone(),

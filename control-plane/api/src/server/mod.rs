@@ -11,6 +11,7 @@
 //! - `handle`: the handler chain of a request
 //! - `resource`, `verb`: resource requests
 //! - `non_resource`: the dispatch of non-resource requests
+//! - [`relay`]: requests that another server answers
 //! - [`body`]: response bodies
 //! - `health`, `discovery`, `openapi`, [`version`], `metrics`: non-resource endpoints
 
@@ -26,6 +27,7 @@ mod non_resource;
 pub(crate) mod openapi;
 mod peer;
 mod priority;
+pub mod relay;
 pub(crate) mod resource;
 pub(crate) mod serve;
 pub(crate) mod unconverted;
@@ -116,6 +118,7 @@ pub struct Server {
     cpu_budget: cpu_budget::CpuBudget,
     redaction: Option<RedactionFn>,
     request_filter: RequestFilter,
+    relay: Option<Arc<dyn relay::Relay>>,
     /// One permit for each watch that may be open.
     watches: Arc<Semaphore>,
     /// Cancelled when the server shuts down.

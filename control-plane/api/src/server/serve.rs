@@ -19,7 +19,7 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{Server, body::Body, handle::handle, limits::Limits, peer::Peer};
+use super::{Server, body::WireBody, handle::handle, limits::Limits, peer::Peer};
 
 /// The backoff after a failed accept, for example when the process has run out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
@@ -104,7 +104,7 @@ fn is_fatal(error: &io::Error) -> bool {
 }
 
 /// The future of a response. It is boxed, because a connection holds one for each open stream.
-type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<WireBody>, Infallible>> + Send>>;
 
 struct Connection {
     server: Arc<Server>,
@@ -207,7 +207,7 @@ impl Connection {
         let server = Arc::clone(&self.server);
         move |request| {
             let (server, peer) = (Arc::clone(&server), Arc::clone(&peer));
-            Box::pin(async move { Ok(handle(server, peer, request).await) })
+            Box::pin(async move { Ok(handle(server, peer, request).await.map(WireBody)) })
         }
     }
 
@@ -262,7 +262,8 @@ impl Connection {
             .timer(TokioTimer::new())
             .header_read_timeout(limits.header_timeout)
             .max_buf_size((limits.max_headers as usize + limits.max_url).max(8 * 1024))
-            .serve_connection(TokioIo::new(stream), service_fn(self.service(peer)));
+            .serve_connection(TokioIo::new(stream), service_fn(self.service(peer)))
+            .with_upgrades();
         let mut connection = Box::pin(connection);
         async move {
             let this = self;

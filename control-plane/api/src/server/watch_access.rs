@@ -17,6 +17,8 @@ pub(super) struct WatchAccess {
     pub peer: Arc<Peer>,
     pub bearer: Option<String>,
     pub authenticated_user: Arc<UserInfo>,
+    /// Whether only the permission is checked. See [`crate::auth::Authenticator::is_login`].
+    pub is_login: bool,
     /// The user that is authorized, which differs from the authenticated one under impersonation.
     pub user: Arc<UserInfo>,
     pub attributes: Attributes,
@@ -37,7 +39,7 @@ impl WatchAccess {
         let is_verified = self.verified.is_some_and(|(at, known)| {
             known == generation && (self.bearer.is_none() || at.elapsed() < TOKEN_CHECK_INTERVAL)
         });
-        if !is_verified {
+        if !is_verified && !self.is_login {
             let user = authenticate(server, &self.peer, self.bearer.as_deref());
             if !user.is_ok_and(|user| user == self.authenticated_user) {
                 return false;

@@ -11,6 +11,7 @@ use serde_json::Value;
 
 /// The read timeout. A watch receives a bookmark every minute, so a connection that is idle for this long is dead.
 const READ_TIMEOUT: Duration = Duration::from_secs(150);
+const PROXY_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The reason why no client can be built for a cluster. It never includes a Secret's content.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -53,6 +54,13 @@ pub struct Credentials {
     ca_certs: Vec<Vec<u8>>,
 }
 
+impl Credentials {
+    /// Replaces the token, and keeps the CAs.
+    pub fn use_token_of(&mut self, other: Self) {
+        self.token = other.token;
+    }
+}
+
 /// Returns whether a cluster is in push mode.
 pub fn is_push(spec: &ClusterSpec) -> bool {
     spec.sync_mode == Some(SyncMode::Push)
@@ -84,6 +92,16 @@ impl ConnectionConfig {
             namespace: secret.namespace.clone(),
             secret: secret.name.clone(),
         })
+    }
+
+    /// Returns these settings with another Secret.
+    #[must_use]
+    pub fn with_secret(&self, namespace: &str, name: &str) -> Self {
+        Self {
+            namespace: namespace.to_owned(),
+            secret: name.to_owned(),
+            ..self.clone()
+        }
     }
 
     /// Returns the store key of the cluster's Secret.
@@ -148,6 +166,22 @@ impl ConnectionConfig {
         credentials: &Credentials,
         deadline: Duration,
     ) -> Result<kube::Client, ConnectionError> {
+        let mut config = self.config(credentials, deadline);
+        (config.read_timeout, config.write_timeout) = (Some(READ_TIMEOUT), Some(deadline));
+        build(config)
+    }
+
+    /// Builds a client for the cluster proxy, whose streams may be silent or stalled for hours.
+    pub fn streaming_client(
+        &self,
+        credentials: &Credentials,
+    ) -> Result<kube::Client, ConnectionError> {
+        let mut config = self.config(credentials, PROXY_CONNECT_TIMEOUT);
+        (config.read_timeout, config.write_timeout) = (None, None);
+        build(config)
+    }
+
+    fn config(&self, credentials: &Credentials, deadline: Duration) -> Config {
         let mut config = Config::new(self.endpoint.clone());
         config.proxy_url.clone_from(&self.proxy);
         config.accept_invalid_certs = self.insecure;
@@ -155,15 +189,17 @@ impl ConnectionConfig {
             config.root_cert = Some(credentials.ca_certs.clone());
         }
         config.connect_timeout = Some(deadline);
-        config.read_timeout = Some(READ_TIMEOUT);
-        config.write_timeout = Some(deadline);
         config.default_retry = false;
         config.auth_info = AuthInfo {
             token: Some(credentials.token.clone().into()),
             ..AuthInfo::default()
         };
-        kube::Client::try_from(config).map_err(|error| ConnectionError::Client(error.to_string()))
+        config
     }
+}
+
+fn build(config: Config) -> Result<kube::Client, ConnectionError> {
+    kube::Client::try_from(config).map_err(|error| ConnectionError::Client(error.to_string()))
 }
 
 fn uri(field: &'static str, text: &str) -> Result<http::Uri, ConnectionError> {

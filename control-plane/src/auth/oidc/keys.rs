@@ -1,0 +1,165 @@
+//! The signing keys of an issuer. The last ones stay in use while it is down.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use evenkeel_cloud::{
+    env::EnvVars,
+    transport::{HttpClient, Limits, Proxy, TrustStore},
+};
+use http::Request;
+use jsonwebtoken::{DecodingKey, Validation, errors::ErrorKind, jwk::Jwk};
+use parking_lot::RwLock;
+use serde::Deserialize as _;
+use serde_json::Value;
+use tokio::sync::Notify;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::config::{Issuer, is_https};
+
+/// How often the keys are fetched, and how often at most if tokens have an unknown key or the issuer is down.
+const REFRESH_PERIOD: Duration = Duration::from_mins(5);
+const MIN_REFRESH_PERIOD: Duration = Duration::from_secs(5);
+
+/// A key with its ID.
+type Key = (Option<String>, DecodingKey);
+
+#[derive(Default)]
+struct Shared {
+    keys: RwLock<Vec<Key>>,
+    wanted: Notify,
+}
+
+pub struct KeySet {
+    shared: Arc<Shared>,
+    _refreshing: AbortOnDropHandle<()>,
+}
+
+impl KeySet {
+    /// Starts to fetch the keys.
+    pub fn start(issuer: &Issuer, environment: &EnvVars) -> Result<Self, String> {
+        let trust = TrustStore::new(issuer.certificate_authority.as_deref().map(str::as_bytes))
+            .map_err(|error| format!("certificateAuthority: {error}"))?;
+        let variable = |name: &str| {
+            environment
+                .get(name)
+                .or_else(|| environment.get(&name.to_lowercase()))
+        };
+        let proxy = variable("HTTPS_PROXY")
+            .map(|url| Proxy::new(url, variable("NO_PROXY").unwrap_or_default()));
+        let proxy = proxy
+            .transpose()
+            .map_err(|error| format!("HTTPS_PROXY: {error}"))?;
+        let client = HttpClient::new(
+            &trust,
+            proxy.as_ref(),
+            Limits {
+                attempt: Duration::from_secs(10),
+                body: 1 << 20,
+            },
+        );
+        let discovery = issuer.discovery_url.clone().unwrap_or_else(|| {
+            format!(
+                "{}/.well-known/openid-configuration",
+                issuer.url.trim_end_matches('/')
+            )
+        });
+        let shared = Arc::<Shared>::default();
+        let refreshing = tokio::spawn(refresh(
+            Arc::clone(&shared),
+            client,
+            issuer.url.clone(),
+            discovery,
+        ));
+        Ok(Self {
+            shared,
+            _refreshing: AbortOnDropHandle::new(refreshing),
+        })
+    }
+
+    /// Returns the claims of a valid token.
+    pub fn verify(
+        &self,
+        token: &str,
+        key_id: Option<&str>,
+        validation: &Validation,
+    ) -> Result<Value, String> {
+        let keys = self.shared.keys.read();
+        let fits = |(id, key): &&Key| {
+            (key_id.is_none() || id.as_deref() == key_id)
+                && validation
+                    .algorithms
+                    .iter()
+                    .all(|algorithm| algorithm.family() == key.family())
+        };
+        for (_, key) in keys.iter().filter(fits) {
+            match jsonwebtoken::decode(token, key, validation) {
+                Ok(verified) => return Ok(verified.claims),
+                Err(error) if matches!(error.kind(), ErrorKind::InvalidSignature) => {}
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        self.shared.wanted.notify_one();
+        Err("no known key of the issuer has signed the token".to_owned())
+    }
+}
+
+async fn refresh(shared: Arc<Shared>, client: HttpClient, issuer: String, discovery: String) {
+    let mut last_error = None;
+    loop {
+        let error = fetch(&client, &issuer, &discovery)
+            .await
+            .map(|keys| *shared.keys.write() = keys)
+            .err();
+        match &error {
+            Some(error) if last_error.as_ref() != Some(error) => tracing::warn!(
+                issuer,
+                error,
+                "failed to fetch the keys of an OIDC issuer, retrying"
+            ),
+            _ => {}
+        }
+        tokio::time::sleep(MIN_REFRESH_PERIOD).await;
+        if error.is_none() {
+            let _ = tokio::time::timeout(REFRESH_PERIOD, shared.wanted.notified()).await;
+        }
+        last_error = error;
+    }
+}
+
+async fn fetch(client: &HttpClient, issuer: &str, discovery: &str) -> Result<Vec<Key>, String> {
+    let document = get(client, discovery).await?;
+    if document["issuer"] != issuer {
+        return Err(format!(
+            "{discovery} names the issuer {}",
+            document["issuer"]
+        ));
+    }
+    let url = document["jwks_uri"]
+        .as_str()
+        .filter(|url| is_https(url))
+        .ok_or_else(|| format!("{discovery} has no jwks_uri with https"))?;
+    let set = get(client, url).await?;
+    // A key of an unknown type must not make the others unusable.
+    let keys = set["keys"]
+        .as_array()
+        .ok_or_else(|| format!("{url} has no keys"))?
+        .iter()
+        .filter(|key| key["use"] != "enc");
+    Ok(keys
+        .filter_map(|key| Jwk::deserialize(key).ok())
+        .filter_map(|key| Some((key.common.key_id.clone(), DecodingKey::from_jwk(&key).ok()?)))
+        .collect())
+}
+
+async fn get(client: &HttpClient, url: &str) -> Result<Value, String> {
+    let failed = |error: &dyn std::fmt::Display| format!("{url}: {error}");
+    let request = Request::get(url)
+        .body(Bytes::new())
+        .map_err(|error| failed(&error))?;
+    let response = client.send(request).await.map_err(|error| failed(&error))?;
+    if !response.status.is_success() {
+        return Err(failed(&response.status));
+    }
+    serde_json::from_slice(&response.body).map_err(|error| failed(&error))
+}

@@ -1,0 +1,198 @@
+//! The `kubeconfig` command.
+
+use std::{error::Error, time::Duration};
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use clap::{Args, builder::NonEmptyStringValueParser};
+use http::Method;
+use serde_json::{Value, json};
+
+use super::{
+    DataDir,
+    remote::{AdminClient, REQUEST_TIMEOUT},
+    token::CLUSTER_INFO,
+};
+use crate::{
+    config::value::Span,
+    controllers::registration::cluster_info::ClusterInfo,
+    pki::kubeconfig::ADMIN,
+    proxy::{FLEET_PATH, cluster_path},
+    server::user_certificate::{CertificateOrder, UserCertificates},
+};
+
+const DEFAULT_TTL: Duration = Duration::from_hours(365 * 24);
+/// The contexts of the control plane and of the fleet.
+const CONTEXTS: [&str; 2] = ["evenkeel", "fleet"];
+
+#[derive(Debug, Args)]
+pub struct KubeconfigFlags {
+    #[command(flatten)]
+    pub data: DataDir,
+
+    /// Issue a certificate to this user, who has only the rights that RBAC grants [default: the administrator]
+    #[arg(long, env = "EVENKEEL_KUBECONFIG_USER", value_name = "NAME")]
+    pub user: Option<String>,
+
+    /// A group of --user. May be repeated
+    #[arg(
+        long,
+        env = "EVENKEEL_KUBECONFIG_GROUP",
+        value_name = "NAME",
+        value_delimiter = ',',
+        requires = "user"
+    )]
+    pub group: Vec<String>,
+
+    /// How long the certificate of --user is valid [default: 365d]
+    #[arg(
+        long,
+        env = "EVENKEEL_KUBECONFIG_TTL",
+        value_name = "DURATION",
+        requires = "user"
+    )]
+    pub ttl: Option<Span>,
+
+    /// Log in at this OpenID Connect issuer, with the kubectl plugin oidc-login. The kubeconfig then holds no credential
+    #[arg(long, env = "EVENKEEL_KUBECONFIG_OIDC_ISSUER", value_name = "URL", conflicts_with = "user", requires = "oidc_client_id", value_parser = https_url)]
+    pub oidc_issuer: Option<String>,
+
+    /// The client ID at --oidc-issuer, which must be one of the audiences in --authentication-config
+    #[arg(long, env = "EVENKEEL_KUBECONFIG_OIDC_CLIENT_ID", value_name = "ID", requires = "oidc_issuer", value_parser = NonEmptyStringValueParser::new())]
+    pub oidc_client_id: Option<String>,
+
+    /// A further scope to ask --oidc-issuer for, such as email or groups. May be repeated
+    #[arg(
+        long,
+        env = "EVENKEEL_KUBECONFIG_OIDC_SCOPE",
+        value_name = "SCOPE",
+        value_delimiter = ',',
+        requires = "oidc_issuer"
+    )]
+    pub oidc_scope: Vec<String>,
+
+    /// Add a context for this member cluster, through the cluster proxy. May be repeated
+    #[arg(
+        long,
+        env = "EVENKEEL_KUBECONFIG_CLUSTER",
+        value_name = "NAME",
+        value_delimiter = ','
+    )]
+    pub cluster: Vec<String>,
+
+    /// The default namespace of all contexts
+    #[arg(long, env = "EVENKEEL_KUBECONFIG_NAMESPACE", value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub namespace: Option<String>,
+
+    /// The control plane's URL [default: its first --advertise name, or its local address]
+    #[arg(long, env = "EVENKEEL_KUBECONFIG_SERVER", value_name = "URL", value_parser = https_url)]
+    pub server: Option<String>,
+}
+
+fn https_url(text: &str) -> Result<String, &'static str> {
+    let is_valid = text
+        .parse::<http::Uri>()
+        .is_ok_and(|url| url.scheme_str() == Some("https") && url.query().is_none());
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or("expected an https URL without a query")
+}
+
+/// Returns the name and the entry of the kubeconfig's user.
+async fn user(
+    flags: &KubeconfigFlags,
+    client: &AdminClient,
+    admin: &Value,
+) -> Result<(String, Value), Box<dyn Error>> {
+    if let Some((issuer, id)) = flags
+        .oidc_issuer
+        .as_ref()
+        .zip(flags.oidc_client_id.as_ref())
+    {
+        let mut arguments = vec![
+            "oidc-login".to_owned(),
+            "get-token".to_owned(),
+            format!("--oidc-issuer-url={issuer}"),
+            format!("--oidc-client-id={id}"),
+        ];
+        arguments.extend(
+            flags
+                .oidc_scope
+                .iter()
+                .map(|scope| format!("--oidc-extra-scope={scope}")),
+        );
+        let exec = json!({"apiVersion": "client.authentication.k8s.io/v1", "command": "kubectl", "args": arguments, "interactiveMode": "IfAvailable"});
+        return Ok(("evenkeel-oidc".to_owned(), json!({"exec": exec})));
+    }
+    let Some(name) = flags.user.clone() else {
+        return Ok((ADMIN.to_owned(), admin["users"][0]["user"].clone()));
+    };
+    let key = rcgen::KeyPair::generate()?;
+    let order = CertificateOrder {
+        user: name,
+        groups: flags.group.clone(),
+        public_key: key.public_key_pem(),
+        seconds: flags.ttl.map_or(DEFAULT_TTL, |ttl| ttl.0).as_secs(),
+    };
+    let issued: Value = client.run::<UserCertificates, _>(&order).await?;
+    let certificate = BASE64_STANDARD.encode(issued["certificate"].as_str().unwrap_or_default());
+    Ok((
+        order.user,
+        json!({"client-certificate-data": certificate, "client-key-data": BASE64_STANDARD.encode(key.serialize_pem())}),
+    ))
+}
+
+/// Returns the kubeconfig.
+pub async fn run(flags: &KubeconfigFlags) -> Result<String, Box<dyn Error>> {
+    let client = AdminClient::open(&flags.data.data_dir)?;
+    let admin: Value = serde_saphyr::from_str(&std::fs::read_to_string(
+        flags.data.data_dir.join("admin.kubeconfig"),
+    )?)?;
+    let server = match &flags.server {
+        Some(server) => server.trim_end_matches('/').to_owned(),
+        None => {
+            ClusterInfo::read(
+                &client
+                    .call(Method::GET, CLUSTER_INFO, None, REQUEST_TIMEOUT)
+                    .await?,
+            )?
+            .server
+        }
+    };
+    let mut paths = vec![
+        (CONTEXTS[0].to_owned(), String::new()),
+        (CONTEXTS[1].to_owned(), FLEET_PATH.to_owned()),
+    ];
+    for cluster in std::collections::BTreeSet::from_iter(&flags.cluster) {
+        if let Some(why) = evenkeel_shared::validate::names::dns_label(cluster).first() {
+            return Err(format!("--cluster: {cluster:?}: {why}").into());
+        }
+        let path = format!("/apis/cluster.karmada.io/v1alpha1/clusters/{cluster}");
+        client
+            .call(Method::GET, &path, None, REQUEST_TIMEOUT)
+            .await
+            .map_err(|error| format!("--cluster: {error}"))?;
+        // No cluster has a dot in its name.
+        let suffix = if CONTEXTS.contains(&cluster.as_str()) {
+            ".cluster"
+        } else {
+            ""
+        };
+        paths.push((format!("{cluster}{suffix}"), cluster_path(cluster)));
+    }
+    let (name, user) = user(flags, &client, &admin).await?;
+    let ca = &admin["clusters"][0]["cluster"]["certificate-authority-data"];
+    let (mut clusters, mut contexts) = (Vec::new(), Vec::new());
+    for (context, path) in paths {
+        clusters.push(json!({"name": context, "cluster": {"server": format!("{server}{path}"), "certificate-authority-data": ca}}));
+        let mut entry = json!({"cluster": context, "user": name});
+        if let Some(namespace) = &flags.namespace {
+            entry["namespace"] = namespace.as_str().into();
+        }
+        contexts.push(json!({"name": context, "context": entry}));
+    }
+    // JSON is valid YAML, and keeps a name such as `no` or `007` a string.
+    Ok(serde_json::to_string_pretty(
+        &json!({"apiVersion": "v1", "kind": "Config", "clusters": clusters, "contexts": contexts,
+        "users": [{"name": name, "user": user}], "current-context": CONTEXTS[0]}),
+    )?)
+}

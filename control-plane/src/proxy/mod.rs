@@ -1,0 +1,136 @@
+//! Requests that member clusters answer.
+//!
+//! - [`cluster`]: `clusters/NAME/proxy`, as the caller
+//! - [`fleet`]: the pods of all members, as if they were in one cluster
+//! - [`members`]: sends a request to a member, in pull or push mode
+//! - [`tunnels`]: the connections that agents open on demand; [`peers`] passes one on to another replica
+//! - [`limits`]: the open streams of each user
+
+mod cluster;
+mod fleet;
+mod limits;
+mod members;
+pub mod peers;
+mod tunnels;
+
+use std::sync::Arc;
+
+use evenkeel_api::{
+    Server,
+    auth::Attributes,
+    server::relay::{Relay, RelayRequest},
+    status::StatusError,
+};
+use evenkeel_member::proxy::stream::{self, ProxyBody};
+use evenkeel_store::Store;
+use futures::future::BoxFuture;
+use http::{HeaderMap, Response, StatusCode};
+
+pub use self::{cluster::cluster_path, limits::DEFAULT_STREAMS_PER_IDENTITY};
+use self::{
+    fleet::FleetPods, limits::StreamLimits, members::Members, peers::Peers, tunnels::Tunnels,
+};
+
+/// The path of the `fleet` context, which is Karmada's.
+pub const FLEET_PATH: &str = "/apis/search.karmada.io/v1alpha1/proxying/karmada/proxy";
+
+type Outcome = Result<Response<ProxyBody>, StatusError>;
+
+/// Returns a 503 without `Retry-After`, with which kubectl would try ten times before it shows the message.
+fn unavailable(message: String) -> StatusError {
+    StatusError::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "ServiceUnavailable",
+        message,
+    )
+}
+
+/// The relay of the API server.
+pub struct Proxy {
+    store: Store,
+    members: Arc<Members>,
+    owners: Arc<fleet::OwnerCache>,
+    limits: Arc<StreamLimits>,
+}
+
+impl Proxy {
+    pub fn new(store: Store, peers: Peers, streams_per_identity: usize, metrics: Metrics) -> Self {
+        Self {
+            store,
+            members: Arc::new(Members::new(Tunnels::new(peers, metrics.tunnels))),
+            owners: Arc::default(),
+            limits: Arc::new(StreamLimits::new(streams_per_identity, metrics.streams)),
+        }
+    }
+
+    async fn answer(&self, server: Arc<Server>, call: RelayRequest) -> Outcome {
+        if call.attributes.subresource == "tunnel" {
+            return self.members.tunnels.accept(call).await;
+        }
+        let permit = self.limits.acquire(&call.user.name)?;
+        let response = if call.attributes.resource == "clusters" {
+            cluster::forward(&server, &self.members, call).await
+        } else {
+            let pods = FleetPods {
+                server,
+                members: Arc::clone(&self.members),
+                owners: Arc::clone(&self.owners),
+            };
+            pods.answer(call).await
+        };
+        Ok(response?.map(|body| stream::holding(body, permit)))
+    }
+}
+
+impl Relay for Proxy {
+    fn alias(&self) -> &str {
+        FLEET_PATH
+    }
+
+    fn claims(&self, attributes: &Attributes, is_aliased: bool, headers: &HeaderMap) -> bool {
+        match (
+            attributes.group.as_str(),
+            attributes.version.as_str(),
+            attributes.resource.as_str(),
+        ) {
+            // With a namespace in the path, a RoleBinding would authorize the request.
+            ("cluster.karmada.io", "v1alpha1", "clusters") => {
+                attributes.namespace.is_empty()
+                    && matches!(attributes.subresource.as_str(), "proxy" | "tunnel")
+            }
+            ("", "v1", "pods") if is_aliased => fleet::claims(&self.store, attributes),
+            ("", "v1", "pods") => fleet::is_misdirected(&self.store, attributes, headers),
+            _ => false,
+        }
+    }
+
+    fn relay(
+        self: Arc<Self>,
+        server: Arc<Server>,
+        request: RelayRequest,
+    ) -> BoxFuture<'static, Outcome> {
+        Box::pin(async move { self.answer(server, request).await })
+    }
+}
+
+/// The metrics of the proxy.
+#[derive(Clone, Default)]
+pub struct Metrics {
+    streams: prometheus_client::metrics::gauge::Gauge,
+    tunnels: prometheus_client::metrics::gauge::Gauge,
+}
+
+impl Metrics {
+    pub fn register(&self, registry: &mut prometheus_client::registry::Registry) {
+        registry.register(
+            "evenkeel_proxy_streams",
+            "Open requests that member clusters answer",
+            self.streams.clone(),
+        );
+        registry.register(
+            "evenkeel_proxy_tunnels",
+            "Open tunnels from agents to this replica",
+            self.tunnels.clone(),
+        );
+    }
+}

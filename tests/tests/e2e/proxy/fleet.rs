@@ -1,0 +1,130 @@
+//! The pods of the `fleet` context.
+
+use super::{streams::use_streams, wait_for_metric};
+use crate::e2e::{
+    delivery::fixture::{APP, Fleet, deployment, workload},
+    trust::assert_contains,
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_team_reaches_the_pods_of_its_workloads_and_no_others() {
+    let fleet = Fleet::start(2).await;
+    fleet.hub.grant("ann", "edit").await;
+    fleet.hub.grant("bob", "view").await;
+    let (ann, bob) = (fleet.person("--user=ann"), fleet.person("--user=bob"));
+    ann.sees("--context=fleet get pods", "No resources found")
+        .await;
+    let mut watching = ann.start("--context=fleet get pods --watch --output-watch-events");
+    fleet.run_web("m1").await;
+    watching.line_with(&["web-", " m1 ", "Running"]).await;
+
+    // The member has pods of its own in the namespace, one of them with the workload's labels.
+    fleet.m[0]
+        .apply(&deployment("", APP).replace("web", "local"))
+        .await;
+    fleet.m[0]
+        .run("run stray --image=app --labels=app=web,karmada.io/managed=true")
+        .await;
+    fleet
+        .person("")
+        .sees("--context=m1 get pods", "local-")
+        .await;
+    let listed = ann.ok("--context=fleet get pods").await;
+    assert_eq!(
+        listed.split_whitespace().take(2).collect::<Vec<_>>(),
+        ["NAME", "CLUSTER"]
+    );
+    assert_eq!(listed.lines().count(), 2, "{listed}");
+    use_streams(&ann, "fleet", &fleet.control_plane.folder).await;
+    wait_for_metric(&fleet.control_plane, "evenkeel_proxy_tunnels", 1).await;
+    let raw = format!(
+        "get --raw /apis/search.karmada.io/v1alpha1/proxying/karmada/proxy/api/v1/namespaces/{}/pods/stray/log",
+        fleet.members[0].namespace
+    );
+    for (person, command, expected) in [
+        (&ann, "--context=fleet delete pod stray", "not found"),
+        (&ann, &raw, "not found"),
+        (
+            &ann,
+            "--context=fleet get pods -A",
+            "cannot list resource \"pods\"",
+        ),
+        (&ann, "--context=fleet get pods -l a=b=c", "BadRequest"),
+        (&ann, "--context=fleet get deployments", "web "),
+        (
+            &ann,
+            "--context=fleet describe pods",
+            "cached-from-cluster: m1",
+        ),
+        (&ann, "get pods", "No resources found"),
+        (&ann, "logs deploy/web", "--context fleet"),
+        (&bob, "--context=fleet logs deploy/web", "/web-"),
+        (
+            &bob,
+            "--context=fleet exec deploy/web -- id",
+            "cannot create resource \"pods/exec\"",
+        ),
+    ] {
+        person.sees(command, expected).await;
+    }
+
+    // Without a resourceVersion, as stern does it, a watch begins with the existing pods.
+    let pods = raw.replace("/stray/log", "?watch=true");
+    ann.start(&pods).line_with(&["ADDED", "web-"]).await;
+    let upgraded = http::Request::get(raw.trim_start_matches("get --raw ").replace("/log", ""))
+        .header("upgrade", "x");
+    let response = fleet
+        .control_plane
+        .client()
+        .await
+        .send(upgraded.body(Vec::new().into()).unwrap())
+        .await
+        .unwrap();
+    assert_eq!(response.status(), 400);
+
+    fleet.run_web("m1, m2").await;
+    watching.line_with(&["ADDED", "web-", " m2 "]).await;
+    let mut resumed = ann.start("--context=fleet get pods --watch --output-watch-events");
+    resumed.line_with(&["web-", " m2 "]).await;
+    fleet
+        .hub
+        .apply(&workload("StatefulSet", "db", "serviceName: db,", APP))
+        .await;
+    resumed.line_with(&["ADDED", "db-0"]).await;
+    ann.sees("--context=fleet logs db-0", "name one as in db-0@m1")
+        .await;
+    ann.sees("--context=fleet logs db-0@m2", "/db-0").await;
+    ann.ok("--context=fleet delete deployment web").await;
+    resumed.line_with(&["DELETED", "web-", " m1 "]).await;
+    drop((watching, resumed));
+    wait_for_metric(&fleet.control_plane, "evenkeel_proxy_streams", 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_does_not_answer_is_named_in_a_warning() {
+    let mut fleet = Fleet::start(2).await;
+    fleet.run_web("m1, m2").await;
+    let admin = fleet.person("");
+    fleet.agents[1].kill();
+    let printed = admin
+        .sees(
+            "--context=fleet get pods -A",
+            "Warning: cluster m2 did not answer: the agent of cluster m2 is unreachable",
+        )
+        .await;
+    assert_contains(&printed, " m1 ");
+    let pod = printed
+        .split_whitespace()
+        .find(|word| word.starts_with("web-"))
+        .unwrap();
+    admin
+        .sees(
+            &format!("--context=fleet delete pod {pod}"),
+            &format!("name it as {pod}@m1"),
+        )
+        .await;
+    fleet.agents[0].kill();
+    admin
+        .sees("--context=fleet get pods", "(ServiceUnavailable)")
+        .await;
+}
