@@ -216,7 +216,7 @@ async fn an_agent_has_no_access_to_another_cluster() {
         CLUSTERS.to_owned(),
         format!("{CLUSTERS}?watch=true&timeoutSeconds=1"),
     ] {
-        let shown = connection.get(&list).await.unwrap().text().to_string();
+        let shown = connection.get(&list).await.unwrap().text();
         assert!(
             shown.contains("alpha") && !shown.contains("beta"),
             "{shown}"

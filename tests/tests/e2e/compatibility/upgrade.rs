@@ -124,9 +124,15 @@ fn compare(path: &str, recorded: &Value, current: &Value, differences: &mut Vec<
     ];
     let is_conflict_text = path.contains(".status.conflicts[") && path.ends_with("].reason");
     // The built-in roles are updated at the start, which `trust::authorship` checks.
-    let is_built_in_role = ["view", "edit", "admin", "system:aggregate-to-view"]
-        .iter()
-        .any(|role| path.ends_with(&format!("/clusterroles/{role}.rules")));
+    let is_built_in_role = [
+        "view",
+        "edit",
+        "admin",
+        "system:aggregate-to-view",
+        "system:aggregate-to-edit",
+    ]
+    .iter()
+    .any(|role| path.ends_with(&format!("/clusterroles/{role}.rules")));
     if is_conflict_text || is_built_in_role || VOLATILE.iter().any(|suffix| path.ends_with(suffix))
     {
         return;
