@@ -5,4 +5,5 @@ import sys
 import oidc_provider_mock
 
 port, certificate, key = sys.argv[1:]
-oidc_provider_mock.app().run(host="127.0.0.1", port=int(port), ssl_context=(certificate, key))
+# The reloader would serve from a child process, which outlives this one.
+oidc_provider_mock.app().run(host="127.0.0.1", port=int(port), ssl_context=(certificate, key), use_reloader=False)
