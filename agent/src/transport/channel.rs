@@ -30,6 +30,7 @@ use super::{
 };
 use crate::readiness::Readiness;
 
+const TUNNEL_WRITE_BUFFER: usize = 128 << 10;
 /// The HTTP/2 keepalive interval. A connection is closed if a ping gets no response within [`PING_TIMEOUT`].
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -172,7 +173,9 @@ impl Channel {
         let mut tls = (*credentials.tls).clone();
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
         tls.max_fragment_size = Some(evenkeel_member::proxy::stream::CHUNK_BYTES + 32);
-        let connector = Connector::new(Some(Arc::new(tls)), None).through(self.0.proxy.as_ref());
+        let connector = Connector::new(Some(Arc::new(tls)), None)
+            .through(self.0.proxy.as_ref())
+            .buffered(0, TUNNEL_WRITE_BUFFER);
         *request.uri_mut() = at(&server, request.uri())?;
         Ok(Client::builder(TokioExecutor::new())
             .build(connector)

@@ -19,7 +19,7 @@ use hyper_util::{
     rt::TokioIo,
 };
 use rustls::{ClientConfig, pki_types::ServerName};
-use tokio::net::TcpStream;
+use tokio::{io::BufStream, net::TcpStream};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use super::HttpProxy;
@@ -36,6 +36,8 @@ pub struct Connector {
     /// If present, the connector connects only once, and sets this flag when it has.
     connected: Option<Arc<AtomicBool>>,
     proxy: Option<HttpProxy>,
+    /// The sizes of the buffers for reading and for writing below TLS.
+    buffers: (usize, usize),
 }
 
 impl Connector {
@@ -45,7 +47,15 @@ impl Connector {
             server_name,
             connected: None,
             proxy: None,
+            buffers: (0, 0),
         }
+    }
+
+    /// Buffers reads and writes below TLS, so that a bulk stream does not need a system call for each record.
+    #[must_use]
+    pub fn buffered(mut self, read_bytes: usize, write_bytes: usize) -> Self {
+        self.buffers = (read_bytes, write_bytes);
+        self
     }
 
     /// Makes the connector use a proxy for the hosts that it serves.
@@ -111,6 +121,8 @@ impl Connector {
             None => ServerName::try_from(host.to_owned())
                 .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?,
         };
+        // A buffer of one byte is the smallest, and is bypassed.
+        let tcp = BufStream::with_capacity(self.buffers.0.max(1), self.buffers.1.max(1), tcp);
         let stream = TlsConnector::from(tls).connect(name, tcp).await?;
         Ok(Stream::Tls(Box::new(TokioIo::new(stream))))
     }
@@ -133,7 +145,7 @@ impl tower::Service<Uri> for Connector {
 /// An open connection.
 pub enum Stream {
     Plain(TokioIo<TcpStream>),
-    Tls(Box<TokioIo<TlsStream<TcpStream>>>),
+    Tls(Box<TokioIo<TlsStream<BufStream<TcpStream>>>>),
 }
 
 impl Connection for Stream {
@@ -179,6 +191,19 @@ impl Write for Stream {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         delegate!(self, stream => stream.poll_write(cx, bytes))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        delegate!(self, stream => stream.poll_write_vectored(cx, slices))
+    }
+
+    /// Without vectored writes, HTTP/2 sends each large frame in two TLS records.
+    fn is_write_vectored(&self) -> bool {
+        true
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

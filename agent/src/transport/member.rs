@@ -30,6 +30,7 @@ pub enum MemberAccess {
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 const STREAM_WINDOW: u32 = 512 * 1024;
 const CONNECTION_WINDOW: u32 = 2 * 1024 * 1024;
+const PROXY_READ_BUFFER: usize = 48 << 10;
 const MAX_IDLE_PROXY_CONNECTIONS: usize = 8;
 
 /// A configuration error that prevents building the client.
@@ -116,10 +117,10 @@ pub async fn connect(access: &MemberAccess) -> Result<MemberClients, MemberError
         .http1_read_buf_exact_size(evenkeel_member::proxy::stream::CHUNK_BYTES)
         .pool_max_idle_per_host(MAX_IDLE_PROXY_CONNECTIONS)
         .pool_timer(TokioTimer::new())
-        .build::<_, Body>(Connector::new(
-            Some(Arc::new(tls.clone())),
-            server_name.clone(),
-        ));
+        .build::<_, Body>(
+            Connector::new(Some(Arc::new(tls.clone())), server_name.clone())
+                .buffered(PROXY_READ_BUFFER, 0),
+        );
     tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     let http = Client::builder(TokioExecutor::new())
         .http2_initial_stream_window_size(STREAM_WINDOW)
