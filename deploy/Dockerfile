@@ -1,6 +1,6 @@
-# The images of both programs. From the repository's root:
-#   docker build -f deploy/Dockerfile --target agent         -t evenkeel-agent:0.1.0 .
-#   docker build -f deploy/Dockerfile --target control-plane -t evenkeel-control-plane:0.1.0 .
+# The images of both programs, for building with a container engine. deploy/release.sh needs none. From the repository's root:
+#   docker build -f deploy/Dockerfile --target agent         -t evenkeel-agent:0.2.0 .
+#   docker build -f deploy/Dockerfile --target control-plane -t evenkeel-control-plane:0.2.0 .
 
 FROM rust:1.95.0-bookworm AS build
 # The cryptography library is C.
@@ -11,7 +11,7 @@ RUN apt-get update \
 ENV RUSTUP_TOOLCHAIN=1.95.0
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --bin evenkeel-agent --bin evenkeel-control-plane
+RUN cargo build --release --locked --bin evenkeel-agent --bin evenkeel-control-plane && mkdir /data
 
 # glibc, libgcc and certificates of the same Debian, a user that is not root, and no shell.
 FROM gcr.io/distroless/cc-debian12:nonroot AS base
@@ -22,5 +22,7 @@ COPY --from=build /src/target/release/evenkeel-agent /usr/local/bin/
 ENTRYPOINT ["/usr/local/bin/evenkeel-agent"]
 
 FROM base AS control-plane
+# A new volume takes its owner from this directory.
+COPY --from=build --chown=65532:65532 /data /var/lib/evenkeel
 COPY --from=build /src/target/release/evenkeel-control-plane /usr/local/bin/
 ENTRYPOINT ["/usr/local/bin/evenkeel-control-plane"]

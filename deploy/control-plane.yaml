@@ -1,6 +1,6 @@
 # Three control plane replicas in a Kubernetes cluster, on your own etcd. First set the name that agents dial (--advertise), the
 # etcd (--store) and the Secrets with the etcd credentials and the encryption key.
-# See docs/operations/high-availability.md.
+# See docs/operations/kubernetes.md, also for the chart that has the same objects.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -119,9 +119,8 @@ spec:
           type: RuntimeDefault
       containers:
         - name: control-plane
-          image: evenkeel-control-plane:0.1.0
+          image: evenkeel-control-plane:0.2.0
           args:
-            - --data-dir=/var/lib/evenkeel
             - --bind=0.0.0.0:6443
             - --advertise=fleet.example.com,evenkeel-control-plane.evenkeel.svc
             - --store=etcds://etcd-0.etcd:2379,etcd-1.etcd:2379,etcd-2.etcd:2379/evenkeel
@@ -130,6 +129,10 @@ spec:
             - --etcd-key=/etc/evenkeel/etcd/tls.key
             - --encryption-key-file=/etc/evenkeel/encryption/encryption.key
             - --log-format=json
+          # Commands that run through `kubectl exec` read this too.
+          env:
+            - name: EVENKEEL_DATA_DIR
+              value: /var/lib/evenkeel
           ports:
             - name: https
               containerPort: 6443

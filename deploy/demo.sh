@@ -12,7 +12,7 @@ usage: deploy/demo.sh [flags]
   --real-members     start real Kubernetes control planes, with fake kubelets, instead of simulated clusters
   --data-dir DIR     keep the control plane's data in DIR (default: a temporary folder, removed at the end)
   --port PORT        where the control plane serves (default: a free one)
-  --profile NAME     release (default) or dev: how to build
+  --profile NAME     demo (default, the fastest to build), dev or release
   --bin-dir DIR      take the programs from DIR, and build nothing
   --kubeconfig FILE  join real clusters instead of simulated ones: those of FILE …
   --context NAME     … under this context; may be given several times. At the end the demo takes its namespace `shop`
@@ -21,7 +21,7 @@ usage: deploy/demo.sh [flags]
 USAGE
 }
 
-once=false real=false data_dir='' port='' profile=release bin='' kubeconfig='' image=registry.k8s.io/pause:3.10
+once=false real=false data_dir='' port='' profile=demo bin='' kubeconfig='' image=registry.k8s.io/pause:3.10
 contexts=()
 while [ $# -gt 0 ]; do
     case $1 in
@@ -46,9 +46,9 @@ while [ $# -gt 0 ]; do
     shift
 done
 case $profile in
-    release) folder=release ;;
+    demo | release) folder=$profile ;;
     dev) folder=debug ;;
-    *) echo "demo.sh: --profile is release or dev" >&2; exit 2 ;;
+    *) echo "demo.sh: --profile is demo, dev or release" >&2; exit 2 ;;
 esac
 if [ -n "$kubeconfig" ] && [ ${#contexts[@]} = 0 ]; then
     echo "demo.sh: --kubeconfig needs at least one --context" >&2
@@ -175,9 +175,14 @@ spread() { [ "$(zones "${@:2}" | grep -c " $1 pods$")" = $((($# - 1) * 2)) ]; }
 settled() { [ "$(hub get resourcebinding web-deployment -n shop -o "jsonpath={.status.aggregatedStatus[?(@.health==\"Healthy\")].clusterName}" | wc -w)" = "$1" ]; }
 
 if [ -z "$bin" ]; then
-    say "Building ($profile)"
-    cargo build --locked --profile "$profile" -p evenkeel-control-plane -p evenkeel-agent -p evenkeel-tests --bin evenkeel-control-plane --bin evenkeel-agent --bin simulate
     bin=${CARGO_TARGET_DIR:-$PWD/target}/$folder
+    say "Building ($profile)"
+    if ! [ -e "$bin/evenkeel-control-plane" ]; then
+        # These are the processor minutes of a first build, and the minutes that more cores do not shorten.
+        if [ "$profile" = release ]; then parallel=20 serial=8; else parallel=6 serial=1; fi
+        echo "The first build takes about $((parallel / $(nproc) + serial)) minutes on these $(nproc) cores. Later ones take seconds."
+    fi
+    cargo build --locked --profile "$profile" -p evenkeel-control-plane -p evenkeel-agent -p evenkeel-simulate --bins
 fi
 
 # Judged faster than by default, so that the demo need not be waited for.
@@ -227,7 +232,7 @@ else
         start "member-$name" "$bin/simulate" member "${member_flags[@]}" --name "$name" --regions "$region" --zones 2 --nodes 4 \
             --kubeconfig "$work/$name.kubeconfig" --agent-kubeconfig "$work/$name-agent.kubeconfig"
         clusters+=("$name")
-        places[$name]="--cluster-provider=local --cluster-region=$region --cluster-zones=${region}a,${region}b"
+        places[$name]=--cluster-provider=local
     done
 fi
 for name in "${clusters[@]}"; do

@@ -2,8 +2,8 @@
 # Runs the checks and installs what they need. Ends with the time of each stage and the count of tests.
 #
 #   ./tests/run.sh            format, lints, licences, unit, property and end-to-end tests, and the demo; CI runs this
-#   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, the semver check, and the demo on real members
-#   ./tests/run.sh STAGE…     some stages: format licences build clients test models demo lint; moto fuzz schedules semver real-demo
+#   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, semver, the demo on real members, installs and the upgrade
+#   ./tests/run.sh STAGE…     some stages: format licences build clients test models demo lint; moto fuzz schedules semver real-demo install upgrade
 #
 # A test that cannot run on this machine is listed as skipped. With CI=true a missing program fails the run.
 set -euo pipefail
@@ -60,6 +60,7 @@ need() {
     command -v faketime >/dev/null || apt faketime || missing faketime
     need_kubectl || missing kubectl
     need_kubernetes || missing kube-apiserver
+    need_prometheus || missing prometheus
     cargo nextest --version >/dev/null 2>&1 || conda cargo-nextest cargo-nextest || true
 }
 
@@ -338,6 +339,22 @@ real_demo() {
     demo --real-members
 }
 
+# Upgrades a running fleet from 0.1.0, whose programs are built from the history.
+upgrade() {
+    local release=f42eb7a folder
+    folder=$(realpath -m "$target/release-0.1.0")
+    git cat-file -e "$release" 2>/dev/null || { skipped+=("the stage upgrade: the clone lacks the commit $release"); return; }
+    if ! [ -x "$folder/debug/evenkeel-agent" ] || ! [ -x "$folder/debug/evenkeel-control-plane" ]; then
+        mkdir -p "$work/release"
+        git archive "$release" | tar -x -C "$work/release"
+        (cd "$work/release" && CARGO_TARGET_DIR=$folder CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
+            cargo build --locked --bin evenkeel-control-plane --bin evenkeel-agent)
+    fi
+    build
+    EVENKEEL_PREVIOUS_BIN_DIR=$folder/debug counted cargo test --locked --test integration -- --include-ignored --test-threads=1 \
+        e2e::operations::upgrade:: e2e::rolling::
+}
+
 stage() {
     local name=$1 start=$SECONDS
     shift
@@ -349,7 +366,7 @@ stage() {
 }
 
 default=(format licences build clients test models demo lint)
-all=("${default[@]}" real-demo moto schedules semver fuzz)
+all=("${default[@]}" real-demo install upgrade moto schedules semver fuzz)
 case $* in
     "") chosen=("${default[@]}") ;;
     --full) chosen=("${all[@]}") ;;
@@ -365,6 +382,7 @@ need
 for name in "${chosen[@]}"; do
     case $name in
         test) stage test run_tests ;;
+        install) stage install tests/install.sh ;;
         *) stage "$name" "${name/-/_}" ;;
     esac
 done

@@ -42,6 +42,11 @@ pub async fn serve(listener: TcpListener, vitals: Arc<Readiness>, registry: Arc<
                     request.method(),
                     request.uri().path(),
                     request.uri().query().unwrap_or_default(),
+                    request
+                        .headers()
+                        .get(header::ACCEPT)
+                        .and_then(|accept| accept.to_str().ok())
+                        .unwrap_or_default(),
                     &vitals,
                     &registry,
                 );
@@ -69,6 +74,7 @@ fn response(
     method: &Method,
     path: &str,
     query: &str,
+    accept: &str,
     vitals: &Readiness,
     registry: &Registry,
 ) -> Response<Full<Bytes>> {
@@ -87,19 +93,17 @@ fn response(
             text(code, body)
         }
         "/metrics" => {
-            let mut body = String::new();
-            if prometheus_client::encoding::text::encode(&mut body, registry).is_err() {
+            let Ok((content_type, body)) = evenkeel_program::metrics::encode(registry, accept)
+            else {
                 return text(
                     StatusCode::INTERNAL_SERVER_ERROR,
                     "failed to encode metrics\n".to_owned(),
                 );
-            }
+            };
             let mut response = text(StatusCode::OK, body);
             response.headers_mut().insert(
                 header::CONTENT_TYPE,
-                header::HeaderValue::from_static(
-                    "application/openmetrics-text; version=1.0.0; charset=utf-8",
-                ),
+                header::HeaderValue::from_static(content_type),
             );
             response
         }
@@ -150,7 +154,7 @@ mod tests {
     use crate::metrics::Metrics;
 
     fn get(path: &str, query: &str, vitals: &Readiness, registry: &Registry) -> StatusCode {
-        response(&Method::GET, path, query, vitals, registry).status()
+        response(&Method::GET, path, query, "", vitals, registry).status()
     }
 
     #[test]
@@ -175,7 +179,7 @@ mod tests {
             get("/nothing", "", &vitals, &registry),
             StatusCode::NOT_FOUND
         );
-        let post = response(&Method::POST, "/healthz", "", &vitals, &registry);
+        let post = response(&Method::POST, "/healthz", "", "", &vitals, &registry);
         assert_eq!(post.status(), StatusCode::METHOD_NOT_ALLOWED);
     }
 

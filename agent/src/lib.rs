@@ -3,12 +3,14 @@
 //!
 //! Decision logic is in synchronous functions, and async code around it does the I/O. [`run`] starts all tasks.
 
+mod annotations;
 mod cluster_watch;
 mod collector;
 pub mod config;
 pub mod health;
 mod identity;
 mod lease;
+mod location;
 pub mod metrics;
 pub mod readiness;
 mod register;

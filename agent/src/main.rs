@@ -1,8 +1,12 @@
 //! The `evenkeel-agent` binary: loads the configuration, and runs the agent until SIGTERM or SIGINT.
 
-use std::{io::IsTerminal, path::PathBuf, process::ExitCode};
+use std::{
+    io::{IsTerminal, Write as _},
+    path::PathBuf,
+    process::ExitCode,
+};
 
-use clap::Parser;
+use clap::{CommandFactory as _, Parser};
 use evenkeel_agent::config::{Command, ConfigError, Environment, LogFormat, Settings, read_file};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -15,11 +19,24 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[expect(unsafe_code, reason = "jemalloc reads its settings from this symbol")]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 static ALLOCATOR_SETTINGS: &u8 =
-    &c"narenas:1,oversize_threshold:16384,dirty_decay_ms:1000,muzzy_decay_ms:0,lg_tcache_max:13"
+    &c"narenas:1,oversize_threshold:65536,dirty_decay_ms:1000,muzzy_decay_ms:0,lg_tcache_max:13"
         .to_bytes_with_nul()[0];
 
 fn main() -> ExitCode {
-    let settings = match settings() {
+    let command = Command::parse();
+    if let Some(shell) = command.completion {
+        let mut script = Vec::new();
+        clap_complete::generate(
+            shell,
+            &mut Command::command(),
+            "evenkeel-agent",
+            &mut script,
+        );
+        return std::io::stdout()
+            .write_all(&script)
+            .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
+    let settings = match settings(command) {
         Ok(settings) => settings,
         Err(error) => {
             eprintln!("evenkeel-agent: {error}");
@@ -43,8 +60,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn settings() -> Result<Settings, ConfigError> {
-    let command = Command::parse();
+fn settings(command: Command) -> Result<Settings, ConfigError> {
     let flags = match &command.config {
         Some(path) => command.flags.merged_over(read_file(path)?),
         None => command.flags,

@@ -7,6 +7,8 @@ use evenkeel_shared::{
 };
 use serde_json::{Map, Value, json};
 
+use crate::location::{self, Location};
+
 /// The API path of Clusters.
 pub const CLUSTERS_PATH: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
 
@@ -24,6 +26,8 @@ pub enum RegisterError {
     },
     #[error("failed to get the member's cluster ID (the UID of its kube-system namespace): {0}")]
     Member(RequestError),
+    #[error("failed to list the member's nodes for their region and zones: {0}")]
+    Nodes(RequestError),
     #[error(
         "the cluster {REMOVED}: to rejoin, give the agent a new token (create one with `evenkeel-control-plane token create \
          --cluster-name {0}`)"
@@ -57,7 +61,21 @@ pub struct Registration {
     pub provider: Option<String>,
     pub region: Option<String>,
     pub zones: Option<Vec<String>>,
+    /// The labels of a Cluster that the agent creates.
+    pub labels: std::collections::BTreeMap<String, String>,
     pub endpoint: String,
+}
+
+impl Registration {
+    /// Takes the region and zones from the nodes, unless a flag or the Cluster sets them. Nodes in several regions give no region.
+    fn default_to(&mut self, nodes: Location, spec: &ClusterSpec) {
+        if self.region.is_none() && spec.region.is_empty() && nodes.regions.len() == 1 {
+            self.region = nodes.regions.into_iter().next();
+        }
+        if self.zones.is_none() && spec.zones.is_empty() && !nodes.zones.is_empty() {
+            self.zones = Some(nodes.zones.into_iter().collect());
+        }
+    }
 }
 
 /// The action that registers the Cluster.
@@ -77,7 +95,7 @@ fn plan_registration(
     registration: &Registration,
 ) -> RegistrationAction {
     let Some(existing) = existing else {
-        return RegistrationAction::Create(Box::new(Cluster::new(
+        let mut cluster = Cluster::new(
             &registration.name,
             ClusterSpec {
                 id: registration.id.clone(),
@@ -88,7 +106,10 @@ fn plan_registration(
                 zones: registration.zones.clone().unwrap_or_default(),
                 ..ClusterSpec::default()
             },
-        )));
+        );
+        cluster.metadata.labels =
+            Some(registration.labels.clone()).filter(|labels| !labels.is_empty());
+        return RegistrationAction::Create(Box::new(cluster));
     };
     let spec = &existing.spec;
     if !spec.id.is_empty() && spec.id != registration.id {
@@ -174,12 +195,42 @@ pub async fn find_registered(
 /// Makes one attempt to create or update the Cluster.
 pub async fn register(
     control: &ApiClient,
-    registration: &Registration,
+    member: &ApiClient,
+    mut registration: Registration,
 ) -> Result<Cluster, RegisterError> {
-    let path = format!("{CLUSTERS_PATH}/{}", registration.name);
-    let to_error = |failure| RegisterError::of(&registration.name, failure);
+    let (name, path) = (
+        registration.name.clone(),
+        format!("{CLUSTERS_PATH}/{}", registration.name),
+    );
+    let to_error = |failure| RegisterError::of(&name, failure);
     let existing: Option<Cluster> = control.find(&path).await.map_err(to_error)?;
-    match plan_registration(existing.as_ref(), registration) {
+    let spec = existing
+        .as_ref()
+        .map(|cluster| cluster.spec.clone())
+        .unwrap_or_default();
+    // A cluster that has joined keeps its location, because a new one would move workloads.
+    if spec.id.is_empty() && (registration.region.is_none() || registration.zones.is_none()) {
+        match location::of_nodes(member).await {
+            Ok(nodes) => registration.default_to(nodes, &spec),
+            Err(error) if error.is_passing() => return Err(RegisterError::Nodes(error)),
+            Err(error) => {
+                tracing::warn!(%error, "failed to list the nodes, so their region and zones are no defaults for the Cluster");
+            }
+        }
+    }
+    if let Some(labels) = existing
+        .as_ref()
+        .map(|cluster| cluster.metadata.labels.clone().unwrap_or_default())
+        && registration
+            .labels
+            .iter()
+            .any(|(key, value)| labels.get(key) != Some(value))
+    {
+        tracing::warn!(
+            "--cluster-labels differs from the existing Cluster and is ignored; an administrator can run `kubectl label cluster {name}`"
+        );
+    }
+    match plan_registration(existing.as_ref(), &registration) {
         RegistrationAction::Create(cluster) => control
             .create(CLUSTERS_PATH, &cluster)
             .await
@@ -224,6 +275,7 @@ mod tests {
             region: Some("eu".into()),
             zones: Some(vec!["eu-1".into()]),
             endpoint: "https://m1:6443".into(),
+            ..Registration::default()
         }
     }
 

@@ -274,9 +274,10 @@ impl Membership<'_> {
                     provider: settings.provider.clone(),
                     region: settings.region.clone(),
                     zones: settings.zones.clone(),
+                    labels: settings.labels.clone(),
                     endpoint: self.endpoint.to_string().trim_end_matches('/').to_owned(),
                 };
-                register(control, &registration).await
+                register(control, &self.member, registration).await
             },
         )
         .await
@@ -320,10 +321,12 @@ impl Membership<'_> {
             settings.timings.lease_duration,
         );
         tasks.spawn(heartbeat(lease, settings.timings.lease_interval, metrics));
-        tasks.spawn(tunnel::announce(
+        tasks.spawn(crate::annotations::run(
             control.clone(),
+            member.clone(),
             cluster_state.subscribe(),
             self.proxy.is_some(),
+            settings.timings.status_frequency,
         ));
         if let Some(proxy) = &self.proxy {
             tasks.spawn(tunnel::run(

@@ -4,74 +4,28 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use evenkeel_member::{
-    client::{ApiClient, error_chain},
+    client::error_chain,
     proxy::{
         MemberProxy,
         stream::{self, BoxError},
     },
     status::watchers::ClusterState,
 };
-use evenkeel_shared::{
-    cluster::Cluster,
-    proxy::{
-        DIAL_ANNOTATION, DISABLED, ENABLED, MAX_TUNNEL_STREAMS, SUPPORT_ANNOTATION,
-        TUNNEL_PROTOCOL, tunnel_path,
-    },
-};
+use evenkeel_shared::proxy::{DIAL_ANNOTATION, MAX_TUNNEL_STREAMS, TUNNEL_PROTOCOL, tunnel_path};
 use http::{HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use serde_json::json;
 use tokio::{sync::watch, task::JoinSet};
 
-use crate::{CONTROL_PLANE_TIMEOUT, register::CLUSTERS_PATH, transport::Channel};
+use crate::{CONTROL_PLANE_TIMEOUT, annotations::annotation, transport::Channel};
 
 /// The limit of open tunnels. Each replica of the control plane needs one.
 const MAX_TUNNELS: usize = 16;
 /// What is buffered for one stream, towards the member and towards the control plane.
 const STREAM_WINDOW: u32 = 128 << 10;
-const SEND_BUFFER: usize = 32 << 10;
+const SEND_BUFFER: usize = 64 << 10;
 const PING_INTERVAL: Duration = Duration::from_secs(10);
-const ANNOUNCE_RETRY: Duration = Duration::from_secs(30);
-
-fn annotation<'a>(cluster: &'a Cluster, key: &str) -> &'a str {
-    let value = cluster
-        .metadata
-        .annotations
-        .as_ref()
-        .and_then(|all| all.get(key));
-    value.map_or("", String::as_str)
-}
-
-/// Keeps the annotation on the Cluster that says whether this agent serves the proxy. Runs until the task is aborted.
-pub async fn announce(
-    control: ApiClient,
-    mut state: watch::Receiver<ClusterState>,
-    is_enabled: bool,
-) {
-    let value = if is_enabled { ENABLED } else { DISABLED };
-    let path = format!("{CLUSTERS_PATH}/{}", state.borrow().cluster.name());
-    let patch = json!({"metadata": {"annotations": {SUPPORT_ANNOTATION: value}}});
-    while state
-        .wait_for(|state| annotation(&state.cluster, SUPPORT_ANNOTATION) != value)
-        .await
-        .is_ok()
-    {
-        let patched = control
-            .merge::<_, serde::de::IgnoredAny>(&path, &patch)
-            .await;
-        if let Err(error) = &patched {
-            tracing::warn!(%error, "failed to annotate the Cluster with the state of the proxy, retrying");
-        }
-        tokio::time::sleep(if patched.is_ok() {
-            ANNOUNCE_RETRY
-        } else {
-            ANNOUNCE_RETRY / 6
-        })
-        .await;
-    }
-}
 
 /// Answers the control plane's calls until the task is aborted, which closes all tunnels.
 pub async fn run(

@@ -1,12 +1,12 @@
 //! The `evenkeel-control-plane` binary.
 
-use std::process::ExitCode;
+use std::{io::Write as _, process::ExitCode};
 
 use clap::{CommandFactory, Parser};
 use evenkeel_control_plane::{
     cli::{
-        Cli, Command, backup, ca, discover, encryption, import, kubeconfig, migrate, restore,
-        revoke, token,
+        Cli, Command, backup, ca, cordon, discover, doctor, drain, encryption, import, kubeconfig,
+        migrate, restore, revoke, token, unjoin,
     },
     config::{ServeFlags, Settings},
     server::{ControlPlane, log, open_files},
@@ -57,6 +57,21 @@ async fn run(cli: Cli) -> Outcome {
         Some(Command::Serve(flags)) => return serve(*flags).await,
         Some(Command::Token(command)) => token::run(&command).await?,
         Some(Command::Kubeconfig(flags)) => kubeconfig::run(&flags).await?,
+        Some(Command::Cordon(flags)) => cordon::cordon(&flags).await?,
+        Some(Command::Uncordon(flags)) => cordon::uncordon(&flags).await?,
+        Some(Command::Drain(flags)) => drain::run(&flags).await?,
+        Some(Command::Unjoin(flags)) => unjoin::run(&flags).await?,
+        Some(Command::Doctor(flags)) => doctor::run(&flags).await?,
+        Some(Command::Completion { shell }) => {
+            let mut script = Vec::new();
+            clap_complete::generate(
+                shell,
+                &mut Cli::command(),
+                "evenkeel-control-plane",
+                &mut script,
+            );
+            String::from_utf8(script)?
+        }
         Some(Command::Revoke(flags)) => revoke::run(&flags).await?,
         Some(Command::Ca(command)) => ca::run(&command).await?,
         Some(Command::Encryption(command)) => encryption::run(&command).await?,
@@ -67,8 +82,7 @@ async fn run(cli: Cli) -> Outcome {
         Some(Command::Migrate(command)) => migrate::run(&command).await?,
         Some(Command::Version) => Cli::command().render_version().trim_end().to_owned(),
     };
-    println!("{output}");
-    Ok(())
+    Ok(writeln!(std::io::stdout(), "{output}")?)
 }
 
 async fn serve(flags: ServeFlags) -> Outcome {

@@ -49,3 +49,13 @@ pub const CA_BUNDLE_PATH: &str = "/evenkeel/ca-bundle";
 /// On a Cluster: the fields of its spec that the agent is configured to set to other values, as a JSON object. They are the
 /// administrator's after the first registration, so the agent's values are ignored.
 pub const IGNORED_SPEC_ANNOTATION: &str = "agent.evenkeel.io/ignored-spec";
+
+/// On a Cluster: the version of its agent. An agent of 0.1.0 does not write it.
+pub const AGENT_VERSION_ANNOTATION: &str = "agent.evenkeel.io/version";
+
+/// On a Cluster: whether its agent has the [`DEFAULT_ROLES`] in the member, or [`NARROWED_ROLES`].
+pub const AGENT_ROLES_ANNOTATION: &str = "agent.evenkeel.io/roles";
+/// The agent has all permissions of its manifest.
+pub const DEFAULT_ROLES: &str = "default";
+/// The agent lacks some permissions of its manifest.
+pub const NARROWED_ROLES: &str = "narrowed";

@@ -94,6 +94,8 @@ pub const TAINT_NOT_READY: &str = "cluster.karmada.io/not-ready";
 pub const TAINT_UNREACHABLE: &str = "cluster.karmada.io/unreachable";
 /// A user has cordoned the cluster.
 pub const TAINT_UNSCHEDULABLE: &str = "cluster.karmada.io/unschedulable";
+/// The `NoExecute` taint of a cluster that is being drained. Unlike other taints, it evicts workloads without `--failover`.
+pub const TAINT_DRAIN: &str = "cluster.evenkeel.io/drain";
 /// The taint effect that prevents new workloads from being scheduled.
 pub const NO_SCHEDULE: &str = "NoSchedule";
 /// The taint effect that also evicts existing workloads.

@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
 
 use clap::{Args, Parser, ValueEnum};
+use evenkeel_program::list::one_or_many;
 use serde::Deserialize;
 
 /// Connects one member cluster to an Evenkeel control plane in pull mode.
@@ -23,6 +24,9 @@ pub struct Command {
     /// YAML configuration file whose keys are the flag names without the leading dashes.
     #[arg(long, env = "EVENKEEL_AGENT_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
+    /// Print the completion script for a shell, and exit.
+    #[arg(long, value_name = "SHELL")]
+    pub completion: Option<clap_complete::Shell>,
     #[command(flatten)]
     pub flags: Flags,
 }
@@ -39,15 +43,9 @@ impl FromStr for DurationFlag {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        if text.trim_start().starts_with('-') {
-            return Err("must not be negative".to_owned());
-        }
-        match humantime::parse_duration(text) {
-            Ok(duration) if duration > MAX_DURATION => {
-                Err("must not be longer than a year".to_owned())
-            }
-            Ok(duration) => Ok(Self(duration)),
-            Err(error) => Err(format!("not a duration such as 10s or 1m30s: {error}")),
+        match evenkeel_program::duration::parse(text)? {
+            duration if duration > MAX_DURATION => Err("must not be longer than a year".to_owned()),
+            duration => Ok(Self(duration)),
         }
     }
 }
@@ -84,6 +82,7 @@ pub struct Flags {
         value_delimiter = ',',
         help_heading = "Control plane"
     )]
+    #[serde(deserialize_with = "one_or_many")]
     pub server: Option<Vec<String>>,
     /// Comma-separated control plane URLs that are used only while every --server is unavailable, such as remote replicas.
     #[arg(
@@ -93,6 +92,7 @@ pub struct Flags {
         value_delimiter = ',',
         help_heading = "Control plane"
     )]
+    #[serde(deserialize_with = "one_or_many")]
     pub fallback_server: Option<Vec<String>>,
     /// Bootstrap token (`id.secret`) for registering the cluster. Not needed while the agent has a valid client certificate.
     #[arg(
@@ -146,7 +146,7 @@ pub struct Flags {
         help_heading = "Member cluster"
     )]
     pub cluster_provider: Option<String>,
-    /// Region of the cluster. Sets the Cluster's spec.region, for placement.
+    /// Region of the cluster. Sets the Cluster's spec.region, for placement [default: the region of its nodes]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CLUSTER_REGION",
@@ -154,7 +154,7 @@ pub struct Flags {
         help_heading = "Member cluster"
     )]
     pub cluster_region: Option<String>,
-    /// Comma-separated zones of the cluster. Sets the Cluster's spec.zones, for placement.
+    /// Comma-separated zones of the cluster. Sets the Cluster's spec.zones, for placement [default: the zones of its nodes]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CLUSTER_ZONES",
@@ -162,7 +162,18 @@ pub struct Flags {
         value_delimiter = ',',
         help_heading = "Member cluster"
     )]
+    #[serde(deserialize_with = "one_or_many")]
     pub cluster_zones: Option<Vec<String>>,
+    /// Comma-separated labels for the Cluster, if this agent creates it. Only an administrator can change them later.
+    #[arg(
+        long,
+        env = "EVENKEEL_AGENT_CLUSTER_LABELS",
+        value_name = "KEY=VALUE",
+        value_delimiter = ',',
+        help_heading = "Member cluster"
+    )]
+    #[serde(deserialize_with = "evenkeel_program::list::pairs")]
+    pub cluster_labels: Option<Vec<String>>,
     /// Comma-separated node labels (at most 8) to report as topology keys for spreading workloads. Zone, region, OS,
     /// architecture and instance type are reported by default.
     #[arg(
@@ -172,6 +183,7 @@ pub struct Flags {
         value_delimiter = ',',
         help_heading = "Member cluster"
     )]
+    #[serde(deserialize_with = "one_or_many")]
     pub topology_key: Option<Vec<String>>,
     /// Kubeconfig of the member cluster. If unset, the agent uses its pod's service account, or $KUBECONFIG outside a pod.
     #[arg(
@@ -220,7 +232,8 @@ pub struct Flags {
         help_heading = "Health checks and heartbeat"
     )]
     pub cluster_status_update_frequency: Option<DurationFlag>,
-    /// Timeout of one health probe, including connecting. Must be less than --cluster-status-update-frequency [default: 5s]
+    /// Timeout of one health probe, including connecting. Must be less than --cluster-status-update-frequency, and is half of
+    /// that if the default is not [default: 5s]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_PROBE_TIMEOUT",
@@ -244,7 +257,8 @@ pub struct Flags {
         help_heading = "Health checks and heartbeat"
     )]
     pub cluster_failure_threshold: Option<DurationFlag>,
-    /// Duration of the cluster's heartbeat Lease, in whole seconds [default: 40s]
+    /// Duration of the cluster's heartbeat Lease, in whole seconds. A shorter --cluster-monitor-grace-period replaces the default
+    /// [default: 40s]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CLUSTER_LEASE_DURATION",
@@ -329,6 +343,7 @@ impl Flags {
             cluster_provider,
             cluster_region,
             cluster_zones,
+            cluster_labels,
             topology_key,
             kubeconfig,
             context,

@@ -3,17 +3,18 @@
 mod flags;
 #[cfg(test)]
 mod tests;
+mod timings;
 
-use std::{fmt, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, fmt, net::SocketAddr, path::PathBuf};
 
+use evenkeel_program::{list, log_filter, text, yaml};
 use evenkeel_shared::{topology::NODE_LABELS, validate::names};
 pub use flags::{Command, DurationFlag, Flags, LogFormat};
 use http::Uri;
+pub use timings::Timings;
 
 use crate::transport::{HttpProxy, Servers};
 
-/// The lower limit of the renewal interval, because each renewal is a write to the control plane.
-const MIN_LEASE_INTERVAL: Duration = Duration::from_millis(100);
 /// The limit on extra topology keys, because each one multiplies the number of cells.
 const MAX_TOPOLOGY_KEYS: usize = 8;
 /// The maximum length of a cluster name, which leaves space for the prefix of names that are derived from it.
@@ -76,17 +77,6 @@ pub enum IdentityLocation {
     },
 }
 
-/// The probe and heartbeat timings. All are positive and consistent with each other.
-#[derive(Clone, Debug)]
-pub struct Timings {
-    pub status_frequency: Duration,
-    pub probe_timeout: Duration,
-    pub success_threshold: Duration,
-    pub failure_threshold: Duration,
-    pub lease_duration: Duration,
-    pub lease_interval: Duration,
-}
-
 /// The validated settings.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -97,6 +87,7 @@ pub struct Settings {
     pub provider: Option<String>,
     pub region: Option<String>,
     pub zones: Option<Vec<String>>,
+    pub labels: BTreeMap<String, String>,
     /// The node labels that are reported in addition to the default topology labels.
     pub topology_keys: Vec<String>,
     pub member: MemberAccess,
@@ -129,20 +120,8 @@ pub fn read_file(path: &std::path::Path) -> Result<Flags, ConfigError> {
         path: path.to_owned(),
         reason,
     };
-    let text = std::fs::read_to_string(path).map_err(|error| invalid(error.to_string()))?;
-    if text.lines().all(|line| {
-        let line = line.trim();
-        line.is_empty() || line.starts_with('#') || line == "---"
-    }) {
-        return Ok(Flags::default());
-    }
-    serde_saphyr::from_str(&text).map_err(|error| invalid(describe_yaml_error(&error)))
-}
-
-/// Describes a YAML error in the words of the file's author, with its line.
-fn describe_yaml_error(error: &serde_saphyr::Error) -> String {
-    let message = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
-    message.replace("expected sequence start", "expected a list, such as [a, b]")
+    let text = text::read(path).map_err(|error| invalid(error.to_string()))?;
+    Ok(yaml::parse(&text).map_err(invalid)?.unwrap_or_default())
 }
 
 fn invalid<T>(
@@ -160,7 +139,7 @@ fn invalid<T>(
 impl Settings {
     /// Validates the flags, in the order in which `--help` lists them.
     pub fn new(flags: Flags, environment: &Environment) -> Result<Self, ConfigError> {
-        let primary = flags.server.unwrap_or_default();
+        let primary = list::normalize(flags.server.unwrap_or_default());
         if primary.is_empty() {
             return Err(ConfigError::Missing {
                 flag: "server",
@@ -168,12 +147,12 @@ impl Settings {
             });
         }
         let primary = servers("server", &primary)?;
-        let fallback = flags.fallback_server.unwrap_or_default();
+        let fallback = list::normalize(flags.fallback_server.unwrap_or_default());
         let fallback = servers("fallback-server", &fallback)?;
         let token = match (flags.token, flags.token_file) {
             (Some(token), _) => {
-                check_token(&token)?;
-                Some(TokenSource::Literal(token))
+                check_token(token.trim())?;
+                Some(TokenSource::Literal(token.trim().to_owned()))
             }
             (None, file) => file.map(TokenSource::File),
         };
@@ -184,10 +163,11 @@ impl Settings {
         let cluster = cluster_name(flags.cluster_name)?;
         label_value("cluster-provider", flags.cluster_provider.as_deref())?;
         label_value("cluster-region", flags.cluster_region.as_deref())?;
-        for zone in flags.cluster_zones.iter().flatten() {
+        let zones = flags.cluster_zones.map(list::normalize);
+        for zone in zones.iter().flatten() {
             label_value("cluster-zones", Some(zone))?;
         }
-        let topology_keys = topology_keys(flags.topology_key.unwrap_or_default())?;
+        let topology_keys = topology_keys(list::normalize(flags.topology_key.unwrap_or_default()))?;
         let inherited = (!environment.in_cluster && !environment.kubeconfigs.is_empty())
             .then(|| environment.kubeconfigs.clone());
         let paths = flags.kubeconfig.map(|path| vec![path]).or(inherited);
@@ -259,7 +239,9 @@ impl Settings {
                 .transpose()
                 .map_err(ConfigError::Proxy)?,
         };
-        let log_level = flags.log_level.unwrap_or_else(|| "info".to_owned());
+        let log_level = flags.log_level.unwrap_or_default();
+        let log_level =
+            log_filter::parse(&log_level).or_else(|why| invalid("log-level", log_level, why))?;
         if let Err(error) = tracing_subscriber::EnvFilter::try_new(&log_level) {
             return invalid("log-level", log_level, error.to_string());
         }
@@ -270,7 +252,8 @@ impl Settings {
             cluster,
             provider: flags.cluster_provider,
             region: flags.cluster_region,
-            zones: flags.cluster_zones,
+            zones,
+            labels: labels(list::normalize(flags.cluster_labels.unwrap_or_default()))?,
             topology_keys,
             member,
             serves_proxy: flags.cluster_proxy.unwrap_or(true),
@@ -325,9 +308,11 @@ pub fn check_token(token: &str) -> Result<(), ConfigError> {
 }
 
 fn ca_pin(text: &str) -> Result<[u8; 32], ConfigError> {
-    let hash = text.strip_prefix("sha256:").and_then(|hex| {
+    let lower = text.trim().to_lowercase();
+    let hash = lower.strip_prefix("sha256:").and_then(|hex| {
+        let hex = hex.trim().replace(':', "");
         let mut hash = [0_u8; 32];
-        if hex.len() != 64 || !hex.is_ascii() {
+        if hex.len() != 64 || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return None;
         }
         for (byte, pair) in hash.iter_mut().zip(hex.as_bytes().chunks_exact(2)) {
@@ -368,6 +353,32 @@ fn label_value(flag: &'static str, value: Option<&str>) -> Result<(), ConfigErro
     }
 }
 
+fn labels(given: Vec<String>) -> Result<BTreeMap<String, String>, ConfigError> {
+    let mut labels = BTreeMap::new();
+    for label in given {
+        let Some((key, value)) = label
+            .split_once('=')
+            .map(|(key, value)| (key.trim(), value.trim()))
+        else {
+            return invalid("cluster-labels", label, "must be KEY=VALUE");
+        };
+        if let Some(reason) = names::qualified_name(key)
+            .into_iter()
+            .chain(names::label_value(value))
+            .next()
+        {
+            return invalid("cluster-labels", label, reason);
+        }
+        if labels
+            .insert(key.to_owned(), value.to_owned())
+            .is_some_and(|earlier| earlier != value)
+        {
+            return invalid("cluster-labels", label, "its key is given twice");
+        }
+    }
+    Ok(labels)
+}
+
 /// Validates the topology keys, and drops duplicates and keys that are reported by default.
 fn topology_keys(given: Vec<String>) -> Result<Vec<String>, ConfigError> {
     let mut keys = Vec::<String>::new();
@@ -387,88 +398,4 @@ fn topology_keys(given: Vec<String>) -> Result<Vec<String>, ConfigError> {
         );
     }
     Ok(keys)
-}
-
-impl Timings {
-    fn new(
-        frequency: Option<DurationFlag>,
-        probe: Option<DurationFlag>,
-        success: Option<DurationFlag>,
-        failure: Option<DurationFlag>,
-        lease: Option<DurationFlag>,
-        fraction: Option<f64>,
-        grace: Option<DurationFlag>,
-    ) -> Result<Self, ConfigError> {
-        let positive = |flag, span: Option<DurationFlag>, seconds| {
-            let duration = span.map_or(Duration::from_secs(seconds), |span| span.0);
-            if duration.is_zero() {
-                return invalid(flag, "0s", "must be more than zero");
-            }
-            Ok(duration)
-        };
-        let human = |duration| humantime::format_duration(duration).to_string();
-        let status_frequency = positive("cluster-status-update-frequency", frequency, 10)?;
-        let probe_timeout = positive("probe-timeout", probe, 5)?;
-        if probe_timeout >= status_frequency {
-            return invalid(
-                "probe-timeout",
-                human(probe_timeout),
-                format!(
-                    "must be less than --cluster-status-update-frequency ({})",
-                    human(status_frequency)
-                ),
-            );
-        }
-        let success_threshold = positive("cluster-success-threshold", success, 30)?;
-        let failure_threshold = positive("cluster-failure-threshold", failure, 30)?;
-        let lease_duration = positive("cluster-lease-duration", lease, 40)?;
-        if lease_duration.subsec_nanos() != 0 {
-            return invalid(
-                "cluster-lease-duration",
-                human(lease_duration),
-                "must be whole seconds",
-            );
-        }
-        let fraction = fraction.unwrap_or(0.25);
-        if !(fraction > 0.0 && fraction < 1.0) {
-            return invalid(
-                "cluster-lease-renew-interval-fraction",
-                fraction,
-                "must be more than 0 and less than 1: the Lease must be renewed before it expires",
-            );
-        }
-        let lease_interval = lease_duration.mul_f64(fraction);
-        if lease_interval < MIN_LEASE_INTERVAL {
-            return invalid(
-                "cluster-lease-renew-interval-fraction",
-                fraction,
-                format!(
-                    "would renew the Lease every {}; an interval of less than {} would overload the control plane",
-                    human(lease_interval),
-                    human(MIN_LEASE_INTERVAL)
-                ),
-            );
-        }
-        let grace = positive("cluster-monitor-grace-period", grace, 40)?;
-        if lease_interval >= grace {
-            return invalid(
-                "cluster-lease-renew-interval-fraction",
-                fraction,
-                format!(
-                    "would renew the Lease every {}, but the control plane sets Ready to Unknown after {} without a heartbeat \
-                     (--cluster-monitor-grace-period)",
-                    human(lease_interval),
-                    human(grace)
-                ),
-            );
-        }
-        Ok(Self {
-            status_frequency,
-            probe_timeout,
-            success_threshold,
-            failure_threshold,
-            lease_duration,
-            lease_interval,
-        })
-    }
 }

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use clap::Parser;
 
 use super::*;
@@ -82,7 +84,10 @@ fn errors_name_the_flag_and_the_reason() {
             "after 40s",
         ),
         (
-            &["--cluster-monitor-grace-period", "8s"],
+            &[
+                "--cluster-monitor-grace-period=8s",
+                "--cluster-lease-duration=40s",
+            ],
             "--cluster-lease-renew-interval-fraction",
             "after 8s",
         ),
@@ -108,7 +113,7 @@ fn errors_name_the_flag_and_the_reason() {
             "--cluster-region",
             "alphanumeric",
         ),
-        (&["--log-level", "=="], "--log-level", "invalid"),
+        (&["--log-level", "=="], "--log-level", "not a level"),
         (
             &["--identity-secret", "x"],
             "--identity-secret",
@@ -192,7 +197,7 @@ fn unknown_config_keys_are_rejected_by_name() {
 fn every_flag_has_its_variable_and_its_key() {
     use clap::CommandFactory;
     for argument in Command::command().get_arguments() {
-        let Some(long) = argument.get_long() else {
+        let Some(long) = argument.get_long().filter(|long| *long != "completion") else {
             continue;
         };
         let variable = format!("EVENKEEL_AGENT_{}", long.replace('-', "_").to_uppercase());
@@ -204,7 +209,7 @@ fn every_flag_has_its_variable_and_its_key() {
             continue;
         }
         // An unknown key is reported as an unknown field. A known key fails only because of its type.
-        let error = serde_saphyr::from_str::<Flags>(&format!("{long}: {{}}\n"))
+        let error = serde_saphyr::from_str::<Flags>(&format!("{long}: {{a: []}}\n"))
             .expect_err("no flag accepts a map");
         assert!(
             !error.to_string().contains("unknown field"),

@@ -152,13 +152,12 @@ impl Bootstrapper {
 
     /// Makes one attempt to exchange the bootstrap token for an identity.
     pub async fn bootstrap(&self) -> Result<Identity, IdentityError> {
-        let token = self.token().await?;
+        let token = self.token()?;
         let ca_pem = match &self.trust {
             Some(TrustAnchor::Pin(pin)) => {
                 discover::discover_ca(&self.servers, pin, &self.readiness).await?
             }
-            Some(TrustAnchor::CaFile(path)) => tokio::fs::read_to_string(path)
-                .await
+            Some(TrustAnchor::CaFile(path)) => evenkeel_program::text::read(path)
                 .map_err(|error| IdentityError::CaFile(path.clone(), error.to_string()))?,
             None => return Err(IdentityError::NoTrust),
         };
@@ -179,14 +178,13 @@ impl Bootstrapper {
     }
 
     /// Returns the bootstrap token. A token file is read on every call.
-    pub(super) async fn token(&self) -> Result<String, IdentityError> {
+    pub(super) fn token(&self) -> Result<String, IdentityError> {
         match &self.token {
             None => Err(IdentityError::NoToken),
             Some(TokenSource::Literal(token)) => Ok(token.clone()),
             Some(TokenSource::File(path)) => {
                 let failed = |why: String| IdentityError::TokenFile(path.clone(), why);
-                let text = tokio::fs::read_to_string(path)
-                    .await
+                let text = evenkeel_program::text::read(path)
                     .map_err(|error| failed(error.to_string()))?;
                 let token = text.trim();
                 check_token(token).map_err(|_| {

@@ -37,7 +37,7 @@ impl Rejoiner {
         let mut poll_backoff = Backoff::new(INITIAL_POLL_INTERVAL, MAX_POLL_INTERVAL);
         let mut logged = false;
         loop {
-            if let Some(token) = self.next_untried_token().await {
+            if let Some(token) = self.next_untried_token() {
                 let bootstrapper = Bootstrapper {
                     token: Some(TokenSource::Literal(token)),
                     ..self.bootstrapper.clone()
@@ -63,8 +63,8 @@ impl Rejoiner {
     }
 
     /// Returns the token unless it was already tried or cannot be read.
-    async fn next_untried_token(&mut self) -> Option<String> {
-        let token = self.bootstrapper.token().await.ok()?;
+    fn next_untried_token(&mut self) -> Option<String> {
+        let token = self.bootstrapper.token().ok()?;
         if self.last_token.as_ref() == Some(&token) {
             return None;
         }
@@ -136,11 +136,7 @@ mod tests {
             if let Some(text) = text {
                 std::fs::write(&path, text).unwrap();
             }
-            assert_eq!(
-                comeback.next_untried_token().await.as_deref(),
-                expected,
-                "{name}"
-            );
+            assert_eq!(comeback.next_untried_token().as_deref(), expected, "{name}");
         }
     }
 

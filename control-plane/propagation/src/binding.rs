@@ -225,6 +225,21 @@ pub fn divides(placement: &Placement) -> bool {
     }) || !placement.topology_spread_constraints.is_empty()
 }
 
+/// Returns whether a binding's template runs pods, as opposed to a Service, a ConfigMap or another object that pods may need.
+pub fn runs_pods(spec: &ResourceBindingSpec) -> bool {
+    const KINDS: [&str; 8] = [
+        "Deployment",
+        "StatefulSet",
+        "DaemonSet",
+        "ReplicaSet",
+        "ReplicationController",
+        "Job",
+        "CronJob",
+        "Pod",
+    ];
+    spec.replicas > 0 || !spec.components.is_empty() || KINDS.contains(&spec.resource.kind.as_str())
+}
+
 /// Returns whether a binding has target clusters or eviction tasks.
 pub fn is_placed(binding: &ResourceBinding) -> bool {
     let spec = &binding.spec;

@@ -2,18 +2,15 @@
 
 use clap::{Args, Subcommand};
 
-use super::{
-    DataDir,
-    remote::{AdminClient, AdminClientError},
-};
+use super::remote::{AdminClientError, Connection};
 use crate::server::ca_rotation::{CaRequest, CaRotation, CaStatus};
 
 #[derive(Debug, Subcommand)]
 pub enum CaCommand {
     /// Show the CA, and during a rotation the clusters that still use the old one
-    Status(DataDir),
+    Status(Connection),
     /// Generate a new CA. The old one stays trusted until it is retired
-    Rotate(DataDir),
+    Rotate(Connection),
     /// Stop trusting the old CA. Certificates that it signed stop working
     Retire(RetireFlags),
 }
@@ -21,7 +18,7 @@ pub enum CaCommand {
 #[derive(Debug, Args)]
 pub struct RetireFlags {
     #[command(flatten)]
-    pub data: DataDir,
+    pub data: Connection,
 
     /// Retire the old CA although clusters still use it. They must join again with a new token
     #[arg(long, env = "EVENKEEL_CA_RETIRE_FORCE")]
@@ -35,9 +32,7 @@ pub async fn run(command: &CaCommand) -> Result<String, AdminClientError> {
         CaCommand::Rotate(data) => (data, CaRequest::Rotate),
         CaCommand::Retire(flags) => (&flags.data, CaRequest::Retire { force: flags.force }),
     };
-    let status: CaStatus = AdminClient::open(&data.data_dir)?
-        .run::<CaRotation, _>(&request)
-        .await?;
+    let status: CaStatus = data.open().await?.run::<CaRotation, _>(&request).await?;
     let progress = match status.pending.as_slice() {
         _ if !status.is_rotating => "no other CA is trusted".to_owned(),
         [] => "the old CA is still trusted, and no cluster uses it: renew the certificates of users, then retire it".to_owned(),

@@ -114,7 +114,8 @@ impl DiscoverFlags {
             .filter(is_valid)
             .ok_or("expected NAMESPACE:NAME")?;
         let path = format!("/api/v1/namespaces/{namespace}/secrets/{name}");
-        let secret = AdminClient::open(data_dir)?
+        let secret = AdminClient::open(data_dir)
+            .await?
             .call(Method::GET, &path, None, REQUEST_TIMEOUT)
             .await?;
         let decode = |(key, value): (&String, &Value)| {
@@ -162,7 +163,7 @@ pub async fn run(flags: &DiscoverFlags) -> Result<String, Error> {
     let ca = flags
         .hosted_ca
         .as_deref()
-        .map(std::fs::read)
+        .map(|path| evenkeel_program::text::read(path).map(String::into_bytes))
         .transpose()
         .map_err(|error| format!("--hosted-ca: {error}"))?;
     let clouds = Providers::new(TrustStore::new(ca.as_deref())?, cloud_env(), clock::wall())?;

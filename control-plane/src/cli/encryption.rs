@@ -2,18 +2,15 @@
 
 use clap::Subcommand;
 
-use super::{
-    DataDir,
-    remote::{AdminClient, AdminClientError},
-};
+use super::remote::{AdminClientError, Connection};
 use crate::server::encryption::{Encryption, EncryptionRequest, EncryptionStatus};
 
 #[derive(Debug, Subcommand)]
 pub enum EncryptionCommand {
     /// Show the key in use, and how much is left to encrypt with it
-    Status(DataDir),
+    Status(Connection),
     /// Add a new first key to the control plane's key file. Stored Secrets are then re-encrypted in the background
-    Rotate(DataDir),
+    Rotate(Connection),
 }
 
 /// Runs an `encryption` subcommand, and returns the text for standard output.
@@ -22,9 +19,7 @@ pub async fn run(command: &EncryptionCommand) -> Result<String, AdminClientError
         EncryptionCommand::Status(data) => (data, EncryptionRequest::Status),
         EncryptionCommand::Rotate(data) => (data, EncryptionRequest::Rotate),
     };
-    let status: EncryptionStatus = AdminClient::open(&data.data_dir)?
-        .run::<Encryption, _>(&request)
-        .await?;
+    let status: EncryptionStatus = data.open().await?.run::<Encryption, _>(&request).await?;
     let mut lines = vec![match (&status.active_key, status.remaining) {
         (None, _) => "the store is not encrypted".to_owned(),
         (Some(key), 0) => format!("all Secrets are encrypted with the key {key}"),

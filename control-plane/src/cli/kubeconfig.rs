@@ -8,9 +8,8 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::{
-    DataDir,
-    remote::{AdminClient, REQUEST_TIMEOUT},
-    token::CLUSTER_INFO,
+    remote::{AdminClient, Connection, REQUEST_TIMEOUT, https_url},
+    token::{CLUSTER_INFO, public_url},
 };
 use crate::{
     config::value::Span,
@@ -27,9 +26,9 @@ const CONTEXTS: [&str; 2] = ["evenkeel", "fleet"];
 #[derive(Debug, Args)]
 pub struct KubeconfigFlags {
     #[command(flatten)]
-    pub data: DataDir,
+    pub data: Connection,
 
-    /// Issue a certificate to this user, who has only the rights that RBAC grants [default: the administrator]
+    /// Issue a certificate to this user, who has only the rights that RBAC grants [default: the administrator, or the user of --kubeconfig]
     #[arg(long, env = "EVENKEEL_KUBECONFIG_USER", value_name = "NAME")]
     pub user: Option<String>,
 
@@ -39,6 +38,7 @@ pub struct KubeconfigFlags {
         env = "EVENKEEL_KUBECONFIG_GROUP",
         value_name = "NAME",
         value_delimiter = ',',
+ value_parser = evenkeel_program::list::entry,
         requires = "user"
     )]
     pub group: Vec<String>,
@@ -66,6 +66,7 @@ pub struct KubeconfigFlags {
         env = "EVENKEEL_KUBECONFIG_OIDC_SCOPE",
         value_name = "SCOPE",
         value_delimiter = ',',
+ value_parser = evenkeel_program::list::entry,
         requires = "oidc_issuer"
     )]
     pub oidc_scope: Vec<String>,
@@ -75,7 +76,8 @@ pub struct KubeconfigFlags {
         long,
         env = "EVENKEEL_KUBECONFIG_CLUSTER",
         value_name = "NAME",
-        value_delimiter = ','
+        value_delimiter = ',',
+ value_parser = evenkeel_program::list::entry
     )]
     pub cluster: Vec<String>,
 
@@ -88,20 +90,10 @@ pub struct KubeconfigFlags {
     pub server: Option<String>,
 }
 
-fn https_url(text: &str) -> Result<String, &'static str> {
-    let is_valid = text
-        .parse::<http::Uri>()
-        .is_ok_and(|url| url.scheme_str() == Some("https") && url.query().is_none());
-    is_valid
-        .then(|| text.to_owned())
-        .ok_or("expected an https URL without a query")
-}
-
 /// Returns the name and the entry of the kubeconfig's user.
 async fn user(
     flags: &KubeconfigFlags,
     client: &AdminClient,
-    admin: &Value,
 ) -> Result<(String, Value), Box<dyn Error>> {
     if let Some((issuer, id)) = flags
         .oidc_issuer
@@ -124,7 +116,10 @@ async fn user(
         return Ok(("evenkeel-oidc".to_owned(), json!({"exec": exec})));
     }
     let Some(name) = flags.user.clone() else {
-        return Ok((ADMIN.to_owned(), admin["users"][0]["user"].clone()));
+        return Ok((
+            ADMIN.to_owned(),
+            serde_json::to_value(&client.config().auth_info)?,
+        ));
     };
     let key = rcgen::KeyPair::generate()?;
     let order = CertificateOrder {
@@ -143,21 +138,14 @@ async fn user(
 
 /// Returns the kubeconfig.
 pub async fn run(flags: &KubeconfigFlags) -> Result<String, Box<dyn Error>> {
-    let client = AdminClient::open(&flags.data.data_dir)?;
-    let admin: Value = serde_saphyr::from_str(&std::fs::read_to_string(
-        flags.data.data_dir.join("admin.kubeconfig"),
-    )?)?;
-    let server = match &flags.server {
-        Some(server) => server.trim_end_matches('/').to_owned(),
-        None => {
-            ClusterInfo::read(
-                &client
-                    .call(Method::GET, CLUSTER_INFO, None, REQUEST_TIMEOUT)
-                    .await?,
-            )?
-            .server
-        }
-    };
+    let client = flags.data.open().await?;
+    let info = client.get(CLUSTER_INFO).await?;
+    let advertised = ClusterInfo::read(&info)?;
+    let server = flags
+        .server
+        .as_deref()
+        .unwrap_or_else(|| public_url(&advertised, &client))
+        .trim_end_matches('/');
     let mut paths = vec![
         (CONTEXTS[0].to_owned(), String::new()),
         (CONTEXTS[1].to_owned(), FLEET_PATH.to_owned()),
@@ -179,8 +167,18 @@ pub async fn run(flags: &KubeconfigFlags) -> Result<String, Box<dyn Error>> {
         };
         paths.push((format!("{cluster}{suffix}"), cluster_path(cluster)));
     }
-    let (name, user) = user(flags, &client, &admin).await?;
-    let ca = &admin["clusters"][0]["cluster"]["certificate-authority-data"];
+    let (name, user) = user(flags, &client).await?;
+    let ca = match &client.config().root_cert_file {
+        Some(path) => std::fs::read_to_string(path)?,
+        None => client
+            .config()
+            .root_cert
+            .iter()
+            .flatten()
+            .map(|der| crate::pki::certificate_pem(der))
+            .collect(),
+    };
+    let ca = BASE64_STANDARD.encode(ca);
     let (mut clusters, mut contexts) = (Vec::new(), Vec::new());
     for (context, path) in paths {
         clusters.push(json!({"name": context, "cluster": {"server": format!("{server}{path}"), "certificate-authority-data": ca}}));

@@ -4,7 +4,10 @@
 
 pub mod backup;
 pub mod ca;
+pub mod cordon;
 pub mod discover;
+pub mod doctor;
+pub mod drain;
 pub mod encryption;
 pub mod import;
 pub mod kubeconfig;
@@ -13,6 +16,7 @@ pub mod remote;
 pub mod restore;
 pub mod revoke;
 pub mod token;
+pub mod unjoin;
 
 use std::path::PathBuf;
 
@@ -24,9 +28,10 @@ const ABOUT: &str = "The control plane for a fleet of Kubernetes clusters: an AP
 controllers that monitor member clusters and propagate workloads to them.";
 
 const AFTER_HELP: &str = "\
-Each flag has an environment variable, such as EVENKEEL_DATA_DIR for --data-dir. It can also be set in the YAML \
-file given by --config, under its name without the leading dashes (data-dir: /var/lib/evenkeel). A flag overrides \
-its variable, and a variable overrides the file. Durations are written like 10s, 1m30s or 2h.
+Each flag has an environment variable, such as EVENKEEL_DATA_DIR for --data-dir.
+The YAML file of --config takes the flags' names as keys (data-dir: /var/lib/evenkeel).
+A flag overrides its variable, and a variable overrides the file.
+Durations are written like 10s, 1m30s or 2h.
 
 Examples:
   evenkeel-control-plane --data-dir /var/lib/evenkeel --advertise fleet.example.com
@@ -41,7 +46,6 @@ Examples:
     about = ABOUT,
     after_help = AFTER_HELP,
     args_conflicts_with_subcommands = true,
-    disable_help_subcommand = true,
     max_term_width = 110
 )]
 pub struct Cli {
@@ -60,6 +64,16 @@ pub enum Command {
     Token(token::TokenCommand),
     /// Print a kubeconfig for the administrator, a user or an OIDC login, with the context `fleet`. The control plane must be running
     Kubeconfig(Box<kubeconfig::KubeconfigFlags>),
+    /// Keep new workloads away from a cluster
+    Cordon(cordon::ClusterFlags),
+    /// Let workloads be scheduled to a cluster again, and end its drain
+    Uncordon(cordon::ClusterFlags),
+    /// Cordon a cluster, and move its workloads to others. Each leaves once its replacement is healthy
+    Drain(drain::DrainFlags),
+    /// Remove a cluster from the fleet. The objects that were delivered to it are deleted
+    Unjoin(unjoin::UnjoinFlags),
+    /// Check connectivity, certificates, RBAC, clocks and versions, and say what to fix
+    Doctor(doctor::DoctorFlags),
     /// Revoke the credentials of a cluster or a user at once. The control plane must be running
     Revoke(revoke::RevokeFlags),
     /// Rotate the CA. The control plane must be running
@@ -80,6 +94,11 @@ pub enum Command {
     /// Copy the store from the data directory into etcd, or back. Stop all control planes first
     #[command(subcommand)]
     Migrate(migrate::MigrateCommand),
+    /// Print the completion script for a shell
+    Completion {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
     /// Print the version
     Version,
 }

@@ -1,145 +1,278 @@
-//! A client for a running control plane, authenticated by the `admin.kubeconfig` in its data directory.
+//! A client for a running control plane, and the flags that name one.
 
 use std::{
     path::{Path, PathBuf},
-    sync::Arc,
     time::Duration,
 };
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use http::{Method, Request, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::rt::TokioIo;
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
+use clap::Args;
+use evenkeel_member::client::error_chain;
+use http::{Method, Request, Response, StatusCode, header};
+use http_body_util::{BodyExt, Limited};
+use hyper_util::client::proxy::matcher::Matcher;
+use kube::{
+    client::Body,
+    config::{Config, KubeConfigOptions, Kubeconfig},
 };
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
-use crate::server::admin_route::Operation;
+use crate::{config::advertise::is_loopback, server::admin_route::Operation};
 
 /// The timeout of one request to the control plane.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+pub const CLUSTERS: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
 /// The timeout for the TCP connection and the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a response body, in bytes.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
+const PAGE_SIZE: usize = 250;
+
+/// The control plane that a command is for. `$KUBECONFIG` is no default, because it often names a member cluster.
+#[derive(Clone, Debug, Args)]
+pub struct Connection {
+    /// The data directory of a control plane on this machine
+    #[arg(
+        long,
+        env = "EVENKEEL_DATA_DIR",
+        value_name = "DIR",
+        required_unless_present = "kubeconfig"
+    )]
+    pub data_dir: Option<PathBuf>,
+    /// A kubeconfig of the control plane, in place of --data-dir
+    #[arg(long, env = "EVENKEEL_KUBECONFIG", value_name = "FILE")]
+    pub kubeconfig: Option<PathBuf>,
+    /// The context in --kubeconfig [default: its current context]
+    #[arg(
+        long,
+        env = "EVENKEEL_CONTEXT",
+        value_name = "NAME",
+        requires = "kubeconfig"
+    )]
+    pub context: Option<String>,
+}
+
+impl Connection {
+    /// Returns the data directory, unless the kubeconfig counts. If both are set, a flag overrides the other's variable.
+    pub fn local(&self) -> Result<Option<&Path>, AdminClientError> {
+        let (Some(directory), Some(_)) = (&self.data_dir, &self.kubeconfig) else {
+            return Ok(self.data_dir.as_deref());
+        };
+        let is_typed = |flag: &str| {
+            std::env::args_os().any(|word| word.to_string_lossy().split('=').next() == Some(flag))
+        };
+        match (is_typed("--data-dir"), is_typed("--kubeconfig")) {
+            (false, true) => Ok(None),
+            (true, false) => Ok(Some(directory)),
+            _ => Err(AdminClientError::Config(
+                "--data-dir and --kubeconfig both name a control plane: set only one".to_owned(),
+            )),
+        }
+    }
+
+    pub async fn open(&self) -> Result<AdminClient, AdminClientError> {
+        if let Some(directory) = self.local()? {
+            return AdminClient::open(directory).await;
+        }
+        let client = AdminClient::from_kubeconfig(
+            "--kubeconfig",
+            &self.kubeconfig.clone().unwrap_or_default(),
+            self.context.clone(),
+        )
+        .await?;
+        // A member cluster would accept a bootstrap token too.
+        match client.find("/apis/topology.evenkeel.io").await? {
+            Some(_) => Ok(client),
+            None => Err(AdminClientError::Config(format!(
+                "--kubeconfig: {} is not an Evenkeel control plane: check the file and --context",
+                client.server
+            ))),
+        }
+    }
+}
 
 /// An error of a request to the running control plane.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminClientError {
-    #[error("failed to read {path}: {error}; is this the data directory of a control plane that was started?", path = path.display())]
-    Kubeconfig {
-        path: PathBuf,
-        error: std::io::Error,
-    },
-    #[error("{path} is not a valid admin kubeconfig: {reason}", path = path.display())]
-    Malformed { path: PathBuf, reason: String },
-    #[error("cannot reach the control plane at {server}: {error}; is it running?")]
-    Unreachable {
-        server: String,
-        error: std::io::Error,
-    },
-    #[error("request to the control plane at {server} failed: {error}")]
-    Transport { server: String, error: String },
     #[error("{0}")]
-    Rejected(String),
+    Config(String),
+    #[error("cannot reach {server}: {error}; {advice}", advice = advice(error))]
+    Unreachable { server: String, error: String },
+    #[error("request to {server} failed: {error}")]
+    Transport { server: String, error: String },
+    #[error("{message} ({code})")]
+    Rejected { code: StatusCode, message: String },
 }
 
-#[derive(Deserialize)]
-struct Kubeconfig {
-    clusters: Vec<NamedCluster>,
-    users: Vec<NamedUser>,
+fn advice(error: &str) -> &'static str {
+    let causes = [
+        (
+            "not valid for name",
+            "add that name to the control plane's --advertise",
+        ),
+        (
+            "UnknownIssuer",
+            "the kubeconfig has another CA than the server, or a proxy ends TLS",
+        ),
+        (
+            "BadSignature",
+            "the kubeconfig has another CA than the server, so get a new one",
+        ),
+        (
+            "xpired",
+            "a certificate has expired or a clock is wrong; if it is yours, get a new kubeconfig",
+        ),
+        (
+            "not valid yet",
+            "the clock of this machine or of the server is wrong",
+        ),
+        (
+            "alert",
+            "the server does not accept the kubeconfig's certificate, so get a new one",
+        ),
+    ];
+    causes
+        .iter()
+        .find(|(cause, _)| error.contains(cause))
+        .map_or("is it running?", |(_, advice)| advice)
 }
 
-#[derive(Deserialize)]
-struct NamedCluster {
-    cluster: ClusterEntry,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct ClusterEntry {
-    server: String,
-    certificate_authority_data: String,
-}
-
-#[derive(Deserialize)]
-struct NamedUser {
-    user: UserEntry,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct UserEntry {
-    client_certificate_data: String,
-    client_key_data: String,
-}
-
-/// An administrator's client for the control plane on this machine.
+/// A client of an API server.
 pub struct AdminClient {
     server: String,
-    host: String,
-    port: u16,
-    tls: Arc<ClientConfig>,
+    client: kube::Client,
+    config: Config,
 }
 
 impl AdminClient {
     /// Reads `admin.kubeconfig` of a data directory.
-    pub fn open(data_dir: &Path) -> Result<Self, AdminClientError> {
+    pub async fn open(data_dir: &Path) -> Result<Self, AdminClientError> {
         let path = data_dir.join("admin.kubeconfig");
-        let text =
-            std::fs::read_to_string(&path).map_err(|error| AdminClientError::Kubeconfig {
-                path: path.clone(),
-                error,
-            })?;
-        Self::parse(&text).map_err(|reason| AdminClientError::Malformed { path, reason })
+        if let Err(error) = std::fs::File::open(&path) {
+            let advice = match error.kind() {
+                std::io::ErrorKind::PermissionDenied => {
+                    "run this as the owner of the data directory, or use --kubeconfig"
+                }
+                _ => "is this the data directory of a control plane that was started?",
+            };
+            return Err(AdminClientError::Config(format!(
+                "failed to read {}: {error}; {advice}",
+                path.display()
+            )));
+        }
+        Self::load("--data-dir", &path, None, false).await
     }
 
-    fn parse(text: &str) -> Result<Self, String> {
-        let config: Kubeconfig = serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
-        let cluster = config.clusters.into_iter().next().ok_or("no cluster")?;
-        let user = config.users.into_iter().next().ok_or("no user")?;
-        let server = cluster.cluster.server;
-        let uri = server.parse::<Uri>().map_err(|error| error.to_string())?;
-        let host = uri
-            .host()
-            .ok_or("no host")?
-            .trim_matches(['[', ']'])
-            .to_owned();
-        let ca = decode_base64(&cluster.cluster.certificate_authority_data)?;
-        let chain = decode_base64(&user.user.client_certificate_data)?;
-        let key = decode_base64(&user.user.client_key_data)?;
-        let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(&ca) {
-            let certificate = certificate.map_err(|error| error.to_string())?;
-            roots.add(certificate).map_err(|error| error.to_string())?;
+    /// Reads the kubeconfig that `flag` names.
+    pub async fn from_kubeconfig(
+        flag: &str,
+        path: &Path,
+        context: Option<String>,
+    ) -> Result<Self, AdminClientError> {
+        Self::load(flag, path, context, true).await
+    }
+
+    async fn load(
+        flag: &str,
+        path: &Path,
+        context: Option<String>,
+        is_remote: bool,
+    ) -> Result<Self, AdminClientError> {
+        let invalid = |error: &(dyn std::error::Error + 'static)| {
+            AdminClientError::Config(format!(
+                "{flag}: {}: {}",
+                path.display(),
+                error_chain(error)
+            ))
+        };
+        std::fs::File::open(path).map_err(|error| invalid(&error))?;
+        let file = Kubeconfig::read_from(path).map_err(|error| invalid(&error))?;
+        let contexts: Vec<_> = file
+            .contexts
+            .iter()
+            .map(|named| named.name.as_str())
+            .collect();
+        let chosen = context
+            .as_deref()
+            .or(file.current_context.as_deref())
+            .unwrap_or_default();
+        if !contexts.contains(&chosen) {
+            let missing = if chosen.is_empty() {
+                "no current context".to_owned()
+            } else {
+                format!("no context {chosen:?}")
+            };
+            return Err(invalid(&std::io::Error::other(format!(
+                "the file has {missing}; its contexts are {contexts:?}"
+            ))));
         }
-        let chain = CertificateDer::pem_slice_iter(&chain)
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|error| error.to_string())?;
-        let key = PrivateKeyDer::from_pem_slice(&key).map_err(|_| "no private key")?;
-        let tls = ClientConfig::builder_with_provider(crate::pki::provider())
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
-            .with_root_certificates(roots)
-            .with_client_auth_cert(chain, key)
-            .map_err(|error| error.to_string())?;
+        let proxies: Vec<http::Uri> = file
+            .clusters
+            .iter()
+            .filter_map(|named| named.cluster.as_ref()?.proxy_url.as_ref()?.parse().ok())
+            .collect();
+        let options = KubeConfigOptions {
+            context,
+            ..KubeConfigOptions::default()
+        };
+        let mut config = Config::from_custom_kubeconfig(file, &options)
+            .await
+            .map_err(|error| invalid(&error))?;
+        let server = config
+            .cluster_url
+            .to_string()
+            .trim_end_matches('/')
+            .to_owned();
+        if !config
+            .proxy_url
+            .as_ref()
+            .is_some_and(|proxy| proxies.contains(proxy))
+        {
+            // As for kubectl, HTTPS_PROXY does not apply to loopback and to the hosts in NO_PROXY.
+            let is_proxied = is_remote
+                && !is_loopback(&server)
+                && Matcher::from_env().intercept(&config.cluster_url).is_some();
+            config.proxy_url = config.proxy_url.filter(|_| is_proxied);
+        }
+        (
+            config.connect_timeout,
+            config.read_timeout,
+            config.default_retry,
+        ) = (Some(CONNECT_TIMEOUT), None, false);
+        let client = kube::Client::try_from(config.clone()).map_err(|error| invalid(&error))?;
         Ok(Self {
-            port: uri.port_u16().unwrap_or(443),
-            host,
             server,
-            tls: Arc::new(tls),
+            client,
+            config,
+        })
+    }
+
+    /// Returns a client with the same credentials for another URL of the server.
+    pub fn at(&self, server: &str) -> Result<Self, AdminClientError> {
+        let invalid = |error: String| AdminClientError::Config(format!("{server}: {error}"));
+        let cluster_url = server
+            .parse()
+            .map_err(|error: http::uri::InvalidUri| invalid(error.to_string()))?;
+        let mut config = self.config.clone();
+        (config.cluster_url, config.tls_server_name) = (cluster_url, None);
+        let client =
+            kube::Client::try_from(config.clone()).map_err(|error| invalid(error.to_string()))?;
+        Ok(Self {
+            server: server.to_owned(),
+            client,
+            config,
         })
     }
 
     /// Returns the URL of the server.
     pub fn server(&self) -> &str {
         &self.server
+    }
+
+    /// Returns what the kubeconfig says about the server and the user.
+    pub fn config(&self) -> &Config {
+        &self.config
     }
 
     /// Runs an administrative operation.
@@ -158,13 +291,64 @@ impl AdminClient {
                 REQUEST_TIMEOUT,
             )
             .await?;
-        serde_json::from_value(response).map_err(|error| AdminClientError::Transport {
-            server: self.server.clone(),
-            error: error.to_string(),
-        })
+        serde_json::from_value(response).map_err(|error| self.failed(&error))
     }
 
-    /// Sends one request. An unsuccessful response becomes an error with the message of its Status.
+    pub async fn get(&self, path: &str) -> Result<Value, AdminClientError> {
+        self.call(Method::GET, path, None, REQUEST_TIMEOUT).await
+    }
+
+    /// Gets an object, or returns `None` if it does not exist.
+    pub async fn find(&self, path: &str) -> Result<Option<Value>, AdminClientError> {
+        match self.get(path).await {
+            Err(AdminClientError::Rejected {
+                code: StatusCode::NOT_FOUND,
+                ..
+            }) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Deletes an object if it exists.
+    pub async fn delete(&self, path: &str) -> Result<(), AdminClientError> {
+        match self.call(Method::DELETE, path, None, REQUEST_TIMEOUT).await {
+            Ok(_)
+            | Err(AdminClientError::Rejected {
+                code: StatusCode::NOT_FOUND,
+                ..
+            }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Lists a collection in pages, and returns what `keep` makes of its objects.
+    pub async fn list<T>(
+        &self,
+        path: &str,
+        mut keep: impl FnMut(&Value) -> Option<T>,
+    ) -> Result<Vec<T>, AdminClientError> {
+        let (mut kept, mut next) = (Vec::new(), String::new());
+        loop {
+            let page = self
+                .get(&format!("{path}?limit={PAGE_SIZE}&continue={next}"))
+                .await?;
+            kept.extend(
+                page["items"]
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .filter_map(&mut keep),
+            );
+            next = evenkeel_member::watcher::escape(
+                page["metadata"]["continue"].as_str().unwrap_or_default(),
+            );
+            if next.is_empty() {
+                return Ok(kept);
+            }
+        }
+    }
+
+    /// Sends one request of JSON, which for PATCH is a merge patch.
     pub async fn call(
         &self,
         method: Method,
@@ -172,98 +356,132 @@ impl AdminClient {
         body: Option<&Value>,
         timeout: Duration,
     ) -> Result<Value, AdminClientError> {
-        let transport_error = |error: String| AdminClientError::Transport {
-            server: self.server.clone(),
-            error,
-        };
-        let response = tokio::time::timeout(timeout, self.send(method, path, body))
-            .await
-            .map_err(|_| {
-                transport_error(format!(
-                    "no response within {}",
-                    humantime::format_duration(timeout)
-                ))
-            })?;
-        let (status, bytes) = response?;
-        let value = serde_json::from_slice::<Value>(&bytes).unwrap_or(Value::Null);
-        if status.is_success() {
-            return Ok(value);
-        }
-        let message = value["message"].as_str().map_or_else(
-            || String::from_utf8_lossy(&bytes).trim().to_owned(),
-            str::to_owned,
-        );
-        Err(AdminClientError::Rejected(format!("{message} ({status})")))
+        let response = self.fetch(method, path, body, timeout).await?;
+        Ok(serde_json::from_slice(response.body()).unwrap_or(Value::Null))
     }
 
-    async fn send(
+    /// Sends one request, and reads the whole response.
+    pub async fn fetch(
         &self,
         method: Method,
         path: &str,
         body: Option<&Value>,
-    ) -> Result<(StatusCode, Bytes), AdminClientError> {
-        let transport_error = |error: String| AdminClientError::Transport {
-            server: self.server.clone(),
-            error,
+        timeout: Duration,
+    ) -> Result<Response<Bytes>, AdminClientError> {
+        let fetching = async {
+            let (head, body) = self.send(method, path, body).await?.into_parts();
+            Ok(Response::from_parts(head, self.collect(body).await?))
         };
-        let unreachable = |error| AdminClientError::Unreachable {
-            server: self.server.clone(),
-            error,
+        let late = |_| {
+            self.failed(&format!(
+                "no response within {}",
+                humantime::format_duration(timeout)
+            ))
         };
-        let connect = async {
-            let socket = TcpStream::connect((self.host.as_str(), self.port)).await?;
-            let name = ServerName::try_from(self.host.clone())
-                .map_err(|error| std::io::Error::new(std::io::ErrorKind::InvalidInput, error))?;
-            TlsConnector::from(Arc::clone(&self.tls))
-                .connect(name, socket)
-                .await
-        };
-        let stream = tokio::time::timeout(CONNECT_TIMEOUT, connect)
+        tokio::time::timeout(timeout, fetching)
             .await
-            .map_err(|_| unreachable(std::io::ErrorKind::TimedOut.into()))?
-            .map_err(unreachable)?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|error| transport_error(error.to_string()))?;
-        let content = body.map(Value::to_string).unwrap_or_default();
+            .map_err(late)?
+    }
+
+    /// Sends one request without a timeout. An unsuccessful response becomes an error with the message of its Status.
+    pub async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Response<Body>, AdminClientError> {
+        let content_type = if method == Method::PATCH {
+            "application/merge-patch+json"
+        } else {
+            "application/json"
+        };
         let request = Request::builder()
             .method(method)
             .uri(path)
-            .header(header::HOST, format!("{}:{}", self.host, self.port))
-            .header(header::ACCEPT, "application/json")
-            .header(header::CONTENT_TYPE, "application/json")
+            .header(header::ACCEPT, "application/json, */*")
+            .header(header::CONTENT_TYPE, content_type)
             .header(
                 header::USER_AGENT,
                 concat!("evenkeel-control-plane/", env!("CARGO_PKG_VERSION")),
             )
-            .body(Full::new(Bytes::from(content)))
-            .map_err(|error| transport_error(error.to_string()))?;
-        let response = async {
-            let response = sender
-                .send_request(request)
-                .await
-                .map_err(|error| error.to_string())?;
-            let status = response.status();
-            let bytes = Limited::new(response.into_body(), MAX_RESPONSE_BYTES)
-                .collect()
-                .await
-                .map_err(|error| error.to_string())?
-                .to_bytes();
-            Ok::<_, String>((status, bytes))
-        };
-        tokio::pin!(response);
-        tokio::select! {
-            result = &mut response => result.map_err(transport_error),
-            ended = connection => match ended {
-                Ok(()) => response.await.map_err(transport_error),
-                Err(error) => Err(transport_error(error.to_string())),
-            },
+            .body(Body::from(
+                body.map(Value::to_string).unwrap_or_default().into_bytes(),
+            ))
+            .map_err(|error| self.failed(&error))?;
+        let response = self.client.send(request).await.map_err(|error| {
+            let root = std::iter::successors(Some(&error as &dyn std::error::Error), |error| {
+                error.source()
+            })
+            .last();
+            AdminClientError::Unreachable {
+                server: self.server.clone(),
+                error: root.map(ToString::to_string).unwrap_or_default(),
+            }
+        })?;
+        let code = response.status();
+        if code.is_success() {
+            return Ok(response);
+        }
+        let bytes = self.collect(response.into_body()).await?;
+        let status: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        let message = status["message"].as_str().map_or_else(
+            || String::from_utf8_lossy(&bytes).trim().to_owned(),
+            str::to_owned,
+        );
+        Err(AdminClientError::Rejected { code, message })
+    }
+
+    async fn collect(&self, body: Body) -> Result<Bytes, AdminClientError> {
+        let collected = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
+        Ok(collected.map_err(|error| self.failed(&error))?.to_bytes())
+    }
+
+    fn failed(&self, error: &impl ToString) -> AdminClientError {
+        AdminClientError::Transport {
+            server: self.server.clone(),
+            error: error.to_string(),
         }
     }
 }
 
-fn decode_base64(text: &str) -> Result<Vec<u8>, String> {
-    STANDARD
-        .decode(text.trim())
-        .map_err(|error| error.to_string())
+/// Parses the name of a cluster, which becomes part of paths.
+pub fn cluster_name(text: &str) -> Result<String, String> {
+    evenkeel_shared::validate::names::dns_label(text)
+        .into_iter()
+        .next()
+        .map_or_else(|| Ok(text.to_owned()), Err)
+}
+
+/// Parses the URL of a server, which becomes part of manifests and command lines.
+pub fn https_url(text: &str) -> Result<String, &'static str> {
+    let text = text.trim();
+    let is_plain = text
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-._~%:/[]".contains(&byte));
+    let is_valid = is_plain
+        && text
+            .parse::<http::Uri>()
+            .is_ok_and(|url| url.scheme_str() == Some("https"));
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or("expected an https URL without a query, such as https://fleet.example.com:6443")
+}
+
+/// Returns a string in an object, or the empty string.
+pub fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
+    object
+        .pointer(pointer)
+        .and_then(Value::as_str)
+        .unwrap_or_default()
+}
+
+/// Returns a condition of an object, or null.
+pub fn condition<'a>(object: &'a Value, type_: &str) -> &'a Value {
+    let mut conditions = object["status"]["conditions"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    conditions
+        .find(|condition| condition["type"] == type_)
+        .unwrap_or(&Value::Null)
 }

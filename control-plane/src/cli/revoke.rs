@@ -5,10 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
 use serde_json::Value;
 
-use super::{
-    DataDir,
-    remote::{AdminClient, AdminClientError},
-};
+use super::remote::{AdminClientError, Connection};
 use crate::{
     pki::{PkiError, certificate_pem, files, kubeconfig},
     server::revoke::{RevokeRequest, Revoker},
@@ -18,7 +15,7 @@ use crate::{
 #[command(group(ArgGroup::new("credential").required(true)))]
 pub struct RevokeFlags {
     #[command(flatten)]
-    pub data: DataDir,
+    pub data: Connection,
 
     /// Revoke all certificates and tokens of a cluster. The Cluster stays, and its agent needs a new token
     #[arg(
@@ -68,9 +65,7 @@ pub async fn run(flags: &RevokeFlags) -> Result<String, RevokeError> {
         (None, Some(cluster)) => RevokeRequest::Cluster(cluster.clone()),
         (None, None) => RevokeRequest::User(flags.user.clone().unwrap_or_default()),
     };
-    let response: Value = AdminClient::open(&flags.data.data_dir)?
-        .run::<Revoker, _>(&request)
-        .await?;
+    let response: Value = flags.data.open().await?.run::<Revoker, _>(&request).await?;
     Ok(format!(
         "revoked {}",
         response["revoked"].as_str().unwrap_or_default()

@@ -3,18 +3,22 @@
 use std::fmt::Write as _;
 
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
+use evenkeel_shared::names::CLUSTER_NAMESPACE;
 use http::Method;
 use serde_json::Value;
 
-use super::{
-    DataDir,
-    remote::{AdminClient, AdminClientError, REQUEST_TIMEOUT},
+use super::remote::{
+    AdminClient, AdminClientError, CLUSTERS, Connection, REQUEST_TIMEOUT, https_url,
 };
 use crate::{
     clock,
-    config::value::{Image, Span},
+    config::{
+        advertise::is_loopback,
+        value::{Image, Span},
+    },
     controllers::registration::{
-        cluster_info::{AGENT_IMAGE, AGENT_MANIFEST, ClusterInfo},
+        agent_manifest::Narrowing,
+        cluster_info::{AGENT_IMAGE, ClusterInfo},
         cluster_record::ClusterAttributes,
         token,
         token::{JoinConfig, NewToken, TokenError},
@@ -37,7 +41,7 @@ pub enum TokenAction {
     /// Create a bootstrap token, and print the agent's command line or manifest for joining with it
     Create(Box<CreateFlags>),
     /// List the bootstrap tokens, without their secrets
-    List(DataDir),
+    List(Connection),
     /// Delete a bootstrap token. Clusters that have joined with it are not affected
     Delete(DeleteFlags),
 }
@@ -45,7 +49,7 @@ pub enum TokenAction {
 #[derive(Debug, Args)]
 pub struct CreateFlags {
     #[command(flatten)]
-    pub data: DataDir,
+    pub data: Connection,
     /// Restrict the token to the cluster with this name. By default, any name that is not taken may join
     #[arg(long, env = "EVENKEEL_TOKEN_CLUSTER_NAME", value_name = "NAME")]
     pub cluster_name: Option<String>,
@@ -53,12 +57,12 @@ pub struct CreateFlags {
     #[arg(long, env = "EVENKEEL_TOKEN_USES", value_name = "COUNT", conflicts_with = "cluster_name", value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub uses: Option<u16>,
 
-    /// The region of the joining cluster [default: the agent's --cluster-region]
+    /// The region of the joining cluster [default: the agent's --cluster-region, or that of its nodes]
     #[arg(long, env = "EVENKEEL_TOKEN_REGION", value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub region: Option<String>,
 
-    /// The zones of the joining cluster, separated by commas [default: the agent's --cluster-zones]
-    #[arg(long, env = "EVENKEEL_TOKEN_ZONES", value_name = "NAMES", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
+    /// The zones of the joining cluster, separated by commas [default: the agent's --cluster-zones, or those of its nodes]
+    #[arg(long, env = "EVENKEEL_TOKEN_ZONES", value_name = "NAMES", value_delimiter = ',', value_parser = evenkeel_program::list::entry)]
     pub zones: Vec<String>,
 
     /// The cloud provider of the joining cluster [default: the agent's --cluster-provider]
@@ -75,6 +79,9 @@ pub struct CreateFlags {
     /// Leave the cluster proxy out of the manifest or the command line, so that no user reaches the member's API, logs or exec
     #[arg(long, env = "EVENKEEL_TOKEN_NO_CLUSTER_PROXY")]
     pub no_cluster_proxy: bool,
+    /// Give the agent the default roles and the cluster proxy, even if they were narrowed or left out for this cluster before
+    #[arg(long, env = "EVENKEEL_TOKEN_RESET_ROLES", requires = "manifest")]
+    pub reset_roles: bool,
     /// The agent image in the manifest [default: evenkeel-agent at this version, which must already be on the nodes]
     #[arg(long, env = "EVENKEEL_AGENT_IMAGE", value_name = "IMAGE")]
     pub image: Option<Image>,
@@ -90,19 +97,28 @@ pub struct CreateFlags {
     )]
     pub description: String,
     /// The control plane URL that the agent connects to [default: the server's first --advertise name, or its local address]
-    #[arg(long, env = "EVENKEEL_TOKEN_SERVER", value_name = "URL")]
+    #[arg(long, env = "EVENKEEL_TOKEN_SERVER", value_name = "URL", value_parser = server_urls)]
     pub server: Option<String>,
+}
+
+/// Parses the agent's `--server`, which may list replicas.
+fn server_urls(text: &str) -> Result<String, &'static str> {
+    Ok(text
+        .split(',')
+        .map(https_url)
+        .collect::<Result<Vec<_>, _>>()?
+        .join(","))
 }
 
 fn parse_label(text: &str) -> Result<(String, String), &'static str> {
     let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
-    Ok((key.to_owned(), value.to_owned()))
+    Ok((key.trim().to_owned(), value.trim().to_owned()))
 }
 
 #[derive(Debug, Args)]
 pub struct DeleteFlags {
     #[command(flatten)]
-    pub data: DataDir,
+    pub data: Connection,
     /// The token ID, which is the part of the token before the dot
     #[arg(value_name = "ID")]
     pub id: String,
@@ -146,7 +162,7 @@ async fn create(flags: &CreateFlags) -> Result<String, TokenCommandError> {
         },
     };
     let issued = token.issue(clock::now())?;
-    let client = AdminClient::open(&flags.data.data_dir)?;
+    let client = flags.data.open().await?;
     let info = client
         .call(Method::GET, CLUSTER_INFO, None, REQUEST_TIMEOUT)
         .await?;
@@ -166,6 +182,7 @@ async fn create(flags: &CreateFlags) -> Result<String, TokenCommandError> {
             .await;
         checked.map_err(TokenCommandError::Attributes)?;
     }
+    let narrowing = narrowing(&client, flags).await?;
     let secret: Value = serde_json::from_str(issued.secret())
         .map_err(|error| TokenCommandError::ClusterInfo(error.to_string()))?;
     client
@@ -177,38 +194,81 @@ async fn create(flags: &CreateFlags) -> Result<String, TokenCommandError> {
         )
         .await?;
     let joining = JoinConfig {
-        server: flags.server.as_deref().unwrap_or(&info.server),
+        server: flags
+            .server
+            .as_deref()
+            .unwrap_or_else(|| public_url(&info, &client)),
         token: &issued,
         ca_pin: &info.pin,
         cluster: flags.cluster_name.as_deref(),
         image: flags.image.as_ref().map_or(AGENT_IMAGE, |image| &image.0),
     };
-    Ok(match (flags.manifest, flags.no_cluster_proxy) {
-        (true, false) => joining.manifest(AGENT_MANIFEST).trim_end().to_owned(),
-        (true, true) => joining
-            .manifest(&without_proxy(AGENT_MANIFEST))
-            .trim_end()
-            .to_owned(),
-        (false, false) => joining.command(),
-        (false, true) => format!("{} --cluster-proxy=false", joining.command().trim_end()),
-    })
+    let mut warnings = Vec::new();
+    if flags.manifest && joining.server.split(',').any(is_loopback) {
+        warnings.push(format!(
+            "the agent will dial {}, which inside its pod is the pod itself. Start the control plane with --advertise NAME[:PORT], \
+             an address that the member can reach, and create the manifest again.", joining.server));
+    }
+    if narrowing.keeps_roles {
+        warnings.push(format!(
+            "this manifest leaves out the roles evenkeel-agent-deliver and evenkeel-agent-proxy, because those of {} were narrowed or its \
+             agent is too old to tell. For the default roles, or for a member that has none, pass --reset-roles.", flags.cluster_name.as_deref().unwrap_or_default()));
+    }
+    if !flags.manifest {
+        return Ok(joining.command()
+            + if narrowing.is_without_proxy {
+                " --cluster-proxy=false"
+            } else {
+                ""
+            });
+    }
+    let mut manifest = String::new();
+    for warning in warnings {
+        eprintln!("\nWARNING: {warning}\n");
+        let _ = writeln!(manifest, "# WARNING: {warning}");
+    }
+    Ok(manifest + joining.manifest(&narrowing.template()).trim_end())
 }
 
-/// Returns the agent's manifest without the role of the cluster proxy, and with the proxy turned off.
-fn without_proxy(manifest: &str) -> String {
-    const LAST_ARGUMENT: &str = "            - --log-format=json\n";
-    let documents: Vec<_> = manifest
-        .split("\n---\n")
-        .filter(|document| !document.contains("name: evenkeel-agent-proxy\n"))
-        .collect();
-    documents.join("\n---\n").replace(
-        LAST_ARGUMENT,
-        &format!("{LAST_ARGUMENT}            - --cluster-proxy=false\n"),
-    )
+/// Returns the URL for other machines: the advertised one, or the one that works for this command if none is advertised.
+pub(super) fn public_url<'a>(info: &'a ClusterInfo, client: &'a AdminClient) -> &'a str {
+    let is_usable = !is_loopback(client.server()) && client.config().tls_server_name.is_none();
+    if is_loopback(&info.server) && is_usable {
+        client.server().trim_end_matches(crate::proxy::FLEET_PATH)
+    } else {
+        &info.server
+    }
 }
 
-async fn list(data: &DataDir) -> Result<String, TokenCommandError> {
-    let client = AdminClient::open(&data.data_dir)?;
+/// Returns what the output must leave out, so that it widens nothing for a cluster that has joined before.
+async fn narrowing(
+    client: &AdminClient,
+    flags: &CreateFlags,
+) -> Result<Narrowing, AdminClientError> {
+    let mut narrowing = Narrowing::default();
+    if let Some(name) = flags
+        .cluster_name
+        .as_ref()
+        .filter(|_| flags.manifest && !flags.reset_roles)
+    {
+        let record = format!(
+            "/api/v1/namespaces/{CLUSTER_NAMESPACE}/configmaps/{}",
+            Narrowing::record_name(name)
+        );
+        narrowing = match client.find(&format!("{CLUSTERS}/{name}")).await? {
+            Some(cluster) if cluster["spec"]["id"].is_string() => Narrowing::of_cluster(&cluster),
+            _ => client
+                .find(&record)
+                .await?
+                .map_or(narrowing, |record| Narrowing::of_record(&record)),
+        };
+    }
+    narrowing.is_without_proxy |= flags.no_cluster_proxy;
+    Ok(narrowing)
+}
+
+async fn list(data: &Connection) -> Result<String, TokenCommandError> {
+    let client = data.open().await?;
     let secrets = client
         .call(Method::GET, token::SECRETS_PATH, None, REQUEST_TIMEOUT)
         .await?;
@@ -244,7 +304,7 @@ async fn delete(flags: &DeleteFlags) -> Result<String, TokenCommandError> {
     if !is_id {
         return Err(TokenCommandError::Id(flags.id.clone()));
     }
-    let client = AdminClient::open(&flags.data.data_dir)?;
+    let client = flags.data.open().await?;
     let path = token::secret_path(&flags.id);
     client
         .call(Method::DELETE, &path, None, REQUEST_TIMEOUT)

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, path::PathBuf};
 use clap::{Args, ValueEnum};
 use serde::Deserialize;
 
-use super::value::{Image, Size, Span};
+use super::value::{Image, Size, Span, comma_separated};
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
@@ -55,15 +55,16 @@ pub struct ServeFlags {
     )]
     pub bind: Option<SocketAddr>,
 
-    /// A DNS name or IP address under which clients and agents reach this server. May be repeated. Each is added to the
-    /// serving certificate, and joining agents connect to the first
+    /// A DNS name or IP address under which clients and agents reach this server, with a port if that is not the one of --bind.
+    /// May be repeated. Each is added to the serving certificate, and joining agents connect to the first
     #[arg(
         long,
         env = "EVENKEEL_ADVERTISE",
-        value_name = "NAME",
+        value_name = "NAME[:PORT]",
         value_delimiter = ',',
         help_heading = "Serving"
     )]
+    #[serde(deserialize_with = "evenkeel_program::list::one_or_many")]
     pub advertise: Vec<String>,
 
     /// PEM file with your own CA certificate, used instead of a generated CA. Requires --ca-key
@@ -209,7 +210,8 @@ pub struct ServeFlags {
     #[arg(long, env = "EVENKEEL_REINITIALIZE", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Store")]
     pub reinitialize: Option<bool>,
 
-    /// How often the age of each cluster's last heartbeat is checked [default: 5s]
+    /// How often the age of each cluster's last heartbeat is checked. If a grace period is not above the default, a quarter of it
+    /// is used [default: 5s]
     #[arg(
         long,
         env = "EVENKEEL_CLUSTER_MONITOR_PERIOD",
@@ -218,7 +220,8 @@ pub struct ServeFlags {
     )]
     pub cluster_monitor_period: Option<Span>,
 
-    /// How long a cluster may go without a heartbeat before its Ready condition becomes Unknown [default: 40s]
+    /// How long a cluster may go without a heartbeat before its Ready condition becomes Unknown. If
+    /// --cluster-monitor-period is not below the default, twice that is used [default: 40s]
     #[arg(
         long,
         env = "EVENKEEL_CLUSTER_MONITOR_GRACE_PERIOD",
@@ -255,7 +258,8 @@ pub struct ServeFlags {
     )]
     pub cluster_status_update_frequency: Option<Span>,
 
-    /// Timeout of one health probe of a push-mode cluster. Must be less than --cluster-status-update-frequency [default: 5s]
+    /// Timeout of one health probe of a push-mode cluster. Must be less than --cluster-status-update-frequency, and is half of
+    /// that if the default is not [default: 5s]
     #[arg(
         long,
         env = "EVENKEEL_PROBE_TIMEOUT",
@@ -360,6 +364,7 @@ pub struct ServeFlags {
         value_name = "REGEX,…",
         help_heading = "Placement"
     )]
+    #[serde(deserialize_with = "comma_separated")]
     pub skipped_propagating_namespaces: Option<String>,
 
     /// The statusAggregation of policies that set none: Sum adds up the replicas of a duplicated workload, and Worst shows those of
@@ -514,6 +519,10 @@ pub struct ServeFlags {
     )]
     pub log_level: Option<String>,
 
+    /// Export metrics for each cluster. Turn this off if a large fleet has too many series for Prometheus [default: true]
+    #[arg(long, env = "EVENKEEL_PER_CLUSTER_METRICS", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Logging")]
+    pub per_cluster_metrics: Option<bool>,
+
     /// Write an audit log to this file, one JSON line per request, or to standard output for `-` [default: no audit log]
     #[arg(
         long,
@@ -581,7 +590,7 @@ impl ServeFlags {
             max_requests_in_flight_per_identity max_request_rate_per_identity max_watches max_request_body
             request_timeout shutdown_timeout log_format log_level audit_log audit_level audit_max_size
             audit_max_backups extra_ca_cert encryption_key_file reinitialize cluster_removal_timeout max_cpu_per_identity
-            status_aggregation authentication_config peer_address max_proxy_streams_per_identity
+            status_aggregation authentication_config peer_address max_proxy_streams_per_identity per_cluster_metrics
         }
     }
 }

@@ -6,6 +6,7 @@ pub mod settings;
 pub mod storage;
 pub mod value;
 
+pub mod advertise;
 pub mod audit;
 
 pub use flags::ServeFlags;

@@ -3,15 +3,14 @@
 use std::{path::Path, time::Duration};
 
 use evenkeel_placement::topology_spread::{config::DefaultConstraints, defaults::Defaults};
+use evenkeel_program::{text, yaml};
 use evenkeel_propagation::skipped::SkippedNamespaces;
-use evenkeel_shared::policy::StatusAggregation;
+use evenkeel_shared::{decode, policy::StatusAggregation};
+use serde_json::{Map, Value};
 
 use super::{
     flags::ServeFlags,
-    settings::{
-        MAX_FAILOVER, MAX_FILE_BYTES, MIN_FAILOVER, SettingsError, describe_yaml_error,
-        invalid_flag,
-    },
+    settings::{MAX_FAILOVER, MIN_FAILOVER, SettingsError, invalid_flag},
 };
 
 /// The default of `--rebalance-after`.
@@ -24,16 +23,9 @@ pub fn defaults(flags: &ServeFlags) -> Result<Defaults, SettingsError> {
         return Ok(Defaults::fleet());
     };
     let invalid = |why: String| invalid_flag(DEFAULTS_FLAG, format!("{}: {why}", path.display()));
-    let text = match read(path) {
-        Ok(text) => text,
-        Err(error) => return invalid(error.to_string()),
-    };
-    if text.trim().is_empty() {
-        return Ok(Defaults::fleet());
-    }
-    let given: DefaultConstraints = match serde_saphyr::from_str(&text) {
+    let given = match read(path) {
         Ok(given) => given,
-        Err(error) => return invalid(describe_yaml_error(&error)),
+        Err(why) => return invalid(why),
     };
     given.read(Defaults::fleet(), "").or_else(|errors| {
         let errors = errors.iter();
@@ -68,14 +60,39 @@ pub fn status_aggregation(flags: &ServeFlags) -> Result<StatusAggregation, Setti
     }
 }
 
-fn read(path: &Path) -> std::io::Result<String> {
-    let size = std::fs::metadata(path)?.len();
-    if size > MAX_FILE_BYTES {
-        return Err(std::io::Error::other(format!(
-            "file too large: {size} bytes"
-        )));
+/// Reads the file, which may be a copy of kube-scheduler's PodTopologySpreadArgs with its `apiVersion` and `kind`.
+fn read(path: &Path) -> Result<DefaultConstraints, String> {
+    let text = text::read(path).map_err(|error| error.to_string())?;
+    let mut fields: Map<String, Value> = yaml::parse(&text)?.unwrap_or_default();
+    for (field, expected) in [
+        ("apiVersion", "kubescheduler.config.k8s.io/v1"),
+        ("kind", "PodTopologySpreadArgs"),
+    ] {
+        if fields.remove(field).is_some_and(|given| {
+            !given
+                .as_str()
+                .is_some_and(|given| given.starts_with(expected))
+        }) {
+            return Err(format!("{field}: must be {expected}, or left out"));
+        }
     }
-    std::fs::read_to_string(path)
+    if let Some(one) = fields
+        .get_mut("defaultConstraints")
+        .filter(|given| given.is_object())
+    {
+        *one = vec![one.take()].into();
+    }
+    let fields = Value::Object(fields);
+    let decoded = decode::read::<DefaultConstraints>(&fields, "")
+        .map_err(|error| format!("{}: {}", error.path, error.message))?;
+    match decoded
+        .dropped
+        .iter()
+        .find(|path| decode::value_at(&fields, path).is_some_and(|value| !value.is_null()))
+    {
+        Some(unknown) => Err(format!("{}: unknown field", decode::path("", unknown))),
+        None => Ok(decoded.value),
+    }
 }
 
 /// Returns how many seconds constraints must be violated before replicas move, or `None` if rebalancing is off.
@@ -166,6 +183,23 @@ mod tests {
                 Err("defaultConstraints[0].maxSkew: "),
             ),
             ("defaults: []\n".to_owned(), Err("defaults")),
+            (
+                format!(
+                    "apiVersion: kubescheduler.config.k8s.io/v1\nkind: PodTopologySpreadArgs\ndefaultingType: List\ndefaultConstraints: {one}\n---\n"
+                ),
+                Ok(1),
+            ),
+            (
+                "kind: KubeSchedulerConfiguration\n".to_owned(),
+                Err("kind: must be PodTopologySpreadArgs"),
+            ),
+            (
+                format!(
+                    "defaultingType: List\ndefaultConstraints: [{}]",
+                    one.replace('}', ", minDomain: 2}")
+                ),
+                Err("defaultConstraints[0].minDomain: unknown field"),
+            ),
         ];
         assert!(
             resolve(&[&flag])

@@ -12,9 +12,11 @@ use evenkeel_api::{
 };
 use evenkeel_cloud::env::EnvVars;
 use evenkeel_placement::topology_spread::defaults::Defaults;
+use evenkeel_program::{duration, log_filter, text, yaml};
 use evenkeel_propagation::failover;
 
 use super::{
+    advertise::Advertised,
     flags::{AuditLevel, LogFormat, ServeFlags},
     placement,
     storage::Storage,
@@ -43,9 +45,6 @@ const MAX_HOSTED_INTERVAL: Duration = Duration::from_hours(24);
 /// The bounds of `--failover-toleration`, `--graceful-eviction-timeout` and `--rebalance-after`.
 pub(super) const MIN_FAILOVER: Duration = Duration::from_secs(1);
 pub(super) const MAX_FAILOVER: Duration = Duration::from_hours(24 * 30);
-
-/// The maximum size of a configuration file, in bytes.
-pub(super) const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// An invalid flag or configuration file.
 #[derive(Debug, thiserror::Error)]
@@ -76,7 +75,7 @@ pub(super) fn invalid_flag<T>(
 pub struct Settings {
     pub data_dir: PathBuf,
     pub bind: SocketAddr,
-    pub advertise: Vec<String>,
+    pub advertise: Vec<Advertised>,
     pub ca_files: Option<CaFiles>,
     pub authentication_config: Option<PathBuf>,
     pub peer_address: Option<String>,
@@ -105,6 +104,8 @@ pub struct Settings {
     pub limits: Limits,
     pub cores_per_identity: f64,
     pub proxy_streams_per_identity: usize,
+    /// Whether `/metrics` has series for each cluster.
+    pub per_cluster_metrics: bool,
     pub log_format: LogFormat,
     pub log_level: String,
     /// The audit log's settings, or `None` if it is off.
@@ -130,9 +131,8 @@ impl Settings {
         let bind = flags
             .bind
             .unwrap_or_else(|| SocketAddr::from((Ipv4Addr::UNSPECIFIED, 6443)));
-        if let Some(name) = flags.advertise.iter().find(|name| name.trim().is_empty()) {
-            return invalid_flag("advertise", format!("{name:?} is not a valid name"));
-        }
+        let advertise = Advertised::parse_all(&flags.advertise)
+            .or_else(|why| invalid_flag("advertise", why))?;
         let liveness = cluster_health(&flags)?;
         Ok(Self {
             ca_files: ca_files(&flags)?,
@@ -175,38 +175,27 @@ impl Settings {
                 .map_or(DEFAULT_REMOVAL_TIMEOUT, |span| span.0),
             audit: audit_log(&flags)?,
             log_format: flags.log_format.unwrap_or_default(),
-            log_level: flags.log_level.unwrap_or_else(|| "info".into()),
-            advertise: flags.advertise,
+            log_level: log_filter::parse(&flags.log_level.unwrap_or_default())
+                .or_else(|why| invalid_flag("log-level", why))?,
+            advertise,
+            per_cluster_metrics: flags.per_cluster_metrics.unwrap_or(true),
             data_dir,
             bind,
         })
     }
 }
 
-fn read_config_file(path: &PathBuf) -> Result<ServeFlags, SettingsError> {
+fn read_config_file(path: &std::path::Path) -> Result<ServeFlags, SettingsError> {
     let unreadable = |error| SettingsError::Unreadable {
-        path: path.clone(),
+        path: path.to_owned(),
         error,
     };
     let malformed = |error: String| SettingsError::Malformed {
-        path: path.clone(),
+        path: path.to_owned(),
         error,
     };
-    let size = std::fs::metadata(path).map_err(unreadable)?.len();
-    if size > MAX_FILE_BYTES {
-        return Err(malformed(format!("file too large: {size} bytes")));
-    }
-    let text = std::fs::read_to_string(path).map_err(unreadable)?;
-    if text.trim().is_empty() {
-        return Ok(ServeFlags::default());
-    }
-    serde_saphyr::from_str(&text).map_err(|error| malformed(describe_yaml_error(&error)))
-}
-
-/// Describes a YAML error in the words of the file's author, with its line.
-pub fn describe_yaml_error(error: &serde_saphyr::Error) -> String {
-    let message = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
-    message.replace("expected sequence start", "expected a list, such as [a, b]")
+    let text = text::read(path).map_err(unreadable)?;
+    Ok(yaml::parse(&text).map_err(malformed)?.unwrap_or_default())
 }
 
 fn peer_address(flags: &ServeFlags) -> Result<Option<String>, SettingsError> {
@@ -268,10 +257,36 @@ fn cluster_health(flags: &ServeFlags) -> Result<MonitorConfig, SettingsError> {
     let defaults = MonitorConfig::default();
     let or =
         |span: Option<super::value::Span>, default: Duration| span.map_or(default, |span| span.0);
+    // A default gives way if it contradicts a flag that is set.
+    let shortest_grace = flags
+        .cluster_monitor_grace_period
+        .into_iter()
+        .chain(flags.cluster_startup_grace_period)
+        .min();
+    let shorter_period = shortest_grace
+        .filter(|grace| grace.0 <= defaults.period)
+        .map(|grace| (grace.0 / 4).max(Duration::from_millis(100)));
+    let period = or(
+        flags.cluster_monitor_period,
+        shorter_period.unwrap_or(defaults.period),
+    );
+    let above_period = |default: Duration| {
+        if default > period {
+            default
+        } else {
+            period * 2
+        }
+    };
     let config = MonitorConfig {
-        period: or(flags.cluster_monitor_period, defaults.period),
-        grace: or(flags.cluster_monitor_grace_period, defaults.grace),
-        startup_grace: or(flags.cluster_startup_grace_period, defaults.startup_grace),
+        period,
+        grace: or(
+            flags.cluster_monitor_grace_period,
+            above_period(defaults.grace),
+        ),
+        startup_grace: or(
+            flags.cluster_startup_grace_period,
+            above_period(defaults.startup_grace),
+        ),
     };
     let humanize = |duration| humantime::format_duration(duration);
     if config.period < Duration::from_millis(100) {
@@ -312,13 +327,18 @@ fn push_mode(flags: &ServeFlags) -> Result<push::ProbeConfig, SettingsError> {
         }
         Ok(duration)
     };
+    let period = positive(
+        "cluster-status-update-frequency",
+        flags.cluster_status_update_frequency,
+        defaults.period,
+    )?;
     let config = push::ProbeConfig {
-        period: positive(
-            "cluster-status-update-frequency",
-            flags.cluster_status_update_frequency,
-            defaults.period,
+        period,
+        timeout: positive(
+            "probe-timeout",
+            flags.probe_timeout,
+            duration::default_probe_timeout(period),
         )?,
-        timeout: positive("probe-timeout", flags.probe_timeout, defaults.timeout)?,
         success_threshold: positive(
             "cluster-success-threshold",
             flags.cluster_success_threshold,

@@ -69,9 +69,10 @@ impl Storage {
             }
         };
         if let Some(text) = &flags.etcd_compaction {
-            options.compaction = match humantime::parse_duration(text) {
+            options.compaction = match evenkeel_program::duration::parse(text) {
                 // YAML 1.1 reads an unquoted `off` as false.
                 _ if ["off", "false"].contains(&text.as_str()) => None,
+                Err(why) if text.contains('M') => return invalid_flag("etcd-compaction", why),
                 Ok(time) if time.as_secs() > 0 => Some(Retention {
                     time,
                     ..Retention::default()
@@ -102,16 +103,19 @@ fn etcd_flags(flags: &ServeFlags) -> [(&'static str, bool); 6] {
     ]
 }
 
+fn read_text(flag: &'static str, path: &Path) -> Result<String, SettingsError> {
+    evenkeel_program::text::read(path)
+        .or_else(|error| invalid_flag(flag, format!("{}: {error}", path.display())))
+}
+
 fn read(flag: &'static str, path: &Path) -> Result<Vec<u8>, SettingsError> {
-    std::fs::read(path).or_else(|error| invalid_flag(flag, format!("{}: {error}", path.display())))
+    read_text(flag, path).map(String::into_bytes)
 }
 
 fn password(path: &Path) -> Result<String, SettingsError> {
-    let flag = "etcd-password-file";
-    match String::from_utf8(read(flag, path)?) {
-        Ok(text) => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
-        Err(_) => invalid_flag(flag, format!("{}: not valid UTF-8", path.display())),
-    }
+    Ok(read_text("etcd-password-file", path)?
+        .trim_end_matches('\n')
+        .to_owned())
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -145,6 +149,7 @@ impl std::str::FromStr for StoreUrl {
         let scheme = if secure { "https" } else { "http" };
         let endpoints = members
             .split(',')
+            .map(str::trim)
             .map(|member| {
                 let uri = format!("{scheme}://{member}");
                 match uri.parse::<http::Uri>() {

@@ -15,11 +15,7 @@ impl FromStr for Span {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        if text.trim_start().starts_with('-') {
-            return Err("a duration cannot be negative".into());
-        }
-        let duration = humantime::parse_duration(text)
-            .map_err(|error| format!("{error}; write it like 10s, 1m30s or 2h"))?;
+        let duration = evenkeel_program::duration::parse(text)?;
         if duration.is_zero() {
             return Err("the duration must be greater than zero".into());
         }
@@ -78,6 +74,14 @@ impl FromStr for Image {
         }
         Ok(Self(text.to_owned()))
     }
+}
+
+/// Deserializes a list, or its entries separated by commas, to the latter.
+pub fn comma_separated<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<String>, D::Error> {
+    let entries: Option<Vec<String>> = evenkeel_program::list::one_or_many(deserializer)?;
+    Ok(entries.map(|entries| entries.join(",")))
 }
 
 macro_rules! from_text {

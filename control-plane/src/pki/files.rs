@@ -78,7 +78,9 @@ pub fn read_if_exists(path: &Path) -> Result<Option<String>, PkiError> {
             format!("larger than {MAX_FILE_BYTES} bytes"),
         ));
     }
-    fs::read_to_string(path).map(Some).map_err(io(path))
+    evenkeel_program::text::read(path)
+        .map(Some)
+        .map_err(io(path))
 }
 
 pub fn read(path: &Path) -> Result<String, PkiError> {

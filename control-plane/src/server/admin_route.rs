@@ -37,13 +37,7 @@ impl<O: Operation> AdminRoute<O> {
         request: &Parts,
         body: &Bytes,
     ) -> Result<Value, StatusError> {
-        if !user.is_in(MASTERS) {
-            return Err(StatusError::new(
-                StatusCode::FORBIDDEN,
-                "Forbidden",
-                format!("only {MASTERS} may {}", O::ACTION),
-            ));
-        }
+        require_masters(user, O::ACTION)?;
         if request.method != Method::POST {
             return Err(StatusError::new(
                 StatusCode::METHOD_NOT_ALLOWED,
@@ -67,6 +61,18 @@ impl<O: Operation> NonResourceHandler for AdminRoute<O> {
     ) -> BoxFuture<'_, Response<Bytes>> {
         Box::pin(async move { json_response(self.run(&user, &request, &body).await) })
     }
+}
+
+/// Rejects a user who is not in `system:masters`. `action` follows "only system:masters may".
+pub fn require_masters(user: &UserInfo, action: &str) -> Result<(), StatusError> {
+    if user.is_in(MASTERS) {
+        return Ok(());
+    }
+    Err(StatusError::new(
+        StatusCode::FORBIDDEN,
+        "Forbidden",
+        format!("only {MASTERS} may {action}"),
+    ))
 }
 
 /// Returns the response with a JSON value, or with the Status of an error.

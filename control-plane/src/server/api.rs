@@ -13,7 +13,7 @@ use super::{
     Operations, Readiness,
     admin_route::{AdminRoute, Operation},
     audit,
-    backup::Backup,
+    backup::{self, Backup, BackupDownload},
     ca_rotation::{CaBundleRoute, CaRotation},
     encryption::Encryption,
     metrics,
@@ -26,7 +26,7 @@ use crate::{
     cache::{fleet::Fleet, interpreters::Interpreters, restrictions::RestrictionCache},
     clock,
     config::Settings,
-    controllers::cluster_health::{heartbeats::Heartbeats, isolation::Isolation},
+    controllers::cluster_health::{heartbeat_column, heartbeats::Heartbeats, isolation::Isolation},
     pki::Pki,
     proxy::{self, Proxy, peers::Peers},
 };
@@ -122,6 +122,17 @@ pub(super) fn build(
         .lane_of(Arc::new(auth::priority_level))
         .observer(Arc::clone(heartbeats) as Arc<dyn Observer>)
         .cores_per_identity(settings.cores_per_identity)
+        .table_source(heartbeat_column::source(
+            store.clone(),
+            Arc::clone(heartbeats),
+        ))
+        .download(
+            backup::DOWNLOAD_PATH,
+            Arc::new(BackupDownload {
+                store: store.clone(),
+                data_dir: settings.data_dir.clone(),
+            }),
+        )
         .route(Backup::PATH, Arc::new(AdminRoute(Backup(store.clone()))))
         .route(
             Revoker::PATH,

@@ -67,17 +67,15 @@ const CLUSTER_INFO_PERIOD: Duration = Duration::from_millis(250);
 
 /// Returns the URL that joining agents connect to.
 fn advertised_url(settings: &Settings, pki: &Pki) -> String {
-    let Some(name) = settings.advertise.first() else {
-        return pki.local_server().to_owned();
-    };
-    let port = pki
-        .local_server()
+    let local = pki.local_server();
+    let port = local
         .rsplit_once(':')
-        .map_or("6443", |(_, port)| port);
-    match name.parse::<std::net::Ipv6Addr>() {
-        Ok(ip) => format!("https://[{ip}]:{port}"),
-        Err(_) => format!("https://{name}:{port}"),
-    }
+        .and_then(|(_, port)| port.parse().ok())
+        .unwrap_or(6443);
+    settings
+        .advertise
+        .first()
+        .map_or_else(|| local.to_owned(), |first| first.url(port))
 }
 
 /// The dependencies that the controllers are built from.
@@ -112,7 +110,12 @@ pub(super) struct ControllerMetrics {
 }
 
 impl ControllerMetrics {
-    pub fn register(registry: &mut MetricsRegistry, store: Store, stopwatch: Stopwatch) -> Self {
+    pub fn register(
+        registry: &mut MetricsRegistry,
+        store: Store,
+        stopwatch: Stopwatch,
+        per_cluster: Option<Arc<Fleet>>,
+    ) -> Self {
         let controller_metrics = Self {
             cluster_health: LivenessMetrics::default(),
             push: PushMetrics::default(),
@@ -122,6 +125,15 @@ impl ControllerMetrics {
             is_leader: Gauge::default(),
         };
         metrics::register(registry, store, stopwatch);
+        if let Some(fleet) = per_cluster {
+            let is_leader = controller_metrics.is_leader.clone();
+            registry.register_collector(Box::new(
+                crate::controllers::cluster_health::per_cluster_metrics::PerClusterMetrics {
+                    fleet,
+                    is_leader,
+                },
+            ));
+        }
         controller_metrics.cluster_health.register(registry);
         controller_metrics.push.register(registry);
         controller_metrics.failover.register(registry);
@@ -238,7 +250,11 @@ impl ControllerContext {
             hosted,
             is_leader: leads,
         } = self.controller_metrics.clone();
-        let ca = self.settings.hosted_ca.as_deref().map(std::fs::read);
+        let ca = self
+            .settings
+            .hosted_ca
+            .as_deref()
+            .map(|path| evenkeel_program::text::read(path).map(String::into_bytes));
         let ca = ca.transpose().map_err(ServeError::HostedCa)?;
         let clouds = Providers::new(
             TrustStore::new(ca.as_deref())?,

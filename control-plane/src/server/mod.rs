@@ -153,12 +153,18 @@ impl ControlPlane {
     pub async fn start(settings: Settings) -> Result<Self, ServeError> {
         let stopwatch = Stopwatch::start();
         let lock = DirLock::acquire(&settings.data_dir)?;
+        backup::remove_leftovers(&settings.data_dir);
         let bind = |error| ServeError::Bind {
             address: settings.bind,
             error,
         };
         let listener = listen(settings.bind).map_err(bind)?;
         let address = listener.local_addr().map_err(bind)?;
+        if settings.advertise.is_empty() && address.ip().is_unspecified() {
+            tracing::warn!(
+                "agents on other machines cannot join: set --advertise to the name or address under which they reach this server"
+            );
+        }
         let audit = match &settings.audit {
             None => None,
             Some(options) => {
@@ -186,7 +192,11 @@ impl ControlPlane {
             &PkiOptions {
                 data_dir: settings.data_dir.clone(),
                 bind: address,
-                advertise: settings.advertise.clone(),
+                advertise: settings
+                    .advertise
+                    .iter()
+                    .map(|entry| entry.host.clone())
+                    .collect(),
                 operator_ca: settings.ca_files.clone(),
             },
             clock::now(),
@@ -290,7 +300,7 @@ impl ControlPlane {
             server: Arc::clone(&server),
             store: store.clone(),
             registry,
-            fleet,
+            fleet: Arc::clone(&fleet),
             heartbeats,
             isolation: isolation.clone(),
             pki: Arc::clone(&pki),
@@ -299,6 +309,7 @@ impl ControlPlane {
                 &mut server.metrics_registry().lock(),
                 store.clone(),
                 stopwatch,
+                settings.per_cluster_metrics.then_some(fleet),
             ),
             stopwatch,
             settings,

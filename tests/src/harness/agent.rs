@@ -8,6 +8,8 @@ use super::{
 };
 use crate::ca::Identity;
 
+const PROGRAM: &str = "evenkeel-agent";
+
 /// A running agent.
 pub struct Agent {
     // Field order matters: the process must drop before its folder, because a failing test prints its log.
@@ -37,6 +39,22 @@ impl Agent {
         )
     }
 
+    /// Joins with the agent of `EVENKEEL_PREVIOUS_BIN_DIR`. A restart runs this build.
+    pub fn join_previous(control_plane: &ControlPlane, target: &Target) -> Self {
+        let folder = std::env::var_os("EVENKEEL_PREVIOUS_BIN_DIR")
+            .expect("EVENKEEL_PREVIOUS_BIN_DIR is set");
+        let join = control_plane.join_flags(&target.name);
+        Self::launch(
+            &Path::new(&folder).join(PROGRAM),
+            Vec::new(),
+            &target.name,
+            &join,
+            &target.kubeconfig,
+            control_plane,
+            &[],
+        )
+    }
+
     /// Joins like [`Agent::join`], with additional environment variables.
     pub fn join_with_env(
         variables: Vec<(String, String)>,
@@ -44,6 +62,7 @@ impl Agent {
         target: &Target,
     ) -> Self {
         Self::launch(
+            &program(PROGRAM),
             variables,
             &target.name,
             &control_plane.join_flags(&target.name),
@@ -61,10 +80,19 @@ impl Agent {
         control_plane: &ControlPlane,
         extra: &[&str],
     ) -> Self {
-        Self::launch(Vec::new(), cluster, join, kubeconfig, control_plane, extra)
+        Self::launch(
+            &program(PROGRAM),
+            Vec::new(),
+            cluster,
+            join,
+            kubeconfig,
+            control_plane,
+            extra,
+        )
     }
 
     fn launch(
+        program: &Path,
         variables: Vec<(String, String)>,
         cluster: &str,
         join: &[String],
@@ -86,7 +114,7 @@ impl Agent {
         flags.push(format!("--health-bind=127.0.0.1:{health}"));
         flags.extend(control_plane.timings.agent_flags());
         flags.extend(extra.iter().map(ToString::to_string));
-        Self::run(cluster, folder, health, flags, variables, None)
+        Self::run(program, cluster, folder, health, flags, variables, None)
     }
 
     /// Starts an agent as if in a pod of the member, with its container's arguments. The token file and the health address in
@@ -110,10 +138,19 @@ impl Agent {
         flags.push(format!("--health-bind=127.0.0.1:{health}"));
         flags.push("--log-level=info,evenkeel_agent=debug,evenkeel_member=debug".to_owned());
         flags.extend(control_plane.timings.agent_flags());
-        Self::run(cluster, folder, health, flags, Vec::new(), Some(account))
+        Self::run(
+            &program(PROGRAM),
+            cluster,
+            folder,
+            health,
+            flags,
+            Vec::new(),
+            Some(account),
+        )
     }
 
     fn run(
+        program: &Path,
         cluster: &str,
         folder: Folder,
         health: u16,
@@ -121,7 +158,14 @@ impl Agent {
         variables: Vec<(String, String)>,
         account: Option<ServiceAccount>,
     ) -> Self {
-        let process = spawn(cluster, &folder, &flags, &variables, account.as_ref());
+        let process = spawn(
+            program,
+            cluster,
+            &folder,
+            &flags,
+            &variables,
+            account.as_ref(),
+        );
         Self {
             process,
             cluster: cluster.into(),
@@ -157,6 +201,7 @@ impl Agent {
     pub fn restart(&mut self) {
         self.process.kill();
         self.process = spawn(
+            &program(PROGRAM),
             &self.cluster,
             &self.folder,
             &self.flags,
@@ -226,15 +271,15 @@ impl Agent {
 }
 
 fn spawn(
+    program: &Path,
     cluster: &str,
     folder: &Folder,
     flags: &[String],
     variables: &[(String, String)],
     account: Option<&ServiceAccount>,
 ) -> Process {
-    let program = program("evenkeel-agent");
     let mut command = match account {
-        Some(account) => account.command(&program),
+        Some(account) => account.command(program),
         None => Command::new(program),
     };
     command.args(flags);

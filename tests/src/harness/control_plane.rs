@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+pub use evenkeel_simulate::kubeconfig::client_of;
 use http::StatusCode;
 
 use super::{
@@ -510,16 +511,4 @@ pub fn agent_identity(ca: &TestCa, cluster: &str) -> Identity {
         Validity::DAY,
     )
     .unwrap_or_else(|error| panic!("failed to sign the agent's certificate: {error}"))
-}
-
-/// Returns a kube client for the current context of a kubeconfig.
-pub async fn client_of(kubeconfig: &Path) -> kube::Client {
-    let read = kube::config::Kubeconfig::read_from(kubeconfig)
-        .unwrap_or_else(|error| panic!("{}: {error}", kubeconfig.display()));
-    let config =
-        kube::Config::from_custom_kubeconfig(read, &kube::config::KubeConfigOptions::default())
-            .await
-            .unwrap_or_else(|error| panic!("{}: {error}", kubeconfig.display()));
-    kube::Client::try_from(config)
-        .unwrap_or_else(|error| panic!("{}: {error}", kubeconfig.display()))
 }

@@ -63,7 +63,9 @@ async fn the_control_plane_manifests_are_consistent() {
     let container = &template["spec"]["containers"][0];
     let arguments = strings(&container["args"]);
     let cli = Cli::try_parse_from(["evenkeel-control-plane"].iter().chain(&arguments));
-    let flags = cli.unwrap_or_else(|error| panic!("{error}")).serve;
+    let mut flags = cli.unwrap_or_else(|error| panic!("{error}")).serve;
+    assert_eq!(container["env"][0]["name"], "EVENKEEL_DATA_DIR");
+    flags.data_dir = container["env"][0]["value"].as_str().map(PathBuf::from);
     let port = flags.bind.map(|address| address.port());
     assert_eq!(
         port.map(Value::from).as_ref(),

@@ -74,7 +74,12 @@ impl Installation {
             ))
             .await;
         let token = secret_value(&token.unwrap().unwrap(), "token").unwrap();
-        let account = ServiceAccount::of(&member, &agent_namespace, "evenkeel-agent").await;
+        let account = ServiceAccount::in_cluster(
+            &member.admin_kubeconfig,
+            &agent_namespace,
+            "evenkeel-agent",
+        )
+        .await;
         let agent = Agent::start_in_pod("alpha", &arguments, &token, account, &control_plane);
         control_plane.wait_for_full_status("alpha", JOINS).await;
         Self {

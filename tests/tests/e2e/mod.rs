@@ -30,6 +30,7 @@ mod kubectl;
 mod linearizable;
 mod manual;
 mod member;
+mod operations;
 mod placement;
 mod policies;
 mod propagation;

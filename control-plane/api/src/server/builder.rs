@@ -9,9 +9,10 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    DEFAULT_CORES_PER_IDENTITY, Limits, NonResourceHandler, PriorityClassifier, PriorityLevel,
-    ReadinessCheck, RedactionFn, RoleFn, Server, VersionInfo, cpu_budget::CpuBudget, discovery,
-    metrics::Metrics, priority::PriorityLevels, user_limits::UserLimiter,
+    DEFAULT_CORES_PER_IDENTITY, Download, Limits, NonResourceHandler, PriorityClassifier,
+    PriorityLevel, ReadinessCheck, RedactionFn, RoleFn, Server, TableSourceFn, VersionInfo,
+    cpu_budget::CpuBudget, discovery, metrics::Metrics, priority::PriorityLevels,
+    user_limits::UserLimiter,
 };
 use crate::{
     audit::Audit,
@@ -44,6 +45,8 @@ impl ServerBuilder {
                 user_limiter: UserLimiter::new(&limits),
                 cpu_budget: CpuBudget::new(DEFAULT_CORES_PER_IDENTITY),
                 redaction: None,
+                table_source: None,
+                downloads: Vec::new(),
                 request_filter: |_, _| None,
                 relay: None,
                 classify_priority: Arc::new(|_, _| PriorityLevel::Others),
@@ -187,6 +190,20 @@ impl ServerBuilder {
     #[must_use]
     pub fn route(mut self, path: impl Into<String>, route: Arc<dyn NonResourceHandler>) -> Self {
         self.server.routes.push((path.into(), route));
+        self
+    }
+
+    /// Adds a non-resource endpoint that streams its response.
+    #[must_use]
+    pub fn download(mut self, path: impl Into<String>, download: Arc<dyn Download>) -> Self {
+        self.server.downloads.push((path.into(), download));
+        self
+    }
+
+    /// Sets the source of table columns whose values are not in the objects. It must not name a kind that has a conversion.
+    #[must_use]
+    pub fn table_source(mut self, source: TableSourceFn) -> Self {
+        self.server.table_source = Some(source);
         self
     }
 

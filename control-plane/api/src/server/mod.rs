@@ -79,6 +79,18 @@ pub type RequestFilter =
 /// A function that returns, for a user who may not see all of a kind's objects, a conversion whose `read` removes the rest.
 pub type RedactionFn = Arc<dyn Fn(&UserInfo, &Kind) -> Option<Arc<dyn Conversion>> + Send + Sync>;
 
+/// Returns a conversion that adds to the objects of a kind what only the columns of their Table show.
+pub type TableSourceFn = Arc<dyn Fn(&Kind) -> Option<Arc<dyn Conversion>> + Send + Sync>;
+
+/// A non-resource endpoint whose response is too large to hold in memory. Requests are authorized as for a [`NonResourceHandler`].
+pub trait Download: Send + Sync {
+    /// Handles one authorized GET.
+    fn open(
+        &self,
+        user: Arc<UserInfo>,
+    ) -> BoxFuture<'_, Result<Response<relay::RelayBody>, crate::status::StatusError>>;
+}
+
 /// The handler of a non-resource endpoint. Requests are authorized by path, with the lower-case HTTP method as the verb.
 pub trait NonResourceHandler: Send + Sync {
     /// Handles one authorized request whose body has been read.
@@ -117,6 +129,8 @@ pub struct Server {
     user_limiter: user_limits::UserLimiter,
     cpu_budget: cpu_budget::CpuBudget,
     redaction: Option<RedactionFn>,
+    table_source: Option<TableSourceFn>,
+    downloads: Vec<(String, Arc<dyn Download>)>,
     request_filter: RequestFilter,
     relay: Option<Arc<dyn relay::Relay>>,
     /// One permit for each watch that may be open.

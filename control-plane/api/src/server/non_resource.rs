@@ -20,9 +20,6 @@ use crate::{
     status::StatusError,
 };
 
-const METRICS_CONTENT_TYPE: HeaderValue =
-    HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
-
 /// Returns a plain-text response.
 fn text(server: &Arc<Server>, code: StatusCode, text: impl Into<Bytes>) -> Response<Body> {
     let mut response = Response::new(Body::whole(server, text));
@@ -64,6 +61,14 @@ where
             .await;
         return Ok(response.map(|bytes| Body::whole(server, bytes)));
     }
+    if let Some((_, download)) = server.downloads.iter().find(|(known, _)| known == path) {
+        if parts.method != Method::GET {
+            return Err(StatusError::method_not_allowed());
+        }
+        let response = download.open(Arc::clone(&info.user)).await?;
+        return Ok(response
+            .map(|body| Body::relayed(server, super::relay::Relayed::new(server, body, false))));
+    }
     let read_only = matches!(parts.method, Method::GET | Method::HEAD);
     let health = ["/healthz", "/livez", "/readyz"]
         .iter()
@@ -81,7 +86,7 @@ where
             response.headers_mut().insert(header::CONTENT_TYPE, JSON);
             return Ok(response);
         }
-        "/metrics" if read_only => return metrics(server),
+        "/metrics" if read_only => return metrics(server, parts),
         "/openapi/v3" | "/openapi/v3/" if read_only => return openapi::index(server).await,
         "/openapi/v2" if read_only => return openapi::v2_document(server, parts).await,
         _ if path.starts_with("/openapi/v3/") && read_only => {
@@ -99,14 +104,15 @@ where
     }
 }
 
-fn metrics(server: &Arc<Server>) -> Result<Response<Body>, StatusError> {
-    let mut text = String::new();
-    prometheus_client::encoding::text::encode(&mut text, &server.metrics_registry.lock())
-        .map_err(|error| StatusError::internal(error.to_string()))?;
+fn metrics(server: &Arc<Server>, parts: &Parts) -> Result<Response<Body>, StatusError> {
+    let accept = header_text(&parts.headers, &header::ACCEPT);
+    let (content_type, text) =
+        evenkeel_program::metrics::encode(&server.metrics_registry.lock(), accept)
+            .map_err(|error| StatusError::internal(error.to_string()))?;
     let mut response = Response::new(Body::whole(server, text));
     response
         .headers_mut()
-        .insert(header::CONTENT_TYPE, METRICS_CONTENT_TYPE);
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     Ok(response)
 }
 

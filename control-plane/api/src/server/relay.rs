@@ -244,7 +244,6 @@ where
         is_aliased: info.is_aliased,
         request,
     };
-    let drain = Box::pin(server.drain_token().cancelled_owned());
     let (mut head, body) = Arc::clone(relay)
         .relay(Arc::clone(server), request)
         .await?
@@ -266,13 +265,7 @@ where
         || info.verb == "watch"
         || query.flag("watch")
         || query.flag("follow");
-    let relayed = Relayed {
-        body,
-        drain,
-        access: None,
-        is_long_running: is_stream && head.status.as_u16() < 300,
-        is_broken: false,
-    };
+    let relayed = Relayed::new(server, body, is_stream && head.status.as_u16() < 300);
     Ok(Response::from_parts(head, Body::relayed(server, relayed)))
 }
 
@@ -287,6 +280,16 @@ pub(super) struct Relayed {
 }
 
 impl Relayed {
+    pub fn new(server: &Server, body: RelayBody, is_long_running: bool) -> Self {
+        Self {
+            body,
+            drain: Box::pin(server.drain_token().cancelled_owned()),
+            access: None,
+            is_long_running,
+            is_broken: false,
+        }
+    }
+
     /// Returns whether the body must end now, and otherwise arranges for the task to be woken for the next check.
     pub fn is_cut_off(&mut self, server: &Server, context: &mut Context<'_>) -> bool {
         (self.is_long_running && self.drain.as_mut().poll(context).is_ready())

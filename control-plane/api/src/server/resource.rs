@@ -119,7 +119,7 @@ where
         }),
         _ => kind,
     };
-    let call = ResourceRequest {
+    let mut call = ResourceRequest {
         user: Arc::clone(&info.user),
         attributes: info.attributes.clone(),
         namespace: path.namespace,
@@ -143,6 +143,15 @@ where
             accept::not_acceptable_error()
         }
     })?;
+    if matches!(accept.shape, Representation::Table(_))
+        && matches!(info.verb, "get" | "list" | "watch")
+        && let Some(source) = server.table_source.as_ref().and_then(|of| of(&call.kind))
+    {
+        call.kind = Arc::new(Kind {
+            conversion: Some(source),
+            ..Kind::clone(&call.kind)
+        });
+    }
     let include = query.text("includeObject");
     let include = match IncludeObject::parse(include) {
         None if matches!(accept.shape, Representation::Table(_)) => {

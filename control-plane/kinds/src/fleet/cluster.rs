@@ -12,6 +12,7 @@ use evenkeel_shared::{
     decode,
     field::FieldError,
     hosted::{HOSTED_PHASE, HOSTED_PROVIDER, HOSTED_VERSION},
+    identity::AGENT_VERSION_ANNOTATION,
     json::parse::Path,
     validate, well_known,
 };
@@ -126,7 +127,56 @@ fn columns() -> Vec<Column> {
             "For a hosted cluster, the phase of its HostedCluster.",
             |object, _| print::or(annotation(object, HOSTED_PHASE), print::NONE).into(),
         ),
+        column(
+            "Status",
+            0,
+            "Whether the cluster is Active, Cordoned, Draining or Terminating.",
+            |object, _| lifecycle(object).into(),
+        ),
+        column(
+            "Taints",
+            0,
+            "The keys of the cluster's taints, without their prefixes.",
+            |object, _| print::or(&taint_names(object), print::NONE).into(),
+        ),
+        column(
+            "Agent",
+            1,
+            "The version of the cluster's agent, from 0.2.0 on.",
+            |object, _| print::or(annotation(object, AGENT_VERSION_ANNOTATION), print::NONE).into(),
+        ),
+        // The control plane adds this field for tables only.
+        column(
+            "Heartbeat",
+            1,
+            "The time since the control plane received the agent's last heartbeat.",
+            |object, now| print::since(object, "/status/lastHeartbeatTime", now).into(),
+        ),
     ]
+}
+
+fn lifecycle(cluster: &Value) -> &'static str {
+    let has_taint = |key: &str| {
+        items(cluster, "/spec/taints")
+            .iter()
+            .any(|taint| taint["key"] == key)
+    };
+    if !at(cluster, "/metadata/deletionTimestamp").is_null() {
+        "Terminating"
+    } else if has_taint(well_known::TAINT_DRAIN) {
+        "Draining"
+    } else if has_taint(well_known::TAINT_UNSCHEDULABLE) {
+        "Cordoned"
+    } else {
+        "Active"
+    }
+}
+
+fn taint_names(cluster: &Value) -> String {
+    let names = items(cluster, "/spec/taints")
+        .iter()
+        .filter_map(|taint| text(taint, "/key").rsplit('/').next());
+    Vec::from_iter(names.collect::<std::collections::BTreeSet<_>>()).join(",")
 }
 
 fn annotation<'a>(object: &'a Value, name: &str) -> &'a str {

@@ -134,25 +134,54 @@ fn table_cells_match_upstream() {
                 "https://x",
                 "<none>",
                 "<none>",
-                "<none>"
+                "<none>",
+                "Active",
+                "<none>",
+                "<none>",
+                "<unknown>"
             ]),
         ),
-        // The last two columns are Evenkeel's and come from the cluster's HostedCluster.
+        // Hosted-Version and Hosted-Phase come from the cluster's HostedCluster.
         (
             "Cluster",
             json!({"metadata": {"annotations": {
                 "hosted.evenkeel.io/provider": "EKS", "hosted.evenkeel.io/version": "1.34", "hosted.evenkeel.io/phase": "Active",
             }}}),
             json!([
-                "", "", "Unknown", "<none>", "<none>", "EKS", "<none>", "<none>", "1.34", "Active"
+                "",
+                "",
+                "Unknown",
+                "<none>",
+                "<none>",
+                "EKS",
+                "<none>",
+                "<none>",
+                "1.34",
+                "Active",
+                "Active",
+                "<none>",
+                "<none>",
+                "<unknown>"
             ]),
         ),
         (
             "Cluster",
             json!({}),
             json!([
-                "", "", "Unknown", "<none>", "<none>", "<none>", "<none>", "<none>", "<none>",
-                "<none>"
+                "",
+                "",
+                "Unknown",
+                "<none>",
+                "<none>",
+                "<none>",
+                "<none>",
+                "<none>",
+                "<none>",
+                "<none>",
+                "Active",
+                "<none>",
+                "<none>",
+                "<unknown>"
             ]),
         ),
         (

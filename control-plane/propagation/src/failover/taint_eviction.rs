@@ -61,6 +61,21 @@ pub fn tolerations(spec: &ResourceBindingSpec, rules: FailoverRules) -> Vec<Tole
     all
 }
 
+/// Returns whether a cluster is being drained, and the binding does not tolerate that any longer.
+pub fn is_drained(view: &ClusterView, spec: &ResourceBindingSpec, now: Timestamp) -> bool {
+    let tolerations = spec
+        .placement
+        .as_ref()
+        .map_or(&[][..], |given| &given.cluster_tolerations);
+    let mut drains = view
+        .taints
+        .iter()
+        .filter(|taint| taint.key == well_known::TAINT_DRAIN);
+    drains.any(|drain| {
+        taint::eviction(std::slice::from_ref(drain), tolerations, now) == Eviction::Now
+    })
+}
+
 /// Returns the fleet without the clusters from which a new Work would be evicted at once. The scheduler applies all other
 /// filters.
 pub fn schedulable_fleet<'a>(
@@ -71,9 +86,12 @@ pub fn schedulable_fleet<'a>(
 ) -> Cow<'a, [Arc<ClusterView>]> {
     let evicts = |view: &ClusterView| {
         let mut taints = view.taints.iter();
-        taints.any(|taint| taint.effect == well_known::NO_EXECUTE)
+        taints.any(|taint| {
+            taint.effect == well_known::NO_EXECUTE
+                && (rules.enabled || taint.key == well_known::TAINT_DRAIN)
+        })
     };
-    if !rules.enabled || !fleet.iter().any(|view| evicts(view)) {
+    if !fleet.iter().any(|view| evicts(view)) {
         return Cow::Borrowed(fleet);
     }
     let tolerations = tolerations(spec, rules);

@@ -1,5 +1,7 @@
 //! Adjusts a scheduling decision for evictions. An eviction begins or is cancelled only if a trial placement shows that it works.
 
+use std::collections::BTreeSet;
+
 use evenkeel_placement::decision::Decision;
 use evenkeel_shared::binding::{ResourceBinding, TargetCluster};
 
@@ -12,6 +14,9 @@ use crate::failover::{
     state_preservation,
     taint_eviction::{self, DueEviction, DueEvictions},
 };
+
+/// How often an object that stays for the workloads of a draining cluster looks whether they have left.
+const NEEDED_CHECK_SECONDS: i64 = 5;
 
 /// The state of a binding's evictions before it is scheduled.
 pub(super) struct PendingEvictions {
@@ -26,6 +31,7 @@ pub(super) fn observe(
     binding: &mut ResourceBinding,
     observed: ObservedState<'_>,
     failover: FailoverState,
+    needed_in: &BTreeSet<String>,
     scheduler: &Scheduler<'_>,
 ) -> PendingEvictions {
     let rules = failover.rules;
@@ -36,7 +42,15 @@ pub(super) fn observe(
     };
     application::write(binding, &timers);
 
+    // The replacement of an object that pods need is delivered at once, but the old one leaves last.
+    let tasks = &mut binding.spec.graceful_eviction_tasks;
+    let lasting: Vec<_> = tasks
+        .extract_if(.., |task| {
+            task.creation_timestamp.is_some() && needed_in.contains(&task.from_cluster)
+        })
+        .collect();
     let mut finished = eviction::remove_ended_tasks(binding, observed, rules);
+    binding.spec.graceful_eviction_tasks.extend(lasting);
     let tolerations = taint_eviction::tolerations(&binding.spec, rules);
     let recovered = graceful_eviction::cancellable_clusters(
         &binding.spec,
@@ -52,6 +66,9 @@ pub(super) fn observe(
     );
 
     let mut due = taint_eviction::due_evictions(&binding.spec, observed, rules);
+    if !needed_in.is_empty() {
+        due.requeue_within(NEEDED_CHECK_SECONDS);
+    }
     let applications = application::due_evictions(&timers, &binding.spec, observed);
     if let Some(next) = applications.requeue_after {
         due.requeue_within(next);
@@ -125,7 +142,7 @@ fn cancel(
 fn start_due_evictions(
     binding: &mut ResourceBinding,
     scheduled: Decision,
-    evictions: DueEvictions,
+    mut evictions: DueEvictions,
     observed: ObservedState<'_>,
     failover: FailoverState,
     scheduler: &Scheduler<'_>,
@@ -134,11 +151,16 @@ fn start_due_evictions(
     adjusted.requeue_after = evictions.requeue_after;
     if !failover.rules.enabled {
         let policy_has_failover = binding.spec.failover.is_some();
-        if policy_has_failover || !evictions.now.is_empty() {
+        let due_count = evictions.now.len();
+        evictions.now.retain(|due| {
+            observed
+                .cluster(&due.cluster)
+                .is_some_and(|view| taint_eviction::is_drained(view, &binding.spec, observed.now))
+        });
+        if policy_has_failover || evictions.now.len() < due_count {
             let off = " Failover is disabled; start the control plane with --failover.";
             adjusted.decision.message += off;
         }
-        return adjusted;
     }
     let mut held = Vec::new();
     let mut admitted = Vec::new();

@@ -220,7 +220,13 @@ fn schedule_claimed<'a>(
     let rebalance = RebalanceState::read(&binding);
     rebalance.remove_surge(&mut binding);
     let scheduler = Scheduler::new(snapshot, info, hold, observed.now);
-    let evictions = evictions::observe(&mut binding, observed, snapshot.failover, &scheduler);
+    let evictions = evictions::observe(
+        &mut binding,
+        observed,
+        snapshot.failover,
+        &snapshot.needed_in,
+        &scheduler,
+    );
     Scheduled {
         decision: scheduler.schedule(&binding),
         binding,

@@ -3,7 +3,6 @@
 use serde::Deserialize;
 
 use super::expression::Expression;
-use crate::config::settings::describe_yaml_error;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -96,7 +95,7 @@ pub fn is_https(url: &str) -> bool {
 
 /// Parses and validates the file.
 pub fn parse(text: &str) -> Result<Vec<Jwt>, String> {
-    let file: File = serde_saphyr::from_str(text).map_err(|error| describe_yaml_error(&error))?;
+    let file: File = evenkeel_program::yaml::parse(text)?.ok_or("the file is empty")?;
     let version = file.api_version.strip_prefix("apiserver.config.k8s.io/");
     require(
         matches!(version, Some("v1" | "v1beta1" | "v1alpha1")),

@@ -63,7 +63,7 @@ impl Oidc {
     pub fn reload(&self) -> Result<(), String> {
         let in_file = |error: String| format!("{}: {error}", self.path.display());
         let text =
-            std::fs::read_to_string(&self.path).map_err(|error| in_file(error.to_string()))?;
+            evenkeel_program::text::read(&self.path).map_err(|error| in_file(error.to_string()))?;
         if self.text.lock().as_ref() == Some(&text) {
             return Ok(());
         }

@@ -166,14 +166,14 @@ fn a_malformed_config_file_is_described_for_its_author() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("config.yaml");
     for (text, expected) in [
-        ("advertise: localhost\n", "expected a list, such as [a, b]"),
+        ("advertise: {a: b}\n", "a list such as [a, b]"),
         (
             "failover: true\nfailover: false\n",
             "`failover` is not allowed",
         ),
         (
             "failover: true\n---\nfailover: false\n",
-            "only single YAML document",
+            "2 YAML documents; remove the --- in line 2",
         ),
     ] {
         std::fs::write(&path, text).unwrap();

@@ -52,6 +52,7 @@ pub struct Kinds {
     pub namespaces: Arc<Kind>,
     pub leases: Arc<Kind>,
     pub secrets: Arc<Kind>,
+    pub config_maps: Arc<Kind>,
     pub works: Arc<Kind>,
     pub bindings: Arc<Kind>,
     pub cluster_bindings: Arc<Kind>,
@@ -68,6 +69,7 @@ impl Kinds {
             namespaces: find("", "Namespace")?,
             leases: find("coordination.k8s.io", "Lease")?,
             secrets: find("", "Secret")?,
+            config_maps: find("", "ConfigMap")?,
             works: find("work.karmada.io", "Work")?,
             bindings: find("work.karmada.io", "ResourceBinding")?,
             cluster_bindings: find("work.karmada.io", "ClusterResourceBinding")?,
@@ -417,6 +419,7 @@ impl Controller {
                     .await?;
             }
             Action::RemoveFinalizer => {
+                super::narrowing::remember(&self.client, &self.kinds.config_maps, cluster).await?;
                 // Record the removal first, so that the agent never has a chance to recreate the Cluster.
                 let deleted_at = self.deletion_times.lock().get(name).copied();
                 self.record_removal(name, deleted_at.unwrap_or_else(clock::now))

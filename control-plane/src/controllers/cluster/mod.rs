@@ -6,6 +6,7 @@
 //! - [`system_namespaces`] creates the namespaces that the control plane needs.
 
 pub mod controller;
+mod narrowing;
 pub mod plan;
 pub mod system_namespaces;
 pub mod taints;

@@ -15,19 +15,43 @@ use crate::clock::Stopwatch;
 pub struct Heartbeats {
     stopwatch: Stopwatch,
     received: Mutex<HashMap<Arc<str>, Duration>>,
+    /// The heartbeats that were taken within [`REMEMBERED`].
+    taken: Mutex<HashMap<Arc<str>, Duration>>,
 }
+
+/// How long a heartbeat is remembered for [`Heartbeats::age`]. The leader's checkpoint has it before then.
+const REMEMBERED: Duration = Duration::from_mins(5);
 
 impl Heartbeats {
     pub fn new(stopwatch: Stopwatch) -> Self {
         Self {
             stopwatch,
             received: Mutex::default(),
+            taken: Mutex::default(),
         }
     }
 
     /// Returns the latest heartbeat of each cluster since the previous call.
     pub fn take(&self) -> HashMap<Arc<str>, Duration> {
-        std::mem::take(&mut *self.received.lock())
+        let mut taken = self.taken.lock();
+        let (received, now) = (
+            std::mem::take(&mut *self.received.lock()),
+            self.stopwatch.read(),
+        );
+        taken.retain(|_, at| now.saturating_sub(*at) < REMEMBERED);
+        taken.extend(
+            received
+                .iter()
+                .map(|(cluster, at)| (Arc::clone(cluster), *at)),
+        );
+        received
+    }
+
+    /// Returns the age of a cluster's last heartbeat to this replica, if that was recent.
+    pub fn age(&self, cluster: &str) -> Option<Duration> {
+        let received = self.received.lock().get(cluster).copied();
+        let at = received.or_else(|| self.taken.lock().get(cluster).copied())?;
+        Some(self.stopwatch.read().saturating_sub(at))
     }
 
     /// Returns whether a cluster has sent a heartbeat since the last [`take`](Self::take).

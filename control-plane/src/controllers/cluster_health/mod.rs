@@ -16,11 +16,13 @@
 pub mod checkpoint;
 pub mod conditions;
 pub mod evaluate;
+pub mod heartbeat_column;
 pub mod heartbeats;
 pub mod isolation;
 pub mod metrics;
 pub mod monitor;
 mod pending;
+pub mod per_cluster_metrics;
 pub mod relay;
 #[cfg(test)]
 mod simulation;

@@ -53,17 +53,15 @@ impl EvictionGate {
         let rules = self.config.rules;
         let mut gate = GateState::Open;
         let mut retry_after = None;
-        if rules.enabled || rules.rebalance.is_some() {
-            let (ready, all) = self.fleet.ready_counts();
-            let is_unhealthy = is_fleet_unhealthy(ready, all);
-            self.metrics.fleet_unhealthy.set(i64::from(is_unhealthy));
-            let age = self.stopwatch.read();
-            if age < self.config.warm_up {
-                gate = GateState::WarmingUp;
-                retry_after = Some(self.config.warm_up.saturating_sub(age));
-            } else if is_unhealthy {
-                gate = GateState::FleetUnhealthy;
-            }
+        let (ready, all) = self.fleet.ready_counts();
+        let is_unhealthy = is_fleet_unhealthy(ready, all);
+        self.metrics.fleet_unhealthy.set(i64::from(is_unhealthy));
+        let age = self.stopwatch.read();
+        if age < self.config.warm_up {
+            gate = GateState::WarmingUp;
+            retry_after = Some(self.config.warm_up.saturating_sub(age));
+        } else if is_unhealthy {
+            gate = GateState::FleetUnhealthy;
         }
         (FailoverState { rules, gate }, retry_after)
     }

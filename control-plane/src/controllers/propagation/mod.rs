@@ -7,6 +7,7 @@ mod apply;
 mod cooldown;
 pub mod dependency_index;
 mod dependents;
+mod draining;
 mod events;
 pub mod eviction_gate;
 pub mod eviction_metrics;

@@ -109,6 +109,7 @@ impl Controller {
                 works: works.own,
                 work_name_taken: works.name_taken,
                 rejected: self.rejected.lock().get(key).cloned().unwrap_or_default(),
+                needed_in: self.needed_in(key, binding.as_ref()),
                 binding,
                 recently_ready: returned,
                 defaults: Arc::clone(&self.defaults),

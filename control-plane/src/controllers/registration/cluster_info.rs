@@ -1,4 +1,4 @@
-//! The agent's manifest, and the control plane's address and CA pin that a joining agent needs.
+//! The agent's image, and the control plane's address and CA pin that a joining agent needs.
 
 use std::fmt::Write as _;
 
@@ -9,10 +9,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// The template of the manifest that installs the agent in a member cluster.
-pub const AGENT_MANIFEST: &str = include_str!("../../../../deploy/agent.yaml");
-
-/// The default agent image. It has no registry, so it must be built from deploy/Dockerfile and loaded onto the nodes.
+/// The default agent image. It has no registry, so it must be loaded onto the nodes.
 pub const AGENT_IMAGE: &str = concat!("evenkeel-agent:", env!("CARGO_PKG_VERSION"));
 
 /// The control plane's address and CA pin.

@@ -14,6 +14,7 @@
 //! - [`cluster_record`] reads a Cluster's registration state, and `records` writes it.
 //! - [`controller`] watches requests and applies the actions.
 
+pub mod agent_manifest;
 pub mod approver;
 pub mod bootstrap_signer;
 pub mod cluster_index;

@@ -137,12 +137,13 @@ fn parse(text: &str) -> Vec<Family> {
         }
         let family = families.last_mut().unwrap();
         if let Some(rest) = line.strip_prefix("# TYPE ") {
-            family.metric_type = rest.split_once(' ').unwrap().1.into();
-            match family.metric_type.as_str() {
-                "counter" => family.name += "_total",
-                "info" => family.name += "_info",
-                _ => {}
+            // This format has no type for what OpenMetrics calls info.
+            family.metric_type = if family.name.ends_with("_info") {
+                "info"
+            } else {
+                rest.split_once(' ').unwrap().1
             }
+            .into();
         } else if let Some((_, labels)) = line.split_once('{') {
             let names = labels.split("\",").filter_map(|pair| pair.split_once('='));
             let names = names.map(|(name, _)| name.to_owned());

@@ -114,7 +114,9 @@ async fn clusters_are_shown_described_labelled_watched_and_deleted() {
     let lines = cells(&table);
     assert_eq!(
         lines[0],
-        ["NAME", "VERSION", "MODE", "READY", "AGE"],
+        [
+            "NAME", "VERSION", "MODE", "READY", "AGE", "STATUS", "TAINTS"
+        ],
         "{table}"
     );
     assert_eq!(

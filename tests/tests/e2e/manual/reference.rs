@@ -137,7 +137,7 @@ fn flags_page_is_current() {
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_page_is_current() {
     let mut page = "# Metrics\n\n\
-        Both programs serve `/metrics` in the OpenMetrics text format: the control plane on its API port, and the agent on\n\
+        Both programs serve `/metrics`, in the format that `Accept` asks for: the control plane on its API port, and the agent on\n\
         `--health-bind`. A metric with labels appears there once it has a sample.\n"
         .to_owned();
     for (program, families) in metrics::scrape_all().await {

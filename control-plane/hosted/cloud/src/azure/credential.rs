@@ -296,7 +296,7 @@ impl Credential {
                 file,
             } => {
                 let file_error = |why: &str| invalid_credential("AZURE_FEDERATED_TOKEN_FILE", why);
-                let assertion = tokio::fs::read_to_string(file).await;
+                let assertion = evenkeel_program::text::read(file.as_ref());
                 let assertion = assertion.map_err(|error| file_error(&error.to_string()))?;
                 let assertion = assertion.trim();
                 if assertion.is_empty() || assertion.len() > MAX_TOKEN_BYTES {

@@ -86,7 +86,7 @@ impl Credential {
         }
         let token = match &self.source {
             Source::File { path, places } => {
-                let json = tokio::fs::read(path).await;
+                let json = evenkeel_program::text::read(path.as_ref()).map(String::into_bytes);
                 let json = json.map_err(|error| {
                     invalid_credential("GOOGLE_APPLICATION_CREDENTIALS", &error.to_string())
                 })?;

@@ -65,7 +65,7 @@ pub(super) async fn token(
 async fn subject(context: &TokenContext<'_>, subject: &Subject) -> Result<String, CloudError> {
     let text = match &subject.place {
         SubjectLocation::File(file) => {
-            let text = tokio::fs::read_to_string(file).await;
+            let text = evenkeel_program::text::read(file.as_ref());
             text.map_err(|error| subject_error(&error.to_string()))?
         }
         SubjectLocation::Azure(url) => {

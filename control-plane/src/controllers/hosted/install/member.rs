@@ -3,7 +3,7 @@
 use std::{future::Future, time::Duration};
 
 use evenkeel_hosted::provider::ClusterAccess;
-use evenkeel_shared::well_known;
+use evenkeel_shared::{names::AGENT_NAMESPACE, well_known};
 use kube::{
     Api, Client, Config,
     api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams},
@@ -12,6 +12,8 @@ use kube::{
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use serde::Deserialize;
 use serde_json::Value;
+
+use crate::controllers::registration::agent_manifest::{NARROWABLE_ROLES, Narrowing};
 
 /// The timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -69,6 +71,44 @@ impl MemberClient {
         namespace.metadata.uid.ok_or_else(|| MemberError::Request {
             what: what.into(),
             error: "UID is missing".into(),
+        })
+    }
+
+    /// Returns what to leave out of the manifest. An agent that is installed keeps its roles, which may have been narrowed.
+    pub async fn narrowing(&self) -> Result<Narrowing, MemberError> {
+        let kind = |group, kind| ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", kind));
+        let bindings = Api::<DynamicObject>::all_with(
+            self.0.clone(),
+            &kind("rbac.authorization.k8s.io", "ClusterRoleBinding"),
+        );
+        let deployments = Api::<DynamicObject>::namespaced_with(
+            self.0.clone(),
+            AGENT_NAMESPACE,
+            &kind("apps", "Deployment"),
+        );
+        let [deliver, _] = NARROWABLE_ROLES;
+        let binding = with_timeout(
+            &format!("ClusterRoleBinding {deliver}"),
+            false,
+            bindings.get_opt(deliver),
+        )
+        .await?;
+        let agent = with_timeout(
+            "Deployment evenkeel-agent",
+            false,
+            deployments.get_opt("evenkeel-agent"),
+        )
+        .await?;
+        let arguments = agent.as_ref().and_then(|agent| {
+            agent
+                .data
+                .pointer("/spec/template/spec/containers/0/args")?
+                .as_array()
+        });
+        Ok(Narrowing {
+            keeps_roles: binding.is_some() || agent.is_some(),
+            is_without_proxy: arguments
+                .is_some_and(|all| all.contains(&"--cluster-proxy=false".into())),
         })
     }
 

@@ -25,7 +25,7 @@ use self::{
 };
 use crate::controllers::registration::{
     ClusterIndex,
-    cluster_info::{AGENT_MANIFEST, ClusterInfo},
+    cluster_info::ClusterInfo,
     token::{JoinConfig, NewToken, TokenError},
 };
 
@@ -182,7 +182,8 @@ impl Installer {
             cluster: Some(name),
             image: &self.image,
         };
-        member.apply(&join_config.manifest(AGENT_MANIFEST)).await?;
+        let template = member.narrowing().await?.template();
+        member.apply(&join_config.manifest(&template)).await?;
         tracing::info!(hosted = name, "agent installed");
         Ok(id)
     }

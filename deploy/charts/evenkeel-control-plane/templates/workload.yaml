@@ -1,0 +1,207 @@
+{{- $onEtcd := not (empty .Values.etcd.endpoints) }}
+{{- if and (gt (int .Values.replicas) 1) (not $onEtcd) }}
+{{- fail "more than one replica needs etcd.endpoints" }}
+{{- end }}
+{{- if not .Values.advertise }}
+{{- fail "advertise is required: the name under which agents reach the control plane, as in --set 'advertise={fleet.example.com}'" }}
+{{- end }}
+{{- $names := list }}
+{{- $port := int (ternary .Values.service.nodePort .Values.service.port (eq .Values.service.type "NodePort")) }}
+{{- range .Values.advertise }}
+{{- $needsPort := and (not (contains ":" .)) (ne $port 6443) }}
+{{- $names = append $names (ternary (printf "%s:%d" . $port) . $needsPort) }}
+{{- end }}
+{{- $secrets := dict "etcd" (ternary .Values.etcd.secretName "" $onEtcd) "encryption" .Values.encryptionSecretName "ca" .Values.caSecretName }}
+apiVersion: apps/v1
+kind: {{ ternary "Deployment" "StatefulSet" $onEtcd }}
+metadata:
+  name: evenkeel-control-plane
+  namespace: {{ .Release.Namespace }}
+  labels:
+    app.kubernetes.io/name: evenkeel-control-plane
+    app.kubernetes.io/part-of: evenkeel
+spec:
+  replicas: {{ .Values.replicas }}
+  {{- if $onEtcd }}
+  strategy:
+    type: RollingUpdate
+    rollingUpdate:
+      maxSurge: 1
+      maxUnavailable: 0
+  minReadySeconds: 15
+  {{- else }}
+  serviceName: evenkeel-control-plane
+  # With the default policy, a pod that never turns ready would not be replaced by an upgrade.
+  podManagementPolicy: Parallel
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: ["ReadWriteOnce"]
+        {{- with .Values.persistence.storageClassName }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.persistence.size | quote }}
+  {{- end }}
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: evenkeel-control-plane
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: evenkeel-control-plane
+        app.kubernetes.io/part-of: evenkeel
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.tolerations }}
+      tolerations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.affinity }}
+      affinity: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      serviceAccountName: evenkeel-control-plane
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 45
+      {{- if $onEtcd }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: evenkeel-control-plane
+          matchLabelKeys: ["pod-template-hash"]
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: evenkeel-control-plane
+          matchLabelKeys: ["pod-template-hash"]
+      {{- end }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        {{- if not $onEtcd }}
+        fsGroupChangePolicy: OnRootMismatch
+        {{- end }}
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: control-plane
+          image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+          {{- with .Values.image.pullPolicy }}
+          imagePullPolicy: {{ . }}
+          {{- end }}
+          args:
+            - --bind=0.0.0.0:6443
+            - {{ printf "--advertise=%s,evenkeel-control-plane.%s.svc" (join "," $names) .Release.Namespace | quote }}
+            {{- if $onEtcd }}
+            - {{ printf "--store=%s://%s/%s" (ternary "etcd" "etcds" (empty $secrets.etcd)) (join "," .Values.etcd.endpoints) .Values.etcd.prefix | quote }}
+            {{- end }}
+            {{- if $secrets.etcd }}
+            - --etcd-ca=/etc/evenkeel/etcd/ca.crt
+            - --etcd-cert=/etc/evenkeel/etcd/tls.crt
+            - --etcd-key=/etc/evenkeel/etcd/tls.key
+            {{- end }}
+            {{- if $secrets.encryption }}
+            - --encryption-key-file=/etc/evenkeel/encryption/encryption.key
+            {{- end }}
+            {{- if $secrets.ca }}
+            - --ca-cert=/etc/evenkeel/ca/tls.crt
+            - --ca-key=/etc/evenkeel/ca/tls.key
+            {{- end }}
+            - --log-format=json
+            {{- with .Values.extraArgs }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          env:
+            - name: EVENKEEL_DATA_DIR
+              # The root of a volume may hold lost+found, and a restore needs an empty directory.
+              value: {{ ternary "/var/lib/evenkeel" "/var/lib/evenkeel/data" $onEtcd }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            - name: https
+              containerPort: 6443
+          startupProbe:
+            httpGet:
+              path: /livez
+              port: https
+              scheme: HTTPS
+            periodSeconds: 2
+            failureThreshold: 60
+          livenessProbe:
+            httpGet:
+              path: /livez
+              port: https
+              scheme: HTTPS
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 3
+          readinessProbe:
+            httpGet:
+              path: /readyz
+              port: https
+              scheme: HTTPS
+            periodSeconds: 5
+            timeoutSeconds: 3
+            failureThreshold: 2
+          lifecycle:
+            preStop:
+              sleep:
+                seconds: 5
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: ["ALL"]
+          volumeMounts:
+            - name: data
+              mountPath: /var/lib/evenkeel
+            {{- range $name := list "etcd" "encryption" "ca" }}
+            {{- if get $secrets $name }}
+            - name: {{ $name }}
+              mountPath: /etc/evenkeel/{{ $name }}
+              readOnly: true
+            {{- end }}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        {{- if $onEtcd }}
+        - name: data
+          emptyDir:
+            medium: Memory
+            sizeLimit: 16Mi
+        {{- end }}
+        {{- range $name := list "etcd" "encryption" "ca" }}
+        {{- with get $secrets $name }}
+        - name: {{ $name }}
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 288
+        {{- end }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}

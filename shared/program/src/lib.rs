@@ -1,0 +1,9 @@
+//! What the control plane and the agent do alike: reading flags and files as people write them, and serving metrics.
+#![deny(missing_docs)]
+
+pub mod duration;
+pub mod list;
+pub mod log_filter;
+pub mod metrics;
+pub mod text;
+pub mod yaml;

@@ -1,0 +1,95 @@
+//! Reads text files as editors and shells save them.
+
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    path::Path,
+};
+
+/// The size limit of a file, which keeps a wrong path such as `/dev/zero` from using up the memory.
+const MAX_BYTES: u64 = 1 << 20;
+
+/// Reads a file of at most 1 MiB, and [decodes](decode) it.
+pub fn read(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    File::open(path)?
+        .take(MAX_BYTES + 1)
+        .read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_BYTES {
+        return Err(io::Error::other("file too large: the limit is 1 MiB"));
+    }
+    decode(&bytes).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
+}
+
+/// Decodes UTF-8 or UTF-16. The result has no byte order marks at the start of a line, where `cat` leaves them, and its lines end
+/// with a line feed.
+pub fn decode(bytes: &[u8]) -> Result<String, String> {
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        let (pairs, rest) = bytes.as_chunks();
+        let text =
+            char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
+        text.ok()
+            .filter(|_| rest.is_empty())
+            .ok_or("the file starts like UTF-16 but is not; save it as UTF-8")
+    };
+    let text = match bytes {
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(u16::from_le_bytes)?,
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(u16::from_be_bytes)?,
+        _ => String::from_utf8(bytes.to_vec()).map_err(|error| {
+            let line = bytes[..error.utf8_error().valid_up_to()]
+                .split(|byte| *byte == b'\n')
+                .count();
+            format!("line {line} is neither UTF-8 nor UTF-16; save the file as UTF-8")
+        })?,
+    };
+    if text.contains('\0') {
+        return Err("the file has NUL characters, so it is no text in UTF-8 or UTF-16".to_owned());
+    }
+    Ok(text
+        .trim_start_matches('\u{feff}')
+        .replace("\r\n", "\n")
+        .replace('\r', "\n")
+        .replace("\n\u{feff}", "\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_way_to_save_a_text_gives_the_same_text() {
+        for text in [
+            "a: ü\nb\n",
+            "\u{feff}a: ü\r\nb\r\n",
+            "a: ü\rb\r",
+            "\u{feff}a: ü\n\u{feff}b\n",
+        ] {
+            let utf16 =
+                |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<_>>();
+            for bytes in [
+                text.as_bytes().to_vec(),
+                utf16(u16::to_le_bytes),
+                utf16(u16::to_be_bytes),
+            ] {
+                assert_eq!(decode(&bytes).unwrap(), "a: ü\nb\n", "{bytes:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn other_encodings_are_named() {
+        for (bytes, cause) in [
+            (&b"a\nb: \xfc\n"[..], "line 2"),
+            (b"\xff\xfea", "UTF-16"),
+            (b"\xff\xfe\0\0a\0\0\0", "NUL"),
+        ] {
+            assert!(decode(bytes).unwrap_err().contains(cause), "{bytes:?}");
+        }
+        assert!(
+            read(Path::new("/dev/zero"))
+                .unwrap_err()
+                .to_string()
+                .contains("too large")
+        );
+    }
+}

@@ -1,0 +1,108 @@
+//! `simulate member`: runs a simulated member cluster, or a real Kubernetes control plane with a fake kubelet.
+
+use std::{net::SocketAddr, path::PathBuf};
+
+use clap::Args;
+use evenkeel_simulate::{
+    member::{Member, MemberOptions, population::Population},
+    rbac,
+    real::Kubernetes,
+};
+
+/// Simulate a Kubernetes cluster, with a working API server and fake nodes.
+///
+/// Workloads create pods, which are scheduled and become Ready. An admin kubeconfig is written to --kubeconfig.
+/// With --control, `curl http://ADDRESS/` shows the injected faults, and
+/// `curl -X PUT -d '{"network":"hang"}' http://ADDRESS/` sets them: network is open, refuse, hang or {"slow":"2s"},
+/// failing lists the /readyz checks that fail, clockOffsetSeconds shifts the controllers' clock, and frozen stops them.
+#[derive(Args)]
+pub struct Flags {
+    /// Name of the cluster, and of the context in its kubeconfig.
+    #[arg(long, default_value = "member")]
+    name: String,
+    /// Address of the API server. Port 0 selects a free port.
+    #[arg(long, default_value = "127.0.0.1:0", value_name = "ADDRESS")]
+    bind: SocketAddr,
+    /// File to write the admin kubeconfig to.
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: PathBuf,
+    /// File to write a kubeconfig with the RBAC permissions of deploy/agent.yaml to.
+    #[arg(long, value_name = "FILE")]
+    agent_kubeconfig: Option<PathBuf>,
+    /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler from PATH, with a fake kubelet.
+    #[arg(long, conflicts_with_all = ["bind", "control", "pods"])]
+    real: bool,
+    /// Address of the fault injection endpoint, which uses plain HTTP.
+    #[arg(long, value_name = "ADDRESS")]
+    control: Option<SocketAddr>,
+    /// Number of nodes.
+    #[arg(long, default_value_t = 3)]
+    nodes: usize,
+    /// The regions that the nodes are spread over.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "eu-west-1",
+        value_name = "REGION,…"
+    )]
+    regions: Vec<String>,
+    /// Number of zones in each region.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=26))]
+    zones: u8,
+    /// Number of pods that run from the start.
+    #[arg(long, default_value_t = 0)]
+    pods: usize,
+}
+
+type Error = Box<dyn std::error::Error>;
+
+pub async fn run(flags: Flags) -> Result<(), Error> {
+    let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
+    // A signal during startup also stops the processes that were already started.
+    tokio::select! {
+        served = serve(&flags) => served,
+        interrupted = tokio::signal::ctrl_c() => Ok(interrupted?),
+        _ = terminate.recv() => Ok(()),
+    }
+}
+
+/// Serves until the future is dropped.
+async fn serve(flags: &Flags) -> Result<(), Error> {
+    let population = Population {
+        nodes: flags.nodes,
+        regions: flags.regions.clone(),
+        zones_per_region: flags.zones.into(),
+        pods: flags.pods,
+    };
+    if flags.real {
+        let cluster = Kubernetes::start(&flags.name, &population).await;
+        write_kubeconfigs(flags, &std::fs::read_to_string(&cluster.kubeconfig)?).await?;
+        println!("{} serves as a real Kubernetes control plane", flags.name);
+        return std::future::pending().await;
+    }
+    let member = Member::start(MemberOptions {
+        name: flags.name.clone(),
+        bind: flags.bind,
+        control: flags.control,
+        population,
+    })
+    .await?;
+    write_kubeconfigs(flags, &member.kubeconfig()).await?;
+    println!("{} serves https://{}", member.name, member.address);
+    if let Some(control) = member.control {
+        println!("{}'s switches are at http://{control}/", member.name);
+    }
+    std::future::pending().await
+}
+
+/// Writes the kubeconfigs.
+async fn write_kubeconfigs(flags: &Flags, admin: &str) -> Result<(), Error> {
+    let write = |path: &PathBuf, text: &str| {
+        std::fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
+    };
+    write(&flags.kubeconfig, admin)?;
+    if let Some(path) = &flags.agent_kubeconfig {
+        write(path, &rbac::install(&flags.kubeconfig).await.kubeconfig)?;
+    }
+    Ok(())
+}
