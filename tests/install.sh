@@ -52,7 +52,7 @@ echo "==> cargo install from a git URL"
 # The archive has covered the release profile, so this build takes the quick one.
 git clone --quiet --bare . "$work/evenkeel.git"
 toolchain=$(rustc --print sysroot)/bin
-(cd "$work" && PATH=$toolchain:$PATH cargo install --locked --git "file://$work/evenkeel.git" --profile demo --target-dir "$target/install" \
+(cd "$work" && PATH=$toolchain:$PATH cargo install --locked --git "file://$work/evenkeel.git" --profile demo --target-dir "$target" \
     --root "$work/cargo" evenkeel-control-plane evenkeel-agent)
 for program in evenkeel-control-plane evenkeel-agent; do
     # No configuration file of cargo is read in this way, so the allocator's settings must come from the source.

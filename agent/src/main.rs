@@ -16,6 +16,7 @@ use tracing_subscriber::EnvFilter;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The settings of jemalloc: one arena that returns freed pages within a second, so that memory drops after a list of all pods.
+/// Blocks of 64 KiB and more are returned at once. That is above the buffers of a proxied stream, which are freed all the time.
 #[expect(unsafe_code, reason = "jemalloc reads its settings from this symbol")]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 static ALLOCATOR_SETTINGS: &u8 =
