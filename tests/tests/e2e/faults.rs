@@ -252,6 +252,8 @@ async fn mutations_by_a_members_webhook_cause_no_update_loop() {
     let fleet = Fleet::with_first_member(alpha, 2, &only_cluster("alpha"), 2).await;
     let member = &fleet.members[0];
     wait_for_deployment(member, "web", 2).await;
+    // The webhook would mutate the controller's write of the first revision too, which makes a further revision.
+    wait_for_revision(&fleet.deployments(member), "web", "1").await;
     let switches = &member.member().switches;
     switches.change(|state| state.webhook = true).unwrap();
     fleet.patch_template(&version(1)).await;
