@@ -109,7 +109,7 @@ fn progress(binding: &Value, cluster: &str) -> Option<Progress> {
                 Progress::Leaving(format!("cannot move: {scheduled}"))
             }
             (None, Some(Some(seconds))) => Progress::Leaving(format!("{TOLERATED} for {seconds}s")),
-            (None, None) => Progress::Leaving("waiting for its turn".to_owned()),
+            (None, None) => Progress::Leaving("waiting for eviction".to_owned()),
         },
     )
 }
