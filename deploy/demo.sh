@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Evenkeel on this machine: a control plane, three member clusters with an agent each, a Deployment that is spread over
-# their zones and fails over when a cluster dies, and a hosted cluster in a simulated cloud. Needs cargo, and installs a C
-# compiler, kubectl and Kubernetes where they are needed and missing.
+# their zones, survives a bad image and fails over when a cluster dies, and a hosted cluster in a simulated cloud. Needs cargo,
+# and installs a C compiler, kubectl and Kubernetes where they are needed and missing.
 set -euo pipefail
 
 usage() {
@@ -155,6 +155,7 @@ member() { local name=$1; shift; kubectl --kubeconfig "$work/$name.kubeconfig" -
 reported() { [ -n "$(hub get cluster "$1" -o "jsonpath={.status.kubernetesVersion}")" ]; }
 condition() { [ "$(hub get cluster "$1" -o "jsonpath={.status.conditions[?(@.type==\"Ready\")].status}")" = "$2" ]; }
 arrived() { [ "$(member "$1" get deployment web -n shop -o "jsonpath={.spec.replicas}")" = 2 ]; }
+has_image() { [ "$(member "$1" get deployment web -n shop -o "jsonpath={.spec.template.spec.containers[0].image}")" = "$2" ]; }
 runs() { [ "$(member "$1" get deployment web -n shop -o "jsonpath={.status.readyReplicas}")" = 2 ]; }
 # Whoever gives a namespace its account also ends it. Without a controller manager a deleted one would stay half there.
 ends_namespaces() { [ -n "$(member "$1" get serviceaccount default -n shop --ignore-not-found -o name)" ]; }
@@ -350,6 +351,38 @@ MANIFESTS
     hub create deployment cache -n tools --image "$image" --replicas 2
     await 60 "cache reads 2/2" hub wait deployment/cache -n tools '--for=jsonpath={.status.readyReplicas}=2' --timeout=1s
     show hub get deployments,resourcebindings -n tools
+
+    say "A staged rollout: an image that cannot be pulled reaches only the canary, and is rolled back"
+    hub label cluster "${clusters[0]}" ring=canary
+    hub apply -f - <<MANIFESTS
+apiVersion: rollout.evenkeel.io/v1alpha1
+kind: RolloutStrategy
+metadata:
+  name: canary-first
+spec:
+  stages:
+  - {name: canary, labelSelector: {matchLabels: {ring: canary}}, soak: 5s}
+  - {name: production, labelSelector: {}}
+  progressDeadline: 10s
+MANIFESTS
+    hub patch propagationpolicy web -n shop --type=merge -p '{"spec":{"rolloutStrategyName":"canary-first"}}'
+    await 30 "web has its first revision" hub get stagedrollout web-deployment -n shop
+    show hub set image deployment/web -n shop web=registry.example/missing:broken
+    ! show hub rollout status deployment/web -n shop --timeout=90s || fail "the rollout of a bad image succeeded"
+    show hub get stagedrollouts -n shop
+    await 60 "the canary runs its old image again" has_image "${clusters[0]}" "$image"
+    for name in "${clusters[@]}"; do
+        seen=$(member "$name" get replicasets -n shop -o 'jsonpath={.items[*].spec.template.spec.containers[0].image}')
+        printf '%-12s has had %s\n' "$name" "$seen"
+        [ "$name" = "${clusters[0]}" ] || [ "$seen" = "$image" ] || fail "the bad image reached $name"
+    done
+    show hub rollout undo deployment/web -n shop
+    await 60 "the template is good again" hub rollout status deployment/web -n shop --timeout=1s
+    await 120 "two pods run in every zone again" spread 2 "${clusters[@]}"
+
+    say "What the loss of each region would do, before it happens"
+    printf '\033[2m$ evenkeel-control-plane survivability --lose region\033[0m\n'
+    "$bin/evenkeel-control-plane" survivability --lose region --data-dir "$data_dir"
 fi
 
 say "A hosted cluster in a simulated GKE"

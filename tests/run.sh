@@ -238,7 +238,7 @@ models() {
 }
 
 schedules() {
-    EVENKEEL_SCHEDULES=5000 counted cargo test --locked --test integration -- failover::schedules:: model::
+    EVENKEEL_SCHEDULES=5000 counted cargo test --locked --test integration -- failover::schedules:: rollout::schedules:: model::
     counted cargo test --locked --test integration -- "${long[@]}"
 }
 

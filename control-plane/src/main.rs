@@ -5,8 +5,8 @@ use std::{io::Write as _, process::ExitCode};
 use clap::{CommandFactory, Parser};
 use evenkeel_control_plane::{
     cli::{
-        Cli, Command, backup, ca, cordon, discover, doctor, drain, encryption, import, kubeconfig,
-        migrate, restore, revoke, token, unjoin,
+        Cli, Command, approve, backup, ca, cordon, discover, doctor, drain, encryption, import,
+        kubeconfig, migrate, restore, revoke, survivability, token, unjoin,
     },
     config::{ServeFlags, Settings},
     server::{ControlPlane, log, open_files},
@@ -61,6 +61,8 @@ async fn run(cli: Cli) -> Outcome {
         Some(Command::Uncordon(flags)) => cordon::uncordon(&flags).await?,
         Some(Command::Drain(flags)) => drain::run(&flags).await?,
         Some(Command::Unjoin(flags)) => unjoin::run(&flags).await?,
+        Some(Command::Approve(flags)) => approve::run(&flags).await?,
+        Some(Command::Survivability(flags)) => survivability::run(&flags).await?,
         Some(Command::Doctor(flags)) => doctor::run(&flags).await?,
         Some(Command::Completion { shell }) => {
             let mut script = Vec::new();

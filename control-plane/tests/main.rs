@@ -5,3 +5,4 @@ mod hosted;
 mod open_files;
 mod registration;
 mod retain_vectors;
+mod rollout;

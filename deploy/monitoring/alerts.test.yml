@@ -119,3 +119,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations: {summary: "The replica a has lost lines of its audit log. Check its disk."}
+  - interval: 1m
+    input_series:
+      - {series: 'evenkeel_rollouts{instance="a",phase="Progressing"}', values: 1 1 0x5}
+      - {series: 'evenkeel_rollouts{instance="a",phase="RolledBack"}', values: 0 0 1x5}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: EvenkeelRolloutFailed}
+      - eval_time: 4m
+        alertname: EvenkeelRolloutFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, phase: RolledBack}
+            exp_annotations: {summary: "A staged rollout is RolledBack. kubectl get stagedrollouts -A says why."}

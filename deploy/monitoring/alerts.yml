@@ -69,6 +69,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Workloads wait for capacity. kubectl get placementexplanations -A says why."
+      - alert: EvenkeelRolloutFailed
+        expr: >-
+          evenkeel_rollouts{phase=~"Paused|RolledBack"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A staged rollout is {{ $labels.phase }}. kubectl get stagedrollouts -A says why."
       - alert: EvenkeelHostedClusterConflict
         expr: >-
           evenkeel_hosted_conflicts > 0 and on (job, instance) evenkeel_leader == 1

@@ -7,7 +7,10 @@ use k8s_openapi::{
     api::core::v1::{
         NodeSelector, NodeSelectorRequirement, Taint, Toleration, TopologySpreadConstraint,
     },
-    apimachinery::pkg::apis::meta::v1::{Condition, LabelSelector, Time},
+    apimachinery::pkg::{
+        apis::meta::v1::{Condition, LabelSelector, Time},
+        util::intstr::IntOrString,
+    },
 };
 use serde_json::{Map, Value, json};
 
@@ -39,6 +42,7 @@ shapes! {
     u64 => {"type": "integer", "format": "int64", "minimum": 0},
     Time => {"type": "string", "format": "date-time"},
     Quantity => {"x-kubernetes-int-or-string": true},
+    IntOrString => {"x-kubernetes-int-or-string": true},
     // Arbitrary JSON.
     Value => {"x-kubernetes-preserve-unknown-fields": true},
     LabelSelector => {"type": "object", "x-kubernetes-map-type": "atomic", "properties": {

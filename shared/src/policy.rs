@@ -118,6 +118,8 @@ wire! {
         /// How a duplicated workload's replicas show in its template's status: `Sum` over all clusters, or those of the `Worst`
         /// cluster, which Helm and Flux need to wait for it. Defaults to the control plane's `--status-aggregation`.
         pub status_aggregation: Option<StatusAggregation>,
+        /// The RolloutStrategy whose stages a change of the selected templates passes. If unset, all clusters get it at once.
+        pub rollout_strategy_name: String,
     }
 
     /// Selects resource templates by kind, and by name or by labels.

@@ -13,7 +13,7 @@ use crate::{
     object::{encode, meta},
     request::{
         body::MediaType,
-        query::{ListOptions, WriteOptions},
+        query::{FieldValidation, ListOptions, WriteOptions},
     },
     server::{
         Server,
@@ -244,6 +244,41 @@ impl Client {
             object.into(),
         )
         .await
+    }
+
+    /// Returns an object as a create would store it or, if it has a `metadata.resourceVersion`, an update. Nothing is stored, the
+    /// namespace need not exist, and an unknown field is an error.
+    pub async fn dry_run(
+        &self,
+        kind: &Arc<Kind>,
+        namespace: Option<&str>,
+        object: Value,
+    ) -> Result<Value, StatusError> {
+        let options = WriteOptions {
+            dry_run: true,
+            field_validation: FieldValidation::Strict,
+            ..WriteOptions::default()
+        };
+        let response = if meta::resource_version(&object).is_empty() {
+            let request = self.request(kind, "create", namespace, "", None);
+            create::create(
+                &self.server,
+                &request,
+                &options,
+                with_type_meta(object, kind).into(),
+            )
+            .await?
+        } else {
+            let request = self.request(kind, "update", namespace, meta::name(&object), None);
+            update::update(
+                &self.server,
+                &request,
+                &options,
+                with_type_meta(object, &request.kind).into(),
+            )
+            .await?
+        };
+        Ok(response.into_value(kind))
     }
 
     /// Stores an object without defaulting, validation or admission, for changes that no API request may make. The write is

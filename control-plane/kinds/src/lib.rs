@@ -2,7 +2,7 @@
 //! propagation) and the multi-cluster kinds of Karmada and Evenkeel.
 //!
 //! Each API group has a module that returns its [`Kind`]s with their table columns, defaults and validation. No module here
-//! reads a clock, and only the pod `binding` and `eviction` subresources do I/O, through the loopback client.
+//! reads a clock, and only approvals and the pod `binding` and `eviction` subresources do I/O, through the loopback client.
 //!
 //! - `builtin`: Kubernetes' kinds, with kube-apiserver's defaults, validation messages and warnings
 //! - [`fleet`](mod@fleet): Karmada's and Evenkeel's kinds
@@ -29,7 +29,10 @@ use evenkeel_api::{
     schema::TypeRef,
 };
 use evenkeel_store::AttributeExtractor;
-pub use fleet::{explanation::kinds as explanations, inventory::decisions, kinds as fleet};
+pub use fleet::{
+    explanation::kinds as explanations, inventory::decisions, kinds as fleet,
+    simulation::kind as simulations,
+};
 
 /// Attaches the protobuf decoder and the merge schema to a built-in kind.
 fn with_schema(kind: Kind) -> Kind {

@@ -123,7 +123,7 @@ pub struct WorkloadReservations {
 }
 
 /// The reservations of all workloads, by key. The state is derived from bindings, their status and resource summaries.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ReservationTracker<K> {
     workloads: HashMap<K, WorkloadReservations>,
     /// The sum of all reservations, by cluster.

@@ -28,6 +28,8 @@ pub struct Claim {
     pub id: String,
     pub spec: PropagationSpec,
     pub status_aggregation: Option<StatusAggregation>,
+    /// The policy's `rolloutStrategyName`.
+    pub rollout_strategy: Option<String>,
 }
 
 /// The settings that a dependency inherits from the workloads that need it. If they differ, the setting that is on wins.
@@ -60,6 +62,14 @@ const STATUS_AGGREGATION_ANNOTATION: &str = "policy.evenkeel.io/status-aggregati
 /// Returns the `statusAggregation` that a binding has from its policy.
 pub fn status_aggregation(binding: &ResourceBinding) -> Option<StatusAggregation> {
     annotation(binding, STATUS_AGGREGATION_ANNOTATION).map(StatusAggregation::from)
+}
+
+/// On a binding: its policy's `rolloutStrategyName`. It outlives the policy, so that deleting that releases no change.
+const ROLLOUT_STRATEGY_ANNOTATION: &str = "policy.evenkeel.io/rollout-strategy";
+
+/// Returns the `rolloutStrategyName` that a binding has from its policy.
+pub fn rollout_strategy(binding: &ResourceBinding) -> Option<&str> {
+    annotation(binding, ROLLOUT_STRATEGY_ANNOTATION)
 }
 
 /// Returns the key of the permanent ID label, which differs between ResourceBindings and ClusterResourceBindings.
@@ -154,6 +164,11 @@ pub fn desired(
         STATUS_AGGREGATION_ANNOTATION,
         claim.status_aggregation.as_ref().map(ToString::to_string),
     );
+    annotate(
+        &mut binding,
+        ROLLOUT_STRATEGY_ANNOTATION,
+        claim.rollout_strategy.clone(),
+    );
     binding
 }
 
@@ -162,6 +177,7 @@ pub fn attached(template: &TemplateInfo, current: Option<&ResourceBinding>) -> R
     let mut binding = current.cloned().unwrap_or_default();
     metadata(&mut binding.metadata, template, None);
     spec(&mut binding.spec, template, &PropagationSpec::default());
+    annotate(&mut binding, ROLLOUT_STRATEGY_ANNOTATION, None);
     binding.spec.placement = None;
     binding.spec.clusters.clear();
     binding.spec.graceful_eviction_tasks.clear();

@@ -70,6 +70,7 @@ pub fn defer(
         return;
     }
     claim.status_aggregation = super::binding::status_aggregation(current);
+    claim.rollout_strategy = super::binding::rollout_strategy(current).map(str::to_owned);
     let applied = &current.spec;
     let spec = &mut claim.spec;
     spec.placement = applied.placement.clone().unwrap_or_default();

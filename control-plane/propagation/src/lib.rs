@@ -11,12 +11,14 @@
 //! - [`failover`], [`plan::rebalance`]: evict and rebalance replicas
 //! - [`imported`]: keeps a placement that was imported from Karmada
 //! - [`jobs`]: assigns the completions of a Job to clusters
+//! - [`rollout`]: decides which revision each cluster runs
 //! - [`work`], [`overrides`]: render the Work for each cluster
 //! - [`status`]: computes the status of the binding, and the reports from which the interpreter computes the template's
 //! - [`events`], [`explain`]: produce Events and PlacementExplanations
 //!
 //! [`namespaces`] propagates a Namespace to the clusters that get its objects, and [`skipped`] lists the namespaces that are
-//! never propagated. [`affected`] determines which templates to reconcile after a cluster changes.
+//! never propagated. [`affected`] determines which templates to reconcile after a cluster changes. [`simulation`] runs the
+//! scheduler under assumptions, [`reservation`] gives the capacity that a binding holds, and [`history`] records pod templates.
 
 pub mod affected;
 pub mod binding;
@@ -24,6 +26,7 @@ pub mod claim_marks;
 pub mod events;
 pub mod explain;
 pub mod failover;
+pub mod history;
 pub mod imported;
 pub mod jobs;
 pub mod lazy;
@@ -32,7 +35,10 @@ pub mod overrides;
 pub mod plan;
 pub mod policies;
 pub mod quota;
+pub mod reservation;
 pub mod restriction;
+pub mod rollout;
+pub mod simulation;
 pub mod skipped;
 pub mod status;
 pub mod template;

@@ -124,6 +124,8 @@ impl Policy {
             id: self.id.clone(),
             spec: self.spec.clone(),
             status_aggregation: self.extensions.status_aggregation.clone(),
+            rollout_strategy: Some(self.extensions.rollout_strategy_name.clone())
+                .filter(|name| !name.is_empty()),
         }
     }
 

@@ -43,6 +43,8 @@ pub struct Delivery {
     pub errors: BTreeMap<String, String>,
     /// The clusters whose Work keeps an earlier manifest because of a quota. Their reports still count.
     pub held: BTreeSet<String>,
+    /// The clusters that a staged rollout keeps at an earlier revision. Their reports still count.
+    pub staged: BTreeSet<String>,
     pub job: Assignment,
 }
 
@@ -210,9 +212,11 @@ pub fn created_replicas<'a>(
 pub fn for_aggregation(
     items: Vec<AggregatedStatusItem>,
     works: &BTreeMap<String, Work>,
+    delivery: &Delivery,
 ) -> Vec<Report> {
     let report = |item: AggregatedStatusItem| Report {
         is_stale: item.applied_message.contains(STALE),
+        is_behind: delivery.staged.contains(&item.cluster_name),
         desired_replicas: works.get(&item.cluster_name).and_then(work::replicas),
         item,
     };
@@ -250,6 +254,7 @@ pub fn render(
     let Delivery { targets, job, .. } = delivery;
     let applied = delivery.errors.is_empty()
         && delivery.held.is_empty()
+        && delivery.staged.is_empty()
         && job.unassigned == 0
         && !(targets.is_empty() && job.idle.is_empty())
         && items.len() == targets.len()
@@ -341,6 +346,9 @@ fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
                     Some(format!("{target} (a quota holds the latest change back)"))
                 }
                 None => Some(format!("{target} (Work not created)")),
+                Some(item) if item.applied && delivery.staged.contains(target) => Some(format!(
+                    "{target} (a staged rollout keeps an earlier revision there)"
+                )),
                 Some(item) if item.applied => None,
                 Some(item) => Some(format!("{target} ({})", item.applied_message)),
             },

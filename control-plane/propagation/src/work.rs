@@ -27,7 +27,10 @@ use super::{
     overrides::{self, OverrideError, Policy},
     template::{TemplateInfo, is_volume},
 };
-use crate::failover::{graceful_eviction, state_preservation};
+use crate::{
+    failover::{graceful_eviction, state_preservation},
+    rollout::content::Content,
+};
 
 /// Returns the clusters that should have a Work: the binding's targets, those of the bindings that depend on it, and those
 /// with a graceful eviction in progress.
@@ -58,6 +61,8 @@ pub struct WorkParams<'a> {
     pub name: &'a str,
     /// The cluster's share of a Job's completions.
     pub completions: Option<i64>,
+    /// The generation that the manifest names, if it is not the template's.
+    pub generation: Option<i64>,
     /// The existing Work.
     pub current: Option<&'a Work>,
 }
@@ -102,6 +107,8 @@ pub enum RenderError {
     Override(#[from] OverrideError),
     #[error(transparent)]
     Script(#[from] ScriptError),
+    #[error("the RolloutSnapshot of the cluster's revision is missing")]
+    MissingSnapshot,
 }
 
 /// What the Works of one template have in common.
@@ -136,6 +143,17 @@ impl<'a> Renderer<'a> {
         }
     }
 
+    /// Returns a renderer for an earlier state of the template, with the present number of replicas.
+    pub fn for_content(&self, content: &'a Content) -> Result<Self, ScriptError> {
+        let pruned = with_replicas(content, self.interpreter, self.replicas)?;
+        Ok(Self {
+            agent_rules: self.interpreter.agent_rules(&pruned),
+            pruned,
+            overrides: &content.overrides,
+            ..*self
+        })
+    }
+
     /// Returns the manifest with a cluster's share of the replicas.
     fn divided(&self, binding: &ResourceBinding, cluster: &str) -> Result<Value, ScriptError> {
         let mut manifest = self.pruned.clone();
@@ -167,6 +185,10 @@ impl<'a> Renderer<'a> {
         )
         .ok()?;
         Some(manifest)
+    }
+
+    pub fn has_overrides(&self) -> bool {
+        !self.overrides.is_empty()
     }
 
     /// Returns the replicas in a manifest.
@@ -285,7 +307,15 @@ impl<'a> Renderer<'a> {
         }
         manifest_annotations.insert(well_known::WORK_NAMESPACE_ANNOTATION.to_owned(), namespace);
         manifest_annotations.insert(well_known::WORK_NAME_ANNOTATION.to_owned(), name);
-        let manifest = with_tracking_metadata(copy, metadata, ids, manifest_annotations);
+        let earlier = params
+            .generation
+            .map(|generation| json!({"uid": metadata["uid"], "generation": generation}));
+        let manifest = with_tracking_metadata(
+            copy,
+            earlier.as_ref().unwrap_or(metadata),
+            ids,
+            manifest_annotations,
+        );
         work.spec = WorkSpec {
             workload: WorkloadTemplate {
                 manifests: vec![manifest],
@@ -298,6 +328,19 @@ impl<'a> Renderer<'a> {
         };
         Ok(work)
     }
+}
+
+/// Returns an earlier state of a template with another number of replicas.
+pub(crate) fn with_replicas(
+    content: &Content,
+    interpreter: &Interpreter,
+    replicas: Option<i32>,
+) -> Result<Value, ScriptError> {
+    let mut object = content.object.clone();
+    if let Some(replicas) = replicas {
+        interpreter.revise_replicas(&mut object, replicas)?;
+    }
+    Ok(object)
 }
 
 /// Adds the labels and annotations that identify a manifest's template, binding and Work. `metadata` is the template's.

@@ -59,6 +59,7 @@ fn deployment(generation: i64) -> Value {
 fn claim(placement: &Value) -> Claim {
     Claim {
         status_aggregation: None,
+        rollout_strategy: None,
         namespace: "shop".into(),
         name: "everywhere".into(),
         id: "p-1".into(),
@@ -166,6 +167,9 @@ impl World {
                 work.metadata.deletion_timestamp = Some(Time(now()));
             }
             Action::UpdateTemplateStatus(template) => self.template = Some(template),
+            Action::WriteRollout { .. } | Action::DeleteRollout | Action::DeleteSnapshot(_) => {
+                panic!("a rollout without a strategy")
+            }
             Action::MarkTemplate(patch) => {
                 for field in ["labels", "annotations"] {
                     for (key, value) in patch["metadata"][field].as_object().into_iter().flatten() {

@@ -37,7 +37,12 @@ impl Admission for HostedPreview {
         unknown.map(|id| format!("metadata.annotations[{CONFIRM}]: no held operation has the ID {id:?}, so it has no effect")).collect()
     }
 
-    fn dry_run_warnings(&self, attributes: &Attributes, object: &Value) -> Vec<String> {
+    fn dry_run_warnings(
+        &self,
+        _: &UserInfo,
+        attributes: &Attributes,
+        object: &Value,
+    ) -> Vec<String> {
         if attributes.group == GROUP {
             evenkeel_hosted::reconcile::preview(object, clock::now())
         } else {

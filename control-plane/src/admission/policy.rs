@@ -14,7 +14,7 @@ use evenkeel_store::{Key, Store};
 use serde_json::Value;
 
 use super::permission::items;
-use crate::cache::fleet;
+use crate::cache::{fleet, rollouts};
 
 /// The paths that a namespaced OverridePolicy may not write. The planner checks the result too, which covers their parents.
 const IDENTITY_PATHS: [&str; 3] = ["/kind", "/metadata/name", "/metadata/namespace"];
@@ -89,6 +89,16 @@ impl Admission for PolicyChecks {
             let problem = self.selector_problem(selector, namespace);
             warnings
                 .extend(problem.map(|problem| format!("spec.resourceSelectors[{i}]: {problem}")));
+        }
+        if let Some(name) = policy["spec"]["rolloutStrategyName"]
+            .as_str()
+            .filter(|name| !name.is_empty())
+            && self
+                .store
+                .get(&Key::new(rollouts::strategies(), None, name))
+                .is_none()
+        {
+            warnings.push(format!("spec.rolloutStrategyName: no RolloutStrategy is named {name:?}, so changes wait until there is one"));
         }
         self.warn_of_unknown_clusters(&policy["spec"], "spec", &mut warnings);
         warnings.truncate(MAX_WARNINGS);

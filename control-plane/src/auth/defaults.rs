@@ -1,10 +1,19 @@
 //! The default RBAC roles and bindings. They follow kube-apiserver's bootstrap policy, extended by the fleet's kinds.
 
+use evenkeel_shared::{rollout::GROUP as ROLLOUT_GROUP, simulation};
 use serde_json::{Value, json};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 const READ: &[&str] = &["get", "list", "watch"];
 const WRITE: &[&str] = &["create", "delete", "deletecollection", "patch", "update"];
+
+const ROLLOUTS: &[&str] = &[
+    "clusterstagedrollouts",
+    "rolloutstrategies",
+    "stagedrollouts",
+];
+/// The role, and its binding, that lets every user ask for a simulation. The answer has only what the user may read.
+const SIMULATOR: &str = "evenkeel:placement-simulator";
 
 /// The fleet's resources that the `view` role may read.
 const FLEET: &[(&str, &[&str])] = &[
@@ -48,6 +57,7 @@ const FLEET: &[(&str, &[&str])] = &[
     ),
     ("policy.karmada.io", &["federatedresourcequotas"]),
     ("policy.evenkeel.io", &["placementrestrictions"]),
+    (ROLLOUT_GROUP, ROLLOUTS),
 ];
 
 /// The namespaced resources that `view` may read and `edit` may write. Secrets are handled separately.
@@ -165,7 +175,10 @@ pub fn objects() -> Vec<DefaultObject> {
     let view: Vec<_> = rules(FLEET, READ)
         .into_iter()
         .chain(rules(WORKLOADS, READ))
-        .chain(rules(&[("", &["pods/log"])], READ))
+        .chain(rules(
+            &[("", &["pods/log"]), ("apps", &["controllerrevisions"])],
+            READ,
+        ))
         .chain(rules(
             &[
                 ("", &["events", "namespaces"]),
@@ -230,7 +243,26 @@ pub fn objects() -> Vec<DefaultObject> {
             &["create"],
         ),
     ];
+    let approver = [
+        rules(
+            &[(
+                ROLLOUT_GROUP,
+                &["clusterrolloutapprovals", "rolloutapprovals"],
+            )],
+            &["create"],
+        ),
+        rules(&[(ROLLOUT_GROUP, ROLLOUTS)], READ),
+    ];
     for role in [
+        cluster_role("evenkeel:rollout-approver", &[], &approver.concat()),
+        cluster_role(
+            SIMULATOR,
+            &[],
+            &rules(
+                &[(simulation::GROUP, &["placementsimulations"])],
+                &["create"],
+            ),
+        ),
         cluster_role("cluster-admin", &[], &everything),
         aggregated("admin", &[], &admin),
         aggregated("edit", &[(&to_admin, "true")], &edit),
@@ -249,6 +281,7 @@ pub fn objects() -> Vec<DefaultObject> {
         ("cluster-admin", &["system:masters"][..]),
         ("system:discovery", &["system:authenticated"]),
         ("system:basic-user", &["system:authenticated"]),
+        (SIMULATOR, &["system:authenticated"]),
         (
             "system:public-info-viewer",
             &["system:authenticated", "system:unauthenticated"],

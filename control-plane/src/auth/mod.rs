@@ -11,6 +11,7 @@
 //! - [`admission`]: restrictions on what agents and bootstrap token users write; `agent_cluster` has those for the Cluster
 //! - [`karmada`]: adapts the requests of `karmadactl register` and karmada-agent
 //! - [`redaction`]: hides Secrets in Works
+//! - [`rollouts`]: keeps clients from writing the state of staged rollouts
 //! - [`binding_views`]: read access to the virtual resources of bindings
 //! - [`signers`]: permission to approve and sign CertificateSigningRequests
 //! - [`keys`]: the signing keys for service account tokens
@@ -26,6 +27,7 @@ pub mod karmada;
 pub mod keys;
 pub mod oidc;
 pub mod redaction;
+pub mod rollouts;
 pub mod setup;
 pub mod signers;
 

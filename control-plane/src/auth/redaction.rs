@@ -25,6 +25,10 @@ impl Conversion for WithoutSecretData {
     fn store(&self, _: &mut Value) {}
 
     fn read(&self, work: &mut Value) {
+        // A short password could be guessed from its digest.
+        if let Some(Value::Object(annotations)) = work.pointer_mut("/metadata/annotations") {
+            annotations.remove(evenkeel_shared::rollout::DIGEST_ANNOTATION);
+        }
         let manifests = work
             .pointer_mut("/spec/workload/manifests")
             .and_then(Value::as_array_mut);

@@ -6,4 +6,5 @@ pub mod interpreters;
 pub mod quotas;
 pub mod readiness;
 pub mod restrictions;
+pub mod rollouts;
 pub mod topology;

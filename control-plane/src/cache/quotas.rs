@@ -1,6 +1,6 @@
 //! Reads the FederatedResourceQuotas of a namespace, and the usage of its bindings, from the store.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_propagation::quota::usage_of_binding;
 use evenkeel_shared::{
@@ -33,6 +33,16 @@ pub fn of_namespace(store: &Store, namespace: &str) -> Vec<FederatedResourceQuot
     objects
         .iter()
         .filter_map(|object| serde_json::from_slice(&object.json).ok())
+        .collect()
+}
+
+/// Returns the namespaces that have a quota.
+pub fn namespaces(store: &Store) -> BTreeSet<String> {
+    let listing = store.list(&Scope::all(resource()), &ListQuery::default(), &|_| true);
+    let quotas = listing.iter().flat_map(|listing| &listing.objects);
+    quotas
+        .filter_map(|quota| quota.key.namespace())
+        .map(str::to_owned)
         .collect()
 }
 

@@ -16,7 +16,8 @@ use super::fleet::Fleet;
 /// The number of pods that a future node is assumed to hold: the kubelet's default `maxPods`.
 const DEFAULT_MAX_PODS: u64 = 110;
 
-fn topology_resource() -> Resource {
+/// Returns the store's resource for ClusterTopologies.
+pub fn resource() -> Resource {
     Resource::new("topology.evenkeel.io", "clustertopologies")
 }
 
@@ -27,7 +28,7 @@ fn hosted() -> Resource {
 /// Keeps the cached topologies in sync with the store until the runtime stops. Returns once the existing objects are loaded,
 /// so that no workload is scheduled without its clusters' topologies.
 pub async fn start(runtime: &Runtime, fleet: &Arc<Fleet>) {
-    for resource in [topology_resource(), hosted()] {
+    for resource in [self::resource(), hosted()] {
         let topologies = Arc::new(Topologies {
             store: runtime.store.clone(),
             fleet: Arc::clone(fleet),
@@ -48,7 +49,7 @@ impl Topologies {
     /// Rebuilds a cluster's topology from the store.
     fn refresh(&self, name: &str) {
         let read = |resource| self.store.get(&Key::new(resource, None, name));
-        let spec = read(topology_resource()).and_then(|object| spec_of(&object));
+        let spec = read(self::resource()).and_then(|object| spec_of(&object));
         let pools = read(hosted()).map(|object| pools_of(&object));
         let topology = spec.map(|spec| merge_empty_pools(&spec, &pools.unwrap_or_default()));
         self.fleet.set_topology(name, topology);

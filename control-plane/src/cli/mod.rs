@@ -2,6 +2,7 @@
 //!
 //! Each other command has a module. [`remote`] is their client for a running control plane.
 
+pub mod approve;
 pub mod backup;
 pub mod ca;
 pub mod cordon;
@@ -15,6 +16,7 @@ pub mod migrate;
 pub mod remote;
 pub mod restore;
 pub mod revoke;
+pub mod survivability;
 pub mod token;
 pub mod unjoin;
 
@@ -72,6 +74,10 @@ pub enum Command {
     Drain(drain::DrainFlags),
     /// Remove a cluster from the fleet. The objects that were delivered to it are deleted
     Unjoin(unjoin::UnjoinFlags),
+    /// Let a revision of a staged rollout enter a stage that requires approval
+    Approve(approve::ApproveFlags),
+    /// Say whether the fleet survives the loss of each region, zone, provider and cluster. Fails if it does not
+    Survivability(survivability::SurvivabilityFlags),
     /// Check connectivity, certificates, RBAC, clocks and versions, and say what to fix
     Doctor(doctor::DoctorFlags),
     /// Revoke the credentials of a cluster or a user at once. The control plane must be running

@@ -4,6 +4,7 @@ pub mod cluster;
 pub mod cluster_health;
 pub mod event;
 pub mod event_ttl;
+pub mod history;
 pub mod hosted;
 pub mod inventory;
 pub mod policy_metadata;

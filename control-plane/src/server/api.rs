@@ -23,7 +23,7 @@ use super::{
 use crate::{
     admission, auth,
     auth::AuthChains,
-    cache::{fleet::Fleet, interpreters::Interpreters, restrictions::RestrictionCache},
+    cache::{fleet::Fleet, interpreters::Interpreters, restrictions::RestrictionCache, rollouts},
     clock,
     config::Settings,
     controllers::cluster_health::{heartbeat_column, heartbeats::Heartbeats, isolation::Isolation},
@@ -93,7 +93,11 @@ pub(super) fn build(
             registry: Arc::clone(registry),
             interpreters: Interpreters::default(),
         }))
-        .request_filter(auth::karmada::filter)
+        .request_filter(|user, request| {
+            auth::karmada::filter(user, request).or_else(|| auth::rollouts::filter(request))
+        })
+        .read_warning(rollouts::failure_warning(store.clone()))
+        .admission(Arc::new(operations.simulations.clone()))
         .admission(Arc::new(admission::UnenforcedWarnings))
         .admission(Arc::new(admission::HostedPreview))
         .redaction(auth::redaction::of_works(Arc::clone(&chains.authorizers)));

@@ -33,14 +33,16 @@ const QUEUE_BYTES: usize = 64 << 20;
 /// The maximum number of queued lines.
 const QUEUE_LINES: usize = 1 << 16;
 
-/// The resources whose bodies are never logged. These are the ones in the audit policy that Kubernetes recommends, and Works,
-/// which carry Secrets to members.
+/// The resources whose bodies are never logged. These are the ones in the audit policy that Kubernetes recommends, and those
+/// that can carry Secrets.
 const CONFIDENTIAL: &[(&str, &str)] = &[
     ("", "secrets"),
     ("", "configmaps"),
     ("", "serviceaccounts/token"),
     ("authentication.k8s.io", "tokenreviews"),
     ("work.karmada.io", "works"),
+    ("rollout.evenkeel.io", "rolloutsnapshots"),
+    ("placement.evenkeel.io", "placementsimulations"),
 ];
 /// The paths that are not logged, because they are polled constantly.
 const UNLOGGED_PATHS: &[&str] = &["/healthz", "/livez", "/readyz", "/version", "/openapi"];

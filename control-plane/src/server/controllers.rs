@@ -39,7 +39,7 @@ use crate::{
             heartbeats::Heartbeats, isolation::Isolation, metrics::Metrics as LivenessMetrics,
             monitor::Monitor, relay, relay::RelayTiming,
         },
-        event_ttl,
+        event_ttl, history,
         hosted::setup::{HostedMetrics as HostedFigures, HostedSetup},
         inventory, policy_metadata,
         propagation::{
@@ -226,6 +226,7 @@ impl ControllerContext {
                 );
             }
             ready.propagation.lock().take();
+            self.controller_metrics.placement.rollouts.reset();
             leadership.resign().await;
         }
     }
@@ -398,6 +399,10 @@ impl ControllerContext {
             Arc::default(),
         );
         runtime.spawn(inventory.map_err(ServeError::MissingKind)?);
+        runtime.spawn(
+            history::Controller::new(self.client.clone(), &self.registry.table())
+                .map_err(ServeError::MissingKind)?,
+        );
         let propagation = self.propagation(failover, placement)?;
         *ready.propagation.lock() = Some(Arc::clone(&propagation));
         runtime.spawn::<Propagation>(propagation);
@@ -436,7 +441,7 @@ impl ControllerContext {
         ));
     }
 
-    /// Builds the propagation controller and registers its placement explanations. A standby uses it only for explanations.
+    /// Builds the propagation controller and registers its placement explanations. A standby uses it only for those and for simulations.
     fn propagation(
         &self,
         failover: FailoverMetrics,
@@ -457,6 +462,7 @@ impl ControllerContext {
             .with_skipped_namespaces(self.settings.skipped_namespaces.clone());
         let propagation = Arc::new(propagation.with_metrics(placement));
         self.registry.register(propagation.explanations());
+        self.operations.simulations.use_controller(&propagation);
         Ok(propagation)
     }
 

@@ -59,7 +59,7 @@ use crate::{
     config::{Settings, audit::Target, storage::Storage},
     controllers::{
         cluster_health::{heartbeats::Heartbeats, isolation::Isolation, relay},
-        propagation::Controller as Propagation,
+        propagation::{Controller as Propagation, simulation::Simulations},
     },
     pki::{Pki, PkiError, PkiOptions, shared_ca::SharedCaError},
     proxy::peers::{self, Peers},
@@ -234,6 +234,7 @@ impl ControlPlane {
                 pki: Arc::clone(&pki),
                 index: Arc::clone(&chains.fleet),
             },
+            simulations: Simulations::new(Arc::clone(&chains.authorizers)),
             ca_rotation: CaRotation::new(store.clone(), Arc::clone(&pki)),
             encryption: Encryption {
                 store: store.clone(),
@@ -244,6 +245,9 @@ impl ControlPlane {
         };
         // A replaced kubeconfig is revoked before anything is served. After a failure the periodic task logs and retries.
         let _ = operations.revoker.reconcile_admin_kubeconfig().await;
+        registry.register([evenkeel_kinds::simulations(Arc::new(
+            operations.simulations.clone(),
+        ))]);
         registry.register(chains.reviews.iter().cloned());
         registry.register([evenkeel_kinds::service_accounts(chains.tokens.clone())]);
         let isolation = Isolation::new(store.clone(), &settings.cluster_health);
@@ -435,6 +439,7 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 /// The administrative operations that also have a background task.
 #[derive(Clone)]
 struct Operations {
+    simulations: Simulations,
     revoker: Revoker,
     ca_rotation: CaRotation,
     encryption: Encryption,

@@ -134,6 +134,7 @@ impl World {
             }),
             claim: Claim {
                 status_aggregation: None,
+                rollout_strategy: None,
                 namespace: "shop".into(),
                 name: "p".into(),
                 id: "p-1".into(),
@@ -572,6 +573,9 @@ impl World {
             }
             Action::DeleteWork { cluster } => self.delete(&cluster),
             Action::UpdateTemplateStatus(template) => self.template = template,
+            Action::WriteRollout { .. } | Action::DeleteRollout | Action::DeleteSnapshot(_) => {
+                self.panic("a rollout without a strategy")
+            }
             Action::MarkTemplate(patch) => {
                 for field in ["labels", "annotations"] {
                     for (key, value) in patch["metadata"][field].as_object().into_iter().flatten() {

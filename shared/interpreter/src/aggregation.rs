@@ -28,19 +28,25 @@ pub struct Report {
     pub item: AggregatedStatusItem,
     /// Whether the cluster is not Ready, so that the item is its last report.
     pub is_stale: bool,
+    /// Whether a staged rollout keeps the cluster at an earlier revision.
+    pub is_behind: bool,
     /// The replicas in the cluster's manifest.
     pub desired_replicas: Option<i64>,
 }
 
 /// How the reports of a template relate to each other.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Aggregation {
     /// Whether the clusters together run more replicas than the template has.
     pub is_duplicated: bool,
     /// The template's replicas, if each cluster runs all of them and the counters are to be those of the worst cluster.
     pub worst_of: Option<i64>,
-    /// Whether a quota keeps the template's latest change from a cluster.
+    /// Whether a quota or a staged rollout keeps the template's latest change from being complete.
     pub is_held: bool,
+    /// Whether the latest revision has yet to pass a stage of its rollout.
+    pub is_rolling_out: bool,
+    /// Why the staged rollout of the latest revision failed.
+    pub rollout_failure: Option<String>,
 }
 
 impl Interpreter {
@@ -49,7 +55,7 @@ impl Interpreter {
         &self,
         template: &Value,
         mut reports: Vec<Report>,
-        how: Aggregation,
+        how: &Aggregation,
     ) -> Result<Option<Value>, ScriptError> {
         let has_script = self.has_status && self.has_script(Operation::AggregateStatus);
         let has_rule = aggregate::has_rule(template);
@@ -69,7 +75,11 @@ impl Interpreter {
         let status = if has_script {
             self.scripted_status(template, &items)?
         } else if has_rule {
-            aggregate::status_with_conditions(template, &items, self.now)
+            let mut status = aggregate::status_with_conditions(template, &items, self.now);
+            if let Some((status, message)) = status.as_mut().zip(how.rollout_failure.as_ref()) {
+                aggregate::rollout::mark_failed(status, template, message, self.now);
+            }
+            status
         } else if self.has_status && builtin::follows_conventions(template) {
             conventions::status::aggregate(template, &items, &counters, how.is_held)
         } else {
@@ -139,7 +149,17 @@ impl Interpreter {
 /// - For a duplicated workload, the sum reaches the template's replicas long before the last cluster is done, which
 ///   `kubectl rollout status` would take for success. Its new generation therefore counts as observed only once every member
 ///   object is healthy or has exceeded its progress deadline.
-fn prepare(Report { item, is_stale, .. }: &mut Report, has_rule: bool, how: Aggregation) {
+/// - A staged rollout counts as observed once it has passed its last stage, and a cluster that it has not reached has no updated pods.
+fn prepare(
+    Report {
+        item,
+        is_stale,
+        is_behind,
+        ..
+    }: &mut Report,
+    has_rule: bool,
+    how: &Aggregation,
+) {
     if let Some(status) = item.status.as_mut().filter(|_| has_rule) {
         sanitize(status);
     }
@@ -148,8 +168,13 @@ fn prepare(Report { item, is_stale, .. }: &mut Report, has_rule: bool, how: Aggr
     let Some(Value::Object(status)) = &mut item.status else {
         return;
     };
-    if how.is_duplicated && is_in_progress {
+    if (how.is_duplicated && is_in_progress) || how.is_rolling_out || *is_behind {
         status.remove("resourceTemplateGeneration");
+    }
+    if *is_behind {
+        status.retain(|field, _| {
+            !["updatedReplicas", "updatedNumberScheduled"].contains(&field.as_str())
+        });
     }
     if *is_stale {
         status.retain(|field, _| !DROPPED_WHEN_STALE.contains(&field.as_str()));

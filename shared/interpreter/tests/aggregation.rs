@@ -14,6 +14,7 @@ fn report(cluster: &str, health: &str, desired: i64, status: &str) -> Report {
     let is_stale = health == "Stale";
     let item = json!({"clusterName": cluster, "applied": true, "health": health.replace("Stale", "Unknown"), "status": yaml(status)});
     Report {
+        is_behind: false,
         item: serde_json::from_value(item).unwrap(),
         is_stale,
         desired_replicas: Some(desired),
@@ -88,9 +89,10 @@ fn worst_shows_the_cluster_that_is_furthest_from_its_own_replicas() {
             is_duplicated: true,
             worst_of: Some(2),
             is_held: false,
+            ..Aggregation::default()
         };
         let status = Interpreter::default()
-            .aggregate_status(&template, reports, how)
+            .aggregate_status(&template, reports, &how)
             .unwrap()
             .unwrap_or_default();
         assert_eq!(
@@ -127,7 +129,7 @@ fn a_custom_resource_has_the_status_of_its_least_healthy_member_and_the_replicas
         let reports = vec![report("a", "Healthy", 2, ready), other];
         let aggregate = |template: &Value| {
             scaled("size")
-                .aggregate_status(template, reports.clone(), Aggregation::default())
+                .aggregate_status(template, reports.clone(), &Aggregation::default())
                 .unwrap()
         };
         let status = aggregate(&template).unwrap();
@@ -154,12 +156,12 @@ fn a_custom_resource_has_the_status_of_its_least_healthy_member_and_the_replicas
     };
     let reports = vec![report("a", "Healthy", 2, ready)];
     template["status"] = scaled("size")
-        .aggregate_status(&template, reports, held)
+        .aggregate_status(&template, reports, &held)
         .unwrap()
         .unwrap();
     assert_eq!(template["status"]["observedGeneration"], "7");
     let nowhere = scaled("size")
-        .aggregate_status(&template, Vec::new(), Aggregation::default())
+        .aggregate_status(&template, Vec::new(), &Aggregation::default())
         .unwrap()
         .unwrap();
     assert_eq!(
@@ -185,7 +187,7 @@ fn a_script_that_stamps_its_conditions_comes_to_rest() {
             .aggregate_status(
                 template,
                 vec![report("a", health, 1, "{}")],
-                Aggregation::default(),
+                &Aggregation::default(),
             )
             .unwrap()
     };
@@ -214,7 +216,7 @@ fn a_pod_is_ready_once_it_is_ready_in_every_cluster() {
             report("b", "Unknown", 1, &other),
         ];
         let status = Interpreter::default()
-            .aggregate_status(&pod, reports, Aggregation::default())
+            .aggregate_status(&pod, reports, &Aggregation::default())
             .unwrap()
             .unwrap();
         assert_eq!(status["conditions"][0]["status"], expected);
@@ -238,7 +240,7 @@ fn a_duplicated_workload_is_observed_once_healthy_or_stuck() {
             ..Aggregation::default()
         };
         let status = Interpreter::default()
-            .aggregate_status(&template, vec![report("a", health, 5, &status)], how)
+            .aggregate_status(&template, vec![report("a", health, 5, &status)], &how)
             .unwrap()
             .unwrap();
         assert_eq!(

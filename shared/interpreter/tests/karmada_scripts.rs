@@ -110,7 +110,7 @@ fn run(interpreter: &Interpreter, case: &Value) -> Result<Value, Box<dyn std::er
                 ..Report::default()
             });
             if let Some(status) =
-                interpreter.aggregate_status(&object, reports.collect(), Aggregation::default())?
+                interpreter.aggregate_status(&object, reports.collect(), &Aggregation::default())?
             {
                 object["status"] = status;
             }

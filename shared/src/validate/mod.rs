@@ -8,6 +8,7 @@ pub mod names;
 mod overrides;
 mod placement;
 mod policy;
+mod rollout;
 mod tenancy;
 mod url;
 
@@ -15,6 +16,7 @@ pub use cluster::{cluster, cluster_update};
 pub use overrides::override_policy;
 pub use placement::{affinity, placement};
 pub use policy::{propagation_policy, taint_policy};
+pub use rollout::{rollout_approval, rollout_strategy};
 use serde_json::Value;
 pub use tenancy::{federated_resource_quota, placement_restriction};
 

@@ -40,6 +40,8 @@ mod replicas;
 mod restore;
 mod robustness;
 mod rolling;
+mod rollouts;
+mod simulation;
 mod tokens;
 mod topology;
 mod trust;

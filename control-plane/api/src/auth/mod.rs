@@ -163,6 +163,7 @@ pub trait Admission: Send + Sync {
     /// Returns further warnings for a dry run, which say what the write would lead to.
     fn dry_run_warnings(
         &self,
+        _user: &UserInfo,
         _attributes: &Attributes,
         _object: &serde_json::Value,
     ) -> Vec<String> {

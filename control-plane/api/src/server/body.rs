@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::Stream;
+use futures::{Stream, StreamExt as _};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -103,6 +103,14 @@ impl Body {
             Content::Watch(watch) => watch.access = Some(Box::new(access)),
             Content::Relayed(relayed) => relayed.access = Some(access),
             Content::Whole(_) | Content::List(_) => {}
+        }
+    }
+
+    /// Ends a watch in place of the first event at which `is_over` holds.
+    pub(super) fn end_watch_when(&mut self, is_over: impl Fn() -> bool + Send + 'static) {
+        if let Content::Watch(watch) = &mut self.content {
+            let events = std::mem::replace(&mut watch.events, Box::pin(futures::stream::empty()));
+            watch.events = Box::pin(events.take_while(move |_| std::future::ready(!is_over())));
         }
     }
 

@@ -46,6 +46,7 @@ impl ServerBuilder {
                 cpu_budget: CpuBudget::new(DEFAULT_CORES_PER_IDENTITY),
                 redaction: None,
                 table_source: None,
+                read_warning: None,
                 downloads: Vec::new(),
                 request_filter: |_, _| None,
                 relay: None,
@@ -204,6 +205,13 @@ impl ServerBuilder {
     #[must_use]
     pub fn table_source(mut self, source: TableSourceFn) -> Self {
         self.server.table_source = Some(source);
+        self
+    }
+
+    /// Sets the source of Warnings for requests that read one object.
+    #[must_use]
+    pub fn read_warning(mut self, source: super::ReadWarningFn) -> Self {
+        self.server.read_warning = Some(source);
         self
     }
 

@@ -112,6 +112,9 @@ where
         ),
     };
     let is_relayed = response.body().is_relayed();
+    if !is_relayed && response.status().is_success() {
+        super::read_warning::add(&server, &info.attributes, &mut response);
+    }
     if is_relayed || response.body().is_watch() {
         let is_login = |token| {
             server

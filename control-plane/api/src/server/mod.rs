@@ -27,6 +27,7 @@ mod non_resource;
 pub(crate) mod openapi;
 mod peer;
 mod priority;
+mod read_warning;
 pub mod relay;
 pub(crate) mod resource;
 pub(crate) mod serve;
@@ -82,6 +83,9 @@ pub type RedactionFn = Arc<dyn Fn(&UserInfo, &Kind) -> Option<Arc<dyn Conversion
 /// Returns a conversion that adds to the objects of a kind what only the columns of their Table show.
 pub type TableSourceFn = Arc<dyn Fn(&Kind) -> Option<Arc<dyn Conversion>> + Send + Sync>;
 
+/// A function that returns the Warning for a read of one object, if the object calls for one.
+pub type ReadWarningFn = Arc<dyn Fn(&crate::auth::Attributes) -> Option<String> + Send + Sync>;
+
 /// A non-resource endpoint whose response is too large to hold in memory. Requests are authorized as for a [`NonResourceHandler`].
 pub trait Download: Send + Sync {
     /// Handles one authorized GET.
@@ -130,6 +134,7 @@ pub struct Server {
     cpu_budget: cpu_budget::CpuBudget,
     redaction: Option<RedactionFn>,
     table_source: Option<TableSourceFn>,
+    read_warning: Option<ReadWarningFn>,
     downloads: Vec<(String, Arc<dyn Download>)>,
     request_filter: RequestFilter,
     relay: Option<Arc<dyn relay::Relay>>,

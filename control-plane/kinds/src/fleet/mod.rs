@@ -1,10 +1,13 @@
 //! The multi-cluster kinds: Karmada's API groups with Karmada's schemas, and Evenkeel's own groups.
 
+mod approval;
 mod cluster;
 pub(crate) mod explanation;
 mod hosted;
 pub(crate) mod inventory;
 mod policy;
+mod rollout;
+pub(crate) mod simulation;
 mod tenancy;
 mod topology;
 mod typed;
@@ -29,6 +32,10 @@ use evenkeel_shared::{
     quota::FederatedResourceQuota,
     rebalancer::{RebalancerSpec, RebalancerStatus, WorkloadRebalancer},
     restriction::PlacementRestriction,
+    rollout::{
+        ClusterRolloutApproval, ClusterStagedRollout, RolloutApproval, RolloutSnapshot,
+        RolloutStrategy, StagedRollout,
+    },
     topology::ClusterTopology,
     work::Work,
 };
@@ -45,7 +52,7 @@ use crate::json::{items, text};
 
 const CATEGORIES: &[&str] = &["karmada-io"];
 
-/// Returns all stored multi-cluster kinds: Clusters, Works, bindings, policies, HostedClusters and others.
+/// Returns the multi-cluster kinds: Clusters, Works, bindings, policies, HostedClusters and others.
 pub fn kinds() -> Vec<Kind> {
     let mut kinds = vec![cluster::kind()];
     kinds.extend(work::kinds());
@@ -54,6 +61,8 @@ pub fn kinds() -> Vec<Kind> {
     kinds.push(rebalancer());
     kinds.extend(tenancy::kinds());
     kinds.extend(config());
+    kinds.extend(rollout::kinds());
+    kinds.extend(approval::kinds());
     for kind in &mut kinds {
         let shape = shape(kind.kind);
         kind.schema = shape.as_ref().map(TypeRef::structural);
@@ -81,6 +90,12 @@ fn shape(kind: &str) -> Option<Value> {
         WorkloadRebalancer::KIND => WorkloadRebalancer::shape(),
         PlacementRestriction::KIND => PlacementRestriction::shape(),
         FederatedResourceQuota::KIND => FederatedResourceQuota::shape(),
+        RolloutStrategy::KIND => RolloutStrategy::shape(),
+        StagedRollout::KIND => StagedRollout::shape(),
+        ClusterStagedRollout::KIND => ClusterStagedRollout::shape(),
+        RolloutSnapshot::KIND => RolloutSnapshot::shape(),
+        RolloutApproval::KIND => RolloutApproval::shape(),
+        ClusterRolloutApproval::KIND => ClusterRolloutApproval::shape(),
         _ => return None,
     })
 }

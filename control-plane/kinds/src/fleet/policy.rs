@@ -8,6 +8,7 @@ use evenkeel_shared::{
     field::FieldError,
     openapi::Shape,
     policy::{PropagationExtensions, StatusAggregation},
+    validate::names::subdomain,
     well_known,
 };
 use serde_json::Value;
@@ -15,12 +16,17 @@ use serde_json::Value;
 use super::typed::PROPAGATION;
 
 const STATUS_AGGREGATION: &str = "statusAggregation";
+const ROLLOUT_STRATEGY: &str = "rolloutStrategyName";
+/// The fields of [`PropagationExtensions`].
+const EXTENSIONS: [&str; 2] = [STATUS_AGGREGATION, ROLLOUT_STRATEGY];
 
 /// Returns the schema of a policy kind, with the fields of [`PropagationExtensions`] in its spec.
 pub fn shape<T: Shape>() -> Value {
     let mut shape = T::shape();
-    shape["properties"]["spec"]["properties"][STATUS_AGGREGATION] =
-        PropagationExtensions::shape()["properties"][STATUS_AGGREGATION].take();
+    let mut extensions = PropagationExtensions::shape();
+    for field in EXTENSIONS {
+        shape["properties"]["spec"]["properties"][field] = extensions["properties"][field].take();
+    }
     shape
 }
 
@@ -46,13 +52,19 @@ pub struct PolicyStrategy;
 
 impl Strategy for PolicyStrategy {
     fn prune(&self, object: &mut Value) -> Vec<String> {
-        let extension = object
-            .get_mut("spec")
-            .and_then(Value::as_object_mut)
-            .and_then(|spec| spec.remove(STATUS_AGGREGATION));
+        let extensions = EXTENSIONS.map(|field| {
+            Some((
+                field,
+                object.get_mut("spec")?.as_object_mut()?.remove(field)?,
+            ))
+        });
         let dropped = PROPAGATION.prune(object);
-        if let Some(value) = extension.filter(|value| !value.is_null()) {
-            object["spec"][STATUS_AGGREGATION] = value;
+        for (field, value) in extensions
+            .into_iter()
+            .flatten()
+            .filter(|(_, value)| !value.is_null())
+        {
+            object["spec"][field] = value;
         }
         dropped
     }
@@ -89,6 +101,24 @@ impl Strategy for PolicyStrategy {
                 mode,
                 StatusAggregation::KNOWN,
             ));
+        }
+        let (strategy, path) = (
+            &object["spec"][ROLLOUT_STRATEGY],
+            format!("spec.{ROLLOUT_STRATEGY}"),
+        );
+        match strategy {
+            Value::Null => {}
+            Value::String(name) if name.is_empty() => {}
+            Value::String(name) => errors.extend(
+                subdomain(name)
+                    .iter()
+                    .map(|why| FieldError::invalid(&path, strategy, why)),
+            ),
+            _ => errors.push(FieldError::type_invalid(
+                path,
+                strategy,
+                "must be of type string",
+            )),
         }
         errors
     }

@@ -99,7 +99,7 @@ fn changing_the_type_drops_fields_of_the_old_type() {
     assert_eq!(errors, [""; 0]);
     let plain = json!({
         "type": "ClusterIP", "ports": [{"port": 80, "protocol": "TCP", "targetPort": 80}], "sessionAffinity": "None",
-        "internalTrafficPolicy": "Cluster",
+        "internalTrafficPolicy": "Cluster", "clusterIP": "192.0.2.1", "clusterIPs": ["192.0.2.1"],
     });
     assert_eq!(spec, plain);
     let name = json!({"type": "ExternalName", "externalName": "a.b"});

@@ -13,6 +13,8 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 use serde_json::Value;
 
+use crate::rollout::content::digest_in;
+
 /// The clusters that became Ready so recently that their last reports may be out of date. An agent reports only changes, so
 /// no report confirms an unchanged status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -132,18 +134,28 @@ impl<'a> ObservedState<'a> {
         let Some(manifest) = work.spec.workload.manifests.first() else {
             return false;
         };
+        let rendered_from = crate::work::template_generation(work);
+        // A staged rollout keeps clusters at earlier generations on purpose.
+        let generation = rendered_from
+            .filter(|_| digest_in(work).is_some())
+            .unwrap_or(self.generation);
         reported.health == Some(Health::Healthy)
             && work.is_applied()
-            && crate::work::template_generation(work) == Some(self.generation)
-            && status_is_current(manifest, reported.status.as_ref(), self.generation)
+            && rendered_from == Some(generation)
+            && status_is_current(manifest, reported.status.as_ref(), generation)
+    }
+
+    /// Returns whether the current manifest is applied in a cluster, and its object has no status that could say more.
+    pub fn is_applied_without_status(&self, cluster: &str) -> bool {
+        !self.outdated.contains(cluster)
+            && self
+                .reported(cluster)
+                .is_some_and(|(work, reported)| work.is_applied() && is_silent(reported))
     }
 
     /// Returns whether an object was applied in `from` and in `to`, and has a status in neither. No controller writes one for
     /// its kind then, so it never becomes Healthy.
     pub fn never_reports(&self, from: &str, to: &str) -> bool {
-        let is_silent = |reported: &ManifestStatus| {
-            reported.status.is_none() && reported.health == Some(Health::Unknown)
-        };
         let last = self
             .work(from)
             .filter(|work| work.is_applied())
@@ -158,6 +170,10 @@ impl<'a> ObservedState<'a> {
     pub fn any_rolled_out<'b>(&self, mut clusters: impl Iterator<Item = &'b str>) -> bool {
         clusters.any(|cluster| self.is_rolled_out(cluster))
     }
+}
+
+fn is_silent(reported: &ManifestStatus) -> bool {
+    reported.status.is_none() && reported.health == Some(Health::Unknown)
 }
 
 /// Returns whether a status shows the current generation with all replicas available. Only `apps/v1` workloads are checked.

@@ -1,11 +1,16 @@
 //! The output of the planner.
 
-use evenkeel_shared::{binding::ResourceBinding, work::Work};
+use evenkeel_shared::{
+    binding::ResourceBinding,
+    rollout::{RolloutSnapshot, StagedRollout},
+    work::Work,
+};
 use serde_json::Value;
 
 use crate::{
     events::{SchedulingEvent, TemplateEvent},
     failover::eviction::EvictionEvent,
+    rollout::RolloutEvent,
 };
 
 /// The result of planning one template.
@@ -20,6 +25,8 @@ pub struct Plan {
     pub scheduling_event: Option<SchedulingEvent>,
     /// Events about new problems in the clusters.
     pub problem_events: Vec<TemplateEvent>,
+    /// The steps of a staged rollout, which are recorded after the StagedRollout is written.
+    pub rollout_events: Vec<RolloutEvent>,
     /// The template is a Job whose `ttlSecondsAfterFinished` has ended, and is to be deleted.
     pub expired: bool,
     /// The seconds after which to reconcile again, even without a watch event.
@@ -61,6 +68,14 @@ pub enum Action {
     UpdateTemplateStatus(Value),
     /// The merge patch that sets the template's claim marks.
     MarkTemplate(Value),
+    /// Writes the snapshots, and after them the rollout that refers to them.
+    WriteRollout {
+        rollout: StagedRollout,
+        snapshots: Vec<RolloutSnapshot>,
+    },
+    DeleteRollout,
+    /// Deletes the RolloutSnapshot of this name.
+    DeleteSnapshot(String),
 }
 
 impl Action {
@@ -76,6 +91,9 @@ impl Action {
             Self::DeleteWork { .. } => "delete work",
             Self::UpdateTemplateStatus(_) => "update template status",
             Self::MarkTemplate(_) => "mark template",
+            Self::WriteRollout { .. } => "write rollout",
+            Self::DeleteRollout => "delete rollout",
+            Self::DeleteSnapshot(_) => "delete rollout snapshot",
         }
     }
 }
@@ -87,6 +105,6 @@ pub struct PlannedAction {
     pub reason: &'static str,
 }
 
-pub(super) fn step(action: Action, reason: &'static str) -> PlannedAction {
+pub(crate) fn step(action: Action, reason: &'static str) -> PlannedAction {
     PlannedAction { action, reason }
 }

@@ -21,7 +21,9 @@ use crate::{
         eviction::{self, AdjustedDecision},
         graceful_eviction,
     },
-    jobs, quota, status,
+    jobs, quota, rollout,
+    rollout::RolloutPlan,
+    status,
     template::{TemplateInfo, group_of},
 };
 
@@ -33,6 +35,7 @@ fn plan_for_decision(adjusted: AdjustedDecision) -> (Plan, Decision) {
         outcome: Some(adjusted.decision.reason),
         scheduling_event: None,
         problem_events: Vec::new(),
+        rollout_events: Vec::new(),
         expired: false,
         requeue_after: adjusted.requeue_after,
         started: adjusted.started,
@@ -80,7 +83,13 @@ pub(super) fn aggregate_status(
             ..Plan::default()
         };
     }
-    plan.requeue_after = plan.requeue_after.into_iter().chain(next).chain(ttl).min();
+    let mut rollout = rollout::plan(snapshot, (object, info), current, &delivery, now);
+    steps.append(&mut rollout.steps);
+    plan.rollout_events = std::mem::take(&mut rollout.events);
+    plan.requeue_after = [plan.requeue_after, next, ttl, rollout.requeue_after]
+        .into_iter()
+        .flatten()
+        .min();
     let items = status::reports(
         snapshot
             .works
@@ -115,11 +124,11 @@ pub(super) fn aggregate_status(
             ..AggregatedStatusItem::default()
         }));
     }
-    let reports = status::for_aggregation(staying, &snapshot.works);
+    let reports = status::for_aggregation(staying, &snapshot.works, &delivery);
     let aggregated = snapshot.interpreter.aggregate_status(
         object,
         reports,
-        aggregation(snapshot, current, &delivery),
+        &aggregation(snapshot, current, &delivery, rollout),
     );
     let failure = info
         .error
@@ -176,6 +185,7 @@ fn aggregation(
     snapshot: &Snapshot<'_>,
     binding: &ResourceBinding,
     delivery: &status::Delivery,
+    rollout: RolloutPlan,
 ) -> Aggregation {
     let replicas = i64::from(binding.spec.replicas);
     let assigned = || {
@@ -191,7 +201,9 @@ fn aggregation(
         is_duplicated: assigned().sum::<i64>() > replicas,
         worst_of: (mode == Some(StatusAggregation::Worst) && runs_all_everywhere)
             .then_some(replicas),
-        is_held: !delivery.held.is_empty(),
+        is_held: !delivery.held.is_empty() || !delivery.staged.is_empty() || rollout.is_unfinished,
+        is_rolling_out: rollout.is_unfinished,
+        rollout_failure: rollout.failure,
     }
 }
 

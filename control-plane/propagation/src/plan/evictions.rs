@@ -35,12 +35,11 @@ pub(super) fn observe(
     scheduler: &Scheduler<'_>,
 ) -> PendingEvictions {
     let rules = failover.rules;
-    let timers = if rules.enabled {
+    let mut timers = if rules.enabled {
         application::observe(&application::read(binding), &binding.spec, observed)
     } else {
         application::Timers::new()
     };
-    application::write(binding, &timers);
 
     // The replacement of an object that pods need is delivered at once, but the old one leaves last.
     let tasks = &mut binding.spec.graceful_eviction_tasks;
@@ -51,6 +50,11 @@ pub(super) fn observe(
         .collect();
     let mut finished = eviction::remove_ended_tasks(binding, observed, rules);
     binding.spec.graceful_eviction_tasks.extend(lasting);
+    // The scheduler may choose a cluster again as soon as its eviction ends. An expired timer would evict it again at once, forever.
+    for ended in &finished {
+        timers.remove(&ended.cluster);
+    }
+    application::write(binding, &timers);
     let tolerations = taint_eviction::tolerations(&binding.spec, rules);
     let recovered = graceful_eviction::cancellable_clusters(
         &binding.spec,

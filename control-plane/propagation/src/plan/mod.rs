@@ -10,18 +10,14 @@ mod removal;
 pub mod schedule;
 pub mod scheduler;
 mod snapshot;
+mod staged;
 mod works;
 
 use evenkeel_placement::decision::Decision;
 use evenkeel_shared::binding::ResourceBinding;
 use jiff::Timestamp;
 
-use self::{
-    action::step,
-    aggregate::{aggregate_status, update_binding},
-    snapshot::find_cluster,
-    works::plan_works,
-};
+pub(crate) use self::{action::step, snapshot::find_cluster};
 pub use self::{
     action::{Action, Plan, PlannedAction},
     interpret::{Interpreted, interpret},
@@ -29,7 +25,11 @@ pub use self::{
     schedule::{Placed, Scheduled, adjust_for_evictions, schedule},
     snapshot::{Priority, Snapshot},
 };
-use crate::{binding, claim_marks, imported, quota};
+use self::{
+    aggregate::{aggregate_status, update_binding},
+    works::plan_works,
+};
+use crate::{binding, claim_marks, imported, quota, rollout};
 
 /// Returns the next writes for a template, whose policy [`crate::policies::activated`] has matched into the snapshot. Applying
 /// plan after plan leads to a state whose plan is empty.
@@ -43,6 +43,17 @@ pub fn plan(snapshot: &Snapshot<'_>, now: Timestamp) -> Plan {
 
 /// Writes the binding if it differs from `placed`. Once it is current, renders its Works and aggregates their status.
 pub fn render_and_aggregate(
+    snapshot: &Snapshot<'_>,
+    template: Interpreted<'_>,
+    placed: Option<Placed>,
+) -> Plan {
+    let mut plan = plan_binding(snapshot, template, placed);
+    let deletions = rollout::clean_up(snapshot, &plan.steps);
+    plan.steps.extend(deletions);
+    plan
+}
+
+fn plan_binding(
     snapshot: &Snapshot<'_>,
     template: Interpreted<'_>,
     placed: Option<Placed>,

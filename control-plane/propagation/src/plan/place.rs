@@ -173,6 +173,11 @@ fn usage_of(
         return usage;
     }
     let renderer = Renderer::new(template, info, &snapshot.interpreter, &snapshot.overrides);
+    // Under a staged rollout a cluster may run, or return to, a revision that requests more than the template.
+    let revisions = snapshot.rollout.own.contents(&info.uid);
+    let revisions: Vec<_> = revisions
+        .filter_map(|content| renderer.for_content(content).ok())
+        .collect();
     let mut binding = placed.binding.clone();
     rebalance::cancel(&mut binding);
     for target in &binding.spec.clusters {
@@ -189,7 +194,19 @@ fn usage_of(
         });
         let used = manifest.map_or_else(
             || usage_of_work(snapshot, &target.name),
-            |manifest| quota::usage_of_manifest(&snapshot.interpreter, &manifest),
+            |manifest| {
+                let mut used = quota::usage_of_manifest(&snapshot.interpreter, &manifest);
+                for manifest in revisions
+                    .iter()
+                    .filter_map(|renderer| renderer.overridden(&binding, cluster))
+                {
+                    quota::raise(
+                        &mut used,
+                        &quota::usage_of_manifest(&snapshot.interpreter, &manifest),
+                    );
+                }
+                used
+            },
         );
         quota::add(&mut usage, &used);
     }

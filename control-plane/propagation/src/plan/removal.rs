@@ -119,6 +119,7 @@ pub(super) fn remove_works(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {
     );
     let works = snapshot.works.iter();
     works
+        .filter(|(cluster, _)| !snapshot.rollout.keeps_deleted(cluster))
         .filter_map(|(cluster, work)| remove_work(cluster, work, cause, binding))
         .collect()
 }

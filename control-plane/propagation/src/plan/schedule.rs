@@ -58,6 +58,12 @@ pub struct Placed {
     pub(super) adjusted: AdjustedDecision,
 }
 
+impl Placed {
+    pub fn decision(&self) -> &Decision {
+        &self.adjusted.decision
+    }
+}
+
 /// Builds the desired binding and chooses its clusters. Returns `None` if the template should have no binding.
 pub fn schedule<'a>(
     snapshot: &'a Snapshot<'a>,

@@ -22,6 +22,7 @@ use crate::{
     overrides,
     quota::Quotas,
     restriction::Restrictions,
+    rollout::RolloutInputs,
     skipped::SkippedNamespaces,
     template::TemplateInfo,
 };
@@ -63,6 +64,8 @@ pub struct Snapshot<'a> {
     pub missing_overrides: Vec<String>,
     /// The override policies that select the template, in the order in which they apply.
     pub overrides: Vec<Arc<overrides::Policy>>,
+    /// The staged rollouts that concern the template.
+    pub rollout: RolloutInputs,
     /// The PlacementRestrictions of the template's namespace.
     pub restrictions: Restrictions,
     /// The FederatedResourceQuotas of the template's namespace.
@@ -93,13 +96,25 @@ impl Snapshot<'_> {
         crate::binding::propagates_dependencies(self.claim.as_ref(), self.binding.as_ref())
     }
 
-    /// Returns the template with its scheduling inputs.
+    /// Returns the template with its scheduling inputs. Under a staged rollout its pods are those of the stable revision, so that
+    /// an unproven revision neither moves replicas nor keeps failover from finding capacity.
     pub(super) fn interpreted_template(&self) -> Option<TemplateInfo> {
-        Some(TemplateInfo::interpreted(
+        let mut info = TemplateInfo::interpreted(
             self.template?,
             &self.interpreter,
             self.propagates_dependencies(),
-        ))
+        );
+        let stable = self.rollout.own.stable_content(&info.uid);
+        if let Some(Ok(stable)) = stable
+            .map(|content| crate::work::with_replicas(content, &self.interpreter, info.replicas))
+        {
+            let stable = TemplateInfo::interpreted(&stable, &self.interpreter, false);
+            if stable.error.is_none() {
+                (info.requirements, info.pod, info.components) =
+                    (stable.requirements, stable.pod, stable.components);
+            }
+        }
+        Some(info)
     }
 }
 
@@ -126,7 +141,7 @@ impl Priority {
 }
 
 /// Looks up a cluster in a fleet that is sorted by name.
-pub(super) fn find_cluster<'a>(
+pub(crate) fn find_cluster<'a>(
     fleet: &'a [Arc<ClusterView>],
     name: &str,
 ) -> Option<&'a ClusterView> {

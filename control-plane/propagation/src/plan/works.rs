@@ -5,6 +5,7 @@ use std::{borrow::Cow, collections::BTreeSet};
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
     names,
+    work::Work,
 };
 use jiff::Timestamp;
 use serde_json::Value;
@@ -12,11 +13,16 @@ use serde_json::Value;
 use super::{
     Action, Hold, PlannedAction, Snapshot, find_cluster,
     removal::{self, RemovalCause},
+    staged::StagedRenderer,
     step,
 };
 use crate::{
     failover::{graceful_eviction, handover, handover::Handover, observed::ObservedState},
-    jobs,
+    jobs, quota,
+    rollout::{
+        content::digest_in,
+        selection::{Selection, Selector},
+    },
     status::Delivery,
     template::{TemplateInfo, group_of},
     work,
@@ -48,11 +54,14 @@ pub(super) fn plan_works(
         now,
     };
     let rules = snapshot.failover.rules;
-    let overrides = &snapshot.overrides;
-    let renderer = Renderer::new(template, info, &snapshot.interpreter, overrides);
+    let selector = Selector::new(snapshot, template, info, binding);
+    let latest = Renderer::new(template, info, &snapshot.interpreter, &snapshot.overrides);
+    let views = work::desired_clusters(&binding.spec)
+        .into_iter()
+        .filter_map(|name| find_cluster(snapshot.fleet, name));
+    let renderer = StagedRenderer::new(&selector, latest, views);
     let overridden = |target: &TargetCluster| {
-        let view = find_cluster(snapshot.fleet, &target.name).filter(|_| !overrides.is_empty())?;
-        renderer.replicas_in(&renderer.overridden(binding, view)?)
+        renderer.overridden_replicas(binding, find_cluster(snapshot.fleet, &target.name)?)
     };
     let pending_handover = handover::handover(&binding.spec, observed, rules, overridden);
     let requested = with_handover(binding, &pending_handover);
@@ -66,7 +75,7 @@ pub(super) fn plan_works(
         clusters.retain(|cluster| !job.idle.contains(*cluster));
     }
     let (mut steps, mut errors) = (Vec::new(), snapshot.rejected.clone());
-    let (mut outdated, mut held) = (BTreeSet::new(), BTreeSet::new());
+    let (mut outdated, mut held, mut staged) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for (cluster, current) in &snapshot.works {
         if !targets.contains(cluster.as_str()) {
             let cause = match find_cluster(snapshot.fleet, cluster) {
@@ -97,6 +106,15 @@ pub(super) fn plan_works(
         {
             continue;
         }
+        let selection = selector.select(view);
+        if matches!(selection, Selection::Earlier(_)) || selector.is_behind(cluster) {
+            staged.insert(cluster.to_owned());
+        }
+        if let Selection::Undecided(content) = selection
+            && current.is_some_and(|current| !content.is_in(current))
+        {
+            continue;
+        }
         let name = match current {
             Some(current) => current.name(),
             None if is_karmada_name_valid && !snapshot.work_name_taken.contains(cluster) => {
@@ -107,10 +125,11 @@ pub(super) fn plan_works(
         let slot = WorkParams {
             name,
             completions: job.completions.get(cluster).copied(),
+            generation: None,
             current,
         };
         let rendered = info.error.clone().map_or_else(
-            || renderer.render(&requested, view, slot),
+            || renderer.render(selection, &requested, view, slot),
             |error| Err(error.into()),
         );
         let mut work = match rendered {
@@ -139,7 +158,23 @@ pub(super) fn plan_works(
                 );
                 continue;
             }
-            if hold.keeps(current, || work::replicas(&work)) {
+            // A quota must not keep a failed revision in a cluster, nor one that requests more than the next.
+            let is_exempt = hold != Hold::Nothing
+                && current.is_some_and(|current| {
+                    let usage = |work: &Work| {
+                        work.spec.workload.manifests.first().map(|manifest| {
+                            quota::usage_of_manifest(&snapshot.interpreter, manifest)
+                        })
+                    };
+                    let grows = || {
+                        usage(current)
+                            .zip(usage(&work))
+                            .is_none_or(|(before, after)| quota::grows(&before, &after))
+                    };
+                    digest_in(current) != digest_in(&work)
+                        && (selector.is_rolled_back() || !grows())
+                });
+            if !is_exempt && hold.keeps(current, || work::replicas(&work)) {
                 held.insert(cluster);
                 continue;
             }
@@ -168,6 +203,7 @@ pub(super) fn plan_works(
         outdated,
         errors,
         held,
+        staged,
         job,
     };
     WorksPlan {

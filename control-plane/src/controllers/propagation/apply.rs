@@ -52,6 +52,10 @@ impl Controller {
             Action::CreateWork { .. } | Action::UpdateWork { .. } | Action::DeleteWork { .. } => {
                 self.apply_work_action(action, &snapshot.works).await
             }
+            Action::WriteRollout { .. } | Action::DeleteRollout | Action::DeleteSnapshot(_) => {
+                self.apply_rollout_action(action, snapshot.rollout.own.stored.as_ref())
+                    .await
+            }
             Action::MarkTemplate(patch) => {
                 let name = snapshot
                     .template

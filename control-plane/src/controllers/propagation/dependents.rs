@@ -50,6 +50,9 @@ impl Controller {
         let table = self.registry.table();
         let listed = current.map_or(&[][..], |binding| &binding.spec.required_by);
         let mut candidates = self.dependencies.dependents(key);
+        // A rollback needs the dependencies of the stable revision, even if the template no longer names them.
+        let staged = self.staged_dependents(key);
+        candidates.extend(staged.iter().cloned());
         for known in listed {
             let namespace = Some(known.namespace.as_str()).filter(|name| !name.is_empty());
             let resource = match namespace {
@@ -84,7 +87,9 @@ impl Controller {
                 continue;
             }
             let (_, interpreter) = self.interpreter(kind, &workload);
-            let clusters = if self.may_reference(&interpreter, &workload, key) {
+            let clusters = if staged.contains(&dependent)
+                || self.may_reference(&interpreter, &workload, key)
+            {
                 clusters_of(&binding)
             } else {
                 let works = self.works(&keys)?.own;
@@ -120,7 +125,7 @@ impl Controller {
     }
 
     /// Returns whether an object references a former or current dependency. While a script fails, it counts as doing so.
-    fn may_reference(
+    pub(super) fn may_reference(
         &self,
         interpreter: &Interpreter,
         object: &Value,
@@ -186,7 +191,7 @@ fn target(cluster: &str) -> TargetCluster {
 }
 
 /// Returns the clusters of a binding, with those that it is leaving and that still have its Work.
-fn clusters_of(binding: &ResourceBinding) -> Vec<TargetCluster> {
+pub(super) fn clusters_of(binding: &ResourceBinding) -> Vec<TargetCluster> {
     let reports = binding
         .status
         .iter()

@@ -125,6 +125,24 @@ impl Index {
             .collect()
     }
 
+    /// Returns the templates that have a Work in any of the clusters.
+    pub fn templates_in_any(&self, clusters: &BTreeSet<&str>) -> BTreeSet<TemplateKey> {
+        let (inner, mut found) = (self.inner.read(), BTreeSet::new());
+        for works in inner.works.values() {
+            if clusters.len() < works.len() {
+                found.extend(clusters.iter().filter_map(|cluster| works.get(*cluster)));
+            } else {
+                found.extend(
+                    works
+                        .iter()
+                        .filter(|(cluster, _)| clusters.contains(&***cluster))
+                        .map(|(_, template)| template),
+                );
+            }
+        }
+        found.into_iter().cloned().collect()
+    }
+
     /// Returns, for each cluster that has Works of a resource, the first of their templates.
     pub fn first_of_resource(&self, resource: &Resource) -> BTreeMap<Arc<str>, TemplateKey> {
         let inner = self.inner.read();

@@ -79,6 +79,15 @@ impl Controller {
 
     /// Returns the Works of a binding.
     pub(super) fn works(&self, keys: &BindingKeys) -> Result<TemplateWorks, StatusError> {
+        self.works_with(keys, decode)
+    }
+
+    /// Returns the Works of a binding as `read` decodes them. It has to keep their annotations.
+    pub(super) fn works_with(
+        &self,
+        keys: &BindingKeys,
+        read: impl Fn(&[u8]) -> Result<Work, StatusError>,
+    ) -> Result<TemplateWorks, StatusError> {
         let namespace = keys.binding.namespace().unwrap_or_default();
         let owners =
             [keys.binding.name(), &keys.unique].map(|name| binding_annotations(namespace, name));
@@ -88,7 +97,7 @@ impl Controller {
                 let Some(object) = self.store.get(&self.work_key(&cluster, name)) else {
                     continue;
                 };
-                let work: Work = decode(&object.json)?;
+                let work = read(&object.json)?;
                 let annotation = |key: &String| work.metadata.annotations.as_ref()?.get(key);
                 let refers_to = |owner: &BTreeMap<String, String>| {
                     owner

@@ -1,9 +1,7 @@
-//! Finds the override policies that select a template, and the Services that select its pods.
-
-use std::sync::Arc;
+//! Finds the Services that select the pods of a template.
 
 use evenkeel_placement::{selector::Requirements, topology_spread::Labels};
-use evenkeel_propagation::{binding::Claim, overrides, template, template::TemplateInfo};
+use evenkeel_propagation::{binding::Claim, template};
 use evenkeel_store::{ListQuery, Scope};
 use serde::Deserialize;
 
@@ -22,32 +20,6 @@ struct ServiceSpec {
 }
 
 impl Controller {
-    /// Returns the policy's `dependentOverrides` that do not exist. They are looked up in the policy's own scope.
-    pub(super) fn missing_overrides(&self, claim: &Claim) -> Vec<String> {
-        let required = &claim.spec.dependent_overrides;
-        if required.is_empty() {
-            return Vec::new();
-        }
-        let existing = self.overrides.in_namespace(&claim.namespace);
-        let exists = |name: &&String| {
-            let mut own = existing
-                .iter()
-                .filter(|one| one.namespace == claim.namespace);
-            own.any(|one| one.name == **name)
-        };
-        required
-            .iter()
-            .filter(|name| !exists(name))
-            .cloned()
-            .collect()
-    }
-
-    /// Returns the override policies that select a template, in the order in which they apply.
-    pub(super) fn matching_overrides(&self, info: &TemplateInfo) -> Vec<Arc<overrides::Policy>> {
-        let policies = self.overrides.in_namespace(&info.namespace);
-        overrides::in_order(policies, info.selectable())
-    }
-
     /// Returns whether a Service selects the template's pods. It is checked only if default spread constraints depend on it.
     pub(super) fn is_selected_by_service(&self, object: &serde_json::Value, claim: &Claim) -> bool {
         let placement = &claim.spec.placement;

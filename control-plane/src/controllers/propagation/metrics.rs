@@ -8,6 +8,8 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
+use super::rollout_metrics::RolloutMetrics;
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ByStage {
     stage: Stage,
@@ -47,6 +49,7 @@ pub struct Metrics {
     pub(super) queue_depth: Gauge,
     /// The templates that wait for capacity, or for an object that their policy names.
     pub(super) waiting: Gauge,
+    pub rollouts: RolloutMetrics,
 }
 
 impl Default for Metrics {
@@ -59,12 +62,14 @@ impl Default for Metrics {
             writes: Family::default(),
             queue_depth: Gauge::default(),
             waiting: Gauge::default(),
+            rollouts: RolloutMetrics::default(),
         }
     }
 }
 
 impl Metrics {
     pub fn register(&self, registry: &mut Registry) {
+        self.rollouts.register(registry);
         registry.register(
             "evenkeel_propagation_turns",
             "Reconciles of resource templates and namespaces by the propagation controller",

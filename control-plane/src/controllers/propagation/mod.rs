@@ -1,6 +1,7 @@
 //! The propagation controller. `watches` enqueues the templates that a change affects. A reconcile reads a `snapshot`, plans
 //! with `evenkeel_propagation` while `reservations` tracks the assigned capacity, writes the plan in `apply`, and records Events
 //! in `events` and `notices`. `quota_ledger` tracks the usage of quotas,
+//! `rollouts` reads and writes staged rollouts, `simulation` plans under assumptions,
 //! `unschedulable` offers freed capacity by priority, and `cooldown` throttles large templates.
 
 mod apply;
@@ -22,6 +23,10 @@ pub mod policy_cache;
 mod quota_ledger;
 mod references;
 mod reservations;
+mod rollout_index;
+mod rollout_metrics;
+mod rollouts;
+pub mod simulation;
 mod snapshot;
 mod unschedulable;
 mod watches;
@@ -69,6 +74,7 @@ use self::{
     notices::LeftBehind,
     policy_cache::PolicyCache,
     quota_ledger::QuotaLedger,
+    rollout_index::RolloutIndex,
     snapshot::ReconcileInputs,
     unschedulable::WaitList,
 };
@@ -109,6 +115,7 @@ pub struct Controller {
     dependencies: DependencyIndex,
     /// For each former dependency, the workloads whose rollout it waits for.
     rollouts: DependencyIndex,
+    rollout_index: RolloutIndex,
     skipped: SkippedNamespaces,
     /// Why the last writes for a template were rejected: by cluster, and under the empty name for its binding and status.
     rejected: Mutex<HashMap<TemplateKey, BTreeMap<String, String>>>,
@@ -144,7 +151,7 @@ impl evenkeel_runtime::Controller for Controller {
     }
 
     fn priority(&self, key: &TemplateKey) -> i32 {
-        self.queue_priority(key)
+        self.queue_priority(key, None)
     }
 
     async fn reconcile(&self, key: TemplateKey) -> ReconcileResult {
@@ -184,7 +191,7 @@ impl evenkeel_runtime::Controller for Controller {
     }
 }
 
-/// Keeps the caches of a replica that does not lead, so that it can serve explanations. It writes nothing.
+/// Keeps the caches of a replica that does not lead, so that it can serve explanations and simulations. It writes nothing.
 pub struct Standby(pub Arc<Controller>);
 
 impl evenkeel_runtime::Controller for Standby {
@@ -200,6 +207,7 @@ impl evenkeel_runtime::Controller for Standby {
         // The leader records the events.
         self.0.left_behind.lock().remove(&key);
         self.0.invalidate_explanation(&key);
+        self.0.follow_binding(&key);
         ReconcileResult::Done
     }
 }
@@ -234,6 +242,7 @@ impl Controller {
             index: Index::default(),
             dependencies: DependencyIndex::default(),
             rollouts: DependencyIndex::default(),
+            rollout_index: RolloutIndex::default(),
             skipped: SkippedNamespaces::default(),
             rejected: Mutex::default(),
             left_behind: Mutex::default(),
@@ -343,6 +352,7 @@ impl Controller {
         let mut snapshot: Snapshot<'_> = rest;
         self.update_waiting(key, snapshot.priority.value(), snapshot.binding.as_ref());
         snapshot.ignored_dependencies = self.track_dependencies(key, template.as_ref(), &snapshot);
+        snapshot.rollout.dependencies = self.read_rollout_dependencies(key, &snapshot)?;
         let (failover, warm_up_left) = self.eviction_gate.state();
         let now = clock::now();
         snapshot.template = template.as_ref();
@@ -372,6 +382,7 @@ impl Controller {
             evictions: moves,
             scheduling_event: news,
             problem_events: notices,
+            rollout_events,
             expired,
             requeue_after: next,
             outcome,
@@ -388,7 +399,7 @@ impl Controller {
         }
         // Deliver the Namespace first, so that no agent has to wait for it.
         self.ensure_namespace(namespace, &steps).await?;
-        let rejected = Mutex::new(BTreeMap::new());
+        let (rejected, is_rollout_written) = (Mutex::new(BTreeMap::new()), AtomicBool::new(false));
         let written = apply_all(steps, |step| {
             let action = step.action.name();
             tracing::debug!(template = ?key, action, reason = step.reason, "applying action");
@@ -399,12 +410,13 @@ impl Controller {
                 }
                 _ => String::new(),
             };
-            let (written, rejected) = (
-                self.apply_action(kind, &place, &snapshot, step.action),
-                &rejected,
-            );
+            let is_rollout = matches!(step.action, Action::WriteRollout { .. });
+            let (rejected, is_rollout_written) = (&rejected, &is_rollout_written);
+            let written = self.apply_action(kind, &place, &snapshot, step.action);
             async move {
-                written.await.inspect_err(|failure| {
+                let written = written.await;
+                is_rollout_written.fetch_or(is_rollout && written.is_ok(), Ordering::Relaxed);
+                written.inspect_err(|failure| {
                     if notices::is_permanent(failure) {
                         rejected
                             .lock()
@@ -424,6 +436,9 @@ impl Controller {
         // A problem is new only once, so its Event must not be lost when the status is written and another write fails.
         for notice in &notices {
             self.record_template_event(&snapshot, notice).await;
+        }
+        if is_rollout_written.into_inner() {
+            self.record_rollout_events(&snapshot, &rollout_events).await;
         }
         written?;
         if let Some(binding) = &snapshot.binding {

@@ -91,7 +91,7 @@ impl Controller {
     ) -> Result<NamespacePlan, StatusError> {
         let namespace = self.namespace(name)?;
         let overrides = namespace.as_ref().map(TemplateInfo::of);
-        let overrides = overrides.map(|info| self.matching_overrides(&info));
+        let overrides = overrides.map(|info| self.overrides.selecting(&info));
         let desired = desired
             .into_iter()
             .filter_map(|name| {

@@ -4,8 +4,15 @@ use std::{collections::BTreeMap, time::Duration};
 
 use evenkeel_api::status::StatusError;
 use evenkeel_interpreter::{Interpreter, builtin};
-use evenkeel_propagation::{events::TemplateEvent, plan::Snapshot, skipped, template::is_volume};
-use evenkeel_shared::{condition, names, well_known, work::Work};
+use evenkeel_propagation::{
+    events::TemplateEvent, plan::Snapshot, rollout::RolloutEvent, skipped, template::is_volume,
+};
+use evenkeel_shared::{
+    condition, names,
+    rollout::{ClusterStagedRollout, StagedRollout},
+    well_known,
+    work::Work,
+};
 use evenkeel_store::{Key, Object};
 use jiff::Timestamp;
 use serde_json::Value;
@@ -76,6 +83,24 @@ impl Controller {
         });
         for object in snapshot.template.into_iter().chain(&binding) {
             self.record(object, notice, notice.reason).await;
+        }
+    }
+
+    /// Records the steps of a rollout on its template and on the StagedRollout.
+    pub(super) async fn record_rollout_events(
+        &self,
+        snapshot: &Snapshot<'_>,
+        events: &[RolloutEvent],
+    ) {
+        let rollout = snapshot.rollout.own.stored.as_ref().map(|rollout| {
+            let kind = if rollout.namespace().is_empty() { ClusterStagedRollout::KIND } else { StagedRollout::KIND };
+            serde_json::json!({"apiVersion": StagedRollout::API_VERSION, "kind": kind, "metadata": rollout.metadata})
+        });
+        for RolloutEvent { event, key } in events {
+            self.metrics.rollouts.record_step(event.reason);
+            for object in snapshot.template.into_iter().chain(&rollout) {
+                self.record(object, event, key).await;
+            }
         }
     }
 

@@ -75,6 +75,30 @@ impl PolicyCache<policies::Policy> {
     }
 }
 
+impl PolicyCache<overrides::Policy> {
+    /// Returns a policy's `dependentOverrides` that do not exist. They are looked up in the policy's own scope.
+    pub fn missing(&self, claim: &Claim) -> Vec<String> {
+        let by_namespace = self.by_namespace.read();
+        let exists = |name: &String| {
+            by_namespace
+                .get(&claim.namespace)
+                .is_some_and(|own| own.contains_key(name))
+        };
+        claim
+            .spec
+            .dependent_overrides
+            .iter()
+            .filter(|name| !exists(name))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns the policies that select a template, in the order in which they apply.
+    pub fn selecting(&self, info: &TemplateInfo) -> Vec<Arc<overrides::Policy>> {
+        overrides::in_order(self.in_namespace(&info.namespace), info.selectable())
+    }
+}
+
 /// Policies by namespace and name. The empty namespace holds the cluster-wide policies.
 type ByNamespace<T> = BTreeMap<String, BTreeMap<String, Arc<T>>>;
 
@@ -91,7 +115,24 @@ impl<T> Default for PolicyCache<T> {
     }
 }
 
+impl<T> Clone for PolicyCache<T> {
+    fn clone(&self) -> Self {
+        Self {
+            by_namespace: RwLock::new(self.by_namespace.read().clone()),
+        }
+    }
+}
+
 impl<T: CachedPolicy> PolicyCache<T> {
+    /// Adds or replaces a policy, and returns the one that it replaces.
+    pub fn insert(&self, namespace: &str, name: &str, policy: Arc<T>) -> Option<Arc<T>> {
+        self.by_namespace
+            .write()
+            .entry(namespace.to_owned())
+            .or_default()
+            .insert(name.to_owned(), policy)
+    }
+
     /// Returns the policies of a namespace and the cluster-wide policies. The empty namespace yields only the latter.
     pub fn in_namespace(&self, namespace: &str) -> Vec<Arc<T>> {
         let by_namespace = self.by_namespace.read();
@@ -132,12 +173,7 @@ impl<T: CachedPolicy> PolicyCache<T> {
         let key = &object.key;
         let namespace = key.namespace().unwrap_or_default();
         let policy = Arc::new(T::from_object(object));
-        let before = self
-            .by_namespace
-            .write()
-            .entry(namespace.to_owned())
-            .or_default()
-            .insert(key.name().to_owned(), Arc::clone(&policy));
+        let before = self.insert(namespace, key.name(), Arc::clone(&policy));
         if before.as_ref() != Some(&policy) {
             changed(namespace, before.as_deref(), Some(&policy));
         }

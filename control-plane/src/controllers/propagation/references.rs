@@ -7,6 +7,7 @@ use evenkeel_interpreter::{Interpreter, builtin::dependencies::Dependency, scrip
 use evenkeel_placement::selector;
 use evenkeel_propagation::{
     plan::Snapshot,
+    rollout,
     template::{group_of, is_template_kind},
 };
 use evenkeel_store::{Event, EventKind, Key, ListQuery, Object, Scope};
@@ -32,14 +33,23 @@ impl Controller {
         template: Option<&Value>,
         snapshot: &Snapshot<'_>,
     ) -> Vec<String> {
-        let template = template.filter(|_| snapshot.propagates_dependencies());
+        let is_staged = snapshot
+            .binding
+            .as_ref()
+            .and_then(rollout::strategy_name)
+            .is_some();
+        let template = template.filter(|_| is_staged || snapshot.propagates_dependencies());
         let references = template.map(|object| self.references_of(&snapshot.interpreter, object));
         let Ok(references) = references.unwrap_or_else(|| Ok(References::default())) else {
             return Vec::new();
         };
         self.queue
             .add_all(self.dependencies.set(key, &references.keys));
-        references.ignored
+        if snapshot.propagates_dependencies() {
+            references.ignored
+        } else {
+            Vec::new()
+        }
     }
 
     /// Enqueues the templates whose label selectors may have begun or ceased to select an object.

@@ -5,19 +5,20 @@ use std::{collections::HashMap, sync::atomic::Ordering, time::Duration};
 
 use evenkeel_placement::{
     fleet,
-    reservations::{ClusterReplicas, OtherWorkloads, REPORT_DELAY_SECONDS, WorkloadPlacement},
+    reservations::{OtherWorkloads, REPORT_DELAY_SECONDS, ReservationTracker},
 };
 use evenkeel_propagation::{
     binding,
     plan::{self, Hold, Plan, Snapshot},
-    status,
+    reservation::with_placement,
     template::TemplateInfo,
 };
 use evenkeel_shared::binding::ResourceBinding;
 use jiff::Timestamp;
-use serde_json::Value;
 
-use super::{Controller, decode, index::TemplateKey, unschedulable::CapacityEpoch};
+use super::{
+    Controller, index::TemplateKey, simulation::Assumptions, unschedulable::CapacityEpoch,
+};
 
 /// The time after which the clusters' reports are assumed to include reserved capacity.
 pub(super) const RESERVATION_TIMEOUT: Duration =
@@ -108,6 +109,30 @@ impl Controller {
         });
     }
 
+    /// On a replica that does not lead, takes over what the leader decided for a template: its reservation, and whether it waits.
+    pub(super) fn follow_binding(&self, key: &TemplateKey) {
+        let located = self
+            .registry
+            .table()
+            .find_resource(&key.resource)
+            .and_then(|kind| self.locate(kind, key).ok());
+        let binding = located.and_then(|(_, binding)| binding);
+        self.update_waiting(key, 0, binding.as_ref());
+        if binding.is_some() {
+            self.update_reservation(key, binding.as_ref());
+            self.reservations
+                .lock()
+                .settle(self.monotonic_seconds(), |cluster| self.reported(cluster));
+        }
+    }
+
+    /// Returns a copy of the reservations, and the time on their clock.
+    pub(super) fn copy_reservations(&self) -> (ReservationTracker<TemplateKey>, i64) {
+        let (mut copy, moment) = (self.reservations.lock().clone(), self.monotonic_seconds());
+        copy.settle(moment, |cluster| self.reported(cluster));
+        (copy, moment)
+    }
+
     /// Returns the seconds of a monotonic clock.
     fn monotonic_seconds(&self) -> i64 {
         seconds(self.stopwatch.read())
@@ -120,18 +145,16 @@ impl Controller {
     }
 
     /// Returns a template's priority in the work queue. Higher priorities are reconciled first.
-    pub(super) fn queue_priority(&self, key: &TemplateKey) -> i32 {
-        if !self
-            .policies
-            .any(|policy| policy.spec.schedule_priority.is_some())
-        {
+    pub(super) fn queue_priority(&self, key: &TemplateKey, assumed: Option<&Assumptions>) -> i32 {
+        let policies = assumed
+            .and_then(|assumed| assumed.policies.as_ref())
+            .unwrap_or(&self.policies);
+        if !policies.any(|policy| policy.spec.schedule_priority.is_some()) {
             return 0;
         }
-        let template = self.store.get(key);
-        let template = template.and_then(|object| decode::<Value>(&object.json).ok());
-        let claim =
-            template.and_then(|template| self.policies.best_match(&TemplateInfo::of(&template)));
-        claim.map_or(0, |claim| self.priority(&claim).value())
+        let template = self.read_template(key, assumed).ok().flatten();
+        let claim = template.and_then(|template| policies.best_match(&TemplateInfo::of(&template)));
+        claim.map_or(0, |claim| self.priority(&claim, assumed).value())
     }
 }
 
@@ -149,36 +172,5 @@ fn needs_capacity(current: Option<&ResourceBinding>, next: &ResourceBinding) -> 
     next.spec.clusters.iter().any(|target| {
         let had = before.get(target.name.as_str());
         target.replicas > had.copied().unwrap_or_default()
-    })
-}
-
-/// Calls `record` with the replicas and requirements for which a binding reserves capacity.
-fn with_placement<T>(
-    binding: &ResourceBinding,
-    record: impl FnOnce(&WorkloadPlacement<'_>) -> T,
-) -> T {
-    let spec = &binding.spec;
-    let created = binding.status.as_ref();
-    let created = created.map(|status| status::created_replicas(&spec.resource.kind, status));
-    let created = created.unwrap_or_default();
-    let copies: Vec<ClusterReplicas<'_>> = spec
-        .clusters
-        .iter()
-        .map(|target| {
-            let replicas = i64::from(target.replicas);
-            let seen = created.get(target.name.as_str());
-            ClusterReplicas {
-                cluster: &target.name,
-                replicas,
-                // An object that reports no replica count is assumed to have all of its replicas.
-                seen: seen.map_or(0, |seen| seen.unwrap_or(replicas)),
-            }
-        })
-        .collect();
-    record(&WorkloadPlacement {
-        namespace: binding.namespace(),
-        groups: spec.workload_affinity_groups.as_ref(),
-        requirements: spec.replica_requirements.as_ref(),
-        copies: &copies,
     })
 }

@@ -9,14 +9,20 @@ use evenkeel_propagation::{
     plan::{Priority, Snapshot},
     policies::ClaimState,
     quota::Quotas,
+    rollout::RolloutInputs,
     template::TemplateInfo,
 };
 use evenkeel_store::{Key, Resource};
-use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Controller, decode, index::TemplateKey, keys::BindingKeys};
-use crate::cache::{fleet::Views, interpreters::stored_kind, quotas};
+use super::{
+    Controller, decode, index::TemplateKey, keys::BindingKeys, rollouts::id_of,
+    simulation::Assumptions,
+};
+use crate::{
+    cache::{fleet::Views, interpreters::stored_kind, quotas},
+    controllers::history,
+};
 
 /// The inputs of one reconcile. It owns the data that the [`Snapshot`] borrows.
 pub(super) struct ReconcileInputs {
@@ -42,43 +48,78 @@ impl Controller {
         kind: &Arc<Kind>,
         key: &TemplateKey,
     ) -> Result<ReconcileInputs, StatusError> {
-        let template = match self.store.get(key) {
-            Some(object) => Some(decode::<Value>(&object.json)?),
-            None => None,
-        };
+        self.read_inputs_assuming(kind, key, None)
+    }
+
+    /// Reads the inputs for a template. With `assumed`, they are for a simulation: its objects replace the stored ones, and what
+    /// has no bearing on the choice of clusters is left out.
+    pub(super) fn read_inputs_assuming(
+        &self,
+        kind: &Arc<Kind>,
+        key: &TemplateKey,
+        assumed: Option<&Assumptions>,
+    ) -> Result<ReconcileInputs, StatusError> {
+        let policies = assumed
+            .and_then(|assumed| assumed.policies.as_ref())
+            .unwrap_or(&self.policies);
+        let override_policies = assumed
+            .and_then(|assumed| assumed.overrides.as_ref())
+            .unwrap_or(&self.overrides);
+        let template = self.read_template(key, assumed)?;
         let (kind, interpreter) = match &template {
             Some(template) => self.interpreter(kind, template),
             None => (Arc::clone(kind), Interpreter::default()),
         };
         let info = template.as_ref().map(TemplateInfo::of);
-        let overrides = info.as_ref().map(|info| self.matching_overrides(info));
+        let overrides = info.as_ref().map(|info| override_policies.selecting(info));
         let (keys, binding) = self.locate(&kind, key)?;
         let both = template.as_ref().zip(info.as_ref());
-        let claimed = both.map(|(object, info)| {
-            self.policies
-                .activated(Some(object), info, binding.as_ref())
-        });
+        let claimed =
+            both.map(|(object, info)| policies.activated(Some(object), info, binding.as_ref()));
         let (claim, unread, deferred) = match claimed {
             Some(Ok(ClaimState::By(claim))) => (Some(*claim), None, None),
             Some(Ok(ClaimState::Undecodable(policy))) => (None, Some(policy), None),
             Some(Err(policy)) => (None, None, Some(policy)),
             Some(Ok(ClaimState::Unclaimed)) | None => (None, None, None),
         };
-        let awaited = claim.as_ref().map(|claim| self.missing_overrides(claim));
+        let awaited = claim.as_ref().map(|claim| override_policies.missing(claim));
         let served = template
             .as_ref()
             .zip(claim.as_ref())
             .is_some_and(|(template, claim)| self.is_selected_by_service(template, claim));
-        let priority = claim.as_ref().map(|claim| self.priority(claim));
-        let works = self.works(&keys)?;
+        let priority = claim.as_ref().map(|claim| self.priority(claim, assumed));
+        let quotas = key
+            .namespace()
+            .map(|namespace| quotas::of_namespace(&self.store, namespace))
+            .unwrap_or_default();
+        let works = match assumed
+            .zip(template.as_ref())
+            .zip(binding.as_ref())
+            .filter(|_| quotas.is_empty())
+        {
+            Some(((_, template), binding)) => {
+                self.works_for_simulation(&keys, template, binding, claim.as_ref())?
+            }
+            None => self.works(&keys)?,
+        };
+        let id = id_of(&kind, key);
+        let mut rollout = RolloutInputs::default();
+        // A simulation shows where an assumed template runs once it is rolled out.
+        if assumed.is_none_or(|assumed| !assumed.templates.contains_key(key)) {
+            rollout.own = self.read_rollout(&id, binding.as_ref())?;
+        }
+        if assumed.is_none() {
+            let deleted = info
+                .as_ref()
+                .is_none_or(|info| info.terminating)
+                .then_some(key);
+            rollout.dependents = self.read_rollouts_of_dependents(&id, deleted)?;
+        }
         let dependents = self.dependents(key, template.as_ref(), binding.as_ref(), &works.own)?;
         // Only the clusters with a Work have health reports for this template.
         let returned = self.eviction_gate.recently_ready(works.own.keys());
         let binding_name = Some(keys.binding.name().to_owned());
         let namespace = key.namespace().unwrap_or_default();
-        let quotas = key
-            .namespace()
-            .map(|namespace| quotas::of_namespace(&self.store, namespace));
         let (fleet, changes) = self.fleet.views();
         Ok(ReconcileInputs {
             kind,
@@ -96,9 +137,10 @@ impl Controller {
                 missing_overrides: awaited.unwrap_or_default(),
                 priority: priority.unwrap_or_default(),
                 overrides: overrides.unwrap_or_default(),
+                rollout,
                 restrictions: self.restrictions.of_namespace(&self.store, namespace),
                 quotas: Quotas {
-                    quotas: quotas.unwrap_or_default(),
+                    quotas,
                     ..Quotas::default()
                 },
                 required_by: dependents.required_by,
@@ -119,6 +161,22 @@ impl Controller {
         })
     }
 
+    /// Returns a template, or `None` if it does not exist. The records of a workload's history are no templates.
+    pub(super) fn read_template(
+        &self,
+        key: &TemplateKey,
+        assumed: Option<&Assumptions>,
+    ) -> Result<Option<Value>, StatusError> {
+        if let Some(template) = assumed.and_then(|assumed| assumed.templates.get(key)) {
+            return Ok(Some(template.clone()));
+        }
+        let stored = self
+            .store
+            .get(key)
+            .filter(|object| !history::is_record(object));
+        stored.map(|object| decode(&object.json)).transpose()
+    }
+
     /// Returns a template's kind in the version in which it is stored, and its interpreter.
     pub(super) fn interpreter(
         &self,
@@ -135,23 +193,20 @@ impl Controller {
     }
 
     /// Looks up the PriorityClass that a policy names.
-    pub(super) fn priority(&self, claim: &Claim) -> Priority {
-        #[derive(Default, Deserialize)]
-        #[serde(default)]
-        struct Class {
-            value: i32,
-        }
+    pub(super) fn priority(&self, claim: &Claim, assumed: Option<&Assumptions>) -> Priority {
         let Some(schedule_priority) = &claim.spec.schedule_priority else {
             return Priority::Unset;
         };
         let name = schedule_priority.priority_class_name.as_str();
-        let class = self.store.get(&Key::new(priority_classes(), None, name));
-        class
-            .and_then(|class| serde_json::from_slice::<Class>(&class.json).ok())
-            .map_or_else(
-                || Priority::MissingClass(name.to_owned()),
-                |class| Priority::Value(class.value),
-            )
+        match self.read_template(&Key::new(priority_classes(), None, name), assumed) {
+            Ok(Some(class)) => Priority::Value(
+                class["value"]
+                    .as_i64()
+                    .and_then(|value| value.try_into().ok())
+                    .unwrap_or(0),
+            ),
+            Ok(None) | Err(_) => Priority::MissingClass(name.to_owned()),
+        }
     }
 }
 

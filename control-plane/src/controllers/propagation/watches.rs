@@ -26,7 +26,10 @@ use super::{
     Controller, decode, dependents::crds, index::TemplateKey, policy_cache::CachedPolicy,
     reservations::RESERVATION_TIMEOUT, snapshot::priority_classes,
 };
-use crate::cache::{interpreters, quotas, restrictions};
+use crate::{
+    cache::{interpreters, quotas, restrictions, rollouts},
+    controllers::history,
+};
 
 /// Changes of the fleet within this time are handled as one batch.
 const FLEET_DEBOUNCE: Duration = Duration::from_millis(200);
@@ -64,6 +67,11 @@ impl Controller {
         }
         handlers.push((restrictions::resource(), Self::restriction_changed));
         handlers.push((quotas::resource(), Self::quota_changed));
+        handlers.push((rollouts::strategies(), Self::strategy_changed));
+        handlers.push((rollouts::snapshots(), Self::snapshot_changed));
+        for is_namespaced in [true, false] {
+            handlers.push((rollouts::rollouts(is_namespaced), Self::rollout_changed));
+        }
         let (this, tasks) = (Arc::clone(self), runtime.clone());
         runtime.spawn_task(async move {
             while served.changed().await.is_ok() {
@@ -114,8 +122,17 @@ impl Controller {
 
     fn template_changed(&self, event: &Event) {
         let key = &event.object.key;
+        if event
+            .previous
+            .iter()
+            .chain([&event.object])
+            .all(|object| history::is_record(object))
+        {
+            return;
+        }
         self.queue.add(key.clone());
         self.enqueue_selecting_dependents(event);
+        self.enqueue_staged_dependents(event);
         if key.resource == interpreters::resource() {
             self.enqueue_customized(event);
         }
@@ -207,6 +224,8 @@ impl Controller {
     fn override_policy_changed(&self, event: &Event) {
         self.overrides.apply(event, |namespace, before, after| {
             self.enqueue_waiting();
+            // The policy may select a dependency.
+            self.enqueue_staged(namespace);
             for policy in before.into_iter().chain(after) {
                 let selectors = &policy.spec.resource_selectors;
                 if selectors.is_empty() {
@@ -243,6 +262,7 @@ impl Controller {
             // The dependencies have to follow the binding's clusters.
             self.queue
                 .add_all(self.dependencies.dependencies_of(&template));
+            self.queue.add_all(self.staged_dependencies(&template));
             self.queue.add_all(self.rollouts.dependents(&template));
             self.queue.add(template);
         }
@@ -295,6 +315,7 @@ impl Controller {
             }
         }
         self.queue.add_all(self.rollouts.dependents(&template));
+        self.queue.add_all(self.staged_dependents(&template));
         self.queue.add(template);
     }
 
@@ -311,6 +332,16 @@ impl Controller {
 
     /// Enqueues the templates that a policy's selectors may match. `namespace` is the policy's namespace.
     pub(super) fn enqueue_selected(&self, namespace: &str, selectors: &[ResourceSelector]) {
+        self.queue.add_all(self.selected_by(namespace, selectors));
+    }
+
+    /// Returns the templates that a policy's selectors may match, whatever their labels.
+    pub(super) fn selected_by(
+        &self,
+        namespace: &str,
+        selectors: &[ResourceSelector],
+    ) -> Vec<TemplateKey> {
+        let mut keys = Vec::new();
         let table = self.registry.table();
         let selected = selectors.iter().flat_map(|selector| {
             let kinds = table
@@ -328,14 +359,16 @@ impl Controller {
                 Some(namespace) => Scope::namespace(kind.resource(), namespace),
                 None => Scope::all(kind.resource()),
             };
-            let named =
-                |object: &Object| selector.name.is_empty() || object.key.name() == selector.name;
+            let named = |object: &Object| {
+                (selector.name.is_empty() || object.key.name() == selector.name)
+                    && !history::is_record(object)
+            };
             let Ok(listing) = self.store.list(&scope, &ListQuery::default(), &named) else {
                 continue;
             };
-            self.queue
-                .add_all(listing.objects.iter().map(|object| object.key.clone()));
+            keys.extend(listing.objects.iter().map(|object| object.key.clone()));
         }
+        keys
     }
 
     /// Watches the fleet. A change enqueues either all bound templates or only those in the changed cluster. A burst of changes

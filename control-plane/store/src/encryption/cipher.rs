@@ -22,18 +22,19 @@ use crate::{
 };
 
 /// The resources that can hold confidential objects.
-pub fn confidential_resources() -> [Resource; 2] {
+pub fn confidential_resources() -> [Resource; 3] {
     [
         Resource::new("", "secrets"),
         Resource::new("work.karmada.io", "works"),
+        Resource::new("rollout.evenkeel.io", "rolloutsnapshots"),
     ]
 }
 
-/// Returns whether an object is a Secret, or a Work that carries one.
+/// Returns whether an object is a Secret, or a Work or a RolloutSnapshot that carries one.
 pub fn is_confidential(key: &Key, json: &[u8]) -> bool {
     match key.resource.as_str() {
         "/secrets" => true,
-        "work.karmada.io/works" => {
+        "work.karmada.io/works" | "rollout.evenkeel.io/rolloutsnapshots" => {
             str::from_utf8(json).is_ok_and(|json| json.contains(r#""kind":"Secret""#))
         }
         _ => false,

@@ -1,4 +1,4 @@
-//! Helm 4 with `--wait`, and the wildcard policies that propagate a release.
+//! Helm 3 and 4 with `--wait`, and the wildcard policies that propagate a release.
 
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -9,13 +9,15 @@ use crate::e2e::{
     trust::assert_contains,
 };
 
+const HELM_3: &str = "helm/helm";
+const HELM_4: &str = "helm4/helm";
 const DEPLOYMENT: &str = "apps/v1/deployments/deployment";
 const IMAGE: &str = "/spec/template/spec/containers/0/image";
 
 /// Runs helm, and returns its error output if it fails.
-async fn helm(fleet: &Fleet, arguments: &str) -> Result<(), String> {
+async fn run_helm(program: &str, fleet: &Fleet, arguments: &str) -> Result<(), String> {
     let chart = sources_dir().join("release");
-    let output = Command::new(installed_path("helm4/helm"))
+    let output = Command::new(installed_path(program))
         .args(arguments.split(' ').map(|argument| {
             if argument == "CHART" {
                 chart.as_os_str()
@@ -37,7 +39,8 @@ async fn helm(fleet: &Fleet, arguments: &str) -> Result<(), String> {
 }
 
 /// Installs, upgrades, rolls back and uninstalls the chart. Each member is to run `replicas`.
-async fn lifecycle(fleet: &Fleet, placement: &str, spec: &str, replicas: i64) {
+async fn lifecycle(program: &str, fleet: &Fleet, placement: &str, spec: &str, replicas: i64) {
+    let helm = async |fleet, arguments| run_helm(program, fleet, arguments).await;
     let (hub, role) = (&fleet.hub, "/rbac.authorization.k8s.io/v1/clusterroles/$NS");
     fleet
         .members
@@ -105,7 +108,11 @@ async fn lifecycle(fleet: &Fleet, placement: &str, spec: &str, replicas: i64) {
         )
         .await
         .unwrap_err(),
-        "Deployment",
+        if program == HELM_3 {
+            "deadline exceeded"
+        } else {
+            "Deployment"
+        },
     );
     helm(fleet, "rollback shop 1 --wait --timeout 90s")
         .await
@@ -123,12 +130,24 @@ async fn lifecycle(fleet: &Fleet, placement: &str, spec: &str, replicas: i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn helm_waits_for_a_duplicated_release() {
-    lifecycle(&Fleet::start(2).await, "", "statusAggregation: Worst", 2).await;
+    lifecycle(
+        HELM_4,
+        &Fleet::start(2).await,
+        "",
+        "statusAggregation: Worst",
+        2,
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn helm_waits_for_a_divided_release() {
-    lifecycle(&Fleet::start(2).await, DIVIDED, "", 1).await;
+    lifecycle(HELM_4, &Fleet::start(2).await, DIVIDED, "", 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn helm_3_waits_for_a_divided_release() {
+    lifecycle(HELM_3, &Fleet::start(2).await, DIVIDED, "", 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

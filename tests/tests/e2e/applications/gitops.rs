@@ -99,7 +99,7 @@ async fn a_hook_that_no_policy_claims_gets_a_warning() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_placeholder_address_of_a_load_balancer_restricts_no_update() {
+async fn the_placeholder_address_of_a_service_restricts_no_update() {
     let (_control_plane, hub) = start_alone(&[]).await;
     let service = |spec: &str| {
         format!(
@@ -107,13 +107,14 @@ async fn the_placeholder_address_of_a_load_balancer_restricts_no_update() {
         )
     };
     for (spec, expected) in [
-        ("type: ClusterIP", Value::Null),
+        ("type: ClusterIP", json!("192.0.2.1")),
         ("type: LoadBalancer", json!("192.0.2.1")),
         (
             "type: LoadBalancer, ipFamilyPolicy: PreferDualStack",
             json!("192.0.2.1"),
         ),
-        ("type: NodePort", Value::Null),
+        ("type: ExternalName, externalName: example.com", Value::Null),
+        ("type: NodePort", json!("192.0.2.1")),
     ] {
         hub.apply(&service(spec)).await;
         assert_eq!(

@@ -157,8 +157,8 @@ pub const CASES: &[Case] = &[
             Selector: app=d
             Type: ClusterIP
             IP Families: <none>
-            IP:
-            IPs: <none>
+            IP: 192.0.2.1
+            IPs: 192.0.2.1
             Port: 80-8080 80/TCP
             TargetPort: 8080/TCP
             Endpoints: <none>

@@ -24,7 +24,7 @@ fn printed(output: &Output) -> Result<String, String> {
 }
 
 /// Runs a subcommand as on another machine, with a kubeconfig. The arguments are separated by spaces.
-async fn remote(control_plane: &ControlPlane, arguments: &str) -> Result<String, String> {
+pub async fn remote(control_plane: &ControlPlane, arguments: &str) -> Result<String, String> {
     let mut command = Command::new(program("evenkeel-control-plane"));
     command
         .args(arguments.split(' '))
@@ -33,7 +33,7 @@ async fn remote(control_plane: &ControlPlane, arguments: &str) -> Result<String,
 }
 
 #[track_caller]
-fn assert_has(text: &str, parts: &[&str]) {
+pub fn assert_has(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "{part:?} is not in:\n{text}");
     }

@@ -79,7 +79,10 @@ pub(crate) async fn insert(
 ) -> Result<ObjectResponse, StatusError> {
     let kind = &request.kind;
     let name = meta::name(&object).to_owned();
-    write::check_namespace(server, request, &name)?;
+    // The dry run of the loopback client may assume a namespace that is yet to be created.
+    if request.is_external || !options.dry_run {
+        write::check_namespace(server, request, &name)?;
+    }
     let mut context = request.context(options.dry_run);
     context.labelled = if tracked {
         managed::has_labels(&object)

@@ -291,8 +291,8 @@ pub(crate) fn warnings(
     let mut warnings = request.kind.strategy.warnings(new, old);
     for admission in server.admissions() {
         warnings.extend(admission.warnings(&request.attributes, new));
-        if is_dry_run {
-            warnings.extend(admission.dry_run_warnings(&request.attributes, new));
+        if is_dry_run && request.is_external {
+            warnings.extend(admission.dry_run_warnings(&request.user, &request.attributes, new));
         }
     }
     warnings

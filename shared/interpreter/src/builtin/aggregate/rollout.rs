@@ -90,33 +90,77 @@ pub fn conditions(
         return;
     }
     let generation = number(metadata, "generation");
+    set_condition(status, "Available", available(items), now);
+    set_condition(status, "Progressing", progressing(items, generation), now);
+}
+
+/// Sets a Deployment condition. Its times stay if it says the same as before.
+fn set_condition(
+    status: &mut Map<String, Value>,
+    type_: &str,
+    (state, reason, message): ConditionFields,
+    now: Timestamp,
+) {
     let existing = status.get("conditions").and_then(Value::as_array);
     let mut all = existing.cloned().unwrap_or_default();
-    for (type_, (condition_state, reason, message)) in [
-        ("Available", available(items)),
-        ("Progressing", progressing(items, generation)),
-    ] {
-        let index = all.iter().position(|condition| condition["type"] == type_);
-        let before = index.map(|index| &all[index]);
-        let same = |field: &str, value: &str| {
-            before.is_some_and(|before| before[field].as_str() == Some(value))
-        };
-        if same("status", condition_state) && same("reason", reason) && same("message", &message) {
-            continue;
-        }
-        let time = json!(whole_second(now));
-        let transition_time = match before {
-            Some(before) if same("status", condition_state) => before["lastTransitionTime"].clone(),
-            _ => time.clone(),
-        };
-        let condition = json!({"type": type_, "status": condition_state, "reason": reason, "message": message,
-            "lastUpdateTime": time, "lastTransitionTime": transition_time});
-        match index {
-            Some(index) => all[index] = condition,
-            None => all.push(condition),
-        }
+    let index = all.iter().position(|condition| condition["type"] == type_);
+    let before = index.map(|index| &all[index]);
+    let same = |field: &str, value: &str| {
+        before.is_some_and(|before| before[field].as_str() == Some(value))
+    };
+    if same("status", state) && same("reason", reason) && same("message", &message) {
+        return;
+    }
+    let time = json!(whole_second(now));
+    let transition_time = match before {
+        Some(before) if same("status", state) => before["lastTransitionTime"].clone(),
+        _ => time.clone(),
+    };
+    let condition = json!({"type": type_, "status": state, "reason": reason, "message": message,
+        "lastUpdateTime": time, "lastTransitionTime": transition_time});
+    match index {
+        Some(index) => all[index] = condition,
+        None => all.push(condition),
     }
     status.insert("conditions".to_owned(), all.into());
+}
+
+/// Shows a failed staged rollout in a Deployment's status, so that `kubectl rollout status` fails. The other kinds have no such status.
+pub(crate) fn mark_failed(
+    status: &mut Map<String, Value>,
+    template: &Value,
+    message: &str,
+    now: Timestamp,
+) {
+    if crate::builtin::kind(template) != Some("Deployment") {
+        return;
+    }
+    let is_progressing = |condition: &&Value| condition["type"] == "Progressing";
+    // The stored condition replaces the one that was aggregated from the members, so that its times stay.
+    let stored = template["status"]["conditions"]
+        .as_array()
+        .and_then(|all| all.iter().find(is_progressing));
+    let mut conditions = status
+        .get_mut("conditions")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten();
+    if let Some((aggregated, stored)) = conditions
+        .find(|condition| is_progressing(&&**condition))
+        .zip(stored)
+    {
+        aggregated.clone_from(stored);
+    }
+    set_condition(
+        status,
+        "Progressing",
+        ("False", "ProgressDeadlineExceeded", message.to_owned()),
+        now,
+    );
+    status.insert(
+        "observedGeneration".to_owned(),
+        template["metadata"]["generation"].clone(),
+    );
 }
 
 /// Aggregates a StatefulSet's revisions. `currentRevision` equals `updateRevision` once every member object is healthy. Until

@@ -3,6 +3,7 @@
 mod delivery;
 mod objects;
 mod scale;
+mod simulation;
 
 use std::process::ExitCode;
 
@@ -27,6 +28,8 @@ enum Benchmark {
     Delivery(delivery::Flags),
     /// Measure the initial placement of many workloads on many clusters, and the reconciles that one failed cluster causes.
     Scale(scale::Flags),
+    /// Measure a simulated loss of a region beside the initial placement, and what it delays.
+    Simulation(scale::Flags),
 }
 
 #[tokio::main]
@@ -34,6 +37,7 @@ async fn main() -> ExitCode {
     let outcome = match Flags::parse().what {
         Benchmark::Delivery(flags) => delivery::run(&flags).await,
         Benchmark::Scale(flags) => scale::run(&flags).await,
+        Benchmark::Simulation(flags) => simulation::run(&flags).await,
     };
     report_outcome("place-load", outcome)
 }

@@ -53,7 +53,7 @@ pub struct Flags {
 }
 
 /// The clusters' simulated agents, each a task that can be aborted.
-struct Agents {
+pub struct Agents {
     tasks: JoinSet<()>,
     handles: Vec<AbortHandle>,
     _stage: tokio::sync::watch::Sender<Stage>,
@@ -90,7 +90,7 @@ fn join(control_plane: &ControlPlane, flags: &Flags) -> Agents {
 }
 
 /// Waits until no resource template has been reconciled for [`IDLE_AFTER`]. Returns when the last reconcile was observed.
-async fn wait_until_idle(control_plane: &ControlPlane) -> Instant {
+pub async fn wait_until_idle(control_plane: &ControlPlane) -> Instant {
     let mut last = (Instant::now(), -1.0);
     eventually("placement becomes idle", STAGE_TIMEOUT, async || {
         let reconciles = control_plane
@@ -109,8 +109,9 @@ async fn wait_until_idle(control_plane: &ControlPlane) -> Instant {
     last.0
 }
 
-pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
-    let mut control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
+/// Starts a control plane with the clusters and the workloads, but without policies.
+pub async fn prepare(flags: &Flags, extra: &[&str]) -> Result<(ControlPlane, Agents), LoadError> {
+    let control_plane = ControlPlane::start_with(Timings::DEFAULT, extra).await;
     let agents = join(&control_plane, flags);
     let all = flags.clusters;
     eventually("all clusters are Ready", STAGE_TIMEOUT, async || {
@@ -124,6 +125,11 @@ pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
     .await;
     create(&control_plane, flags).await?;
     wait_until_idle(&control_plane).await;
+    Ok((control_plane, agents))
+}
+
+pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
+    let (mut control_plane, agents) = prepare(flags, &[]).await?;
     let empty = control_plane.process().resident();
 
     let mut missed = MissedTargets::new();
@@ -233,7 +239,7 @@ async fn create(control_plane: &ControlPlane, flags: &Flags) -> Result<(), LoadE
 
 /// Creates the policies, and waits until every workload has a scheduled binding. Counts the bindings with `limit=1` lists,
 /// because a watch would add the time to transfer megabytes of bindings while the Works are being written.
-async fn place_workloads(
+pub async fn place_workloads(
     control_plane: &ControlPlane,
     flags: &Flags,
 ) -> Result<Duration, LoadError> {

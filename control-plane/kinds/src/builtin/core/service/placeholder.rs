@@ -1,4 +1,4 @@
-//! The cluster IP of a LoadBalancer Service. Helm and Flux wait until it has one, but only the members allocate addresses. The
+//! The cluster IP of a Service. Helm and Flux wait until it has one, but only the members allocate addresses. The
 //! template therefore gets an address that is reserved for documentation, which is pruned like any other before delivery.
 
 use serde_json::{Value, json};
@@ -8,10 +8,11 @@ use crate::json::{as_str, drop_field};
 const IPV4: &str = "192.0.2.1";
 const IPV6: &str = "2001:db8::1";
 
-/// Gives a LoadBalancer Service without a cluster IP the placeholder.
+/// Gives a Service that needs but lacks a cluster IP the placeholder.
 pub fn add(service: &mut Value) {
     let spec = &service["spec"];
-    if spec["type"] == "LoadBalancer"
+    if spec.is_object()
+        && spec["type"] != "ExternalName"
         && as_str(&spec["clusterIP"]).is_empty()
         && spec["clusterIPs"].get(0).is_none()
     {

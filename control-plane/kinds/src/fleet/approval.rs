@@ -1,0 +1,180 @@
+//! RolloutApproval and ClusterRolloutApproval: requests that record an approval in a staged rollout.
+
+use std::sync::Arc;
+
+use evenkeel_api::{
+    kind::{ActionHandler, Kind, KindScope, RequestContext, Storage, Strategy as _},
+    loopback::Client,
+    status::StatusError,
+};
+use evenkeel_shared::{
+    condition,
+    field::FieldError,
+    rollout::{
+        ClusterRolloutApproval, ClusterStagedRollout, GROUP, RolloutApproval, RolloutApprovalSpec,
+        RolloutStrategy, StageApproval, StagedRollout,
+    },
+    validate,
+};
+use futures::future::BoxFuture;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::typed::Typed;
+
+/// The attempts to update a rollout that the controller writes at the same time.
+const MAX_ATTEMPTS: usize = 20;
+
+const APPROVAL: Typed<RolloutApprovalSpec> = Typed {
+    default: |_| {},
+    validate: |spec, _| validate::rollout_approval(spec),
+    warn: None,
+    status: None,
+};
+
+/// Approves the rollouts of one kind.
+#[derive(Clone, Copy)]
+struct Approver {
+    kind: &'static str,
+    rollouts: &'static str,
+}
+
+pub fn kinds() -> [Kind; 2] {
+    let kind = |kind, plural, singular, rollouts| Kind {
+        storage: Storage::Deed(Arc::new(Approver { kind, rollouts })),
+        strategy: Arc::new(APPROVAL),
+        ..Kind::new(GROUP, "v1alpha1", kind, plural, singular)
+    };
+    [
+        kind(
+            RolloutApproval::KIND,
+            "rolloutapprovals",
+            "rolloutapproval",
+            StagedRollout::KIND,
+        ),
+        Kind {
+            scope: KindScope::Cluster,
+            ..kind(
+                ClusterRolloutApproval::KIND,
+                "clusterrolloutapprovals",
+                "clusterrolloutapproval",
+                ClusterStagedRollout::KIND,
+            )
+        },
+    ]
+}
+
+impl ActionHandler for Approver {
+    fn perform(
+        &self,
+        client: Client,
+        context: RequestContext,
+        body: Value,
+    ) -> BoxFuture<'static, Result<Value, StatusError>> {
+        let this = *self;
+        Box::pin(async move {
+            let errors = APPROVAL.validate(&body);
+            if !errors.is_empty() {
+                return Err(StatusError::invalid(
+                    GROUP,
+                    this.kind,
+                    crate::json::text(&body, "/metadata/name"),
+                    &errors,
+                ));
+            }
+            let spec: RolloutApprovalSpec = decode(&body["spec"])?;
+            let mut attempts = 1;
+            while let Err(failure) = this.approve(&client, &context, &spec).await {
+                if failure.reason != "Conflict" || attempts == MAX_ATTEMPTS {
+                    return Err(failure);
+                }
+                attempts += 1;
+            }
+            Ok(body)
+        })
+    }
+}
+
+fn decode<T: DeserializeOwned>(value: &Value) -> Result<T, StatusError> {
+    T::deserialize(value).map_err(|error| StatusError::internal(error.to_string()))
+}
+
+impl Approver {
+    async fn approve(
+        self,
+        client: &Client,
+        context: &RequestContext,
+        spec: &RolloutApprovalSpec,
+    ) -> Result<(), StatusError> {
+        let table = client.server().registry().table();
+        let kind = |name| {
+            table
+                .find_kind(GROUP, name)
+                .ok_or_else(|| StatusError::internal(format!("{name} is not served")))
+        };
+        let (rollouts, namespace) = (kind(self.rollouts)?, context.namespace.as_deref());
+        let mut rollout: StagedRollout =
+            decode(&client.get(rollouts, namespace, &spec.rollout_name).await?)?;
+        let strategy: RolloutStrategy = decode(
+            &client
+                .get(
+                    kind(RolloutStrategy::KIND)?,
+                    None,
+                    &rollout.spec.strategy_name,
+                )
+                .await?,
+        )?;
+        let status = rollout.status.get_or_insert_default();
+        let gated = strategy
+            .spec
+            .stages
+            .iter()
+            .filter(|stage| stage.require_approval);
+        let gated: Vec<_> = gated.map(|stage| stage.name.as_str()).collect();
+        let is_approved = status
+            .approvals
+            .iter()
+            .any(|approval| approval.stage == spec.stage);
+        let revision = |why: &str| FieldError::invalid("spec.revision", &spec.revision.into(), why);
+        let error = if spec.revision != status.revision {
+            revision(&format!(
+                "the latest revision of {} is {}",
+                spec.rollout_name, status.revision
+            ))
+        } else if is_approved {
+            return Ok(());
+        } else if !status.is_running() {
+            let phase = status
+                .phase
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default();
+            revision(&format!("its rollout has ended in the phase {phase}"))
+        } else if gated.is_empty() {
+            let why = format!(
+                "no stage of RolloutStrategy {} requires an approval",
+                strategy.name()
+            );
+            FieldError::invalid("spec.stage", &spec.stage.as_str().into(), &why)
+        } else if !gated.contains(&spec.stage.as_str()) {
+            FieldError::not_supported("spec.stage", &spec.stage.as_str().into(), &gated)
+        } else {
+            status.approvals.push(StageApproval {
+                stage: spec.stage.clone(),
+                user: context.user.name.clone(),
+                time: Some(Time(condition::whole_second(context.now))),
+            });
+            if !context.dry_run {
+                client.replace(rollouts, namespace, json!(rollout)).await?;
+            }
+            return Ok(());
+        };
+        Err(StatusError::invalid(
+            GROUP,
+            self.kind,
+            &spec.rollout_name,
+            &[error],
+        ))
+    }
+}

@@ -1,0 +1,164 @@
+//! `rollout.evenkeel.io/v1alpha1`: strategies, the state of staged rollouts, and their snapshots.
+
+use std::sync::Arc;
+
+use evenkeel_api::kind::{Kind, KindScope};
+use evenkeel_shared::{
+    rollout::{
+        ClusterStagedRollout, DEFAULT_PROGRESS_DEADLINE, GROUP, RolloutSnapshot, RolloutStrategy,
+        RolloutStrategySpec, StagedRollout,
+    },
+    validate,
+};
+use serde_json::Value;
+
+use super::{age_column, typed::Typed};
+use crate::{
+    column::{Print, shown, wide},
+    json::{fill, items, text},
+};
+
+const STRATEGY: Typed<RolloutStrategySpec> = Typed {
+    default: |spec| {
+        fill(spec, "progressDeadline", DEFAULT_PROGRESS_DEADLINE);
+        fill(spec, "maxFailures", 0);
+        fill(spec, "onFailure", "Rollback");
+    },
+    validate: |spec, _| validate::rollout_strategy(spec),
+    warn: Some(unreachable_stages),
+    status: None,
+};
+
+fn unreachable_stages(spec: &RolloutStrategySpec) -> Vec<String> {
+    let selects_all = spec.stages.iter().position(|stage| {
+        let selector = stage.label_selector.as_ref();
+        selector.is_some_and(|selector| {
+            selector.match_labels.iter().flatten().count()
+                + selector.match_expressions.iter().flatten().count()
+                == 0
+        })
+    });
+    let warning = |first| {
+        format!("spec.stages[{first}] selects all clusters, so the stages after it get none")
+    };
+    selects_all
+        .filter(|first| first + 1 < spec.stages.len())
+        .map(warning)
+        .into_iter()
+        .collect()
+}
+
+/// Formats the clusters that are healthy with the latest revision, and all clusters, as `2/5`.
+fn progress(rollout: &Value) -> Value {
+    let clusters = items(rollout, "/status/clusters");
+    let is_done = |cluster: &&Value| {
+        ["Unchanged", "Soaking", "Scaling", "Updated"].contains(&text(cluster, "/state"))
+    };
+    format!(
+        "{}/{}",
+        clusters.iter().filter(is_done).count(),
+        clusters.len()
+    )
+    .into()
+}
+
+fn rollout_kind(kind: &'static str, plural: &'static str, singular: &'static str) -> Kind {
+    let string = |name, description, print: Print| shown(name, "string", description, print);
+    Kind {
+        columns: vec![
+            shown(
+                "Revision",
+                "integer",
+                "The latest revision.",
+                |object, _| object["status"]["revision"].clone(),
+            ),
+            string("Phase", "The phase of the latest revision.", |object, _| {
+                text(object, "/status/phase").into()
+            }),
+            string(
+                "Stage",
+                "The stage that the revision is in, waits for, or failed in.",
+                |object, _| text(object, "/status/stage").into(),
+            ),
+            string(
+                "Progress",
+                "Clusters that are healthy with the revision / all clusters.",
+                |object, _| progress(object),
+            ),
+            wide(
+                "Stable",
+                "integer",
+                "The revision to which a rollback returns.",
+                |object, _| object["status"]["stableRevision"].clone(),
+            ),
+            wide("Strategy", "string", "The RolloutStrategy.", |object, _| {
+                text(object, "/spec/strategyName").into()
+            }),
+            age_column(),
+            string(
+                "Message",
+                "What the rollout waits for, or why it failed.",
+                |object, _| text(object, "/status/message").into(),
+            ),
+        ],
+        ..Kind::new(GROUP, "v1alpha1", kind, plural, singular)
+    }
+}
+
+/// Returns the stored kinds. All but RolloutStrategy are written by the control plane alone, and need no validation.
+pub fn kinds() -> [Kind; 4] {
+    [
+        Kind {
+            scope: KindScope::Cluster,
+            columns: vec![
+                shown(
+                    "Stages",
+                    "string",
+                    "The names of the stages.",
+                    |object, _| {
+                        let names = items(object, "/spec/stages")
+                            .iter()
+                            .map(|stage| text(stage, "/name"));
+                        names.collect::<Vec<_>>().join(",").into()
+                    },
+                ),
+                shown(
+                    "On-Failure",
+                    "string",
+                    "What happens when a rollout fails.",
+                    |object, _| text(object, "/spec/onFailure").into(),
+                ),
+                age_column(),
+            ],
+            strategy: Arc::new(STRATEGY),
+            ..Kind::new(
+                GROUP,
+                "v1alpha1",
+                RolloutStrategy::KIND,
+                "rolloutstrategies",
+                "rolloutstrategy",
+            )
+        },
+        rollout_kind(StagedRollout::KIND, "stagedrollouts", "stagedrollout"),
+        Kind {
+            scope: KindScope::Cluster,
+            ..rollout_kind(
+                ClusterStagedRollout::KIND,
+                "clusterstagedrollouts",
+                "clusterstagedrollout",
+            )
+        },
+        Kind {
+            scope: KindScope::Cluster,
+            columns: vec![age_column()],
+            confidential: true,
+            ..Kind::new(
+                GROUP,
+                "v1alpha1",
+                RolloutSnapshot::KIND,
+                "rolloutsnapshots",
+                "rolloutsnapshot",
+            )
+        },
+    ]
+}

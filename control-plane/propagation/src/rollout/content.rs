@@ -1,0 +1,129 @@
+//! The content of one object in a revision, from which its Works can be rendered at any later time.
+
+use std::sync::Arc;
+
+use evenkeel_interpreter::Interpreter;
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_shared::{
+    binding::ObjectReference,
+    overrides::OverrideSpec,
+    rollout::{DIGEST_ANNOTATION, OverrideSnapshot, RolloutSnapshot, RolloutSnapshotSpec},
+    work::Work,
+};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+use crate::{overrides, overrides::Policy, work};
+
+/// A template and its override policies, as they were at one time.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Content {
+    /// The template after [`work::prune`].
+    pub object: Value,
+    pub overrides: Vec<Arc<Policy>>,
+    pub generation: i64,
+    /// Equal digests give equal manifests, apart from the replicas. It is stored, so changing it starts a revision of every template.
+    pub digest: String,
+    /// The resourceVersion of the RolloutSnapshot, by which older content is recognized.
+    pub stored_at: u64,
+}
+
+impl Content {
+    /// Returns the present content of a template.
+    pub fn of(template: &Value, interpreter: &Interpreter, overrides: &[Arc<Policy>]) -> Self {
+        let mut object = template.clone();
+        work::prune(&mut object);
+        let mut unscaled = object.clone();
+        if interpreter
+            .replicas(&object)
+            .is_ok_and(|replicas| replicas.is_some())
+        {
+            // If the script fails, the template's error says so, and no revision starts.
+            interpreter.revise_replicas(&mut unscaled, 1).ok();
+        }
+        let copies: Vec<_> = overrides.iter().map(|policy| copy_of(policy)).collect();
+        let mut first = [0; 16];
+        first.copy_from_slice(&Sha256::digest(json!([unscaled, copies]).to_string())[..16]);
+        Self {
+            object,
+            overrides: overrides.to_vec(),
+            generation: template["metadata"]["generation"]
+                .as_i64()
+                .unwrap_or_default(),
+            digest: format!("{:032x}", u128::from_be_bytes(first)),
+            stored_at: 0,
+        }
+    }
+
+    /// Reads a stored RolloutSnapshot.
+    pub fn from_snapshot(RolloutSnapshot { metadata, spec }: RolloutSnapshot) -> Self {
+        let policy = |copy: OverrideSnapshot| Policy {
+            namespace: copy.namespace,
+            name: copy.name,
+            decode_error: (!copy.error.is_empty()).then_some(copy.error),
+            spec: copy.spec,
+            limited_to: None,
+        };
+        Self {
+            object: spec.object,
+            overrides: spec
+                .overrides
+                .into_iter()
+                .map(policy)
+                .map(Arc::new)
+                .collect(),
+            generation: spec.generation,
+            digest: spec.digest,
+            stored_at: metadata
+                .resource_version
+                .and_then(|version| version.parse().ok())
+                .unwrap_or_default(),
+        }
+    }
+
+    /// Returns the RolloutSnapshot that stores this content for the rollout of `owner`.
+    pub fn to_snapshot(&self, name: &str, owner: &ObjectReference) -> RolloutSnapshot {
+        let spec = RolloutSnapshotSpec {
+            owner: owner.clone(),
+            object: self.object.clone(),
+            generation: self.generation,
+            overrides: self
+                .overrides
+                .iter()
+                .map(|policy| copy_of(policy))
+                .collect(),
+            digest: self.digest.clone(),
+        };
+        RolloutSnapshot::new(name, spec)
+    }
+
+    /// Returns the object after the overrides for a cluster, or `None` if they fail.
+    pub(super) fn overridden(&self, cluster: &ClusterView) -> Option<Value> {
+        let mut object = self.object.clone();
+        overrides::apply(&mut object, self.overrides.iter().map(Arc::as_ref), cluster).ok()?;
+        Some(object)
+    }
+
+    /// Returns whether a Work was rendered from this content.
+    pub fn is_in(&self, work: &Work) -> bool {
+        digest_in(work) == Some(&self.digest)
+    }
+}
+
+/// Returns the digest of the content from which a rollout rendered a Work.
+pub fn digest_in(work: &Work) -> Option<&String> {
+    work.metadata.annotations.as_ref()?.get(DIGEST_ANNOTATION)
+}
+
+/// Copies a policy without its selectors, which have no effect on an object that they have selected.
+fn copy_of(policy: &Policy) -> OverrideSnapshot {
+    OverrideSnapshot {
+        namespace: policy.namespace.clone(),
+        name: policy.name.clone(),
+        spec: OverrideSpec {
+            resource_selectors: Vec::new(),
+            ..policy.spec.clone()
+        },
+        error: policy.decode_error.clone().unwrap_or_default(),
+    }
+}

@@ -1,0 +1,353 @@
+//! The health of each cluster with its revision, and the clocks of its soak and of its progress deadline.
+//!
+//! 1. The deadline's clock runs while a cluster is unhealthy, and is reset only by a whole soak. Crashing now and then fails.
+//! 2. The soak's clock runs while a cluster is healthy, and is reset when it turns unhealthy. Scaling only pauses it.
+//! 3. Both stand still while the cluster's health is unknown, or while something other than the revision keeps it waiting.
+
+use std::collections::BTreeMap;
+
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_shared::{
+    rollout::{ClusterRolloutState as State, ClusterRolloutStatus, StagedRolloutStatus},
+    well_known,
+    work::Work,
+};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+use super::{
+    Draft,
+    selection::{Selector, revision_for},
+};
+use crate::{
+    binding,
+    events::TemplateEvent,
+    failover::{APPLICATION_PRODUCER, observed::ObservedState},
+    status::Delivery,
+    work,
+};
+
+/// The maximum length of a cluster's message. A StagedRollout holds one for each cluster.
+const MAX_MESSAGE_BYTES: usize = 512;
+
+/// The health of a cluster with the revision that it is to run.
+enum Health {
+    Healthy,
+    Unhealthy(String),
+    /// The health is unknown, or the revision is held back for another reason.
+    Waiting(String),
+}
+
+/// One cluster that takes part in a rollout.
+pub(super) struct Participant<'a> {
+    pub view: &'a ClusterView,
+    /// Whether the cluster is Ready and its dispatching is not suspended. Other clusters are skipped.
+    pub is_available: bool,
+    /// The seconds until the reports of a cluster that has just become Ready count.
+    pub untrusted_for: Option<i64>,
+    /// Whether the agent has applied the cluster's revision.
+    pub has_applied: bool,
+    /// Whether a dependency of the revision waits for the rollout of another workload.
+    pub is_blocked: bool,
+    /// The generation of the Work, or `None` if it is about to change.
+    generation: Option<i64>,
+    health: Health,
+}
+
+impl Participant<'_> {
+    pub fn is_healthy(&self) -> bool {
+        matches!(self.health, Health::Healthy)
+    }
+}
+
+pub(super) type Participants<'a> = BTreeMap<&'a str, Participant<'a>>;
+
+/// Returns the clusters that follow the template's own rollout, with their health.
+pub(super) fn observe<'a>(
+    selector: &Selector<'a>,
+    delivery: &Delivery,
+    now: Timestamp,
+) -> Participants<'a> {
+    let Selector {
+        snapshot, binding, ..
+    } = *selector;
+    let observed = ObservedState {
+        works: &snapshot.works,
+        fleet: snapshot.fleet,
+        recently_ready: &snapshot.recently_ready,
+        outdated: &delivery.outdated,
+        generation: selector.info.generation,
+        now,
+    };
+    let empty = StagedRolloutStatus::default();
+    let status = selector.stored.unwrap_or(&empty);
+    let participant = |name: &'a str| {
+        let view = crate::plan::find_cluster(snapshot.fleet, name)?;
+        if view.terminating || selector.follows_dependents(view) {
+            return None;
+        }
+        let revision = revision_for(status, selector.own().strategy.as_deref(), view);
+        let content = selector.content_of(status, revision);
+        let work = snapshot
+            .works
+            .get(name)
+            .filter(|work| content.is_some_and(|content| content.is_in(work)));
+        let is_suspended = binding::is_suspended(&binding.spec, name);
+        let untrusted_for = snapshot.recently_ready.remaining_seconds(name);
+        let awaited = selector.awaited_dependency(status, revision, name);
+        let waiting = |why: &str| Health::Waiting(why.to_owned());
+        let health = if !view.ready {
+            waiting("the cluster is not Ready")
+        } else if is_suspended {
+            waiting("dispatching is suspended")
+        } else if untrusted_for.is_some() {
+            waiting("the cluster's reports may be out of date")
+        } else if delivery.held.contains(name) {
+            waiting("a quota holds the revision back")
+        } else if let Some((dependency, work)) = awaited {
+            let object = format!(
+                "{} {}",
+                dependency.reference.kind, dependency.reference.name
+            );
+            match work {
+                None if dependency.is_shared => waiting(&format!(
+                    "{object} follows the rollout of another workload too"
+                )),
+                _ => Health::Unhealthy(format!("{object}: {}", why_unhealthy(work))),
+            }
+        } else if let Some(error) = delivery.errors.get(name) {
+            Health::Unhealthy(error.clone())
+        } else if work.is_some()
+            && (observed.is_rolled_out(name) || observed.is_applied_without_status(name))
+        {
+            Health::Healthy
+        } else {
+            Health::Unhealthy(why_unhealthy(work))
+        };
+        let participant = Participant {
+            view,
+            is_available: view.ready && !is_suspended,
+            untrusted_for,
+            is_blocked: awaited
+                .is_some_and(|(dependency, work)| dependency.is_shared && work.is_none()),
+            has_applied: awaited.is_none() && work.is_some_and(Work::is_applied),
+            generation: work
+                .filter(|_| !delivery.outdated.contains(name))
+                .and_then(|work| work.metadata.generation),
+            health,
+        };
+        Some((name, participant))
+    };
+    work::desired_clusters(&binding.spec)
+        .into_iter()
+        .filter_map(participant)
+        .collect()
+}
+
+/// Returns why a Work is not healthy, in the member's words if it has any. `work` is `None` if it lacks the revision.
+fn why_unhealthy(work: Option<&Work>) -> String {
+    let Some((work, applied)) =
+        work.and_then(|work| Some((work, work.current_condition(well_known::APPLIED)?)))
+    else {
+        return "the agent has not applied the revision".to_owned();
+    };
+    let degraded = work
+        .current_condition(well_known::DEGRADED)
+        .filter(|degraded| degraded.status == "True");
+    let failed = (applied.status != "True")
+        .then_some(applied)
+        .or(work.current_condition(well_known::INTERPRETED));
+    failed.or(degraded).map_or_else(
+        || "the revision is applied, but not healthy".to_owned(),
+        |cause| cause.message.clone(),
+    )
+}
+
+/// Adds and removes the clusters of a rollout, and advances their clocks.
+pub(super) fn update_clusters(
+    draft: &mut Draft,
+    selector: &Selector<'_>,
+    participants: &Participants<'_>,
+) {
+    let before = draft.status.clone();
+    let strategy = selector.own().strategy.as_deref();
+    let mut clusters = Vec::with_capacity(participants.len());
+    for (&name, participant) in participants {
+        let mut cluster = before.cluster(name).cloned().unwrap_or_else(|| {
+            let revision = revision_for(&before, strategy, participant.view);
+            let state = match (revision == before.revision, before.is_running()) {
+                (true, true) => State::Updating,
+                (true, false) => State::Updated,
+                (false, _) => State::Pending,
+            };
+            ClusterRolloutStatus {
+                name: name.to_owned(),
+                revision,
+                state: Some(state),
+                ..ClusterRolloutStatus::default()
+            }
+        });
+        if participant.has_applied {
+            cluster.previous_revision = None;
+        }
+        if let Some(strategy) = strategy {
+            let stage = strategy.stage_of(participant.view);
+            cluster.stage.clone_from(&stage.name);
+            // After a rollout has ended, only the clusters that catch up are watched, and they need no soak.
+            let soak = if before.is_running() { stage.soak } else { 0 };
+            let is_watched = match cluster.state {
+                Some(State::Pending | State::Unchanged) => false,
+                Some(State::Updated) => before.is_running(),
+                _ => cluster.revision == before.revision,
+            };
+            if is_watched {
+                let left = advance_clocks(
+                    &mut cluster,
+                    participant,
+                    soak,
+                    strategy.progress_deadline,
+                    draft.now,
+                );
+                draft.requeue_within(left.into_iter().chain(participant.untrusted_for).min());
+            }
+        }
+        clusters.push(cluster);
+    }
+    // A failure must count even if application failover takes the cluster out of the placement before the deadline.
+    for left in before
+        .clusters
+        .iter()
+        .filter(|one| !participants.contains_key(one.name.as_str()))
+    {
+        let mut tasks = selector.binding.spec.graceful_eviction_tasks.iter();
+        let is_evicted = tasks
+            .any(|task| task.from_cluster == left.name && task.producer == APPLICATION_PRODUCER);
+        let has_failed = match left.state {
+            Some(State::Failed) => true,
+            Some(State::Pending | State::Unchanged) => false,
+            _ => is_evicted,
+        };
+        if has_failed && before.is_running() {
+            clusters.push(ClusterRolloutStatus {
+                state: Some(State::Failed),
+                since: None,
+                ..left.clone()
+            });
+        }
+    }
+    clusters.sort_by(|a, b| a.name.cmp(&b.name));
+    for cluster in clusters
+        .iter()
+        .filter(|one| one.state == Some(State::Failed))
+    {
+        if before
+            .cluster(&cluster.name)
+            .is_none_or(|known| known.state != cluster.state)
+        {
+            let ClusterRolloutStatus {
+                name,
+                stage,
+                revision,
+                message,
+                ..
+            } = cluster;
+            let message = format!(
+                "Revision {revision} is not healthy in cluster {name} of stage {stage}: {message}"
+            );
+            draft.record(
+                TemplateEvent::warning("RolloutClusterFailed", &message),
+                name,
+            );
+        }
+    }
+    draft.status.clusters = clusters;
+}
+
+/// Returns the seconds for which the clock of a cluster's state has run since it last started.
+fn elapsed(cluster: &ClusterRolloutStatus, now: Timestamp) -> i64 {
+    cluster.since.as_ref().map_or(0, |since| {
+        now.as_second().saturating_sub(since.0.as_second()).max(0)
+    })
+}
+
+/// Stops the clock of a cluster's state, and keeps its time.
+fn stop_clock(cluster: &mut ClusterRolloutStatus, now: Timestamp) {
+    let elapsed = elapsed(cluster, now);
+    cluster.since = None;
+    let total = match cluster.state {
+        Some(State::Updating) => &mut cluster.unhealthy_seconds,
+        Some(State::Soaking) => &mut cluster.healthy_seconds,
+        _ => return,
+    };
+    *total = Some(total.unwrap_or(0).saturating_add(elapsed)).filter(|total| *total > 0);
+}
+
+/// Moves a cluster to the state that its health calls for. Returns the seconds until its soak or its deadline ends.
+fn advance_clocks(
+    cluster: &mut ClusterRolloutStatus,
+    participant: &Participant<'_>,
+    soak: i64,
+    deadline: i64,
+    now: Timestamp,
+) -> Option<i64> {
+    let state = cluster.state.clone().unwrap_or(State::Updating);
+    let (next, message) = match (&participant.health, &state) {
+        (Health::Waiting(_), State::Failed | State::Updated) => return None,
+        (Health::Waiting(why), _) => {
+            stop_clock(cluster, now);
+            cluster.message.clone_from(why);
+            return None;
+        }
+        (Health::Healthy, State::Updated) => (State::Updated, ""),
+        (Health::Healthy, _) => (State::Soaking, ""),
+        (Health::Unhealthy(why), State::Soaking | State::Updated)
+            if participant.generation != cluster.healthy_generation =>
+        {
+            (State::Scaling, why.as_str())
+        }
+        (Health::Unhealthy(why), State::Soaking | State::Updated) => {
+            (State::Updating, why.as_str())
+        }
+        (Health::Unhealthy(why), _) => (state.clone(), why.as_str()),
+    };
+    message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)].clone_into(&mut cluster.message);
+    if next != state {
+        stop_clock(cluster, now);
+    }
+    match next {
+        State::Soaking | State::Updated => cluster.healthy_generation = participant.generation,
+        State::Updating | State::Failed => {
+            (cluster.healthy_seconds, cluster.healthy_generation) = (None, None);
+        }
+        _ => {}
+    }
+    cluster.state = Some(next.clone());
+    let (limit, earlier, end) = match next {
+        State::Soaking => (soak, cluster.healthy_seconds, State::Updated),
+        State::Updating => (deadline, cluster.unhealthy_seconds, State::Failed),
+        State::Scaling => (deadline, None, State::Failed),
+        _ => return None,
+    };
+    // A time in the future means that the clock was set back.
+    cluster.since = Some(Time(
+        cluster.since.as_ref().map_or(now, |since| since.0.min(now)),
+    ));
+    let left = limit
+        .saturating_sub(earlier.unwrap_or(0))
+        .saturating_sub(elapsed(cluster, now));
+    if left > 0 {
+        return Some(left);
+    }
+    stop_clock(cluster, now);
+    if end == State::Updated {
+        cluster.unhealthy_seconds = None;
+    }
+    cluster.state = Some(end);
+    None
+}
+
+/// Returns when the soak of a cluster ends, if its clock is running.
+pub(super) fn soak_end(cluster: &ClusterRolloutStatus, soak: i64) -> Option<Timestamp> {
+    let left = soak.saturating_sub(cluster.healthy_seconds.unwrap_or(0));
+    Timestamp::from_second(cluster.since.as_ref()?.0.as_second().saturating_add(left)).ok()
+}

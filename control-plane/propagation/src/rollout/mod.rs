@@ -1,0 +1,332 @@
+//! Staged rollouts: decides which revision of a template each cluster runs. See docs/concepts/rollouts.md.
+//!
+//! A revision is one state of a template, its override policies and its dependencies, without the template's replicas. A
+//! StagedRollout records the revision of each cluster, and RolloutSnapshots hold the content.
+//!
+//! - [`strategy`], [`content`]: the decoded RolloutStrategy and RolloutSnapshot
+//! - [`selection`]: the content from which each cluster's Work is rendered
+//! - `revisions`: starts a revision when something changes, and drops those that are no longer in use
+//! - `health`: the health of a cluster with its revision, and the clocks of its soak and its deadline
+//! - `stages`: opens and passes the stages, and pauses or rolls back
+//!
+//! The rules:
+//!
+//! 1. Works are rendered from the stored StagedRollout only. A crash between two writes therefore gives no cluster a revision early.
+//! 2. The first revision of a template goes to all clusters at once, because there is nothing to return to.
+//! 3. A cluster that joins the placement gets the latest revision if its stage has passed, and else the stable one.
+//! 4. A dependency follows the rollouts of the workloads that use it in a cluster. If those disagree, the oldest content wins.
+//! 5. A workload gets a new revision in a cluster once that revision's dependencies are applied there.
+
+pub mod content;
+mod health;
+mod revisions;
+pub mod selection;
+mod stages;
+pub mod strategy;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use evenkeel_shared::{
+    binding::ResourceBinding,
+    placement::Placement,
+    rollout::{
+        RevisionObject, RolloutPhase, RolloutSnapshot, StagedRollout, StagedRolloutSpec,
+        StagedRolloutStatus,
+    },
+    work::Work,
+};
+use jiff::Timestamp;
+
+use self::{content::Content, selection::Selector, strategy::Strategy};
+use crate::{
+    binding,
+    events::TemplateEvent,
+    plan::{Action, PlannedAction, Snapshot, step},
+    status::Delivery,
+    template::TemplateInfo,
+};
+
+/// A template's StagedRollout, with the objects that it refers to.
+#[derive(Clone, Debug, Default)]
+pub struct Rollout {
+    pub stored: Option<StagedRollout>,
+    /// The strategy that the template's binding names, if it exists.
+    pub strategy: Option<Arc<Strategy>>,
+    /// The template's RolloutSnapshots, by name.
+    pub snapshots: BTreeMap<String, Content>,
+}
+
+/// A workload whose rollout includes the template as a dependency.
+#[derive(Clone, Debug, Default)]
+pub struct Dependent {
+    pub rollout: Rollout,
+    /// The clusters that have the workload.
+    pub clusters: BTreeSet<String>,
+    /// The workload's placement, which says where failover may take it.
+    pub placement: Option<Placement>,
+    /// Whether the template is deleted, and only earlier revisions of the workload name it.
+    pub has_dropped: bool,
+}
+
+/// An object that the template references.
+#[derive(Clone, Debug, Default)]
+pub struct Dependency {
+    pub reference: RevisionObject,
+    /// Its present content, or `None` if it does not exist.
+    pub content: Option<Content>,
+    /// Its Works by cluster. They are needed only while [`Rollout::is_in_motion`].
+    pub works: BTreeMap<String, Work>,
+    /// Whether the rollout of another workload includes it too.
+    pub is_shared: bool,
+}
+
+/// What the planner reads about rollouts for one template.
+#[derive(Clone, Debug, Default)]
+pub struct RolloutInputs {
+    pub own: Rollout,
+    pub dependencies: Vec<Dependency>,
+    pub dependents: Vec<Dependent>,
+}
+
+impl RolloutInputs {
+    /// Returns whether the Work of a deleted template stays in a cluster, because a workload may still run or return to a revision
+    /// that needs it. Kustomize and Helm delete a ConfigMap together with the change that replaces it.
+    pub fn keeps_deleted(&self, cluster: &str) -> bool {
+        self.dependents
+            .iter()
+            .any(|dependent| dependent.has_dropped && dependent.clusters.contains(cluster))
+    }
+}
+
+impl Rollout {
+    /// Returns the stored status, unless it belongs to a deleted template of the same name.
+    pub fn status_of(&self, uid: &str) -> Option<&StagedRolloutStatus> {
+        let stored = self
+            .stored
+            .as_ref()
+            .filter(|stored| stored.spec.resource.uid == uid);
+        stored?.status.as_ref()
+    }
+
+    /// Returns the template's content in the stable revision.
+    pub fn stable_content(&self, uid: &str) -> Option<&Content> {
+        let status = self.status_of(uid)?;
+        self.snapshots
+            .get(&status.objects(status.stable_revision).first()?.snapshot)
+    }
+
+    /// Returns the template's content in each revision that is in use.
+    pub fn contents(&self, uid: &str) -> impl Iterator<Item = &Content> {
+        let revisions = self
+            .status_of(uid)
+            .into_iter()
+            .flat_map(|status| &status.revisions);
+        revisions.filter_map(|revision| self.snapshots.get(&revision.objects.first()?.snapshot))
+    }
+
+    /// Returns whether a cluster may be waiting for a dependency.
+    pub fn is_in_motion(&self) -> bool {
+        let status = self
+            .stored
+            .as_ref()
+            .and_then(|stored| stored.status.as_ref());
+        status.is_some_and(|status| {
+            status.is_running()
+                || status
+                    .clusters
+                    .iter()
+                    .any(|one| one.previous_revision.is_some())
+        })
+    }
+}
+
+/// Returns whether changes of a kind can be staged. A Job cannot change, and a volume cannot shrink again.
+pub fn is_staged_kind(api_version: &str, kind: &str) -> bool {
+    (api_version, kind) != ("batch/v1", "Job") && !crate::template::is_volume(api_version, kind)
+}
+
+/// Returns the name of the strategy that applies to a binding.
+pub fn strategy_name(binding: &ResourceBinding) -> Option<&str> {
+    let resource = &binding.spec.resource;
+    binding::rollout_strategy(binding)
+        .filter(|_| is_staged_kind(&resource.api_version, &resource.kind))
+}
+
+/// The reasons of the Events of rollouts.
+pub const EVENT_REASONS: [&str; 10] = [
+    "RolloutStarted",
+    "RolloutUnstaged",
+    "RolloutAwaitingApproval",
+    "RolloutStageStarted",
+    "RolloutStagePassed",
+    "RolloutClusterFailed",
+    "RolloutPaused",
+    "RolloutResumed",
+    "RolloutRolledBack",
+    "RolloutSucceeded",
+];
+
+/// A step of a rollout, which is recorded once the StagedRollout is written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RolloutEvent {
+    pub event: TemplateEvent,
+    /// Distinguishes the Event from others of the same reason.
+    pub key: String,
+}
+
+/// The next state of a template's rollout.
+#[derive(Default)]
+pub(crate) struct RolloutPlan {
+    pub steps: Vec<PlannedAction>,
+    pub events: Vec<RolloutEvent>,
+    /// The seconds until a soak or a deadline ends.
+    pub requeue_after: Option<i64>,
+    /// Whether the latest revision has yet to pass a stage.
+    pub is_unfinished: bool,
+    /// Why the latest revision failed.
+    pub failure: Option<String>,
+}
+
+/// The status of a rollout while it is being advanced.
+struct Draft {
+    status: StagedRolloutStatus,
+    events: Vec<RolloutEvent>,
+    requeue_after: Option<i64>,
+    now: Timestamp,
+}
+
+impl Draft {
+    /// Records an event about the latest revision. `subject` is the stage or the cluster that it is about.
+    fn record(&mut self, event: TemplateEvent, subject: &str) {
+        debug_assert!(EVENT_REASONS.contains(&event.reason));
+        let key = format!("{}/{}/{subject}", event.reason, self.status.revision);
+        self.events.push(RolloutEvent { event, key });
+    }
+
+    fn requeue_within(&mut self, seconds: Option<i64>) {
+        self.requeue_after = self.requeue_after.into_iter().chain(seconds).min();
+    }
+}
+
+/// Plans the next write of a template's StagedRollout. `delivery` is the result of rendering the Works from the stored one.
+pub(crate) fn plan(
+    snapshot: &Snapshot<'_>,
+    (template, info): (&serde_json::Value, &TemplateInfo),
+    binding: &ResourceBinding,
+    delivery: &Delivery,
+    now: Timestamp,
+) -> RolloutPlan {
+    let own = &snapshot.rollout.own;
+    let before = own.status_of(&info.uid);
+    let is_name_free = before.is_some() || own.stored.is_none();
+    let Some(strategy_name) = strategy_name(binding).filter(|_| is_name_free) else {
+        return RolloutPlan::default();
+    };
+    let selector = Selector::new(snapshot, template, info, binding);
+    let mut draft = Draft {
+        status: before.cloned().unwrap_or_default(),
+        events: Vec::new(),
+        requeue_after: None,
+        now: evenkeel_shared::condition::whole_second(now),
+    };
+    let clusters = health::observe(&selector, delivery, now);
+    health::update_clusters(&mut draft, &selector, &clusters);
+    // Without its script, a template's replicas cannot be told from the rest of it.
+    let snapshots = match info.error {
+        None => revisions::update(&mut draft, &selector),
+        Some(_) => Vec::new(),
+    };
+    stages::advance(&mut draft, &selector, strategy_name, &clusters);
+    revisions::drop_unused(&mut draft.status);
+
+    let Draft {
+        status,
+        events,
+        requeue_after,
+        ..
+    } = draft;
+    let has_succeeded =
+        |status: &StagedRolloutStatus| status.phase == Some(RolloutPhase::Succeeded);
+    // The template shows a failure only once it is stored, so that the Warning header on reads of the template has it too.
+    let is_failure_stored =
+        before.is_some_and(|before| before.has_failed() && before.revision == status.revision);
+    let mut plan = RolloutPlan {
+        steps: Vec::new(),
+        events,
+        requeue_after,
+        is_unfinished: !(has_succeeded(&status) && before.is_none_or(has_succeeded)),
+        failure: (is_failure_stored && status.has_failed()).then(|| status.message.clone()),
+    };
+    let spec = StagedRolloutSpec {
+        resource: binding.spec.resource.clone(),
+        strategy_name: strategy_name.to_owned(),
+    };
+    if status.revision == 0 {
+        return RolloutPlan::default();
+    }
+    if before != Some(&status) || own.stored.as_ref().is_none_or(|stored| stored.spec != spec) {
+        let mut rollout = own
+            .stored
+            .clone()
+            .unwrap_or_else(|| StagedRollout::new(binding.name(), spec.clone()));
+        rollout
+            .metadata
+            .namespace
+            .clone_from(&binding.metadata.namespace);
+        (rollout.spec, rollout.status) = (spec, Some(status));
+        plan.steps.push(write_rollout(rollout, snapshots));
+    }
+    plan
+}
+
+fn write_rollout(rollout: StagedRollout, snapshots: Vec<RolloutSnapshot>) -> PlannedAction {
+    step(
+        Action::WriteRollout { rollout, snapshots },
+        "the rollout has moved on",
+    )
+}
+
+/// Returns the deletion of a StagedRollout that is no longer needed, or of the RolloutSnapshots that it does not refer to.
+/// `planned` are the other steps of the plan.
+pub(crate) fn clean_up(snapshot: &Snapshot<'_>, planned: &[PlannedAction]) -> Vec<PlannedAction> {
+    let own = &snapshot.rollout.own;
+    if let Some(stored) = &own.stored {
+        let is_own = snapshot.template.is_some_and(|template| {
+            template["metadata"]["uid"] == stored.spec.resource.uid.as_str()
+        });
+        // A binding that was deleted comes back while a policy claims the template, and must find its revisions.
+        let is_wanted = snapshot
+            .claim
+            .as_ref()
+            .is_some_and(|claim| claim.rollout_strategy.is_some())
+            || snapshot.binding.as_ref().and_then(strategy_name).is_some();
+        if !is_own || !is_wanted {
+            return vec![step(
+                Action::DeleteRollout,
+                "the template is gone, or has no strategy",
+            )];
+        }
+    }
+    if planned
+        .iter()
+        .any(|one| matches!(one.action, Action::WriteRollout { .. }))
+    {
+        return Vec::new();
+    }
+    let revisions = own
+        .stored
+        .iter()
+        .flat_map(|stored| &stored.status)
+        .flat_map(|status| &status.revisions);
+    let used: BTreeSet<_> = revisions
+        .flat_map(|revision| &revision.objects)
+        .map(|object| &object.snapshot)
+        .collect();
+    let unused = own.snapshots.keys().filter(|name| !used.contains(name));
+    unused
+        .map(|name| step(Action::DeleteSnapshot(name.clone()), "no revision uses it"))
+        .collect()
+}

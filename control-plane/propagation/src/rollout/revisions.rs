@@ -1,0 +1,265 @@
+//! Starts a revision when a template, its overrides or its dependencies change, and drops the revisions that nothing uses.
+
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_shared::{
+    names,
+    rollout::{
+        ClusterRolloutState as State, ClusterRolloutStatus, Revision, RevisionObject, RolloutPhase,
+        RolloutSnapshot, StagedRolloutStatus,
+    },
+};
+
+use super::{Draft, content::Content, selection::Selector};
+use crate::{
+    events::TemplateEvent, plan::find_cluster, status::join_truncated, work, work::Renderer,
+};
+
+/// An object of the template's present state. Its content is `None` if it does not exist.
+type Present<'a> = (&'a RevisionObject, Option<&'a Content>);
+
+/// Compares the present state of a template with its stored revisions.
+struct Comparison<'a> {
+    selector: &'a Selector<'a>,
+    /// The template, followed by its dependencies.
+    present: Vec<Present<'a>>,
+    /// The RolloutSnapshots that have to be written.
+    snapshots: Vec<RolloutSnapshot>,
+}
+
+/// Starts a revision if the present state differs from the latest one. Returns the RolloutSnapshots that the status needs.
+pub(super) fn update(draft: &mut Draft, selector: &Selector<'_>) -> Vec<RolloutSnapshot> {
+    let dependencies = selector.snapshot.rollout.dependencies.iter();
+    let dependencies = dependencies.map(|one| (&one.reference, one.content.as_ref()));
+    let mut comparison = Comparison {
+        selector,
+        present: [(&selector.reference, selector.latest.as_ref())]
+            .into_iter()
+            .chain(dependencies)
+            .collect(),
+        snapshots: Vec::new(),
+    };
+    let changed = comparison.differences(draft.status.objects(draft.status.revision));
+    if !changed.is_empty() {
+        comparison.start(draft, changed);
+    }
+    comparison.add_created_dependencies(&mut draft.status);
+    comparison.snapshots
+}
+
+impl Comparison<'_> {
+    fn content_in(
+        &self,
+        objects: &[RevisionObject],
+        reference: &RevisionObject,
+    ) -> Option<&Content> {
+        let object = objects
+            .iter()
+            .find(|object| object.is_same_object(reference))?;
+        self.selector.own().snapshots.get(&object.snapshot)
+    }
+
+    /// Returns the present objects that a revision has with another content. A dependency that is created or deleted is no change,
+    /// because neither can be staged.
+    fn differences(&self, objects: &[RevisionObject]) -> Vec<String> {
+        let differs = |(index, (reference, present)): &(usize, &Present<'_>)| match self
+            .content_in(objects, reference)
+            .zip(*present)
+        {
+            Some((stored, present)) => stored.digest != present.digest,
+            None => *index == 0,
+        };
+        let changed = self.present.iter().enumerate().filter(differs);
+        changed
+            .map(|(_, (reference, _))| format!("{} {}", reference.kind, reference.name))
+            .collect()
+    }
+
+    /// Returns the name of a RolloutSnapshot with this content, and plans one if the rollout has none.
+    fn snapshot_of(
+        &mut self,
+        status: &StagedRolloutStatus,
+        reference: &RevisionObject,
+        content: &Content,
+    ) -> String {
+        let stored = &self.selector.own().snapshots;
+        let mut objects = status
+            .revisions
+            .iter()
+            .flat_map(|revision| &revision.objects);
+        let has_content = |name: &String| {
+            stored
+                .get(name)
+                .is_some_and(|stored| stored.digest == content.digest)
+        };
+        if let Some(object) =
+            objects.find(|object| object.is_same_object(reference) && has_content(&object.snapshot))
+        {
+            return object.snapshot.clone();
+        }
+        // The name must not derive from the content, because those who read a StagedRollout may not be allowed to read Secrets.
+        let RevisionObject {
+            group,
+            kind,
+            namespace,
+            name,
+            ..
+        } = reference;
+        let object = names::fnv1a_64(format!("{group}/{kind}/{namespace}/{name}").as_bytes());
+        let owner = &self.selector.binding.spec.resource;
+        let name = format!(
+            "{}-{}-{object:016x}",
+            names::sanitized(&owner.uid),
+            status.revision
+        );
+        if self.snapshots.iter().all(|planned| planned.name() != name) {
+            self.snapshots.push(content.to_snapshot(&name, owner));
+        }
+        name
+    }
+
+    /// Adds the dependencies that were created after a revision to that revision, so that their next change can be rolled back.
+    fn add_created_dependencies(&mut self, status: &mut StagedRolloutStatus) {
+        for (reference, content) in self.present.clone().into_iter().skip(1) {
+            let Some(content) = content else { continue };
+            for index in 0..status.revisions.len() {
+                let Revision { number, objects } = &status.revisions[index];
+                let position = objects
+                    .iter()
+                    .position(|object| object.is_same_object(reference));
+                // A label selector may have begun to select the object, which changes no template.
+                let is_missing = position.map_or(*number == status.revision, |at| {
+                    objects[at].snapshot.is_empty()
+                });
+                if is_missing {
+                    let snapshot = self.snapshot_of(status, reference, content);
+                    let objects = &mut status.revisions[index].objects;
+                    objects.retain(|object| !object.is_same_object(reference));
+                    objects.push(RevisionObject {
+                        snapshot,
+                        ..reference.clone()
+                    });
+                }
+            }
+        }
+    }
+
+    /// Starts the next revision, which supersedes a running one. `changed` names the objects that differ from the last.
+    fn start(&mut self, draft: &mut Draft, changed: Vec<String>) {
+        let status = &mut draft.status;
+        let is_first = status.revision == 0;
+        let is_stable = is_first
+            || self
+                .differences(status.objects(status.stable_revision))
+                .is_empty();
+        let superseded = status.is_running().then_some(status.revision);
+        status.revision += 1;
+        let mut objects = Vec::new();
+        for (reference, content) in self.present.clone() {
+            let snapshot = content.map(|content| self.snapshot_of(status, reference, content));
+            objects.push(RevisionObject {
+                snapshot: snapshot.unwrap_or_default(),
+                ..reference.clone()
+            });
+        }
+        let (number, stable) = (status.revision, status.stable_revision);
+        status.revisions.push(Revision { number, objects });
+        status.stages.clear();
+        status.approvals.clear();
+        status.stage.clear();
+        let stable_objects = status.objects(stable).to_vec();
+        for cluster in &mut status.clusters {
+            let view = find_cluster(self.selector.snapshot.fleet, &cluster.name);
+            // A cluster on a superseded revision has to prove the new one, even if that changes nothing there.
+            let is_unchanged = cluster.revision == stable
+                && view.is_some_and(|view| self.renders_alike(&stable_objects, view));
+            let (state, revision) = match (is_stable, is_unchanged) {
+                (_, true) => (State::Unchanged, number),
+                (true, false) => (State::Updated, number),
+                (false, false) => (State::Pending, cluster.revision),
+            };
+            *cluster = ClusterRolloutStatus {
+                name: std::mem::take(&mut cluster.name),
+                stage: std::mem::take(&mut cluster.stage),
+                previous_revision: cluster
+                    .previous_revision
+                    .filter(|_| state == State::Pending),
+                revision,
+                state: Some(state),
+                ..ClusterRolloutStatus::default()
+            };
+        }
+        let message = if is_stable {
+            (status.phase, status.stable_revision) = (Some(RolloutPhase::Succeeded), number);
+            if is_first {
+                let is_earlier = |work| {
+                    work::template_generation(work)
+                        .is_some_and(|generation| generation < self.selector.info.generation)
+                };
+                if self.selector.snapshot.works.values().any(is_earlier) {
+                    let why = "The template changed before its policy's strategy took effect, so all clusters get that change at once.";
+                    draft.record(TemplateEvent::warning("RolloutUnstaged", why), "");
+                }
+                return;
+            }
+            format!(
+                "Revision {number} equals the stable revision {stable}, so all clusters get it at once."
+            )
+        } else {
+            status.phase = Some(RolloutPhase::Progressing);
+            let supersedes =
+                superseded.map(|earlier| format!(" It supersedes revision {earlier}."));
+            format!(
+                "Revision {number} changes {}.{}",
+                join_truncated(changed),
+                supersedes.unwrap_or_default()
+            )
+        };
+        draft.record(TemplateEvent::normal("RolloutStarted", &message), "");
+    }
+
+    /// Returns whether a cluster would get the same manifests from a revision and from the present state.
+    fn renders_alike(&self, objects: &[RevisionObject], cluster: &ClusterView) -> bool {
+        let Selector {
+            snapshot,
+            template,
+            info,
+            binding,
+            ..
+        } = self.selector;
+        self.present
+            .iter()
+            .enumerate()
+            .all(|(index, (reference, present))| {
+                let Some((stored, present)) = self.content_in(objects, reference).zip(*present)
+                else {
+                    return index > 0;
+                };
+                if stored.digest == present.digest {
+                    return true;
+                }
+                let (before, after) = if index == 0 {
+                    let renderer =
+                        Renderer::new(template, info, &snapshot.interpreter, &snapshot.overrides);
+                    let earlier = renderer.for_content(stored).ok();
+                    (
+                        earlier.and_then(|earlier| earlier.overridden(binding, cluster)),
+                        renderer.overridden(binding, cluster),
+                    )
+                } else {
+                    (stored.overridden(cluster), present.overridden(cluster))
+                };
+                before.is_some() && before == after
+            })
+    }
+}
+
+/// Drops the revisions that are neither the latest, nor the stable one, nor in a cluster.
+pub(super) fn drop_unused(status: &mut StagedRolloutStatus) {
+    let (clusters, kept) = (&status.clusters, [status.revision, status.stable_revision]);
+    status.revisions.retain(|Revision { number, .. }| {
+        kept.contains(number)
+            || clusters
+                .iter()
+                .any(|one| one.revision == *number || one.previous_revision == Some(*number))
+    });
+}

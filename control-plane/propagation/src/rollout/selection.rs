@@ -1,0 +1,240 @@
+//! Selects the content from which a cluster's Work is rendered, according to the stored rollouts.
+
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_shared::{
+    binding::ResourceBinding,
+    rollout::{RevisionObject, RolloutPhase, StagedRolloutStatus},
+    work::Work,
+};
+use serde_json::Value;
+
+use super::{Dependency, Dependent, Rollout, content::Content, strategy::Strategy, strategy_name};
+use crate::{
+    namespaces::is_placed_in,
+    plan::Snapshot,
+    template::{TemplateInfo, group_of},
+};
+
+/// What a cluster's Work is rendered from.
+#[derive(Clone, Copy, Debug)]
+pub enum Selection<'a> {
+    /// No rollout concerns the cluster, so it gets the template as it is.
+    Unstaged,
+    /// The cluster's revision has the template as it is.
+    Latest(&'a Content),
+    /// The cluster's revision has an earlier state of the template.
+    Earlier(&'a Content),
+    /// The rollout is not stored yet. An existing Work stays as it is.
+    Undecided(&'a Content),
+    /// The RolloutSnapshot of the cluster's revision is gone.
+    Missing,
+}
+
+/// Answers questions about the revisions of one template.
+pub struct Selector<'a> {
+    pub(super) snapshot: &'a Snapshot<'a>,
+    pub(super) template: &'a Value,
+    pub(super) info: &'a TemplateInfo,
+    pub(super) binding: &'a ResourceBinding,
+    /// The stored status of the template's own rollout, if it has a strategy.
+    pub(super) stored: Option<&'a StagedRolloutStatus>,
+    /// The template's present content, if any rollout concerns it.
+    pub(super) latest: Option<Content>,
+    pub(super) reference: RevisionObject,
+}
+
+/// Returns the revision that a cluster is to run.
+pub(super) fn revision_for(
+    status: &StagedRolloutStatus,
+    strategy: Option<&Strategy>,
+    cluster: &ClusterView,
+) -> i64 {
+    match status.cluster(&cluster.name) {
+        Some(known) => known.revision,
+        None if status.phase == Some(RolloutPhase::Progressing)
+            && strategy
+                .is_some_and(|strategy| status.has_passed(&strategy.stage_of(cluster).name)) =>
+        {
+            status.revision
+        }
+        None => status.stable_revision,
+    }
+}
+
+impl<'a> Selector<'a> {
+    pub fn new(
+        snapshot: &'a Snapshot<'a>,
+        template: &'a Value,
+        info: &'a TemplateInfo,
+        binding: &'a ResourceBinding,
+    ) -> Self {
+        let has_strategy = strategy_name(binding).is_some();
+        let is_staged = has_strategy || !snapshot.rollout.dependents.is_empty();
+        Self {
+            snapshot,
+            template,
+            info,
+            binding,
+            stored: snapshot
+                .rollout
+                .own
+                .status_of(&info.uid)
+                .filter(|_| has_strategy),
+            latest: is_staged
+                .then(|| Content::of(template, &snapshot.interpreter, &snapshot.overrides)),
+            reference: RevisionObject {
+                group: group_of(&info.api_version).to_owned(),
+                kind: info.kind.clone(),
+                namespace: info.namespace.clone(),
+                name: info.name.clone(),
+                snapshot: String::new(),
+            },
+        }
+    }
+
+    pub(super) fn own(&self) -> &'a Rollout {
+        &self.snapshot.rollout.own
+    }
+
+    /// Returns whether the template's rollout has returned its clusters to the stable revision.
+    pub fn is_rolled_back(&self) -> bool {
+        self.stored
+            .is_some_and(|status| status.phase == Some(RolloutPhase::RolledBack))
+    }
+
+    /// Returns whether the template's own rollout keeps its latest revision from a cluster.
+    pub fn is_behind(&self, cluster: &str) -> bool {
+        self.stored.is_some_and(|status| {
+            status
+                .cluster(cluster)
+                .is_some_and(|one| one.revision != status.revision)
+        })
+    }
+
+    pub fn select(&self, cluster: &ClusterView) -> Selection<'_> {
+        let Some(latest) = &self.latest else {
+            return Selection::Unstaged;
+        };
+        let content = match (self.for_dependents(cluster), self.stored) {
+            (Some(content), _) => content,
+            (None, Some(status)) => {
+                self.content_of(status, self.effective_revision(status, cluster))
+            }
+            (None, None) if strategy_name(self.binding).is_some() => {
+                return Selection::Undecided(latest);
+            }
+            (None, None) => return Selection::Unstaged,
+        };
+        match content {
+            Some(content) if content.digest == latest.digest => Selection::Latest(latest),
+            Some(content) => Selection::Earlier(content),
+            None => Selection::Missing,
+        }
+    }
+
+    /// Returns the content that the rollouts of dependents want in a cluster, or `None` if none has the template there. The inner
+    /// `None` is a missing snapshot.
+    #[expect(
+        clippy::option_option,
+        reason = "both levels are documented, and the function is private"
+    )]
+    fn for_dependents(&self, cluster: &ClusterView) -> Option<Option<&'a Content>> {
+        let dependents = self.snapshot.rollout.dependents.iter();
+        // Failover must not find an unproven state of the dependency in a cluster, unless the dependency's own rollout proved it.
+        let may_get = |dependent: &Dependent| {
+            strategy_name(self.binding).is_none()
+                && dependent
+                    .placement
+                    .as_ref()
+                    .is_some_and(|placement| is_placed_in(placement, cluster))
+        };
+        let wanted = dependents
+            .filter(|one| one.clusters.contains(&cluster.name) || may_get(one))
+            .filter_map(|dependent| {
+                let rollout = &dependent.rollout;
+                let status = rollout.stored.as_ref()?.status.as_ref()?;
+                let objects =
+                    status.objects(revision_for(status, rollout.strategy.as_deref(), cluster));
+                let object = objects
+                    .iter()
+                    .find(|object| object.is_same_object(&self.reference))?;
+                (!object.snapshot.is_empty()).then(|| rollout.snapshots.get(&object.snapshot))
+            });
+        let is_latest = |content: &Content| {
+            self.latest
+                .as_ref()
+                .is_some_and(|latest| latest.digest == content.digest)
+        };
+        wanted.min_by_key(|content| content.map(|content| (is_latest(content), content.stored_at)))
+    }
+
+    /// Returns whether a cluster follows the rollout of a dependent, and therefore not the template's own.
+    pub(super) fn follows_dependents(&self, cluster: &ClusterView) -> bool {
+        self.for_dependents(cluster).is_some()
+    }
+
+    /// Returns the template's content in a revision of its own rollout.
+    pub(super) fn content_of(
+        &self,
+        status: &StagedRolloutStatus,
+        revision: i64,
+    ) -> Option<&'a Content> {
+        self.own()
+            .snapshots
+            .get(&status.objects(revision).first()?.snapshot)
+    }
+
+    /// Returns the revision of a cluster's Work, which is the previous one until the dependencies of the next are applied.
+    pub(super) fn effective_revision(
+        &self,
+        status: &StagedRolloutStatus,
+        cluster: &ClusterView,
+    ) -> i64 {
+        let revision = revision_for(status, self.own().strategy.as_deref(), cluster);
+        let previous = status
+            .cluster(&cluster.name)
+            .and_then(|one| one.previous_revision);
+        let has_content_of = |revision: &i64| {
+            let content = self.content_of(status, *revision);
+            content
+                .zip(self.snapshot.works.get(&cluster.name))
+                .is_some_and(|(content, work)| content.is_in(work))
+        };
+        previous
+            .filter(|previous| {
+                has_content_of(previous)
+                    && self
+                        .awaited_dependency(status, revision, &cluster.name)
+                        .is_some()
+            })
+            .unwrap_or(revision)
+    }
+
+    /// Returns a dependency that is propagated to a cluster, but is not applied there as a revision has it. Also returns its Work,
+    /// if that has the right content.
+    pub(super) fn awaited_dependency(
+        &self,
+        status: &StagedRolloutStatus,
+        revision: i64,
+        cluster: &str,
+    ) -> Option<(&'a Dependency, Option<&'a Work>)> {
+        let objects = status.objects(revision);
+        self.snapshot
+            .rollout
+            .dependencies
+            .iter()
+            .find_map(|dependency| {
+                let object = objects
+                    .iter()
+                    .find(|object| object.is_same_object(&dependency.reference))?;
+                let content = self.own().snapshots.get(&object.snapshot)?;
+                let work = dependency
+                    .works
+                    .get(cluster)
+                    .filter(|work| work.metadata.deletion_timestamp.is_none())?;
+                let current = content.is_in(work).then_some(work);
+                (dependency.content.is_some() && !current.is_some_and(Work::is_applied))
+                    .then_some((dependency, current))
+            })
+    }
+}

@@ -1,0 +1,463 @@
+//! Opens and passes the stages of a rollout, and pauses it or rolls it back when too many clusters fail.
+//!
+//! 1. A stage opens when all before it have passed, and it has its approval. A stage in which nothing changes is left out,
+//!    unless it has already opened.
+//! 2. A stage passes when each of its available clusters has soaked or is a tolerated failure, and at least one has soaked.
+//! 3. A cluster that is not available is skipped. It catches up later, within the concurrency of its stage.
+//! 4. A cluster that becomes unavailable after it has applied the revision, and before it is healthy, still counts against the
+//!    concurrency. A revision that takes clusters down therefore cannot go from one to the next.
+//! 5. No cluster gets the revision while one of an earlier stage is unhealthy with it.
+
+use evenkeel_shared::rollout::{
+    ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StageStatus,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+use super::{
+    Draft,
+    health::{Participants, soak_end},
+    selection::Selector,
+    strategy::{Stage, Strategy},
+};
+use crate::{events::TemplateEvent, namespaces::is_placed_in, status::join_truncated};
+
+/// A rollout in one reconcile.
+struct Progress<'a> {
+    draft: &'a mut Draft,
+    selector: &'a Selector<'a>,
+    strategy: &'a Strategy,
+    participants: &'a Participants<'a>,
+}
+
+/// Advances a rollout as far as its clusters allow, and says what it waits for.
+pub(super) fn advance(
+    draft: &mut Draft,
+    selector: &Selector<'_>,
+    strategy_name: &str,
+    participants: &Participants<'_>,
+) {
+    if draft.status.phase == Some(RolloutPhase::RolledBack) {
+        return;
+    }
+    let Some(strategy) = selector.own().strategy.as_deref() else {
+        draft.status.message =
+            format!("Changes wait for RolloutStrategy {strategy_name} to be created.");
+        return;
+    };
+    let mut progress = Progress {
+        draft,
+        selector,
+        strategy,
+        participants,
+    };
+    if !progress.draft.status.is_running() {
+        progress.catch_up();
+    } else if let Some(failed) = progress.intolerable_failure() {
+        progress.fail(&failed);
+    } else {
+        progress.run();
+    }
+}
+
+fn is(cluster: &ClusterRolloutStatus, state: &State) -> bool {
+    cluster.state.as_ref() == Some(state)
+}
+
+/// Formats clusters as `a (why), b`.
+fn describe<'a>(clusters: impl Iterator<Item = &'a ClusterRolloutStatus>) -> Option<String> {
+    let described = clusters.map(|cluster| match cluster.message.as_str() {
+        "" => cluster.name.clone(),
+        why => format!("{} ({why})", cluster.name),
+    });
+    let described: Vec<_> = described.collect();
+    (!described.is_empty()).then(|| join_truncated(described))
+}
+
+impl Progress<'_> {
+    fn members<'s>(
+        &'s self,
+        stage: &'s Stage,
+    ) -> impl Iterator<Item = &'s ClusterRolloutStatus> + Clone {
+        self.draft
+            .status
+            .clusters
+            .iter()
+            .filter(|cluster| cluster.stage == stage.name)
+    }
+
+    fn is_available(&self, cluster: &ClusterRolloutStatus) -> bool {
+        self.participants
+            .get(cluster.name.as_str())
+            .is_some_and(|participant| participant.is_available)
+    }
+
+    /// Returns the available clusters of a stage in which the revision changes something.
+    fn provers<'s>(
+        &'s self,
+        stage: &'s Stage,
+    ) -> impl Iterator<Item = &'s ClusterRolloutStatus> + Clone {
+        self.members(stage)
+            .filter(|cluster| self.is_available(cluster) && !is(cluster, &State::Unchanged))
+    }
+
+    /// Returns the clusters that count against the concurrency of a stage.
+    fn updating<'s>(&'s self, stage: &'s Stage) -> impl Iterator<Item = &'s ClusterRolloutStatus> {
+        self.members(stage).filter(|cluster| {
+            let participant = self.participants.get(cluster.name.as_str());
+            is(cluster, &State::Updating)
+                && participant.is_some_and(|one| one.is_available || one.has_applied)
+        })
+    }
+
+    /// Returns a failed cluster if there are more than the strategy tolerates, or if a stage has no other cluster to pass with.
+    fn intolerable_failure(&self) -> Option<ClusterRolloutStatus> {
+        let is_failed = |cluster: &&ClusterRolloutStatus| is(cluster, &State::Failed);
+        let status = &self.draft.status;
+        let is_exceeded =
+            status.clusters.iter().filter(is_failed).count() > self.strategy.max_failures;
+        let is_hopeless = |stage: &Stage| {
+            !status.has_passed(&stage.name)
+                && self.provers(stage).all(|cluster| is_failed(&cluster))
+        };
+        let stages = self
+            .strategy
+            .stages
+            .iter()
+            .filter(|stage| is_exceeded || is_hopeless(stage));
+        stages
+            .flat_map(|stage| self.members(stage))
+            .find(is_failed)
+            .cloned()
+    }
+
+    fn fail(&mut self, failed: &ClusterRolloutStatus) {
+        let status = &mut self.draft.status;
+        let (revision, stable, was_paused) =
+            (status.revision, status.stable_revision, status.has_failed());
+        let (phase, reason, outcome) = if self.strategy.rolls_back {
+            (
+                RolloutPhase::RolledBack,
+                "RolloutRolledBack",
+                format!("was rolled back to revision {stable}"),
+            )
+        } else {
+            (
+                RolloutPhase::Paused,
+                "RolloutPaused",
+                "is paused".to_owned(),
+            )
+        };
+        let ClusterRolloutStatus {
+            name,
+            stage,
+            message,
+            ..
+        } = failed;
+        status.message = format!(
+            "Revision {revision} failed in stage {stage} and {outcome}. Cluster {name}: {message}"
+        );
+        status.stage.clone_from(stage);
+        status.phase = Some(phase);
+        for cluster in status
+            .clusters
+            .iter_mut()
+            .filter(|_| self.strategy.rolls_back)
+        {
+            let has_failed = is(cluster, &State::Failed);
+            *cluster = ClusterRolloutStatus {
+                name: std::mem::take(&mut cluster.name),
+                stage: std::mem::take(&mut cluster.stage),
+                revision: stable,
+                state: Some(if has_failed {
+                    State::Failed
+                } else {
+                    State::Pending
+                }),
+                message: if has_failed {
+                    std::mem::take(&mut cluster.message)
+                } else {
+                    String::new()
+                },
+                ..ClusterRolloutStatus::default()
+            };
+        }
+        if self.strategy.rolls_back || !was_paused {
+            let event = TemplateEvent::warning(reason, &status.message);
+            self.draft.record(event, "");
+        }
+    }
+
+    /// Gives the stable revision to the clusters that were skipped.
+    fn catch_up(&mut self) {
+        for stage in &self.strategy.stages {
+            self.open_clusters(stage);
+        }
+        let status = &mut self.draft.status;
+        let behind = status
+            .clusters
+            .iter()
+            .filter(|cluster| !is(cluster, &State::Updated) && !is(cluster, &State::Unchanged));
+        status.message = describe(behind)
+            .map(|behind| format!("These clusters have yet to catch up: {behind}"))
+            .unwrap_or_default();
+    }
+
+    fn run(&mut self) {
+        let revision = self.draft.status.revision;
+        if self.draft.status.phase.replace(RolloutPhase::Progressing) == Some(RolloutPhase::Paused)
+        {
+            let message = format!(
+                "Revision {revision} goes on, because it no longer has too many failed clusters."
+            );
+            self.draft
+                .record(TemplateEvent::normal("RolloutResumed", &message), "");
+        }
+        let mut unhealthy: Option<(&Stage, String)> = None;
+        let changes_anything = self
+            .draft
+            .status
+            .clusters
+            .iter()
+            .any(|cluster| !is(cluster, &State::Unchanged));
+        for stage in self.strategy.stages.iter().filter(|_| changes_anything) {
+            if self.draft.status.has_passed(&stage.name) {
+                if unhealthy.is_none() {
+                    self.open_clusters(stage);
+                }
+            } else if unhealthy.is_some() {
+                break;
+            } else if let Some(why) = self.run_stage(stage) {
+                return self.wait(stage, why);
+            }
+            let clusters = describe(
+                self.provers(stage)
+                    .filter(|cluster| is(cluster, &State::Updating)),
+            );
+            unhealthy = unhealthy.or(clusters.map(|clusters| (stage, clusters)));
+        }
+        if let Some((stage, clusters)) = unhealthy {
+            return self.wait(stage, format!("Waiting for {clusters} to become healthy."));
+        }
+        let status = &mut self.draft.status;
+        (status.phase, status.stable_revision) = (Some(RolloutPhase::Succeeded), revision);
+        status.stage.clear();
+        self.draft.record(
+            TemplateEvent::normal(
+                "RolloutSucceeded",
+                &format!("Revision {revision} has passed all stages."),
+            ),
+            "",
+        );
+        self.catch_up();
+    }
+
+    fn wait(&mut self, stage: &Stage, why: String) {
+        self.draft.status.stage.clone_from(&stage.name);
+        self.draft.status.message = why;
+    }
+
+    /// Advances a stage that has not passed yet. Returns what it waits for, or `None` if the next stage may open.
+    fn run_stage(&mut self, stage: &Stage) -> Option<String> {
+        let (name, revision, now) = (
+            &stage.name,
+            self.draft.status.revision,
+            Time(self.draft.now),
+        );
+        let no_cluster =
+            || format!("Waiting for a cluster of stage {name} that is Ready and not suspended.");
+        let is_open = self
+            .draft
+            .status
+            .stages
+            .iter()
+            .any(|opened| opened.name == *name);
+        if self
+            .members(stage)
+            .all(|cluster| is(cluster, &State::Unchanged))
+        {
+            // The revision may be why the workload has left the stage.
+            let has_left = is_open.then(|| format!("Waiting for the workload to return to stage {name}, which it left before the revision had passed."));
+            return (self.members(stage).next().is_none() && self.is_down(stage))
+                .then(no_cluster)
+                .or(has_left);
+        }
+        if !is_open {
+            let approval = self
+                .draft
+                .status
+                .approvals
+                .iter()
+                .find(|approval| approval.stage == *name);
+            if stage.requires_approval && approval.is_none() {
+                let why =
+                    format!("Waiting for the approval of revision {revision} for stage {name}.");
+                if self.draft.status.message != why {
+                    self.draft
+                        .record(TemplateEvent::normal("RolloutAwaitingApproval", &why), name);
+                }
+                return Some(why);
+            }
+            let approver = approval
+                .map(|approval| format!(", approved by {}", approval.user))
+                .unwrap_or_default();
+            let message = format!("Revision {revision} enters stage {name}{approver}.");
+            self.draft
+                .record(TemplateEvent::normal("RolloutStageStarted", &message), name);
+            self.draft.status.stages.push(StageStatus {
+                name: name.clone(),
+                start_time: Some(now.clone()),
+                end_time: None,
+            });
+        }
+        self.open_clusters(stage);
+        if self.provers(stage).next().is_none() {
+            return Some(no_cluster());
+        }
+        if let Some(why) = self.unfinished(stage) {
+            return Some(why);
+        }
+        for opened in self
+            .draft
+            .status
+            .stages
+            .iter_mut()
+            .filter(|opened| opened.name == *name)
+        {
+            opened.end_time = Some(now.clone());
+        }
+        self.draft.record(
+            TemplateEvent::normal(
+                "RolloutStagePassed",
+                &format!("Revision {revision} has passed stage {name}."),
+            ),
+            name,
+        );
+        None
+    }
+
+    /// Returns whether the placement allows clusters of a stage, and none of them is Ready. The workload has then left the stage
+    /// by failover, which must not make the stage pass.
+    fn is_down(&self, stage: &Stage) -> bool {
+        let placement = self.selector.binding.spec.placement.as_ref();
+        let mut allowed = self.selector.snapshot.fleet.iter().filter(|cluster| {
+            !cluster.terminating
+                && self.strategy.stage_of(cluster).name == stage.name
+                && placement.is_some_and(|placement| is_placed_in(placement, cluster))
+        });
+        allowed
+            .next()
+            .is_some_and(|first| !first.ready && allowed.all(|other| !other.ready))
+    }
+
+    /// Returns what the available clusters of an open stage wait for.
+    fn unfinished(&self, stage: &Stage) -> Option<String> {
+        let in_state = |state: State| {
+            self.provers(stage)
+                .filter(move |cluster| is(cluster, &state))
+        };
+        let is_blocked = in_state(State::Pending).next().is_some();
+        let updating = self
+            .updating(stage)
+            .filter(|cluster| is_blocked || self.is_available(cluster));
+        if let Some(clusters) = describe(updating.chain(in_state(State::Scaling))) {
+            return Some(format!("Waiting for {clusters} to become healthy."));
+        }
+        let paused = in_state(State::Soaking).filter(|cluster| cluster.since.is_none());
+        if let Some(clusters) = describe(in_state(State::Pending).chain(paused)) {
+            return Some(format!("Waiting for a current report from {clusters}."));
+        }
+        let end = in_state(State::Soaking)
+            .map(|cluster| soak_end(cluster, stage.soak))
+            .max()?;
+        Some(format!(
+            "Waiting for the soak to end{}.",
+            end.map(|end| format!(" at {end}")).unwrap_or_default()
+        ))
+    }
+
+    /// Takes the revision back from the clusters that wait for another rollout and are untouched so far, if a cluster before them
+    /// is pending. The other rollout may be waiting in that one.
+    fn give_way(&mut self, stage: &Stage) {
+        let first = self
+            .provers(stage)
+            .find(|cluster| is(cluster, &State::Pending))
+            .map(|cluster| cluster.name.clone());
+        let Some(first) = first else { return };
+        for cluster in self
+            .draft
+            .status
+            .clusters
+            .iter_mut()
+            .filter(|cluster| cluster.stage == stage.name && cluster.name > first)
+        {
+            let is_blocked = self
+                .participants
+                .get(cluster.name.as_str())
+                .is_some_and(|participant| participant.is_blocked);
+            if is_blocked
+                && is(cluster, &State::Updating)
+                && let Some(previous) = cluster.previous_revision.take()
+            {
+                (cluster.revision, cluster.state, cluster.since) =
+                    (previous, Some(State::Pending), None);
+                cluster.message.clear();
+            }
+        }
+    }
+
+    /// Gives the latest revision to as many of a stage's waiting clusters as its concurrency allows.
+    fn open_clusters(&mut self, stage: &Stage) {
+        self.give_way(stage);
+        let (revision, stable) = (
+            self.draft.status.revision,
+            self.draft.status.stable_revision,
+        );
+        let free = stage
+            .concurrency(self.members(stage).count())
+            .saturating_sub(self.updating(stage).count());
+        let waiting = self
+            .provers(stage)
+            .filter(|cluster| is(cluster, &State::Pending));
+        let mut waiting: Vec<_> = waiting
+            .filter_map(|cluster| {
+                Some((
+                    cluster.revision,
+                    self.participants.get(cluster.name.as_str())?,
+                ))
+            })
+            .collect();
+        // The clusters of a superseded revision come first, because that may be what left them unhealthy. Rollouts that share a
+        // dependency wait for each other, so they all go by name.
+        if !self
+            .selector
+            .snapshot
+            .rollout
+            .dependencies
+            .iter()
+            .any(|dependency| dependency.is_shared)
+        {
+            waiting.sort_by_key(|(current, participant)| {
+                (*current == stable, participant.is_healthy())
+            });
+        }
+        for (_, participant) in waiting.into_iter().take(free) {
+            if participant.untrusted_for.is_some() {
+                self.draft.requeue_within(participant.untrusted_for);
+                continue;
+            }
+            let previous = self
+                .selector
+                .stored
+                .map(|stored| self.selector.effective_revision(stored, participant.view));
+            let clusters = &mut self.draft.status.clusters;
+            if let Ok(index) =
+                clusters.binary_search_by(|cluster| cluster.name.cmp(&participant.view.name))
+            {
+                let cluster = &mut clusters[index];
+                (cluster.revision, cluster.previous_revision) = (revision, previous);
+                (cluster.state, cluster.since) =
+                    (Some(State::Updating), Some(Time(self.draft.now)));
+            }
+        }
+    }
+}

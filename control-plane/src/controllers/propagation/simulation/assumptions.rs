@@ -1,0 +1,181 @@
+//! The objects and the fleet that a simulation assumes, and the templates that they can affect.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
+
+use evenkeel_api::{kind::Kind, status::StatusError};
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_propagation::{
+    affected::{AffectedTemplates, affected_templates},
+    overrides,
+    policies::Policy,
+    simulation::losses::{self, Nodes},
+    template::is_template_kind,
+};
+use evenkeel_shared::{
+    cluster::Cluster,
+    simulation::{Losses, SimulatedCluster},
+    topology::ClusterTopology,
+};
+use evenkeel_store::Key;
+use serde_json::Value;
+
+use crate::{
+    cache::{fleet, interpreters, topology},
+    controllers::propagation::{
+        Controller, decode,
+        index::TemplateKey,
+        policy_cache::{CachedPolicy, PolicyCache},
+    },
+};
+
+/// The resourceVersion of an assumed policy. An assumed template counts as written after it, which activates a `Lazy` policy.
+const POLICY_VERSION: u64 = u64::MAX - 1;
+
+/// What differs from the stored state in one simulation.
+#[derive(Default)]
+pub(in crate::controllers::propagation) struct Assumptions {
+    pub templates: HashMap<TemplateKey, Value>,
+    /// All propagation policies, if any is assumed.
+    pub policies: Option<PolicyCache<Policy>>,
+    /// All override policies, if any is assumed.
+    pub overrides: Option<PolicyCache<overrides::Policy>>,
+    /// The fleet, sorted by name.
+    pub(super) fleet: Vec<Arc<ClusterView>>,
+    /// The clusters that are lost, wholly or in part.
+    pub(super) losses: Vec<SimulatedCluster>,
+    /// The templates whose placement may change.
+    pub(super) affected: BTreeSet<TemplateKey>,
+}
+
+/// Returns whether a simulation takes objects of a kind into account. A Namespace is accepted, so that whole manifests are.
+pub(super) fn is_supported(kind: &Kind) -> bool {
+    let resource = kind.resource();
+    (is_template_kind(kind.group, kind.kind) && resource != interpreters::resource())
+        || (kind.group, kind.kind) == ("", "Namespace")
+        || resource == fleet::resource()
+        || Policy::resources().contains(&resource)
+        || overrides::Policy::resources().contains(&resource)
+}
+
+impl Assumptions {
+    pub(super) fn new(controller: &Controller) -> Self {
+        Self {
+            fleet: controller.fleet.views().0.to_vec(),
+            ..Self::default()
+        }
+    }
+
+    /// Assumes an object of a supported kind, as a dry run has returned it.
+    pub(super) fn assume(
+        &mut self,
+        controller: &Controller,
+        kind: &Kind,
+        mut object: Value,
+    ) -> Result<(), StatusError> {
+        let text = |field: &str| object["metadata"][field].as_str();
+        let key = Key::new(
+            kind.resource(),
+            text("namespace"),
+            text("name").unwrap_or_default(),
+        );
+        let (namespace, json) = (key.namespace().unwrap_or_default(), || {
+            object.to_string().into_bytes()
+        });
+        if Policy::resources().contains(&key.resource) {
+            let policy = Arc::new(
+                Policy::decode(&json(), POLICY_VERSION)
+                    .map_err(|error| StatusError::internal(error.to_string()))?,
+            );
+            let policies = self
+                .policies
+                .get_or_insert_with(|| controller.policies.clone());
+            for policy in policies
+                .insert(namespace, key.name(), Arc::clone(&policy))
+                .iter()
+                .chain([&policy])
+            {
+                self.affected
+                    .extend(controller.selected_by(namespace, &policy.spec.resource_selectors));
+            }
+        } else if overrides::Policy::resources().contains(&key.resource) {
+            let policy = Arc::new(overrides::Policy::decode(namespace, key.name(), &json()));
+            self.overrides
+                .get_or_insert_with(|| controller.overrides.clone())
+                .insert(namespace, key.name(), policy);
+            // Overrides bear on placements only through quotas and `dependentOverrides`.
+            self.affected.extend(controller.waiting.lock().all());
+            let mut bound = controller.index.bound();
+            let limited: BTreeSet<_> = crate::cache::quotas::namespaces(&controller.store);
+            bound.retain(|key| {
+                key.namespace().is_some_and(|own| {
+                    limited.contains(own) && (namespace.is_empty() || own == namespace)
+                })
+            });
+            self.affected.extend(bound);
+        } else if key.resource == fleet::resource() {
+            self.assume_cluster(controller, &decode(&json())?);
+        } else if is_template_kind(kind.group, kind.kind) {
+            object["metadata"]["resourceVersion"] = (POLICY_VERSION + 1).to_string().into();
+            self.affected.insert(key.clone());
+            self.templates.insert(key, object);
+        }
+        Ok(())
+    }
+
+    fn assume_cluster(&mut self, controller: &Controller, cluster: &Cluster) {
+        // A cluster that has not joined is not Ready, and gets nothing.
+        let Ok(index) = self
+            .fleet
+            .binary_search_by(|view| view.name.as_str().cmp(cluster.name()))
+        else {
+            return;
+        };
+        let before = &self.fleet[index];
+        let mut after = ClusterView {
+            topology: before.topology.clone(),
+            ..ClusterView::of(cluster)
+        };
+        if after.is_alike(before) {
+            return;
+        }
+        self.affected
+            .extend(match affected_templates(Some(before), Some(&after)) {
+                AffectedTemplates::All => controller.index.bound(),
+                AffectedTemplates::PlacedInCluster => {
+                    controller.index.templates_in_cluster(cluster.name())
+                }
+            });
+        if after.taints != before.taints {
+            losses::expire_tolerations(&mut after);
+        }
+        self.fleet[index] = Arc::new(after);
+    }
+
+    /// Assumes the loss of clusters and domains, all of which exist.
+    pub(super) fn lose(&mut self, controller: &Controller, lost: &Losses) {
+        let nodes = |name: &str| {
+            let read = |resource| controller.store.get(&Key::new(resource, None, name));
+            let cluster =
+                read(fleet::resource()).and_then(|object| decode::<Cluster>(&object.json).ok());
+            let topology = read(topology::resource())
+                .and_then(|object| decode::<ClusterTopology>(&object.json).ok());
+            Nodes {
+                summary: cluster
+                    .and_then(|cluster| cluster.status?.resource_summary)
+                    .unwrap_or_default(),
+                topology: topology.map(|topology| topology.spec).unwrap_or_default(),
+            }
+        };
+        self.losses = losses::apply(&mut self.fleet, lost, nodes);
+        let names: BTreeSet<_> = self
+            .losses
+            .iter()
+            .map(|cluster| cluster.name.as_str())
+            .collect();
+        self.affected
+            .extend(controller.index.templates_in_any(&names));
+    }
+}

@@ -1,0 +1,395 @@
+//! Runs one simulation: schedules the affected templates by priority, then those that wait for capacity, then the dependencies.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
+    time::Duration,
+};
+
+use evenkeel_api::status::StatusError;
+use evenkeel_interpreter::builtin;
+use evenkeel_propagation::{
+    binding::Claim,
+    failover::{FailoverRules, FailoverState, GateState, limiter::is_fleet_unhealthy},
+    plan::Snapshot,
+    quota,
+    simulation::Simulator,
+};
+use evenkeel_shared::{
+    binding::{BindingSnapshot, ResourceBinding},
+    cluster::ResourceList,
+    placement::Placement,
+    simulation::SimulatedWorkload,
+    work::{CellPods, Work, WorkStatus},
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::Assumptions;
+use crate::{
+    cache::quotas,
+    clock,
+    clock::Stopwatch,
+    controllers::propagation::{
+        Controller, decode,
+        index::TemplateKey,
+        keys::{BindingKeys, TemplateWorks},
+    },
+};
+
+/// The bounds of one simulation.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    pub templates: usize,
+    pub time: Duration,
+}
+
+/// Why a simulation has no outcome.
+pub(super) enum Failure {
+    /// It exceeds a limit, which the text names.
+    TooLarge(String),
+    Error(StatusError),
+}
+
+impl From<StatusError> for Failure {
+    fn from(error: StatusError) -> Self {
+        Self::Error(error)
+    }
+}
+
+/// The most times that a template is scheduled. Members of an affinity group make each other be scheduled again.
+const MAX_ROUNDS: usize = 5;
+
+/// A template that has been scheduled.
+#[derive(Default)]
+struct Simulated {
+    binding: Option<ResourceBinding>,
+    effect: Option<SimulatedWorkload>,
+    rounds: usize,
+}
+
+struct Run<'a> {
+    controller: &'a Controller,
+    assumed: &'a Assumptions,
+    simulator: Simulator<TemplateKey>,
+    limits: Limits,
+    stopwatch: Stopwatch,
+    simulated: BTreeMap<TemplateKey, Simulated>,
+    /// The templates that wait for capacity or quota.
+    waiting: BTreeSet<TemplateKey>,
+    /// For each dependency of a workload that has moved, the workload's entry in its `requiredBy`, by binding name.
+    required_by: BTreeMap<TemplateKey, BTreeMap<String, BindingSnapshot>>,
+    /// The quota usage of each binding, by namespace and name.
+    usage: HashMap<String, BTreeMap<String, ResourceList>>,
+}
+
+/// Returns the effect on each template that has one.
+pub(super) fn simulate(
+    controller: &Controller,
+    assumed: &Assumptions,
+    limits: Limits,
+) -> Result<Vec<(TemplateKey, SimulatedWorkload)>, Failure> {
+    if assumed.affected.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut run = Run {
+        controller,
+        assumed,
+        simulator: simulator(controller, assumed),
+        limits,
+        stopwatch: Stopwatch::start(),
+        simulated: BTreeMap::new(),
+        waiting: controller.waiting.lock().all().into_iter().collect(),
+        required_by: BTreeMap::new(),
+        usage: HashMap::new(),
+    };
+    let freed = run.simulator.reservations.freed();
+    run.schedule_all(assumed.affected.iter().cloned().collect(), false)?;
+    // Released capacity, released quota or a new PriorityClass may let a waiting template in.
+    let has_class = assumed
+        .templates
+        .keys()
+        .any(|key| key.resource.plural() == "priorityclasses");
+    if !run.simulator.released.is_empty()
+        || run.simulator.reservations.freed() != freed
+        || has_class
+    {
+        let waiting = std::mem::take(&mut run.waiting);
+        run.schedule_all(waiting.into_iter().collect(), true)?;
+    }
+    run.schedule_all(run.required_by.keys().cloned().collect(), true)?;
+    Ok(run
+        .simulated
+        .into_iter()
+        .filter_map(|(key, simulated)| Some((key, simulated.effect?)))
+        .collect())
+}
+
+fn simulator(controller: &Controller, assumed: &Assumptions) -> Simulator<TemplateKey> {
+    let lost = assumed.losses.iter().filter(|cluster| cluster.lost);
+    let lost: BTreeSet<_> = lost.map(|cluster| cluster.name.clone()).collect();
+    let (ready, all) = controller.fleet.ready_counts();
+    let was_ready = |name: &&String| {
+        controller
+            .fleet
+            .get(name)
+            .is_some_and(|summary| summary.view.ready && !summary.terminating)
+    };
+    let is_unhealthy = is_fleet_unhealthy(
+        ready.saturating_sub(lost.iter().filter(was_ready).count()),
+        all,
+    );
+    let (reservations, moment) = controller.copy_reservations();
+    Simulator {
+        fleet: assumed.fleet.clone(),
+        lost,
+        // The warm-up and the rate limit only delay evictions. Rebalancing needs reports from pods that do not exist yet.
+        failover: FailoverState {
+            rules: FailoverRules {
+                rebalance: None,
+                ..controller.eviction_gate.state().0.rules
+            },
+            gate: if is_unhealthy {
+                GateState::FleetUnhealthy
+            } else {
+                GateState::Open
+            },
+        },
+        reservations,
+        moment,
+        now: clock::now(),
+        released: Vec::new(),
+    }
+}
+
+impl Run<'_> {
+    fn schedule_all(&mut self, mut keys: Vec<TemplateKey>, is_retry: bool) -> Result<(), Failure> {
+        let Limits { templates, time } = self.limits;
+        let count = self.simulated.len()
+            + keys
+                .iter()
+                .filter(|key| !self.simulated.contains_key(key))
+                .count();
+        if count > templates {
+            return Err(Failure::TooLarge(format!(
+                "it concerns {count} templates, and the limit is {templates}"
+            )));
+        }
+        keys.sort_by_cached_key(|key| {
+            Reverse(self.controller.queue_priority(key, Some(self.assumed)))
+        });
+        let mut queue = VecDeque::from(keys);
+        while let Some(key) = queue.pop_front() {
+            if self.stopwatch.read() > time {
+                return Err(Failure::TooLarge(format!(
+                    "it takes longer than {}",
+                    humantime::format_duration(time)
+                )));
+            }
+            for affected in self.schedule(&key, is_retry)? {
+                if !queue.contains(&affected)
+                    && self
+                        .simulated
+                        .get(&affected)
+                        .is_none_or(|known| known.rounds < MAX_ROUNDS)
+                {
+                    queue.push_back(affected);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Schedules one template. Returns the templates that have to be scheduled because of it.
+    fn schedule(
+        &mut self,
+        key: &TemplateKey,
+        is_retry: bool,
+    ) -> Result<Vec<TemplateKey>, StatusError> {
+        let controller = self.controller;
+        let Some(kind) = controller
+            .registry
+            .table()
+            .find_resource(&key.resource)
+            .cloned()
+        else {
+            return Ok(Vec::new());
+        };
+        let inputs = controller.read_inputs_assuming(&kind, key, Some(self.assumed))?;
+        let Some(template) = inputs
+            .template
+            .as_ref()
+            .filter(|_| evenkeel_propagation::template::is_template_kind(kind.group, kind.kind))
+        else {
+            return Ok(Vec::new());
+        };
+        let mut snapshot = Snapshot {
+            template: Some(template),
+            ..inputs.rest
+        };
+        let stored = snapshot.binding.clone();
+        let known = self.simulated.remove(key).unwrap_or_default();
+        snapshot.binding = known.binding.or(snapshot.binding);
+        for (name, required) in self.required_by.get(key).into_iter().flatten() {
+            snapshot.required_by.retain(|other| other.name != *name);
+            snapshot
+                .required_by
+                .extend((!required.clusters.is_empty()).then(|| required.clone()));
+        }
+        let (namespace, binding_name) = (
+            key.namespace().unwrap_or_default(),
+            inputs.keys.binding.name(),
+        );
+        if !snapshot.quotas.quotas.is_empty() {
+            let stored = || {
+                quotas::usage_by_binding(&controller.store, namespace)
+                    .map(|(binding, usage)| (binding.key.name().to_owned(), usage))
+                    .collect()
+            };
+            let usage = self
+                .usage
+                .entry(namespace.to_owned())
+                .or_insert_with(stored);
+            for (_, used) in usage.iter().filter(|(name, _)| *name != binding_name) {
+                quota::add(&mut snapshot.quotas.used_by_others, used);
+            }
+        }
+        // The dependencies that the template had may lose their last dependent.
+        let mut dependencies = BTreeMap::new();
+        let had = controller.store.get(key).filter(|_| {
+            stored
+                .as_ref()
+                .is_some_and(|stored| stored.spec.propagate_deps)
+        });
+        let had = had
+            .map(|object| decode::<Value>(&object.json))
+            .transpose()?;
+        for (object, is_needed) in [
+            (had.as_ref(), false),
+            (
+                Some(template).filter(|_| snapshot.propagates_dependencies()),
+                true,
+            ),
+        ] {
+            let references = object
+                .and_then(|object| controller.references_of(&snapshot.interpreter, object).ok());
+            dependencies.extend(
+                references
+                    .unwrap_or_default()
+                    .keys
+                    .into_iter()
+                    .map(|key| (key, is_needed)),
+            );
+        }
+
+        let outcome = self
+            .simulator
+            .place(key, snapshot, stored.as_ref(), is_retry);
+
+        let is_changed = outcome.effect.is_some() || self.assumed.templates.contains_key(key);
+        for (dependency, is_needed) in dependencies.into_iter().filter(|(_, is_needed)| {
+            is_changed
+                || !is_needed
+                || stored
+                    .as_ref()
+                    .is_none_or(|stored| !stored.spec.propagate_deps)
+        }) {
+            let clusters = outcome
+                .binding
+                .as_ref()
+                .filter(|_| is_needed)
+                .map(|binding| binding.spec.clusters.clone());
+            let required = BindingSnapshot {
+                namespace: namespace.to_owned(),
+                name: binding_name.to_owned(),
+                clusters: clusters.unwrap_or_default(),
+            };
+            self.required_by
+                .entry(dependency)
+                .or_default()
+                .insert(binding_name.to_owned(), required);
+        }
+        if let Some(usage) = self.usage.get_mut(namespace) {
+            usage.insert(
+                binding_name.to_owned(),
+                outcome
+                    .binding
+                    .as_ref()
+                    .map(quota::usage_of_binding)
+                    .unwrap_or_default(),
+            );
+        }
+        if outcome.waits {
+            self.waiting.insert(key.clone());
+        }
+        self.simulated.insert(
+            key.clone(),
+            Simulated {
+                binding: outcome.binding,
+                effect: outcome.effect,
+                rounds: known.rounds + 1,
+            },
+        );
+        Ok(outcome.affected)
+    }
+}
+
+/// The parts of a Work that topology spreading reads.
+#[derive(Deserialize)]
+struct WorkCells {
+    metadata: WorkAnnotations,
+    #[serde(default)]
+    status: StatusCells,
+}
+
+#[derive(Deserialize)]
+struct WorkAnnotations {
+    annotations: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct StatusCells {
+    cells: Vec<CellPods>,
+}
+
+impl Controller {
+    /// Reads as much of a template's Works as the choice of its clusters depends on. Decoding all would cost more than scheduling.
+    pub(in crate::controllers::propagation) fn works_for_simulation(
+        &self,
+        keys: &BindingKeys,
+        template: &Value,
+        binding: &ResourceBinding,
+        claim: Option<&Claim>,
+    ) -> Result<TemplateWorks, StatusError> {
+        let has_failover = binding.spec.failover.is_some()
+            || claim.is_some_and(|claim| claim.spec.failover.is_some());
+        let is_plain = builtin::kind(template)
+            .is_some_and(|kind| !["Job", "CustomResourceDefinition"].contains(&kind));
+        if has_failover || !is_plain || !binding.spec.graceful_eviction_tasks.is_empty() {
+            return self.works(keys);
+        }
+        let spreads = |placement: &Placement| {
+            !placement.topology_spread_constraints.is_empty()
+                || placement.inherit_topology_spread_constraints
+        };
+        if !binding.spec.placement.as_ref().is_some_and(spreads) {
+            return Ok(TemplateWorks::default());
+        }
+        self.works_with(keys, |json| {
+            let WorkCells { metadata, status } = decode(json)?;
+            Ok(Work {
+                metadata: ObjectMeta {
+                    annotations: metadata.annotations,
+                    ..ObjectMeta::default()
+                },
+                status: Some(WorkStatus {
+                    cells: status.cells,
+                    ..WorkStatus::default()
+                }),
+                ..Work::default()
+            })
+        })
+    }
+}

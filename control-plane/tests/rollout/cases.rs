@@ -1,0 +1,489 @@
+//! One rule of staged rollouts in each test.
+
+use std::sync::Arc;
+
+use evenkeel_propagation::overrides::Policy;
+use serde_json::{Value, json};
+
+use super::world::{CONFIG, GRACE, START, WEB, World};
+
+const SOAK: u64 = 60;
+const DEADLINE: u64 = 100;
+const RINGS: [&str; 4] = ["canary", "production", "production", "production"];
+
+/// Returns a strategy with a canary stage that soaks. `production` has further fields of the second stage, and `limits` of the spec.
+fn strategy(production: Value, mut limits: Value) -> Value {
+    let mut production = production;
+    (production["name"], production["labelSelector"]) = ("production".into(), json!({}));
+    limits["stages"] = json!([{"name": "canary", "labelSelector": {"matchLabels": {"ring": "canary"}}, "soak": format!("{SOAK}s")}, production]);
+    limits["progressDeadline"] = format!("{DEADLINE}s").into();
+    limits
+}
+
+fn duplicated(production: Value, limits: Value) -> World {
+    World::new(&RINGS, strategy(production, limits), &json!({}))
+}
+
+fn divided() -> Value {
+    json!({"placement": {"replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted"}}})
+}
+
+fn replicas(world: &World) -> Vec<i64> {
+    world.templates[WEB]
+        .works
+        .values()
+        .map(|work| evenkeel_propagation::work::replicas(work).unwrap())
+        .collect()
+}
+
+#[track_caller]
+fn reach(world: &mut World, versions: &str) -> u64 {
+    world.run_until(versions, |world| world.versions(WEB) == versions)
+}
+
+#[track_caller]
+fn end(world: &mut World, phase: &str) -> u64 {
+    world.run(1);
+    world.run_until(phase, |world| world.phase() == phase) + 1
+}
+
+#[track_caller]
+fn assert_says(world: &World, text: &str) {
+    world.check(world.status().message.contains(text), || {
+        format!("{:?} lacks {text:?}", world.status().message)
+    });
+}
+
+fn override_image(world: &mut World, cluster: &str, image: &str) {
+    let policy = json!({"spec": {"overrideRules": [{"targetCluster": {"clusterNames": [cluster]},
+        "overriders": {"plaintext": [{"operator": "replace", "path": "/spec/template/spec/containers/0/image", "value": image}]}}]}});
+    world.template(WEB).overrides = vec![Arc::new(Policy::decode(
+        "shop",
+        "o",
+        policy.to_string().as_bytes(),
+    ))];
+}
+
+#[test]
+fn a_change_passes_the_stages_in_order_and_then_nothing_is_written() {
+    let mut world = duplicated(
+        json!({"requireApproval": true, "maxConcurrency": "67%"}),
+        json!({}),
+    );
+    assert_eq!(
+        (world.versions(WEB).as_str(), world.phase()),
+        ("v1 v1 v1 v1", "Succeeded")
+    );
+    world.set_image("v2");
+    reach(&mut world, "v2 v1 v1 v1");
+    let soaked = world.run_until("the canary passes", |world| {
+        world.status().stage == "production"
+    });
+    assert!(
+        (START + SOAK..START + SOAK + 3).contains(&soaked),
+        "{soaked}"
+    );
+    world.run(1000);
+    assert_says(
+        &world,
+        "Waiting for the approval of revision 2 for stage production.",
+    );
+    assert_eq!(
+        world.templates[WEB].works["m1"].metadata.generation,
+        Some(1),
+        "a waiting cluster sees no change at all"
+    );
+    assert_eq!(
+        world.templates[WEB].object["status"]["observedGeneration"],
+        1
+    );
+    assert_eq!(world.templates[WEB].object["status"]["updatedReplicas"], 12);
+
+    world.approve(WEB, "production");
+    reach(&mut world, "v2 v2 v2 v1");
+    assert!(reach(&mut world, "v2 v2 v2 v2") >= START);
+    end(&mut world, "Succeeded");
+    assert_eq!(
+        world.templates[WEB].object["status"]["observedGeneration"],
+        2
+    );
+    let stage = ["RolloutStageStarted", "RolloutStagePassed"];
+    assert_eq!(
+        world.events,
+        [
+            &["RolloutStarted"][..],
+            &stage,
+            &["RolloutAwaitingApproval"],
+            &stage,
+            &["RolloutSucceeded"]
+        ]
+        .concat()
+    );
+    assert_eq!(
+        (
+            world.status().revisions.len(),
+            world.templates[WEB].snapshots.len()
+        ),
+        (1, 2)
+    );
+    let writes = world.writes;
+    world.touch();
+    world.run(1000);
+    assert_eq!(world.writes, writes);
+}
+
+#[test]
+fn a_bad_image_or_configuration_is_rolled_back_and_the_template_stays() {
+    for (name, good, change) in [
+        (WEB, "v1", World::set_image as fn(&mut World, &str)),
+        (CONFIG, "c1", World::set_config),
+    ] {
+        let mut world = duplicated(json!({}), json!({}));
+        change(&mut world, "bad");
+        assert!(end(&mut world, "RolledBack") >= DEADLINE);
+        assert_says(
+            &world,
+            "Revision 2 failed in stage canary and was rolled back to revision 1. Cluster m0: ImagePullBackOff",
+        );
+        world.run(1000);
+        let delivered: Vec<_> = world
+            .deliveries
+            .iter()
+            .map(|one| (one.cluster.as_str(), one.to.as_str()))
+            .collect();
+        assert_eq!(delivered, [("m0", "bad"), ("m0", good)]);
+        assert_eq!(super::world::version(&world.templates[name].object), "bad");
+        let progressing = &world.templates[WEB].object["status"]["conditions"][1];
+        assert_eq!(
+            (&progressing["reason"], &progressing["message"]),
+            (
+                &json!("ProgressDeadlineExceeded"),
+                &json!(world.status().message)
+            )
+        );
+
+        change(&mut world, good);
+        assert_eq!(
+            end(&mut world, "Succeeded"),
+            1,
+            "a return to the stable revision needs no stage"
+        );
+        world.run(START);
+        assert_eq!(
+            world.templates[WEB].object["status"]["conditions"][1]["status"],
+            "True"
+        );
+    }
+}
+
+#[test]
+fn a_paused_rollout_keeps_the_revision_and_goes_on_when_the_cluster_recovers() {
+    let mut world = duplicated(json!({}), json!({"onFailure": "Pause"}));
+    world.member("m1").broken_until = world.now + 600;
+    world.set_image("v2");
+    end(&mut world, "Paused");
+    assert_eq!(world.versions(WEB), "v2 v2 v1 v1");
+    assert_says(
+        &world,
+        "failed in stage production and is paused. Cluster m1",
+    );
+    end(&mut world, "Succeeded");
+    assert!(world.events.contains(&"RolloutResumed"));
+}
+
+#[test]
+fn failures_are_tolerated_up_to_the_limit_but_never_those_of_a_whole_stage() {
+    for (broken, phase) in [
+        (&["m1"][..], "Succeeded"),
+        (&["m1", "m2"], "RolledBack"),
+        (&["m0"], "RolledBack"),
+    ] {
+        let mut world = duplicated(json!({}), json!({"maxFailures": 1}));
+        for cluster in broken {
+            world.member(cluster).broken_until = u64::MAX;
+        }
+        world.set_image("v2");
+        end(&mut world, phase);
+    }
+}
+
+#[test]
+fn crashing_now_and_then_adds_up_to_the_deadline() {
+    let mut world = duplicated(json!({}), json!({}));
+    world.set_image("v2");
+    for _ in 0..5 {
+        world.run(SOAK - 10);
+        world.member("m0").broken_until = world.now + 30;
+        world.run(30);
+    }
+    assert_eq!((world.phase(), world.deliveries.len()), ("RolledBack", 2));
+}
+
+#[test]
+fn scaling_does_not_wait_starts_no_revision_and_resets_no_soak() {
+    let mut world = World::new(
+        &RINGS,
+        strategy(json!({"requireApproval": true}), json!({})),
+        &divided(),
+    );
+    world.set_image("v2");
+    for share in 4..9 {
+        world.run(START + 15);
+        world.edit(WEB, "/spec/replicas", share * 4);
+        world.run(1);
+        assert_eq!(
+            (replicas(&world), world.versions(WEB).as_str()),
+            (vec![share; 4], "v2 v1 v1 v1")
+        );
+    }
+    assert_eq!(
+        (world.status().revision, world.status().stage.as_str()),
+        (2, "production")
+    );
+}
+
+#[test]
+fn failover_uses_the_stable_revision_and_its_requests() {
+    let mut policy = divided();
+    policy["placement"]["replicaScheduling"]["weightPreference"] =
+        json!({"dynamicWeight": "AvailableReplicas"});
+    policy["placement"]["spreadConstraints"] =
+        json!([{"spreadByField": "cluster", "minGroups": 2, "maxGroups": 2}]);
+    let mut world = World::new(
+        &["production"; 3],
+        strategy(json!({"requireApproval": true}), json!({})),
+        &policy,
+    );
+    world.edit(
+        WEB,
+        "/spec/template/spec/containers/0",
+        json!({"name": "app", "image": "v2", "resources": {"requests": {"cpu": "5000"}}}),
+    );
+    let dead = world.templates[WEB].works.keys().next().unwrap().clone();
+    world.member(&dead).dead_until = u64::MAX;
+    world.run_until("the replacement is healthy", |world| {
+        world.templates[WEB].works[&dead]
+            .metadata
+            .deletion_timestamp
+            .is_some()
+    });
+    assert_eq!(
+        (
+            world.versions(WEB).as_str(),
+            world.versions(CONFIG).as_str()
+        ),
+        ("v1 v1 v1", "c1 c1 c1")
+    );
+}
+
+#[test]
+fn a_cluster_that_is_not_ready_is_skipped_and_catches_up_in_turn() {
+    let mut world = duplicated(json!({}), json!({}));
+    for cluster in ["m1", "m2"] {
+        world.member(cluster).dead_until = world.now + 500;
+    }
+    world.run(GRACE);
+    world.set_image("v2");
+    end(&mut world, "Succeeded");
+    assert_eq!(world.versions(WEB), "v2 v1 v1 v2");
+    assert_says(&world, "yet to catch up: m1, m2");
+    reach(&mut world, "v2 v2 v1 v2");
+    assert!(reach(&mut world, "v2 v2 v2 v2") >= START);
+    world.run(START + 2);
+    assert_eq!(
+        (
+            world.status().message.as_str(),
+            world.templates[WEB].snapshots.len()
+        ),
+        ("", 2)
+    );
+}
+
+#[test]
+fn a_stage_without_a_ready_cluster_does_not_pass_even_after_failover() {
+    for policy in [json!({}), divided()] {
+        let mut world = World::new(&RINGS, strategy(json!({}), json!({})), &policy);
+        world.member("m0").dead_until = u64::MAX;
+        world.run(GRACE);
+        world.set_image("v2");
+        world.run(1000);
+        assert_eq!(world.versions(WEB), "v1 v1 v1 v1");
+        assert_says(
+            &world,
+            "Waiting for a cluster of stage canary that is Ready",
+        );
+    }
+}
+
+#[test]
+fn a_revision_that_takes_a_cluster_down_goes_no_further() {
+    let mut world = duplicated(json!({}), json!({}));
+    world.set_image("v2");
+    reach(&mut world, "v2 v2 v1 v1");
+    world.run(2);
+    world.member("m1").dead_until = u64::MAX;
+    world.run(1000);
+    assert_eq!(world.versions(WEB), "v2 v2 v1 v1");
+    assert_says(&world, "m1 (the cluster is not Ready)");
+}
+
+#[test]
+fn application_failover_out_of_the_canary_is_a_failure() {
+    let mut policy = divided();
+    policy["failover"] = json!({"application": {"decisionConditions": {"tolerationSeconds": 30}}});
+    let mut world = World::new(&RINGS, strategy(json!({}), json!({})), &policy);
+    world.set_image("bad");
+    assert!(end(&mut world, "RolledBack") < DEADLINE);
+    world.run(1000);
+    assert!(
+        world
+            .deliveries
+            .iter()
+            .all(|one| one.to != "bad" || one.cluster == "m0")
+    );
+}
+
+#[test]
+fn the_soak_survives_a_restart_and_belongs_to_its_revision() {
+    let mut world = duplicated(json!({}), json!({}));
+    world.set_image("v2");
+    world.run(START + SOAK - 20);
+    world.down_until = world.now + 5;
+    let left = reach(&mut world, "v2 v2 v1 v1");
+    assert!((20..=20 + GRACE + 3).contains(&left), "{left}");
+
+    // This supersedes revision 2, and changes nothing in the canary, which has to soak again all the same.
+    override_image(&mut world, "m3", "v3");
+    assert!(reach(&mut world, "v2 v2 v2 v1") >= SOAK);
+    reach(&mut world, "v2 v2 v2 v3");
+}
+
+#[test]
+fn an_override_is_staged_only_where_it_changes_something() {
+    let mut world = duplicated(json!({"requireApproval": true}), json!({}));
+    override_image(&mut world, "elsewhere", "v2");
+    assert_eq!(end(&mut world, "Succeeded"), 1);
+    override_image(&mut world, "m2", "bad");
+    world.run(2);
+    assert_says(&world, "approval of revision 3");
+    world.approve(WEB, "production");
+    reach(&mut world, "v1 v1 bad v1");
+    reach(&mut world, "v1 v1 v1 v1");
+}
+
+#[test]
+fn a_shared_dependency_changes_only_where_every_rollout_has_arrived() {
+    let mut world = duplicated(
+        json!({"requireApproval": true, "maxConcurrency": 3}),
+        json!({}),
+    );
+    world.add_workload(
+        "other",
+        &json!({"placement": {"clusterAffinity": {"clusterNames": ["m0", "m1"]}}}),
+    );
+    world.set_config("c2");
+    world.set_image("v2");
+    world.run(START + SOAK + 5);
+    world.approve(WEB, "production");
+    world.run(1000);
+    // The new image waits for its configuration, and that waiting is no failure.
+    assert_eq!(
+        (
+            world.versions(CONFIG).as_str(),
+            world.versions(WEB).as_str()
+        ),
+        ("c2 c1 c2 c2", "v2 v1 v2 v2")
+    );
+    assert_says(
+        &world,
+        "m1 (ConfigMap config follows the rollout of another workload too)",
+    );
+    world.approve("other", "production");
+    end(&mut world, "Succeeded");
+    assert_eq!(
+        (
+            world.versions(CONFIG).as_str(),
+            world.versions(WEB).as_str()
+        ),
+        ("c2 c2 c2 c2", "v2 v2 v2 v2")
+    );
+}
+
+#[test]
+fn changes_wait_for_a_missing_strategy_and_outlast_the_policy_and_the_binding() {
+    let mut world = duplicated(json!({"requireApproval": true}), json!({}));
+    let strategy = world.strategy.take();
+    world.set_image("v2");
+    world.run(500);
+    assert_eq!(world.versions(WEB), "v1 v1 v1 v1");
+    assert_says(
+        &world,
+        "Changes wait for RolloutStrategy staged to be created.",
+    );
+
+    world.strategy = strategy;
+    let mut claim = world.template(WEB).claim.take();
+    world.run(500);
+    assert_eq!(world.versions(WEB), "v2 v1 v1 v1");
+    let template = world.template(WEB);
+    (template.claim, template.binding) = (claim.clone(), None);
+    world.run(500);
+    assert_eq!(world.versions(WEB), "v2 v1 v1 v1");
+
+    claim.as_mut().unwrap().rollout_strategy = None;
+    world.template(WEB).claim = claim;
+    world.run(1);
+    assert_eq!(world.versions(WEB), "v2 v2 v2 v2");
+    assert!(world.templates[WEB].rollout.is_none() && world.templates[WEB].snapshots.is_empty());
+}
+
+#[test]
+fn a_stage_that_the_workload_leaves_before_it_has_passed_is_not_left_out() {
+    let mut world = World::new(&RINGS, strategy(json!({}), json!({})), &divided());
+    world.set_image("bad");
+    world.run(2);
+    world.member("m0").dead_until = world.now + 300;
+    world.run(200);
+    // The placement has no use for the canary when it returns.
+    world
+        .template(WEB)
+        .claim
+        .as_mut()
+        .unwrap()
+        .spec
+        .placement
+        .cluster_affinity = serde_json::from_value(json!({"exclude": ["m0"]})).unwrap();
+    world.run(1000);
+    assert_eq!(world.versions(WEB), "- v1 v1 v1");
+    assert_says(&world, "Waiting for the workload to return to stage canary");
+}
+
+#[test]
+fn rollouts_that_share_a_dependency_do_not_wait_for_each_other_in_different_clusters() {
+    let mut world = duplicated(json!({"requireApproval": true}), json!({}));
+    world.add_workload("other", &json!({}));
+    world.member("m1").dead_until = world.now + 200;
+    world.set_config("c2");
+    world.run(150);
+    // One rollout begins in m2 while m1 is down, and the other in m1 once it is back.
+    world.approve(WEB, "production");
+    world.run(100);
+    world.approve("other", "production");
+    world.run_until("all clusters have the change", |world| {
+        world.versions(CONFIG) == "c2 c2 c2 c2"
+    });
+}
+
+#[test]
+fn failover_finds_no_unproven_dependency_in_a_cluster_without_the_workload() {
+    let one = json!({"placement": {"spreadConstraints": [{"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1}]}});
+    let mut world = World::new(&["canary"; 2], strategy(json!({}), json!({})), &one);
+    let mut everywhere = world.templates[WEB].claim.clone().unwrap();
+    (everywhere.spec, everywhere.rollout_strategy) =
+        (evenkeel_shared::policy::PropagationSpec::default(), None);
+    world.template(CONFIG).claim = Some(everywhere);
+    world.run(2);
+    world.set_config("bad");
+    end(&mut world, "RolledBack");
+    assert_eq!(world.versions(CONFIG), "c1 c1");
+}

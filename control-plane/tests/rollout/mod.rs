@@ -1,0 +1,5 @@
+//! Staged rollouts in simulated time.
+
+mod cases;
+mod schedules;
+mod world;

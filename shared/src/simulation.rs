@@ -1,0 +1,133 @@
+//! PlacementSimulation (`placement.evenkeel.io/v1alpha1`): what a change, or the loss of clusters, would do to the placements.
+
+use serde_json::Value;
+
+use crate::{
+    binding::{ObjectReference, TargetCluster},
+    cluster::ResourceList,
+    field::FieldError,
+    wire::{object, wire},
+};
+
+/// The API group.
+pub const GROUP: &str = "placement.evenkeel.io";
+/// The most objects in `spec.apply`.
+pub const MAX_OBJECTS: usize = 200;
+/// The most entries in `spec.without.clusters`.
+pub const MAX_CLUSTERS: usize = 10_000;
+/// The most entries in `spec.without.domains`.
+pub const MAX_DOMAINS: usize = 100;
+
+object! {
+    /// PlacementSimulation asks the scheduler what would happen under some assumptions. It is answered at once, and is never stored.
+    PlacementSimulation, "placementsimulations" in "placement.evenkeel.io" / "v1alpha1", ClusterResourceScope,
+    PlacementSimulationSpec, PlacementSimulationStatus
+}
+
+wire! {
+    /// The assumptions.
+    pub struct PlacementSimulationSpec {
+        /// Resource templates, propagation and override policies, and Clusters that are assumed to be created, or to replace the
+        /// stored ones.
+        pub apply: Vec<Value>,
+        /// What is assumed to be lost.
+        pub without: Losses,
+    }
+
+    /// The parts of the fleet that stop for good.
+    pub struct Losses {
+        /// The names of clusters.
+        pub clusters: Vec<String>,
+        /// Topology domains. A cluster with nodes outside a domain loses only the nodes in it.
+        pub domains: Vec<Domain>,
+    }
+
+    /// The clusters and nodes with one value of a topology key.
+    pub struct Domain {
+        /// `region`, `zone`, `provider`, a topology key such as `topology.kubernetes.io/zone`, or a label of Clusters. Required.
+        pub key: String,
+        /// The value. Required.
+        pub value: String,
+    }
+
+    /// The outcome, once failover and scheduling have settled.
+    pub struct PlacementSimulationStatus {
+        /// The templates whose placement changes, or that lose replicas.
+        pub workloads: Vec<SimulatedWorkload>,
+        /// The clusters that are lost, wholly or in part.
+        pub clusters: Vec<SimulatedCluster>,
+        /// Whether the caller may not read everything, so that workloads or clusters may be missing.
+        pub partial: bool,
+    }
+
+    /// The effect on one template.
+    pub struct SimulatedWorkload {
+        /// The template.
+        pub resource: ObjectReference,
+        /// Its clusters and their replicas now.
+        pub before: Vec<TargetCluster>,
+        /// Its clusters and their replicas afterwards. A lost cluster stays here if the workload cannot leave it.
+        pub after: Vec<TargetCluster>,
+        /// The replicas that would not run, because they stay in a lost cluster or find no capacity.
+        pub unplaced_replicas: i64,
+        /// The requests of those replicas.
+        pub unplaced_requests: ResourceList,
+        /// Why the template would not be placed as its policy asks, in CamelCase. It is unset if it would be.
+        pub reason: String,
+        /// The same in words.
+        pub message: String,
+    }
+
+    /// The effect on one cluster.
+    pub struct SimulatedCluster {
+        /// The name of the cluster.
+        pub name: String,
+        /// Whether the whole cluster is lost, as opposed to some of its nodes.
+        pub lost: bool,
+        /// By how much the requests of the cluster's pods exceed its remaining nodes.
+        pub shortfall: ResourceList,
+    }
+}
+
+/// Validates the spec of a PlacementSimulation.
+pub fn validate(spec: &PlacementSimulationSpec) -> Vec<FieldError> {
+    let Losses { clusters, domains } = &spec.without;
+    let lists = [
+        ("spec.apply", spec.apply.len(), MAX_OBJECTS),
+        ("spec.without.clusters", clusters.len(), MAX_CLUSTERS),
+        ("spec.without.domains", domains.len(), MAX_DOMAINS),
+    ];
+    if let Some((path, length, most)) = lists.into_iter().find(|(_, length, most)| length > most) {
+        return vec![FieldError::too_many(path, length, most)];
+    }
+    let mut errors = Vec::new();
+    if lists.iter().all(|(_, length, _)| *length == 0) {
+        errors.push(FieldError::required(
+            "spec",
+            "set apply, without.clusters or without.domains",
+        ));
+    }
+    for (i, object) in spec.apply.iter().enumerate() {
+        for (field, value) in [
+            ("apiVersion", &object["apiVersion"]),
+            ("kind", &object["kind"]),
+            ("metadata.name", &object["metadata"]["name"]),
+        ] {
+            if value.as_str().is_none_or(str::is_empty) {
+                errors.push(FieldError::required(format!("spec.apply[{i}].{field}"), ""));
+            }
+        }
+    }
+    for (i, domain) in domains.iter().enumerate() {
+        for (field, _) in [("key", &domain.key), ("value", &domain.value)]
+            .iter()
+            .filter(|(_, value)| value.is_empty())
+        {
+            errors.push(FieldError::required(
+                format!("spec.without.domains[{i}].{field}"),
+                "",
+            ));
+        }
+    }
+    errors
+}

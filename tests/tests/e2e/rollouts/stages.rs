@@ -1,0 +1,355 @@
+//! A canary `m1` and a production cluster `m2`.
+
+use serde_json::{Value, json};
+
+use super::{IMAGE, ROLLOUT, SNAPSHOTS, approval, strategy};
+use crate::e2e::{
+    delivery::fixture::{APP, DIVIDED, Fleet, WEB, deployment},
+    operations::{assert_has, remote},
+};
+
+const STAGED: &str = "rolloutStrategyName: staged";
+
+async fn start(flags: &[&str], strategy: &str) -> Fleet {
+    let fleet = Fleet::with_flags(2, flags).await;
+    fleet.hub.run("label cluster m1 ring=canary").await;
+    fleet.hub.apply(strategy).await;
+    fleet
+}
+
+async fn wait_for_rollout(fleet: &Fleet) {
+    fleet
+        .hub
+        .run("rollout status deployment/web --timeout=60s")
+        .await;
+    fleet
+        .hub
+        .wait_for_value(ROLLOUT, "/status/phase", "Succeeded")
+        .await;
+}
+
+async fn approve(fleet: &Fleet, revision: i64) {
+    fleet
+        .hub
+        .wait_for_text(
+            ROLLOUT,
+            &format!("Waiting for the approval of revision {revision} "),
+        )
+        .await;
+    let namespace = &fleet.members[0].namespace;
+    remote(
+        &fleet.control_plane,
+        &format!("approve web-deployment -n {namespace} --revision {revision} --stage production"),
+    )
+    .await
+    .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bad_image_reaches_only_the_canary_and_is_rolled_back() {
+    let fleet = start(&[], &strategy("", "", "progressDeadline: 12s")).await;
+    let (hub, canary, production) = (&fleet.hub, &fleet.m[0], &fleet.m[1]);
+    hub.apply(&deployment("replicas: 2", APP)).await;
+    assert_eq!(
+        fleet
+            .apply_policy("apps/v1/Deployment", "m1, m2", DIVIDED, STAGED)
+            .await,
+        ""
+    );
+    wait_for_rollout(&fleet).await;
+
+    hub.run("set image deployment/web app=missing").await;
+    // The first watch is open when the rollout fails, and the second command comes later.
+    let (watched, ()) = tokio::join!(
+        hub.try_with("rollout status deployment/web --timeout=60s", ""),
+        canary.wait_for_value(WEB, IMAGE, "missing")
+    );
+    for printed in [
+        watched,
+        hub.try_with("rollout status deployment/web", "").await,
+    ] {
+        assert_eq!(printed.code, Some(1), "{printed:?}");
+        let parts = [
+            "exceeded its progress deadline",
+            "failed in stage canary",
+            "rolled back to revision 1",
+            "Cluster m1",
+            "ImagePullBackOff",
+        ];
+        assert_has(&printed.stderr, &parts);
+    }
+    canary.wait_for_value(WEB, IMAGE, "app").await;
+    assert_eq!(hub.field(WEB, IMAGE).await, "missing");
+    assert_eq!(
+        production.field(WEB, "/metadata/generation").await,
+        1,
+        "production has never seen a change"
+    );
+    assert_has(
+        &hub.try_with("get stagedrollouts", "").await.stdout,
+        &[
+            "REVISION",
+            "RolledBack",
+            "canary",
+            "0/2",
+            "ImagePullBackOff",
+        ],
+    );
+    hub.wait_for_event("Deployment", "RolloutRolledBack", "Cluster m1")
+        .await;
+    hub.wait_for_event("StagedRollout", "RolloutStageStarted", "canary")
+        .await;
+    let metrics = hub.try_with("get --raw /metrics", "").await.stdout;
+    assert_has(
+        &metrics,
+        &[
+            "evenkeel_rollouts{phase=\"RolledBack\"} 1",
+            "evenkeel_rollout_steps_total{reason=\"RolloutRolledBack\"} 1",
+        ],
+    );
+
+    // Scaling and drift repair use the stable revision.
+    hub.run("scale deployment/web --replicas=4").await;
+    production.run("set image deployment/web app=drifted").await;
+    for member in &fleet.m {
+        member
+            .wait_until(WEB, "it has two good replicas", |web| {
+                web["spec"]["replicas"] == 2 && web.pointer(IMAGE).unwrap() == "app"
+            })
+            .await;
+    }
+    hub.run("rollout undo deployment/web").await;
+    wait_for_rollout(&fleet).await;
+    hub.run("delete deployment web").await;
+    hub.wait_for_deletion(ROLLOUT).await;
+    hub.wait_for_value(SNAPSHOTS, "/items", json!([])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stage_waits_for_an_approval_with_its_own_permission() {
+    let fleet = start(&[], &strategy("soak: 2s", "requireApproval: true", "")).await;
+    let hub = &fleet.hub;
+    hub.apply(&deployment("replicas: 1", APP)).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1, m2", "", STAGED)
+        .await;
+    wait_for_rollout(&fleet).await;
+    hub.run("set image deployment/web app=app:2").await;
+    hub.wait_for_value(
+        ROLLOUT,
+        "/status/message",
+        "Waiting for the approval of revision 2 for stage production.",
+    )
+    .await;
+    assert_eq!(
+        (
+            fleet.m[0].field(WEB, IMAGE).await,
+            fleet.m[1].field(WEB, IMAGE).await
+        ),
+        (json!("app:2"), json!("app"))
+    );
+    assert_has(
+        &hub.try_with("rollout status deployment/web --timeout=1s", "")
+            .await
+            .stderr,
+        &["timed out"],
+    );
+
+    hub.grant("editor", "admin").await;
+    hub.grant("approver", "evenkeel:rollout-approver").await;
+    for (user, approval, expected) in [
+        (
+            "editor",
+            approval(2, "production"),
+            r#"cannot create resource "rolloutapprovals""#,
+        ),
+        (
+            "approver",
+            approval(1, "production"),
+            "spec.revision: Invalid value: 1: the latest revision of web-deployment is 2",
+        ),
+        (
+            "approver",
+            approval(2, "canary"),
+            r#"spec.stage: Unsupported value: "canary": supported values: "production""#,
+        ),
+    ] {
+        assert_has(
+            &hub.try_with(&format!("--as={user} create -f -"), &approval)
+                .await
+                .stderr,
+            &[expected],
+        );
+    }
+    hub.run("--as=editor get stagedrollouts").await;
+    hub.assert_rejects("--as=editor get rolloutsnapshots", "forbidden")
+        .await;
+    hub.assert_rejects(
+        "delete stagedrollout web-deployment",
+        "only the control plane writes it",
+    )
+    .await;
+    hub.run_with(
+        "--as=approver create --dry-run=server -f -",
+        &approval(2, "production"),
+    )
+    .await;
+    fleet.m[1].assert_stays(WEB, IMAGE, "app").await;
+
+    hub.run_with("--as=approver create -f -", &approval(2, "production"))
+        .await;
+    wait_for_rollout(&fleet).await;
+    assert_eq!(fleet.m[1].field(WEB, IMAGE).await, "app:2");
+    hub.wait_for_event(
+        "Deployment",
+        "RolloutStageStarted",
+        "production, approved by approver",
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secret_follows_its_workload_across_a_restart_and_stays_encrypted() {
+    let keys = evenkeel_tests::harness::Folder::new();
+    let flag = format!(
+        "--encryption-key-file={}",
+        keys.path().join("key").display()
+    );
+    let mut fleet = start(&[&flag], &strategy("", "requireApproval: true", "")).await;
+    let secret = |value: &str| {
+        format!(
+            "{{apiVersion: v1, kind: Secret, metadata: {{name: db}}, data: {{password: {value}}}}}"
+        )
+    };
+    let (old, new, address) = (
+        "b2xkLXBhc3N3b3JkLTEyMzQ1",
+        "bmV3LXBhc3N3b3JkLTEyMzQ1",
+        "v1/secrets/db",
+    );
+    fleet
+        .hub
+        .apply(&deployment(
+            "replicas: 1",
+            "containers: [{name: app, image: app, envFrom: [{secretRef: {name: db}}]}]",
+        ))
+        .await;
+    // The policy selects the Secret itself, as one for a whole chart does, and the Secret comes last.
+    fleet.apply_policy("*/*", "m1, m2", "", STAGED).await;
+    fleet.hub.wait_for_object(ROLLOUT).await;
+    fleet.hub.apply(&secret(old)).await;
+    fleet.m[1].wait_for_object(address).await;
+    wait_for_rollout(&fleet).await;
+    assert_eq!(fleet.hub.field(ROLLOUT, "/status/revision").await, 1);
+
+    fleet.hub.apply(&secret(new)).await;
+    fleet.m[0]
+        .wait_for_value(address, "/data/password", new)
+        .await;
+    fleet.control_plane.restart().await;
+    fleet.m[1]
+        .assert_stays(address, "/data/password", old)
+        .await;
+    approve(&fleet, 2).await;
+    fleet.m[1]
+        .wait_for_value(address, "/data/password", new)
+        .await;
+    wait_for_rollout(&fleet).await;
+    let store = std::fs::read(fleet.control_plane.data_dir().join("store.redb")).unwrap();
+    assert!(
+        [old, new]
+            .iter()
+            .all(|value| !String::from_utf8_lossy(&store).contains(value))
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pruned_dependency_stays_until_no_rollback_can_need_it() {
+    let fleet = start(&[], &strategy("", "", "progressDeadline: 10s")).await;
+    let (hub, canary) = (&fleet.hub, &fleet.m[0]);
+    let web = |config: &str| {
+        deployment(
+            "replicas: 1",
+            &format!(
+                "containers: [{{name: app, image: app, envFrom: [{{configMapRef: {{name: {config}}}}}]}}]"
+            ),
+        )
+    };
+    hub.run("create configmap old").await;
+    hub.run("create configmap new").await;
+    hub.apply(&web("old")).await;
+    fleet
+        .apply_policy(
+            "apps/v1/Deployment",
+            "m1, m2",
+            "",
+            &format!("{STAGED}, propagateDeps: true"),
+        )
+        .await;
+    wait_for_rollout(&fleet).await;
+
+    // The revision is healthy in the canary, and an override breaks it in production.
+    hub.apply(&format!(
+        "{{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {{name: o}}, spec: {{
+          resourceSelectors: [{{apiVersion: apps/v1, kind: Deployment}}], overrideRules: [{{targetCluster: {{clusterNames: [m2]}},
+          overriders: {{plaintext: [{{operator: replace, path: {IMAGE}, value: missing}}]}}}}]}}}}"
+    ))
+    .await;
+    hub.apply(&web("new")).await;
+    hub.run("delete configmap old").await;
+    hub.wait_for_text(ROLLOUT, "failed in stage production and was rolled back")
+        .await;
+    for member in &fleet.m {
+        member
+            .wait_for_value(
+                WEB,
+                "/spec/template/spec/containers/0/envFrom/0/configMapRef/name",
+                "old",
+            )
+            .await;
+        assert_eq!(member.field(WEB, IMAGE).await, "app");
+    }
+    for member in &fleet.m {
+        assert_ne!(member.get("v1/configmaps/old").await, Value::Null);
+    }
+
+    hub.run("delete overridepolicy o").await;
+    hub.wait_for_value(ROLLOUT, "/status/phase", "Succeeded")
+        .await;
+    wait_for_rollout(&fleet).await;
+    canary.wait_for_deletion("v1/configmaps/old").await;
+    hub.wait_for_deletion("work.karmada.io/v1alpha2/resourcebindings/old-configmap")
+        .await;
+    // What the template still names is deleted at once.
+    hub.run("delete configmap new").await;
+    canary.wait_for_deletion("v1/configmaps/new").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quota_counts_the_revision_that_runs_and_not_only_the_template() {
+    let fleet = start(&[], &strategy("requireApproval: true", "", "")).await;
+    let hub = &fleet.hub;
+    let web = |replicas: u32, cpu: &str| {
+        deployment(
+            &format!("replicas: {replicas}"),
+            &format!(
+                "containers: [{{name: app, image: app, resources: {{requests: {{cpu: {cpu}}}}}}}]"
+            ),
+        )
+    };
+    hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: FederatedResourceQuota, metadata: {name: team}, spec: {overall: {cpu: 250m}}}").await;
+    hub.apply(&web(2, "100m")).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1", DIVIDED, STAGED)
+        .await;
+    wait_for_rollout(&fleet).await;
+    hub.apply(&web(5, "1m")).await;
+    hub.wait_for_text(
+        "work.karmada.io/v1alpha2/resourcebindings/web-deployment",
+        "QuotaExceeded",
+    )
+    .await;
+    assert_eq!(fleet.m[0].field(WEB, "/spec/replicas").await, 2);
+    hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
+    hub.run_with("create -f -", &approval(2, "canary")).await;
+    fleet.m[0].wait_for_value(WEB, "/spec/replicas", 5).await;
+}
