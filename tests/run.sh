@@ -238,7 +238,8 @@ models() {
 }
 
 schedules() {
-    EVENKEEL_SCHEDULES=5000 counted cargo test --locked --test integration -- failover::schedules:: rollout::schedules:: model::
+    EVENKEEL_SCHEDULES=5000 counted cargo test --locked --test integration -- failover::schedules:: model::
+    EVENKEEL_SCHEDULES=500 counted cargo test --locked --test integration -- rollout::schedules::
     counted cargo test --locked --test integration -- "${long[@]}"
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_propagation::overrides::Policy;
+use evenkeel_propagation::{overrides::Policy, rollout::content::Content};
 use serde_json::{Value, json};
 
 use super::world::{CONFIG, GRACE, START, WEB, World};
@@ -486,4 +486,30 @@ fn failover_finds_no_unproven_dependency_in_a_cluster_without_the_workload() {
     world.set_config("bad");
     end(&mut world, "RolledBack");
     assert_eq!(world.versions(CONFIG), "c1 c1");
+}
+
+/// `kubectl rollout undo` and `kubectl replace` drop the claim marks, and the controller puts them back.
+#[test]
+fn claim_marks_start_no_revision() {
+    let digest = |annotations: Value| {
+        let template = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "annotations": annotations}});
+        Content::of(
+            &template,
+            &evenkeel_interpreter::Interpreter::default(),
+            &[],
+        )
+        .digest
+    };
+    let (applied, mark) = (
+        "kubectl.kubernetes.io/last-applied-configuration",
+        "propagationpolicy.karmada.io/name",
+    );
+    assert_eq!(
+        digest(json!({applied: "{}"})),
+        digest(json!({applied: "{}", mark: "all"}))
+    );
+    assert_ne!(
+        digest(json!({applied: "{}"})),
+        digest(json!({"team": "shop"}))
+    );
 }

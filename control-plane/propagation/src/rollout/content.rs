@@ -41,6 +41,10 @@ impl Content {
             // If the script fails, the template's error says so, and no revision starts.
             interpreter.revise_replicas(&mut unscaled, 1).ok();
         }
+        // Pruning leaves an empty map or none, depending on whether the template has its claim marks yet.
+        if let Some(Value::Object(metadata)) = unscaled.get_mut("metadata") {
+            metadata.retain(|_, value| *value != json!({}));
+        }
         let copies: Vec<_> = overrides.iter().map(|policy| copy_of(policy)).collect();
         let mut first = [0; 16];
         first.copy_from_slice(&Sha256::digest(json!([unscaled, copies]).to_string())[..16]);
