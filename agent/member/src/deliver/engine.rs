@@ -18,9 +18,9 @@ use tokio::{
 };
 
 use super::{
-    abridged::{abridge, is_abridged},
     autoscaler::{self, AutoscalerSink},
-    entries::{ControllerState, Effect, Observation, observation_effect, work_version},
+    cached_work::{CachedWork, trim, work_version},
+    entries::{ControllerState, Effect, Observation, observation_effect},
     manifest::ObjectKey,
     member::RestMapping,
     reconcile::{ReconcileOutcome, Reconciler},
@@ -73,10 +73,10 @@ impl Sink<Work> for WorkSink {
         self.1.see(&event);
         let event = match event {
             Event::Restart => Event::Restart,
-            Event::Listed(work) => Event::Listed(Box::new(abridge(work))),
+            Event::Listed(work) => Event::Listed(Box::new(trim(work))),
             Event::Synced => Event::Synced,
-            Event::Changed(work) => Event::Changed(Box::new(abridge(work))),
-            Event::Deleted(work) => Event::Deleted(Box::new(abridge(work))),
+            Event::Changed(work) => Event::Changed(Box::new(trim(work))),
+            Event::Deleted(work) => Event::Deleted(Box::new(trim(work))),
         };
         // The receiver is dropped only at shutdown.
         let _ = self.0.send(ControllerEvent::Work(event)).await;
@@ -190,7 +190,7 @@ impl WorkController {
                 continue;
             }
             // An apply holds several copies of its manifest, so large Works are applied one at a time.
-            if is_abridged(&entry.work) {
+            if entry.work.is_abridged {
                 if state.large_reconcile.is_some() {
                     postponed.push((rank, name));
                     continue;
@@ -199,7 +199,7 @@ impl WorkController {
             }
             entry.running = true;
             let diagnose = entry.next_diagnosis.take_if(|due| *due <= Instant::now());
-            let (work, objects) = (Arc::clone(&entry.work), entry.objects.clone());
+            let (work, objects) = (Arc::new(entry.work.decode()), entry.objects());
             let reconciler = self.reconciler(state, diagnose.is_some());
             reconciles.spawn(async move {
                 (
@@ -239,7 +239,7 @@ impl WorkController {
             state.remember_deletion(served, uid);
         }
         let entry = state.entries.get(name);
-        if entry.is_some_and(|entry| entry.work.metadata.uid != work.metadata.uid) {
+        if entry.is_some_and(|entry| entry.work.uid != work.metadata.uid) {
             // The Work was deleted and recreated under the same name during the reconcile.
             return;
         }
@@ -247,16 +247,11 @@ impl WorkController {
             state.forget(name);
         } else if let Some(entry) = state.entries.get_mut(name) {
             entry.running = false;
-            let added = reconciled
-                .objects
-                .keys()
-                .filter(|key| !entry.objects.contains_key(key));
-            let added: Vec<ObjectKey> = added.cloned().collect();
-            entry.objects = reconciled.objects;
+            let added = entry.set_objects(reconciled.objects, &mut state.census);
             if let Some(newer) = reconciled.work
-                && work_version(&newer) >= work_version(&entry.work)
+                && work_version(&newer) >= entry.work.version
             {
-                entry.work = Arc::new(abridge(newer));
+                entry.work = CachedWork::new(&trim(newer));
             }
             let again = std::mem::take(&mut entry.requeue);
             let retry = reconciled.error.is_some().then(|| entry.backoff.wait());
@@ -290,17 +285,15 @@ impl WorkController {
         if reconciled.unblocks_others {
             state.retry_all();
         }
-        let placed: usize = state
-            .entries
-            .values()
-            .map(|entry| entry.objects.len())
-            .sum();
-        let placed = i64::try_from(placed).unwrap_or(i64::MAX);
+        let placed = i64::try_from(state.census.total).unwrap_or(i64::MAX);
         self.metrics.placed_objects.set(placed);
     }
 
     /// Re-reads an object that several Works created concurrently. All Works but its owner then fail.
     fn settle_ownership(&self, state: &mut ControllerState, key: &ObjectKey) {
+        if !state.census.may_be_contested(key) {
+            return;
+        }
         let owners = state.applied_objects(|other, _| other == key);
         if owners.len() > 1 {
             for (name, key) in owners {
@@ -316,8 +309,7 @@ impl WorkController {
         watchers: &mut JoinSet<()>,
         changes: &mpsc::Sender<Option<String>>,
     ) {
-        let mut placed = state.entries.values().flat_map(|one| one.objects.values());
-        if placed.any(|placed| placed.autoscaled) {
+        if state.census.autoscaled > 0 {
             state.autoscaler_watch.get_or_insert_with(|| {
                 watchers.spawn(list_and_watch(
                     self.member.client().clone(),
@@ -352,13 +344,8 @@ impl WorkController {
         let catalogue = Arc::clone(&self.served.borrow().catalogue);
         let kinds = &mut state.deleted_kinds;
         kinds.retain(|served| catalogue.find(&served.api_version, &served.kind).is_some());
-        let placed: HashSet<&RestMapping> = state
-            .entries
-            .values()
-            .flat_map(|entry| entry.objects.values())
-            .map(|placed| &placed.mapping)
-            .chain(&state.deleted_kinds)
-            .collect();
+        let placed: HashSet<&RestMapping> =
+            state.census.kinds().chain(&state.deleted_kinds).collect();
         state.watches.retain(|served, watch| {
             let needed = placed.contains(served);
             if !needed {

@@ -3,7 +3,6 @@
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet, VecDeque},
-    sync::Arc,
     time::Duration,
 };
 
@@ -12,6 +11,8 @@ use serde_json::Value;
 use tokio::{task::AbortHandle, time::Instant};
 
 use super::{
+    cached_work::{CachedWork, work_version},
+    census::Census,
     interpreter::Rules,
     manifest::{ObjectKey, with_tracking_metadata},
     member::RestMapping,
@@ -43,8 +44,9 @@ pub enum Observation {
 
 /// A cached Work with its applied objects and retry state.
 pub struct WorkEntry {
-    pub work: Arc<Work>,
-    pub objects: AppliedObjects,
+    pub work: CachedWork,
+    /// The applied objects, ordered by key. Most Works have one, and a map has room for several.
+    objects: Box<[(ObjectKey, AppliedObject)]>,
     pub running: bool,
     /// Whether the Work is requeued when the running reconcile ends.
     pub requeue: bool,
@@ -60,10 +62,10 @@ pub struct WorkEntry {
 }
 
 impl WorkEntry {
-    fn new(work: Arc<Work>) -> Self {
+    fn new(work: &Work) -> Self {
         Self {
-            work,
-            objects: AppliedObjects::new(),
+            work: CachedWork::new(work),
+            objects: Box::default(),
             running: false,
             requeue: false,
             backoff: Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF),
@@ -92,19 +94,33 @@ impl WorkEntry {
         self.deferred.insert(key.clone(), observation);
     }
 
-    fn rank(&self) -> u8 {
-        let manifests = &self.work.spec.workload.manifests;
-        let ranks = manifests
-            .iter()
-            .filter_map(|manifest| ObjectKey::of(manifest).ok())
-            .map(|key| key.rank());
-        ranks.min().unwrap_or(2)
+    /// Returns a copy of the applied objects, for a reconcile.
+    pub fn objects(&self) -> AppliedObjects {
+        self.objects.iter().cloned().collect()
+    }
+
+    fn position(&self, key: &ObjectKey) -> Option<usize> {
+        let found = self.objects.binary_search_by(|(other, _)| other.cmp(key));
+        found.ok()
+    }
+
+    /// Replaces the applied objects, and returns the keys of the new ones.
+    pub fn set_objects(&mut self, objects: AppliedObjects, census: &mut Census) -> Vec<ObjectKey> {
+        let added = objects.keys().filter(|key| self.position(key).is_none());
+        let added = added.cloned().collect();
+        let mut ordered = Vec::with_capacity(objects.len());
+        ordered.extend(objects);
+        ordered.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        census.remove(&self.objects);
+        census.add(&ordered);
+        self.objects = ordered.into();
+        added
     }
 
     /// Returns the manifest of an object in the form in which it is applied.
     fn desired(&self, key: &ObjectKey) -> Option<Value> {
-        let manifests = &self.work.spec.workload.manifests;
-        let found = manifests.iter().find(|manifest| {
+        let work = self.work.decode();
+        let found = work.spec.workload.manifests.iter().find(|manifest| {
             ObjectKey::of(manifest).is_ok_and(|other| {
                 other.api_version == key.api_version
                     && other.kind == key.kind
@@ -112,7 +128,7 @@ impl WorkEntry {
                     && (other.namespace == key.namespace || other.namespace.is_empty())
             })
         });
-        found.map(|manifest| with_tracking_metadata(manifest, &self.work))
+        found.map(|manifest| with_tracking_metadata(manifest, &work))
     }
 }
 
@@ -131,7 +147,9 @@ pub enum Effect {
 /// All Works of the cluster, with their queue and watches.
 #[derive(Default)]
 pub struct ControllerState {
-    pub entries: HashMap<String, WorkEntry>,
+    /// The entries are boxed, because up to half of a map's slots are empty.
+    pub entries: HashMap<String, Box<WorkEntry>>,
+    pub census: Census,
     /// The Works that are ready to be reconciled, ordered by apply rank and then by name.
     pub queue: BTreeSet<(u8, String)>,
     pub timers: BTreeSet<(Instant, String)>,
@@ -157,10 +175,10 @@ pub fn observation_effect(
     key: &ObjectKey,
     observation: &Observation,
 ) -> Effect {
-    let desired = entry.desired(key);
-    let (Some(placed), Some(desired)) = (entry.objects.get_mut(key), desired) else {
+    let (Some(position), Some(desired)) = (entry.position(key), entry.desired(key)) else {
         return Effect::Unchanged;
     };
+    let placed = &mut entry.objects[position].1;
     let invalidate = |placed: &mut AppliedObject, observation_effect: Effect| {
         placed.version = 0;
         placed
@@ -212,13 +230,6 @@ pub fn observation_effect(
     Effect::Unchanged
 }
 
-pub fn work_version(work: &Work) -> u64 {
-    let version = work.metadata.resource_version.as_deref();
-    version
-        .and_then(|version| version.parse().ok())
-        .unwrap_or_default()
-}
-
 impl ControllerState {
     /// Returns whether the list of Works is complete. Until then, an object that one Work dropped may belong to an unseen Work.
     pub fn is_synced(&self) -> bool {
@@ -241,9 +252,9 @@ impl ControllerState {
                 if let Some(listing) = &mut self.listing {
                     listing.insert(work.name().to_owned());
                 }
-                self.upsert(*work, true);
+                self.upsert(&work, true);
             }
-            Event::Changed(work) => self.upsert(*work, false),
+            Event::Changed(work) => self.upsert(&work, false),
             Event::Synced => {
                 let Some(listing) = self.listing.take() else {
                     return;
@@ -273,39 +284,36 @@ impl ControllerState {
 
     /// Caches a Work and enqueues it if needed. A Work from a list (`listed`) replaces even a newer cached one, because the
     /// control plane may have been restored from a backup.
-    fn upsert(&mut self, work: Work, listed: bool) {
+    fn upsert(&mut self, work: &Work, listed: bool) {
         let name = work.name().to_owned();
         let cached = self.entries.get(&name);
-        if cached.is_some_and(|entry| entry.work.metadata.uid != work.metadata.uid) {
+        if cached.is_some_and(|entry| entry.work.uid != work.metadata.uid) {
             self.forget(&name);
         }
         match self.entries.get_mut(&name) {
             Some(entry) => {
-                if !listed && work_version(&work) < work_version(&entry.work) {
+                if !listed && work_version(work) < entry.work.version {
                     return;
                 }
-                if entry.work.spec != work.spec
-                    || Rules::of(&entry.work) != Rules::of(&work)
-                    || entry.work.metadata.generation != work.metadata.generation
-                    || entry.work.metadata.deletion_timestamp != work.metadata.deletion_timestamp
+                let before = std::mem::replace(&mut entry.work, CachedWork::new(work)).decode();
+                if before.spec != work.spec
+                    || Rules::of(&before) != Rules::of(work)
+                    || before.metadata.generation != work.metadata.generation
+                    || before.metadata.deletion_timestamp != work.metadata.deletion_timestamp
                 {
                     entry.backoff.reset();
                     entry.diagnosis_backoff.reset();
                     entry.next_diagnosis = None;
-                } else if entry.due.is_some()
-                    || entry.running
-                    || only_cells_changed(&entry.work, &work)
+                } else if entry.due.is_some() || entry.running || only_cells_changed(&before, work)
                 {
                     // Only the status or labels changed, usually by the running reconcile. A reconcile depends on neither,
                     // and a pending retry keeps its schedule.
-                    entry.work = Arc::new(work);
                     return;
                 }
-                entry.work = Arc::new(work);
             }
             None => {
                 self.entries
-                    .insert(name.clone(), WorkEntry::new(Arc::new(work)));
+                    .insert(name.clone(), Box::new(WorkEntry::new(work)));
             }
         }
         self.enqueue(&name);
@@ -313,10 +321,11 @@ impl ControllerState {
 
     pub fn forget(&mut self, name: &str) {
         if let Some(entry) = self.entries.remove(name) {
+            self.census.remove(&entry.objects);
             if let Some(due) = entry.due {
                 self.timers.remove(&(due, name.to_owned()));
             }
-            self.queue.remove(&(entry.rank(), name.to_owned()));
+            self.queue.remove(&(entry.work.rank, name.to_owned()));
         }
     }
 
@@ -330,7 +339,7 @@ impl ControllerState {
         if entry.running {
             entry.requeue = true;
         } else {
-            self.queue.insert((entry.rank(), name.to_owned()));
+            self.queue.insert((entry.work.rank, name.to_owned()));
         }
     }
 

@@ -10,13 +10,15 @@
 //! | Fields that the member controls | [`interpreter`], [`autoscaler`] |
 //! | Manifests that server-side apply rejects | [`duplicate_keys`] |
 //! | Running a Job only once | [`job`] |
-//! | Caching large Works as digests | [`abridged`] |
+//! | Keeping many and large Works | [`cached_work`], [`abridged`], [`census`] |
 //! | Drift detection | [`projection`] |
 //! | Status reporting | [`interpreter`], [`diagnosis`], [`redact`] |
 
 mod abridged;
 mod apply;
 mod autoscaler;
+mod cached_work;
+mod census;
 mod conflict;
 mod diagnosis;
 mod duplicate_keys;

@@ -6,7 +6,7 @@
 use evenkeel_shared::{well_known::PLACED_BY_ANNOTATION, work::Work};
 use serde_json::{Value, json};
 
-use super::entries::work_version;
+use super::cached_work::work_version;
 
 /// Adds the annotation to a manifest. An object that this Work applied before keeps its value, so that an otherwise unchanged
 /// apply stays a no-op.
