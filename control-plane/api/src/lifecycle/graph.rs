@@ -8,9 +8,10 @@ use std::{
 use evenkeel_runtime::{Informer, Update, WorkQueue};
 use evenkeel_store::{EventKind, Key, Object, Resource};
 use futures::{StreamExt, stream::SelectAll};
+use serde::Deserialize;
 use serde_json::Value;
 
-use crate::{kind::Storage, object::meta, server::Server};
+use crate::{kind::Storage, server::Server};
 
 #[derive(Default)]
 pub(super) struct Graph {
@@ -79,7 +80,13 @@ impl Graph {
             Some(Update::Changed(event)) if event.kind == EventKind::Deleted => {
                 self.remove(&event.object);
             }
-            Some(Update::Changed(event)) => self.put(&event.object),
+            Some(Update::Changed(event)) => {
+                let previous = event
+                    .previous
+                    .as_deref()
+                    .filter(|_| event.kind == EventKind::Modified);
+                self.put(&event.object, previous);
+            }
         }
         true
     }
@@ -100,28 +107,52 @@ impl Graph {
         }
     }
 
-    fn put(&mut self, object: &Object) {
+    fn put(&mut self, object: &Object, previous: Option<&Object>) {
         self.wake_owners(&object.key);
         let text = std::str::from_utf8(&object.json).unwrap_or_default();
-        if text.contains("\"ownerReferences\"") {
-            let value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
-            let owners = meta::list(&value, "ownerReferences").iter();
-            let uids = owners.filter_map(|owner| owner["uid"].as_str().map(str::to_owned));
-            self.dependents.set(&object.key, uids.collect());
-        } else {
+        if !text.contains("\"ownerReferences\"") && !text.contains("\"deletionTimestamp\"") {
             self.dependents.remove(&object.key);
-            if !text.contains("\"deletionTimestamp\"") {
-                return;
-            }
+            return;
         }
-        self.queue.add(object.key.clone());
+        let ownership = Ownership::of(object);
+        let owners = ownership.owner_references.as_array().into_iter().flatten();
+        let uids = owners.filter_map(|owner| owner["uid"].as_str().map(str::to_owned));
+        self.dependents.set(&object.key, uids.collect());
+        // Most changes are updates of the status. The deletion of an owner enqueues its dependents.
+        if !ownership.deletion_timestamp.is_null()
+            || previous.is_none_or(|previous| Ownership::of(previous) != ownership)
+        {
+            self.queue.add(object.key.clone());
+        }
     }
 
     fn remove(&mut self, object: &Object) {
         self.wake_owners(&object.key);
         self.dependents.remove(&object.key);
-        let value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
-        self.queue.add_all(self.dependents.of(meta::uid(&value)));
+        let uid = Ownership::of(object).uid;
+        self.queue
+            .add_all(self.dependents.of(uid.as_str().unwrap_or_default()));
+    }
+}
+
+/// The metadata on which garbage collection depends.
+#[derive(Default, Deserialize, PartialEq)]
+#[serde(rename_all = "camelCase", default)]
+struct Ownership {
+    uid: Value,
+    owner_references: Value,
+    deletion_timestamp: Value,
+}
+
+impl Ownership {
+    fn of(object: &Object) -> Self {
+        #[derive(Deserialize)]
+        struct Slim {
+            metadata: Ownership,
+        }
+        serde_json::from_slice::<Slim>(&object.json)
+            .map(|slim| slim.metadata)
+            .unwrap_or_default()
     }
 }
 

@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_api::{kind::Kind, loopback::Preconditions, status::StatusError};
-use evenkeel_propagation::plan::{Action, Snapshot};
+use evenkeel_propagation::{
+    plan::{Action, Snapshot},
+    work::targets,
+};
 use evenkeel_shared::{names, well_known, work::Work};
 use serde_json::Value;
 
@@ -21,14 +24,19 @@ impl Controller {
         match action {
             Action::CreateBinding(binding) => {
                 let binding = encode(&binding)?;
-                self.client.add(&keys.kind, namespace, binding).await?;
-                self.enqueue_namespace(namespace);
-                Ok(())
+                self.client.add(&keys.kind, namespace, binding).await
             }
             Action::UpdateBinding(binding) => {
+                let before = snapshot
+                    .binding
+                    .as_ref()
+                    .map(|before| targets(&before.spec));
+                let has_moved = before != Some(targets(&binding.spec));
                 let binding = encode(&binding)?;
                 self.client.replace(&keys.kind, namespace, binding).await?;
-                self.enqueue_namespace(namespace);
+                if has_moved {
+                    self.enqueue_namespace(namespace);
+                }
                 Ok(())
             }
             Action::UpdateBindingStatus(binding) => {

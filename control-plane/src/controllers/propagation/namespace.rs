@@ -14,7 +14,7 @@ use evenkeel_propagation::{
     work::targets,
 };
 use evenkeel_shared::{binding::ResourceBindingSpec, names, work::Work};
-use evenkeel_store::{Key, ListQuery, Scope};
+use evenkeel_store::{Key, ListQuery, Object, Scope};
 use futures::FutureExt as _;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
@@ -59,6 +59,18 @@ impl Controller {
         }
         let desired = self.plan_namespace(name, missing, &BTreeMap::new())?;
         self.write_namespace(name, desired, &BTreeMap::new()).await
+    }
+
+    /// Returns whether all clusters of a binding have a Work for its Namespace. A new binding then needs no reconcile of the
+    /// Namespace, which would read every other binding in it.
+    pub(super) fn has_namespace_works(&self, binding: &Object) -> bool {
+        let work_name =
+            names::work_name("Namespace", binding.key.namespace().unwrap_or_default(), "");
+        decode::<BindingTargets>(&binding.json).is_ok_and(|binding| {
+            targets(&binding.spec)
+                .iter()
+                .all(|cluster| self.index.has_work(&work_name, cluster))
+        })
     }
 
     /// Delivers a Namespace to the clusters that need it, and deletes its Works in all others.

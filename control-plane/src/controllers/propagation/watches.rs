@@ -267,7 +267,9 @@ impl Controller {
             self.queue.add(template);
         }
         // Other placement changes are written by this controller, which enqueues the Namespace itself.
-        if matches!(change, EventKind::Added | EventKind::Deleted) {
+        if change == EventKind::Deleted
+            || (change == EventKind::Added && !self.has_namespace_works(object))
+        {
             self.enqueue_namespace(key.namespace());
         }
     }
