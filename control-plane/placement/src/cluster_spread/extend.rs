@@ -46,7 +46,9 @@ pub fn extend<'a>(
         }
         chosen.push(candidate);
     }
-    sort(&mut others);
+    if chosen.len() < spread_limits.clusters.max {
+        sort(&mut others);
+    }
     for candidate in others {
         if chosen.len() >= spread_limits.clusters.max {
             break;

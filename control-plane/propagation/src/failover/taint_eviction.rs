@@ -1,6 +1,10 @@
 //! Taint-based eviction: finds the target clusters with a `NoExecute` taint that the binding does not tolerate.
 
-use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
@@ -95,10 +99,10 @@ pub fn schedulable_fleet<'a>(
         return Cow::Borrowed(fleet);
     }
     let tolerations = tolerations(spec, rules);
+    let targets: BTreeSet<&str> = spec.clusters.iter().map(|one| one.name.as_str()).collect();
     let stays = |view: &&Arc<ClusterView>| {
-        let is_target = spec.clusters.iter().any(|one| one.name == view.name);
-        is_target
-            || !evicts(view)
+        !evicts(view)
+            || targets.contains(view.name.as_str())
             || taint::eviction(&view.taints, &tolerations, now) != Eviction::Now
     };
     fleet.iter().filter(stays).cloned().collect()
