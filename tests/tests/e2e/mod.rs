@@ -10,6 +10,7 @@ mod cluster_health;
 mod compatibility;
 mod conformance;
 mod contention;
+mod cost;
 mod crash;
 mod crds;
 mod delivery;

@@ -87,6 +87,11 @@ impl Kubernetes {
         cluster
     }
 
+    /// Returns the process ID of kube-apiserver.
+    pub fn api_server_pid(&self) -> u32 {
+        self.processes[1].pid()
+    }
+
     /// Copies the data of etcd, as a snapshot of its disk would.
     pub fn back_up(&self) {
         self.processes[0].signal("STOP");

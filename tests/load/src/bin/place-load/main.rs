@@ -1,5 +1,6 @@
 //! Placement benchmarks: the round trip of one workload to a member, and a thousand workloads over a thousand clusters.
 
+mod cost;
 mod delivery;
 mod objects;
 mod scale;
@@ -26,6 +27,10 @@ struct Flags {
 enum Benchmark {
     /// Measure the time from creating a Deployment and its policy until it is in the member, and until its status is aggregated.
     Delivery(delivery::Flags),
+    /// Measure the processor time, the reconciles and the writes for many Deployments that go to two real members.
+    Cost(cost::Flags),
+    /// Measure the agent's memory and processor time for each Work, with few and with many Works.
+    Agent(cost::AgentFlags),
     /// Measure the initial placement of many workloads on many clusters, and the reconciles that one failed cluster causes.
     Scale(scale::Flags),
     /// Measure a simulated loss of a region beside the initial placement, and what it delays.
@@ -36,6 +41,8 @@ enum Benchmark {
 async fn main() -> ExitCode {
     let outcome = match Flags::parse().what {
         Benchmark::Delivery(flags) => delivery::run(&flags).await,
+        Benchmark::Cost(flags) => cost::run(&flags).await,
+        Benchmark::Agent(flags) => cost::run_agent(&flags).await,
         Benchmark::Scale(flags) => scale::run(&flags).await,
         Benchmark::Simulation(flags) => simulation::run(&flags).await,
     };

@@ -135,6 +135,7 @@ pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
     let mut missed = MissedTargets::new();
     let started = Instant::now();
     let placed = place_workloads(&control_plane, flags).await?;
+    check_bindings(&control_plane, flags).await?;
     println!(
         "{} workloads over {} clusters: placed after {:.0} ms",
         flags.workloads,
@@ -271,7 +272,11 @@ pub async fn place_workloads(
             return Err(format!("only {bound} workloads have a binding").into());
         }
     }
-    let took = started.elapsed();
+    Ok(started.elapsed())
+}
+
+/// Checks that every binding was created with its clusters.
+pub async fn check_bindings(control_plane: &ControlPlane, flags: &Flags) -> Result<(), LoadError> {
     let all = control_plane.object(&objects::bindings()).await?;
     for binding in all["items"].as_array().into_iter().flatten() {
         let clusters = binding["spec"]["clusters"].as_array().map_or(0, Vec::len);
@@ -284,7 +289,7 @@ pub async fn place_workloads(
             .into());
         }
     }
-    Ok(took)
+    Ok(())
 }
 
 /// Counts the workloads that are scheduled to `cluster`.

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use evenkeel_tests::{harness::ControlPlane, wire::Connection};
+use evenkeel_tests::{
+    harness::{ControlPlane, process::cpu_time},
+    wire::Connection,
+};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -67,16 +70,23 @@ async fn probe(control_plane: &ControlPlane, prefix: &str) -> Result<[f64; 2], L
 }
 
 pub async fn run(flags: &scale::Flags) -> Result<MissedTargets, LoadError> {
-    let (control_plane, _agents) = scale::prepare(flags, &["--failover"]).await?;
+    let (mut control_plane, _agents) = scale::prepare(flags, &["--failover"]).await?;
+    let pid = control_plane.process().pid();
+    let used = || cpu_time(pid).unwrap_or_default();
+    let before = used();
     let first_pass = scale::place_workloads(&control_plane, flags)
         .await?
         .as_secs_f64()
         * 1e3;
+    let first_pass_cpu = used().saturating_sub(before).as_secs_f64() * 1e3;
+    scale::check_bindings(&control_plane, flags).await?;
     scale::wait_until_idle(&control_plane).await;
     let mut connection = control_plane.admin_endpoint().connect().await?;
-    let (mut times, mut answer) = (Vec::new(), Value::Null);
+    let (mut times, mut cpu_times, mut answer) = (Vec::new(), Vec::new(), Value::Null);
     for _ in 0..5 {
+        let before = used();
         let (took, body) = simulate(&mut connection).await?;
+        cpu_times.push(used().saturating_sub(before));
         times.push(took);
         answer = body;
     }
@@ -90,6 +100,12 @@ pub async fn run(flags: &scale::Flags) -> Result<MissedTargets, LoadError> {
     println!(
         "first scheduling pass {first_pass:.0} ms; simulation {simulation:.0} ms, {:.2} of that; {moved} workloads move",
         simulation / first_pass
+    );
+    // The first pass has all processors, and a simulation has one.
+    let simulation_cpu = median(cpu_times);
+    println!(
+        "  processor time: first pass {first_pass_cpu:.0} ms; simulation {simulation_cpu:.0} ms, {:.2} of that",
+        simulation_cpu / first_pass_cpu
     );
 
     let quiet = probe(&control_plane, "quiet").await?;
@@ -105,7 +121,7 @@ pub async fn run(flags: &scale::Flags) -> Result<MissedTargets, LoadError> {
     ] {
         println!("  {what}: {quiet:.1} ms, and {busy:.1} ms during simulations");
     }
-    let is_missed = moved == 0 || simulation > first_pass;
+    let is_missed = moved == 0 || simulation_cpu > first_pass_cpu;
     Ok(is_missed
         .then(|| {
             "the simulation moves nothing, or costs more than the first scheduling pass".to_owned()
