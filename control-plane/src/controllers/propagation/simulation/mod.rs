@@ -53,7 +53,7 @@ const PREVIEW: Limits = Limits {
 /// The simulations that may run or wait, for one user and for all.
 const MAX_PER_USER: usize = 2;
 const MAX_PENDING: usize = 16;
-/// How long a simulation waits for its turn.
+/// How long a simulation waits for a permit.
 const MAX_WAIT: Duration = Duration::from_secs(20);
 
 /// Serves simulations with the propagation controller of the present term, or of the standby.
@@ -64,7 +64,7 @@ struct Shared {
     authorizers: Authorizers,
     controller: RwLock<Weak<Controller>>,
     /// One permit for each simulation that may run. They get half of the processors.
-    turns: Arc<Semaphore>,
+    running: Arc<Semaphore>,
     /// One permit for each preview that may run.
     previews: Semaphore,
     /// The simulations that run or wait, by user.
@@ -89,7 +89,7 @@ impl Simulations {
         Self(Arc::new(Shared {
             authorizers,
             controller: RwLock::default(),
-            turns: Arc::new(Semaphore::new((processors / 2).max(1))),
+            running: Arc::new(Semaphore::new((processors / 2).max(1))),
             previews: Semaphore::new(processors),
             pending: Mutex::default(),
         }))
@@ -284,14 +284,15 @@ impl Simulations {
                 }
             });
         }
-        let turn = tokio::time::timeout(MAX_WAIT, Arc::clone(&self.0.turns).acquire_owned()).await;
-        let turn =
-            turn.map_err(|_| StatusError::busy("other simulations are running; try again later"))?;
+        let permit =
+            tokio::time::timeout(MAX_WAIT, Arc::clone(&self.0.running).acquire_owned()).await;
+        let permit = permit
+            .map_err(|_| StatusError::busy("other simulations are running; try again later"))?;
         let controller = self
             .controller()
             .ok_or_else(|| StatusError::busy("the scheduler is starting; try again later"))?;
         let status = tokio::task::spawn_blocking(move || {
-            let _held = (ticket, turn);
+            let _held = (ticket, permit);
             let mut assumed = Assumptions::new(&controller);
             for (kind, object) in objects {
                 assumed.assume(&controller, &kind, object)?;
@@ -372,7 +373,7 @@ impl Simulations {
         }) {
             return None;
         }
-        let Ok(_turn) = self.0.previews.try_acquire() else {
+        let Ok(_permit) = self.0.previews.try_acquire() else {
             return Some(vec![
                 "the placements are not previewed, because other dry runs are being answered"
                     .to_owned(),
