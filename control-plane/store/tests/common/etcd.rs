@@ -114,11 +114,16 @@ impl Drop for Etcd {
 }
 
 /// Returns an unused local address. Its port is below the ephemeral range, so the kernel cannot give it to another test's socket
-/// in the meantime.
+/// in the meantime. The UDP port of the same number stays bound, which reserves it among the test processes.
 pub fn free_address() -> SocketAddr {
     (0..100)
         .map(|_| SocketAddr::from((Ipv4Addr::LOCALHOST, rand::random_range(20_000..30_000))))
-        .find(|address| TcpListener::bind(address).is_ok())
+        .find(|address| {
+            let is_reserved = std::net::UdpSocket::bind(address)
+                .map(std::mem::forget)
+                .is_ok();
+            is_reserved && TcpListener::bind(address).is_ok()
+        })
         .expect("a free port among a hundred")
 }
 
