@@ -14,6 +14,8 @@ use crate::e2e::{ARRIVES, placement::policy};
 const CLUSTERS: usize = 9;
 const WORKLOADS: usize = 5;
 const STEPS: usize = 25;
+/// More replicas than the fleet has capacity for.
+const HUGE: i64 = 1_000_000;
 
 /// Returns a random placement. Only that of `w0` depends on free capacity, because the order in which several such workloads are
 /// scheduled is a race in the real control plane.
@@ -52,7 +54,7 @@ fn workload(rng: &mut SmallRng, index: usize) -> Value {
     deployment(
         &format!("w{index}"),
         if is_huge {
-            1_000_000
+            HUGE
         } else {
             rng.random_range(1..40)
         },
@@ -106,20 +108,48 @@ async fn compare(fleet: &WireFleet, expected: &mut Placements, changes: usize, w
         }
     })
     .await;
-    let mut turns = -1.0;
+    let mut reconciles = -1.0;
     while std::mem::replace(
-        &mut turns,
+        &mut reconciles,
         fleet
             .control_plane
             .metric("evenkeel_propagation_turns_total")
             .await,
-    ) < turns
+    ) < reconciles
     {
         tokio::time::sleep(Duration::from_millis(300)).await;
     }
     let real = fleet.placements().await;
     assert_eq!(comparable(&real), comparable(expected), "{what}");
     *expected = real;
+}
+
+/// Simulates a change, makes it, and compares the placements. Returns the number of workloads that it moves.
+async fn change(fleet: &WireFleet, expected: &mut Placements, object: Value, what: &str) -> usize {
+    let changes = predict(expected, &fleet.simulate(json!({"apply": [object]})).await);
+    fleet.put(std::slice::from_ref(&object)).await;
+    compare(fleet, expected, changes, &format!("{what}: {object}")).await;
+    changes
+}
+
+/// Scales `w0` down if it takes all free capacity and a change of the clusters also moves other workloads. The real control plane
+/// schedules them in no fixed order, and `w0` keeps any gap that it finds first, so not even its total would be defined.
+async fn avoid_race(fleet: &WireFleet, expected: &mut Placements, spec: &Value, what: &str) {
+    let status = fleet.simulate(spec.clone()).await;
+    let others_move = status["workloads"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .any(|workload| {
+            workload["resource"]["name"] != "w0" && workload["before"] != workload["after"]
+        });
+    let w0 = fleet
+        .hub
+        .get("/apps/v1/namespaces/default/deployments/w0")
+        .await;
+    if others_move && w0["spec"]["replicas"] == HUGE {
+        change(fleet, expected, deployment("w0", 20, "100m"), what).await;
+    }
 }
 
 async fn run(seed: u64) -> usize {
@@ -154,22 +184,17 @@ async fn run(seed: u64) -> usize {
                 cluster
             }
         };
-        let changes = predict(
-            &mut expected,
-            &fleet.simulate(json!({"apply": [object]})).await,
-        );
-        fleet.put(std::slice::from_ref(&object)).await;
-        compare(
-            &fleet,
-            &mut expected,
-            changes,
-            &format!("seed {seed}, step {step}: {object}"),
-        )
-        .await;
-        total += changes;
+        let what = format!("seed {seed}, step {step}");
+        if object["kind"] == "Cluster" {
+            avoid_race(&fleet, &mut expected, &json!({"apply": [object]}), &what).await;
+        }
+        total += change(&fleet, &mut expected, object, &what).await;
     }
     let region = rng.random_range(0..3);
-    let status = fleet.simulate(json!({"without": {"domains": [{"key": "region", "value": format!("region-{region}")}]}})).await;
+    let loss =
+        json!({"without": {"domains": [{"key": "region", "value": format!("region-{region}")}]}});
+    avoid_race(&fleet, &mut expected, &loss, &format!("seed {seed}")).await;
+    let status = fleet.simulate(loss).await;
     let changes = predict(&mut expected, &status);
     fleet
         .agents
