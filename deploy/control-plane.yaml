@@ -143,7 +143,7 @@ spec:
               port: https
               scheme: HTTPS
             periodSeconds: 2
-            failureThreshold: 60
+            failureThreshold: 300
           # Liveness does not depend on etcd, because a restart would not make it reachable.
           livenessProbe:
             httpGet:

@@ -4,6 +4,7 @@
 #   ./tests/run.sh            format, lints, licences, unit, property and end-to-end tests, and the demo; CI runs this
 #   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, semver, the demo on real members, installs and the upgrade
 #   ./tests/run.sh STAGE…     some stages: format licences build clients test models demo lint; moto fuzz schedules semver real-demo install upgrade
+#   ./tests/run.sh benchmarks the scale benchmarks beside 0.1.0, in release builds
 #
 # A test that cannot run on this machine is listed as skipped. With CI=true a missing program fails the run.
 set -euo pipefail
@@ -340,19 +341,40 @@ real_demo() {
     demo --real-members
 }
 
-# Upgrades a running fleet from 0.1.0, whose programs are built from the history.
-upgrade() {
+# build_previous PROFILE SUBFOLDER: builds the programs of 0.1.0 from the history, and sets "previous" to their folder. Leaves it
+# empty if the clone lacks that commit.
+build_previous() {
     local release=f42eb7a folder
     folder=$(realpath -m "$target/release-0.1.0")
-    git cat-file -e "$release" 2>/dev/null || { skipped+=("the stage upgrade: the clone lacks the commit $release"); return; }
-    if ! [ -x "$folder/debug/evenkeel-agent" ] || ! [ -x "$folder/debug/evenkeel-control-plane" ]; then
+    previous=
+    git cat-file -e "$release" 2>/dev/null || { skipped+=("the stage $current: the clone lacks the commit $release"); return; }
+    previous=$folder/$2
+    if ! [ -x "$previous/evenkeel-agent" ] || ! [ -x "$previous/evenkeel-control-plane" ]; then
         mkdir -p "$work/release"
         git archive "$release" | tar -x -C "$work/release"
         (cd "$work/release" && CARGO_TARGET_DIR=$folder CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
-            cargo build --locked --bin evenkeel-control-plane --bin evenkeel-agent)
+            cargo build --locked --profile "$1" --bin evenkeel-control-plane --bin evenkeel-agent)
     fi
+}
+
+# Prints the table of docs/benchmarks.md. EVENKEEL_SCENARIOS names the scenarios, if not all are wanted.
+benchmarks() {
+    local scenarios
+    read -ra scenarios <<<"${EVENKEEL_SCENARIOS:-}"
+    build_previous release release
+    [ -n "$previous" ] || return 0
+    cargo build --locked --release --workspace --bin evenkeel-control-plane --bin evenkeel-agent \
+        --bin place-load --bin fleet-load --bin scale-report
+    ulimit -Sn hard
+    "$target/release/scale-report" --baseline "$previous" "${scenarios[@]}"
+}
+
+# Upgrades a running fleet from 0.1.0.
+upgrade() {
+    build_previous dev debug
+    [ -n "$previous" ] || return 0
     build
-    EVENKEEL_PREVIOUS_BIN_DIR=$folder/debug counted cargo test --locked --test integration -- --include-ignored --test-threads=1 \
+    EVENKEEL_PREVIOUS_BIN_DIR=$previous counted cargo test --locked --test integration -- --include-ignored --test-threads=1 \
         e2e::operations::upgrade:: e2e::rolling::
 }
 
@@ -374,8 +396,8 @@ case $* in
     *) chosen=("$@") ;;
 esac
 for name in "${chosen[@]}"; do
-    if [[ " ${all[*]} " != *" $name "* ]]; then
-        loud "no such stage: $name (there are ${all[*]}; --full runs all)"
+    if [[ " ${all[*]} benchmarks " != *" $name "* ]]; then
+        loud "no such stage: $name (--full runs ${all[*]}; there is also benchmarks)"
         exit 2
     fi
 done

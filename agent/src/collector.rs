@@ -24,7 +24,13 @@ use tokio::{
     time::{Instant, MissedTickBehavior},
 };
 
-use crate::{config::Timings, metrics, readiness::Readiness, register::CLUSTERS_PATH};
+use crate::{
+    config::Timings,
+    metrics,
+    pacer::{StatusPacer, is_urgent},
+    readiness::Readiness,
+    register::CLUSTERS_PATH,
+};
 
 /// The interval at which the full status is written even if it has not changed.
 const RESYNC_PERIOD: Duration = Duration::from_mins(5);
@@ -74,6 +80,7 @@ impl StatusCollector {
             )
         };
         let mut last_full_write = LastFullWrite::default();
+        let mut pacer = StatusPacer::new(self.timings.status_frequency);
         let mut tick = tokio::time::interval(self.timings.status_frequency);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -105,10 +112,23 @@ impl StatusCollector {
                 .send_if_modified(|known| std::mem::replace(known, is_ready) != is_ready);
             report.ready = Some(ready);
             let full = last_full_write.is_due();
+            if pacer.is_paused() && !is_urgent(&report, &cluster_state.cluster) {
+                continue;
+            }
+            let started = Instant::now();
             match self.write(&cluster_state.cluster, &report, full).await {
-                Ok(true) => last_full_write.record(full),
+                Ok(true) => {
+                    last_full_write.record(full);
+                    pacer.record(started, false);
+                }
                 Ok(false) => {}
-                Err(failure) => tracing::warn!(error = %failure, "failed to update Cluster status"),
+                Err(failure) => {
+                    tracing::warn!(error = %failure, "failed to update Cluster status");
+                    // An outage is no overload, and must not delay the reports after it.
+                    if failure.code() == Some(429) {
+                        pacer.record(started, true);
+                    }
+                }
             }
         }
     }

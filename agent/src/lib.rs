@@ -12,12 +12,14 @@ mod identity;
 mod lease;
 mod location;
 pub mod metrics;
+mod pacer;
 pub mod readiness;
 mod register;
 pub mod run;
 mod transport;
 mod tunnel;
 
+// The fleet simulator uses the same server selection and pacing.
+pub use pacer::StatusPacer;
 pub use run::{CONTROL_PLANE_TIMEOUT, RunError, run};
-// The fleet simulator uses the same server selection.
 pub use transport::{EndpointSelector, FailoverReason, Servers};

@@ -12,6 +12,7 @@
 pub mod backoff;
 pub mod binding;
 pub mod cluster;
+pub mod coalesce;
 mod compat;
 pub mod condition;
 pub mod customization;

@@ -1,6 +1,6 @@
 //! Performance targets, and the exit code of a load program. The measured results are in docs/benchmarks.md.
 
-use std::process::ExitCode;
+use std::{fs::OpenOptions, io::Write as _, process::ExitCode};
 
 /// The targets that were missed, one line each.
 pub type MissedTargets = Vec<String>;
@@ -27,5 +27,17 @@ pub fn report_outcome(program: &str, outcome: Result<MissedTargets, LoadError>) 
             eprintln!("{program}: {error}");
             ExitCode::FAILURE
         }
+    }
+}
+
+/// The variable that names the file to which [`record_figure`] appends.
+pub const FIGURES_VARIABLE: &str = "EVENKEEL_FIGURES";
+
+/// Appends the line `NAME VALUE` to the file in [`FIGURES_VARIABLE`], if that is set. `scale-report` reads such files.
+pub fn record_figure(name: &str, value: f64) {
+    if let Some(path) = std::env::var_os(FIGURES_VARIABLE) {
+        let file = OpenOptions::new().create(true).append(true).open(&path);
+        file.and_then(|mut file| writeln!(file, "{name} {value}"))
+            .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     }
 }

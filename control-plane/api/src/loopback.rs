@@ -1,10 +1,13 @@
 //! The loopback client for in-process controllers. It skips HTTP and authorization but otherwise takes the same path as a network
 //! request, so defaulting, validation, field management and admission are identical.
+//!
+//! The futures of the verbs are boxed. Inline, they would make a controller's futures so large that each costs page faults.
 
 use std::sync::Arc;
 
+use evenkeel_shared::json::parse::Path;
 use evenkeel_store::{Change, Fence, Object, Precondition};
-use serde_json::Value;
+use serde_json::{Value, value::RawValue};
 
 use crate::{
     auth::{Attributes, UserInfo},
@@ -142,7 +145,7 @@ impl Client {
         Ok(page
             .objects
             .iter()
-            .map(|object| encode::decode(object, kind))
+            .map(|handle| encode::decode(&handle.object(), kind))
             .collect())
     }
 
@@ -167,6 +170,30 @@ impl Client {
         self.post(kind, namespace, object).await.map(drop)
     }
 
+    /// Like [`add`](Self::add), for a named object that has its namespace and only known fields. The checks see a stand-in at the
+    /// path of `unchecked`, and its JSON is stored in that place. The caller must have checked that JSON, and its depth. The
+    /// field has to be atomic for field management, and the kind must have no conversion.
+    pub async fn add_with_unchecked(
+        &self,
+        kind: &Arc<Kind>,
+        namespace: Option<&str>,
+        object: Value,
+        unchecked: (Path, Box<RawValue>),
+    ) -> Result<(), StatusError> {
+        let request = self.request(kind, "create", namespace, "", None);
+        let (object, options) = (with_type_meta(object, kind), WriteOptions::default());
+        Box::pin(create::insert_with_unchecked(
+            &self.server,
+            &request,
+            &options,
+            object,
+            false,
+            Some(unchecked),
+        ))
+        .await
+        .map(drop)
+    }
+
     async fn post(
         &self,
         kind: &Arc<Kind>,
@@ -175,12 +202,12 @@ impl Client {
     ) -> Result<ObjectResponse, StatusError> {
         let request = self.request(kind, "create", namespace, "", None);
         let object = with_type_meta(object, kind);
-        create::create(
+        Box::pin(create::create(
             &self.server,
             &request,
             &WriteOptions::default(),
             object.into(),
-        )
+        ))
         .await
     }
 
@@ -237,12 +264,12 @@ impl Client {
         let name = meta::name(&object).to_owned();
         let request = self.request(kind, "update", namespace, &name, subresource);
         let object = with_type_meta(object, &request.kind);
-        update::update(
+        Box::pin(update::update(
             &self.server,
             &request,
             &WriteOptions::default(),
             object.into(),
-        )
+        ))
         .await
     }
 
@@ -261,21 +288,21 @@ impl Client {
         };
         let response = if meta::resource_version(&object).is_empty() {
             let request = self.request(kind, "create", namespace, "", None);
-            create::create(
+            Box::pin(create::create(
                 &self.server,
                 &request,
                 &options,
                 with_type_meta(object, kind).into(),
-            )
+            ))
             .await?
         } else {
             let request = self.request(kind, "update", namespace, meta::name(&object), None);
-            update::update(
+            Box::pin(update::update(
                 &self.server,
                 &request,
                 &options,
                 with_type_meta(object, &request.kind).into(),
-            )
+            ))
             .await?
         };
         Ok(response.into_value(kind))
@@ -328,13 +355,13 @@ impl Client {
             ..WriteOptions::default()
         };
         let request = self.request(kind, "patch", namespace, name, subresource);
-        let response = patch::patch(
+        let response = Box::pin(patch::patch(
             &self.server,
             &request,
             &options,
             MediaType::MergePatch,
             text.as_bytes(),
-        )
+        ))
         .await?;
         Ok(response.into_value(kind))
     }
@@ -357,13 +384,13 @@ impl Client {
             ..WriteOptions::default()
         };
         let request = self.request(kind, "patch", namespace, &name, subresource);
-        let response = patch::patch(
+        let response = Box::pin(patch::patch(
             &self.server,
             &request,
             &options,
             MediaType::ApplyYaml,
             text.as_bytes(),
-        )
+        ))
         .await?;
         Ok(response.into_value(kind))
     }
@@ -410,7 +437,7 @@ impl Client {
             resource_version: preconditions.resource_version.clone(),
         };
         let request = self.request(kind, "delete", namespace, name, None);
-        delete::delete(&self.server, &request, &options).await?;
+        Box::pin(delete::delete(&self.server, &request, &options)).await?;
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use evenkeel_store::{Event, EventKind, Object, Resource, Scope, Store, Watch};
+use evenkeel_store::{Event, EventKind, Handle, Resource, Scope, Store, Watch};
 use futures::{FutureExt, Stream, StreamExt};
 
 /// One item of an informer's stream.
@@ -26,16 +26,31 @@ pub struct Informer {
     scope: Scope,
     watch: Watch,
     /// The objects as of the last event, by path. They are shared with the store's cache.
-    objects: HashMap<Arc<str>, Arc<Object>>,
+    objects: HashMap<Arc<str>, Handle>,
     /// Events that came from a list and have not been delivered.
-    pending: VecDeque<Event>,
+    pending: VecDeque<Listed>,
+}
+
+/// A change that a list has shown: its kind, the object and its previous state.
+struct Listed(EventKind, Handle, Option<Handle>);
+
+impl Listed {
+    fn into_event(self) -> Event {
+        let Self(kind, handle, previous) = self;
+        Event {
+            kind,
+            revision: handle.revision(),
+            object: handle.object(),
+            previous: previous.as_ref().map(Handle::object),
+        }
+    }
 }
 
 impl Informer {
     /// Lists the resource and starts to watch it.
     pub fn new(store: &Store, resource: Resource) -> Self {
         let scope = Scope::all(resource);
-        let (listing, watch) = store.list_and_watch(&scope);
+        let (listing, watch) = store.list_handles_and_watch(&scope);
         let mut informer = Self {
             store: store.clone(),
             scope,
@@ -43,13 +58,15 @@ impl Informer {
             objects: HashMap::new(),
             pending: VecDeque::new(),
         };
-        informer.replace(listing.objects);
+        informer.replace(listing.handles);
         informer
     }
 
     /// Takes the events of the first list, so that a cache can be filled before it is used. Call it before polling the stream.
-    pub fn take_initial_events(&mut self) -> Vec<Event> {
-        std::mem::take(&mut self.pending).into()
+    pub fn take_initial_events(&mut self) -> impl Iterator<Item = Event> + use<> {
+        std::mem::take(&mut self.pending)
+            .into_iter()
+            .map(Listed::into_event)
     }
 
     /// Returns the next update without waiting. After `None`, every change that a read of the store shows has been delivered.
@@ -78,23 +95,24 @@ impl Informer {
     }
 
     /// Queues the differences between the known objects and a list. Deletions come first, because they may free a name.
-    fn replace(&mut self, listed: Vec<Arc<Object>>) {
-        let mut deleted = std::mem::take(&mut self.objects);
+    fn replace(&mut self, listed: Vec<Handle>) {
+        let mut deleted =
+            std::mem::replace(&mut self.objects, HashMap::with_capacity(listed.len()));
         let mut changes = Vec::new();
-        for object in listed {
-            let path = &object.key.path;
-            let is_same_object = |known: &Arc<Object>| known.created == object.created;
+        for handle in listed {
+            let path = &handle.key().path;
+            let is_same_object = |known: &Handle| known.created() == handle.created();
             let previous = deleted.get(path).is_some_and(is_same_object);
             let previous = previous.then(|| deleted.remove(path)).flatten();
-            self.objects.insert(Arc::clone(path), Arc::clone(&object));
+            self.objects.insert(Arc::clone(path), handle.clone());
             match previous {
-                None => changes.push(synthetic(EventKind::Added, object, None)),
-                Some(known) if Arc::ptr_eq(&known, &object) => {}
-                known => changes.push(synthetic(EventKind::Modified, object, known)),
+                None => changes.push(Listed(EventKind::Added, handle, None)),
+                Some(known) if known.is_same_state(&handle) => {}
+                known => changes.push(Listed(EventKind::Modified, handle, known)),
             }
         }
         let deletions = deleted.into_values();
-        let deletions = deletions.map(|object| synthetic(EventKind::Deleted, object, None));
+        let deletions = deletions.map(|handle| Listed(EventKind::Deleted, handle, None));
         self.pending.extend(deletions.chain(changes));
     }
 }
@@ -103,38 +121,29 @@ impl Stream for Informer {
     type Item = Update;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Update>> {
-        if let Some(event) = self.pending.pop_front() {
+        if let Some(listed) = self.pending.pop_front() {
             if self.pending.is_empty() {
                 self.pending.shrink_to_fit();
             }
-            return Poll::Ready(Some(Update::Changed(event)));
+            return Poll::Ready(Some(Update::Changed(listed.into_event())));
         }
         let Some(received) = ready!(self.watch.poll_next(cx)) else {
             return Poll::Ready(None);
         };
         let Ok(event) = received else {
-            let (listing, watch) = self.store.list_and_watch(&self.scope);
+            let (listing, watch) = self.store.list_handles_and_watch(&self.scope);
             self.watch = watch;
-            self.replace(listing.objects);
+            self.replace(listing.handles);
             return Poll::Ready(Some(Update::Relisted));
         };
         let path = &event.object.key.path;
         if event.kind == EventKind::Deleted {
             self.objects.remove(path);
         } else {
-            self.objects
-                .insert(Arc::clone(path), Arc::clone(&event.object));
+            let handle = self.store.handle(&event.object);
+            self.objects.insert(Arc::clone(path), handle);
         }
         Poll::Ready(Some(Update::Changed(event)))
-    }
-}
-
-fn synthetic(kind: EventKind, object: Arc<Object>, previous: Option<Arc<Object>>) -> Event {
-    Event {
-        kind,
-        revision: object.revision,
-        object,
-        previous,
     }
 }
 
@@ -189,7 +198,7 @@ mod tests {
             write(&store, name, true).await;
         }
         let mut informer = Informer::new(&store, resource());
-        assert_eq!(informer.take_initial_events().len(), 4);
+        assert_eq!(informer.take_initial_events().count(), 4);
 
         for _ in 0..100 {
             write(&store, "modified", true).await;

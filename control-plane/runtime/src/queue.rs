@@ -28,6 +28,8 @@ const MAX_RETRY: Duration = Duration::from_secs(30);
 pub struct WorkQueue<K> {
     /// The added keys, and whether each is a background key.
     added: Arc<Mutex<HashMap<K, bool>>>,
+    /// The keys that were added for later, each with its deadline.
+    delayed: Arc<Mutex<HashMap<K, Instant>>>,
     wakeup: Arc<Notify>,
 }
 
@@ -35,6 +37,7 @@ impl<K> Clone for WorkQueue<K> {
     fn clone(&self) -> Self {
         Self {
             added: Arc::clone(&self.added),
+            delayed: Arc::clone(&self.delayed),
             wakeup: Arc::clone(&self.wakeup),
         }
     }
@@ -44,6 +47,7 @@ impl<K> Default for WorkQueue<K> {
     fn default() -> Self {
         Self {
             added: Arc::default(),
+            delayed: Arc::default(),
             wakeup: Arc::default(),
         }
     }
@@ -57,6 +61,15 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
     pub fn add_all(&self, keys: impl IntoIterator<Item = K>) {
         let keys = keys.into_iter().map(|key| (key, false));
         self.added.lock().extend(keys);
+        self.wakeup.notify_one();
+    }
+
+    /// Has a key reconciled after `delay`, unless a reconcile of it starts earlier. Only a controller's queue acts on such keys.
+    pub fn add_after(&self, key: K, delay: Duration) {
+        self.delayed
+            .lock()
+            .entry(key)
+            .or_insert_with(|| Instant::now() + delay);
         self.wakeup.notify_one();
     }
 
@@ -149,6 +162,9 @@ pub(crate) async fn process<K, Fut>(
         for (key, is_background) in queue.take_added() {
             admit(key, is_background);
         }
+        for (key, deadline) in std::mem::take(&mut *queue.delayed.lock()) {
+            timers.set_deadline(key, deadline);
+        }
         let now = Instant::now();
         while let Some(key) = timers.pop_expired(now) {
             admit(key, false);
@@ -188,7 +204,7 @@ pub(crate) async fn process<K, Fut>(
     while reconciles.next().await.is_some() {}
 }
 
-/// At most one timer per key. A reconcile that starts before the timer expires cancels it.
+/// At most one timer per key, the earliest. A reconcile that starts before the timer expires cancels it.
 struct RequeueTimers<K> {
     order: BTreeSet<(Instant, K)>,
     deadlines: HashMap<K, Instant>,
@@ -205,8 +221,18 @@ impl<K> Default for RequeueTimers<K> {
 
 impl<K: Clone + Hash + Ord> RequeueTimers<K> {
     fn set(&mut self, key: K, delay: Duration) {
+        self.set_deadline(key, Instant::now() + delay);
+    }
+
+    fn set_deadline(&mut self, key: K, deadline: Instant) {
+        if self
+            .deadlines
+            .get(&key)
+            .is_some_and(|known| *known <= deadline)
+        {
+            return;
+        }
         self.cancel(&key);
-        let deadline = Instant::now() + delay;
         self.deadlines.insert(key.clone(), deadline);
         self.order.insert((deadline, key));
     }
@@ -255,6 +281,28 @@ mod tests {
             reconcile,
         )
         .await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn delayed_keys_are_joined_and_survive_a_running_reconcile() {
+        let (queue, stop) = (WorkQueue::<u32>::default(), CancellationToken::new());
+        let (started, times) = (Instant::now(), Mutex::new(Vec::new()));
+        let second = Duration::from_secs(1);
+        let reconcile = async |_| {
+            times.lock().push(started.elapsed().as_secs());
+            tokio::time::sleep(2 * second).await;
+            ReconcileResult::RequeueAfter(Duration::from_hours(1))
+        };
+        let changes = async {
+            // The last change comes during the first reconcile.
+            for wait in [1, 1, 4, 60] {
+                queue.add_after(1, 5 * second);
+                tokio::time::sleep(wait * second).await;
+            }
+            stop.cancel();
+        };
+        tokio::join!(run(queue.clone(), 1, stop.clone(), reconcile), changes);
+        assert_eq!(*times.lock(), [5, 11]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -44,7 +44,7 @@ pub use setup::{AuthChains, ensure_default_objects, publish_cluster_info};
 pub type CsrRequesterLookup = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
 /// Returns the priority level of a request. Lease renewals and health probes must never queue behind other traffic. Neither
-/// must an agent's read of its Cluster, because a restarted agent does not renew its Lease until that read succeeds.
+/// must an agent's read or create of its Cluster, because an agent does not renew its Lease until it has registered.
 pub fn priority_level(user: &UserInfo, attributes: &Attributes) -> PriorityLevel {
     if matches!(attributes.path.as_str(), "/healthz" | "/livez" | "/readyz") {
         return PriorityLevel::Heartbeats;
@@ -54,7 +54,12 @@ pub fn priority_level(user: &UserInfo, attributes: &Attributes) -> PriorityLevel
     }
     match (attributes.group.as_str(), attributes.resource.as_str()) {
         ("coordination.k8s.io", "leases") => PriorityLevel::Heartbeats,
-        ("cluster.karmada.io", "clusters") if attributes.verb == "get" => PriorityLevel::Heartbeats,
+        ("cluster.karmada.io", "clusters")
+            if attributes.verb == "get"
+                || (attributes.verb == "create" && attributes.subresource.is_empty()) =>
+        {
+            PriorityLevel::Heartbeats
+        }
         _ => PriorityLevel::Agents,
     }
 }
@@ -79,7 +84,7 @@ mod tests {
         };
         let leases = resource("coordination.k8s.io", "leases");
         let works = resource("work.karmada.io", "works");
-        let [read, write] = ["get", "patch"].map(|verb| Attributes {
+        let [read, create, write] = ["get", "create", "patch"].map(|verb| Attributes {
             verb: verb.into(),
             ..resource("cluster.karmada.io", "clusters")
         });
@@ -90,6 +95,7 @@ mod tests {
         for (user, attributes, expected) in [
             (&agent, &leases, PriorityLevel::Heartbeats),
             (&agent, &read, PriorityLevel::Heartbeats),
+            (&agent, &create, PriorityLevel::Heartbeats),
             (&agent, &write, PriorityLevel::Agents),
             (&agent, &works, PriorityLevel::Agents),
             (&admin, &leases, PriorityLevel::Others),

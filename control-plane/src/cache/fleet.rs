@@ -205,7 +205,7 @@ impl Fleet {
     /// Loads the stored clusters, and keeps the cache current until the runtime stops.
     pub fn start(self: &Arc<Self>, runtime: &Runtime) {
         let mut informer = Informer::new(&runtime.store, resource());
-        self.load(&informer.take_initial_events());
+        self.load(&informer.take_initial_events().collect::<Vec<_>>());
         let fleet = Arc::clone(self);
         runtime.spawn_task(informer.run(move |event| match event.kind {
             EventKind::Deleted => fleet.remove(event.object.key.name()),

@@ -1,11 +1,12 @@
 //! The storage layer of the API server: objects, revisions and the watch cache.
 //!
 //! All of Evenkeel's state is stored as objects, each under a [`Key`]. Conditional transactions write them in one total order of
-//! [`Revision`]s. Reads and watches are served from memory, which holds each object once, as the JSON that clients receive.
-//! This crate has no knowledge of HTTP or of specific kinds.
+//! [`Revision`]s. Reads and watches are served from memory, which holds each object once, as the JSON that clients receive
+//! or as its difference from a similar object. This crate has no knowledge of HTTP or of specific kinds.
 //!
 //! - [`key`]: object keys, and the scopes of lists and watches
 //! - [`object`]: encoded objects and the insertion of `resourceVersion`
+//! - [`handle`]: objects in the form in which memory holds them
 //! - [`write`](mod@write): conditional transactions and their errors
 //! - [`list`], [`watch`]: list queries and watch events
 //! - [`store`]: the [`Store`] handle, which is the entry point
@@ -17,6 +18,7 @@ mod cache;
 mod compat;
 pub mod encryption;
 pub mod engine;
+pub mod handle;
 pub mod key;
 pub mod list;
 pub mod migrate;
@@ -31,8 +33,9 @@ pub mod write;
 
 pub use encryption::Keyring;
 pub use engine::leadership::{Fence, Leadership};
+pub use handle::Handle;
 pub use key::{Key, Resource, Scope};
-pub use list::{Expired, ListQuery, Listing};
+pub use list::{Expired, HandleListing, ListQuery, Listing};
 pub use migrate::{ContentSummary, MigrateError, migrate, migrate_into};
 pub use object::{Attributes, Body, Object, Revision};
 pub use open::OpenError;

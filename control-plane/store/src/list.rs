@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{Object, Revision};
+use crate::{Handle, Object, Revision};
 
 /// The page and the revision that a list request asks for.
 #[derive(Clone, Debug, Default)]
@@ -28,19 +28,34 @@ pub struct Listing {
     pub remaining: Option<usize>,
 }
 
-impl Listing {
-    /// Builds an unpaginated list of the objects that match `filter`.
-    pub(crate) fn all(
-        mut objects: Vec<Arc<Object>>,
-        revision: Revision,
-        filter: &dyn Fn(&Object) -> bool,
-    ) -> Self {
-        objects.retain(|object| filter(object));
+/// A [`Listing`] of handles, whose size does not depend on that of the objects.
+#[derive(Clone, Debug)]
+pub struct HandleListing {
+    pub handles: Vec<Handle>,
+    pub revision: Revision,
+    pub more: bool,
+    pub remaining: Option<usize>,
+}
+
+impl HandleListing {
+    /// Builds an unpaginated list.
+    pub(crate) fn all(handles: Vec<Handle>, revision: Revision) -> Self {
         Self {
-            objects,
+            handles,
             revision,
             more: false,
             remaining: None,
+        }
+    }
+}
+
+impl From<HandleListing> for Listing {
+    fn from(listing: HandleListing) -> Self {
+        Self {
+            objects: listing.handles.iter().map(Handle::object).collect(),
+            revision: listing.revision,
+            more: listing.more,
+            remaining: listing.remaining,
         }
     }
 }

@@ -15,8 +15,8 @@ use tokio_util::task::AbortOnDropHandle;
 #[cfg(feature = "etcd")]
 use crate::engine::etcd::{EtcdEngine, EtcdOptions};
 use crate::{
-    Body, CommitError, Expired, Key, ListQuery, Listing, Object, OpenError, Revision, Scope,
-    Statistics, StoreOptions, Watch, Write,
+    Body, CommitError, Expired, Handle, HandleListing, Key, ListQuery, Listing, Object, OpenError,
+    Revision, Scope, Statistics, StoreOptions, Watch, Write,
     cache::Cache,
     encryption::{ACTIVE_KEY, Keyring, cipher::Cipher, engine::EncryptingEngine},
     engine::{
@@ -202,7 +202,12 @@ impl Store {
     }
 
     pub fn get(&self, key: &Key) -> Option<Arc<Object>> {
-        self.inner.cache.get(key)
+        self.inner.cache.get(key).as_ref().map(Handle::object)
+    }
+
+    /// Returns a handle to one state of an object. It shares the cache's memory if that is the current state.
+    pub fn handle(&self, object: &Arc<Object>) -> Handle {
+        self.inner.cache.handle(object)
     }
 
     /// Lists the objects in `scope` that match `filter`. Fails if `query.at` is older than the retained history.
@@ -212,6 +217,17 @@ impl Store {
         query: &ListQuery,
         filter: &dyn Fn(&Object) -> bool,
     ) -> Result<Listing, Expired> {
+        let listing = self.list_handles(scope, query, &|handle| filter(&handle.object()));
+        listing.map(Listing::from)
+    }
+
+    /// Lists like [`list`](Self::list), without a copy of any object.
+    pub fn list_handles(
+        &self,
+        scope: &Scope,
+        query: &ListQuery,
+        filter: &dyn Fn(&Handle) -> bool,
+    ) -> Result<HandleListing, Expired> {
         self.inner.cache.list(scope, query, filter)
     }
 
@@ -292,6 +308,12 @@ impl Store {
 
     /// Lists `scope` and starts a watch at the revision of that list, atomically.
     pub fn list_and_watch(&self, scope: &Scope) -> (Listing, Watch) {
+        let (listing, watch) = self.list_handles_and_watch(scope);
+        (listing.into(), watch)
+    }
+
+    /// Lists and watches like [`list_and_watch`](Self::list_and_watch), without a copy of any object.
+    pub fn list_handles_and_watch(&self, scope: &Scope) -> (HandleListing, Watch) {
         let cache = &self.inner.cache;
         let (listing, queue) = cache.list_and_subscribe(scope);
         let after = listing.revision;

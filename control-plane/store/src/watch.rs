@@ -9,7 +9,7 @@ use std::{
 
 use crate::{
     Object, Revision, Scope,
-    cache::{Cache, queue::Queue},
+    cache::{Cache, Missed, queue::Queue},
 };
 
 /// The type of a watch event.
@@ -47,7 +47,7 @@ pub struct Watch {
     /// The revision of the last event delivered from the queue.
     last_delivered: Revision,
     /// The events between the start revision and the moment of subscription.
-    backlog: std::vec::IntoIter<Arc<Event>>,
+    backlog: std::vec::IntoIter<Missed>,
 }
 
 impl Watch {
@@ -56,7 +56,7 @@ impl Watch {
         queue: Arc<Queue>,
         scope: Scope,
         after: Revision,
-        backlog: Vec<Arc<Event>>,
+        backlog: Vec<Missed>,
     ) -> Self {
         Self {
             cache,
@@ -76,11 +76,11 @@ impl Watch {
 
     /// Polls for the [`next`](Self::next) event.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Event, Lagged>>> {
-        if let Some(event) = self.backlog.next() {
+        if let Some(missed) = self.backlog.next() {
             if self.backlog.len() == 0 {
                 self.backlog = Vec::new().into_iter();
             }
-            return Poll::Ready(Some(Ok(Arc::unwrap_or_clone(event))));
+            return Poll::Ready(Some(Ok(missed.into_event())));
         }
         let polled = self.queue.poll(cx);
         if let Poll::Ready(Some(Ok(event))) = &polled {

@@ -8,4 +8,5 @@ mod kill;
 mod leadership;
 mod migrate;
 mod model;
+mod packed;
 mod pages;

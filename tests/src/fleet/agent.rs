@@ -3,11 +3,12 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use evenkeel_agent::{CONTROL_PLANE_TIMEOUT, FailoverReason};
+use evenkeel_agent::{CONTROL_PLANE_TIMEOUT, FailoverReason, StatusPacer};
 use futures::future::{Fuse, FusedFuture as _, FutureExt as _};
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 use serde::{Deserialize, Serialize};
+use serde_json::value::to_raw_value;
 use tokio::{sync::watch, time::Instant};
 
 use super::{endpoint::ServerSelector, objects};
@@ -23,7 +24,7 @@ pub enum Profile {
     /// Lease renewals only.
     #[default]
     Quiet,
-    /// Lease renewals, and a 7 kB status write with each of them.
+    /// Lease renewals, and with each of them a write of the changed resource summary. Every thirtieth write has the whole 7 kB status.
     Busy,
 }
 
@@ -72,6 +73,8 @@ impl AgentStats {
     }
 }
 
+/// The real agent writes its whole status every five minutes.
+const ROUNDS_PER_FULL_STATUS: u64 = 30;
 /// Range of the retry delay: in seconds for a rejected renewal on the same server, and in intervals for a registration.
 const RETRY_DELAY: std::ops::Range<f64> = 0.5..2.0;
 
@@ -90,6 +93,7 @@ pub async fn run_simulated_agent(
     };
     tokio::pin!(ended);
     let mut agent = SimulatedAgent {
+        pacer: StatusPacer::new(fleet.interval),
         fleet,
         name,
         index,
@@ -141,6 +145,7 @@ struct SimulatedAgent {
     since: jiff::Timestamp,
     next: Instant,
     round: u64,
+    pacer: StatusPacer,
     /// Whether the agent has been connected to a server before.
     has_connected: bool,
     /// Whether a status write has succeeded.
@@ -242,12 +247,14 @@ impl SimulatedAgent {
     ) -> Result<(), WireError> {
         // Status writes run concurrently, so that they never delay a renewal.
         let mut writing = pin!(Fuse::terminated());
+        let mut written_at = Instant::now();
         loop {
             tokio::select! {
                 () = tokio::time::sleep_until(self.next) => {}
                 (start, answer) = &mut writing => {
                     let told = self.record_response("status", start, answer)?;
                     self.has_reported |= matches!(told, RequestResult::Succeeded(_));
+                    self.pacer.record(written_at, matches!(told, RequestResult::Rejected(StatusCode::TOO_MANY_REQUESTS)));
                     if let RequestResult::Succeeded(Some(took)) = told {
                         self.stats.statuses.push(took);
                     }
@@ -271,10 +278,19 @@ impl SimulatedAgent {
             // After a delay of more than one interval, continue from now. Agents do not make up for missed renewals.
             self.next = (self.next + self.fleet.interval).max(Instant::now());
             self.round += 1;
-            if (self.fleet.profile == Profile::Busy || !self.has_reported)
+            if ((self.fleet.profile == Profile::Busy && !self.pacer.is_paused())
+                || !self.has_reported)
                 && writing.is_terminated()
             {
-                let body = objects::status(self.since, self.round);
+                let is_full = !self.has_reported
+                    || (self.round + self.index as u64).is_multiple_of(ROUNDS_PER_FULL_STATUS);
+                let body = if is_full {
+                    to_raw_value(&objects::status(self.since, self.round))
+                } else {
+                    to_raw_value(&objects::status_change(self.round))
+                };
+                let body = body.expect("a status is JSON");
+                written_at = Instant::now();
                 let (start, mut connection) = (self.start(), with_control_deadline(connection));
                 writing.set(async move { (start, connection.patch(status, &body).await) }.fuse());
             }

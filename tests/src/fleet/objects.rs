@@ -73,12 +73,31 @@ struct Status {
     rest: Value,
 }
 
+fn sums(cpu: u64, memory: u64, pods: u64) -> Value {
+    json!({"cpu": format!("{cpu}m"), "memory": format!("{memory}Mi"), "pods": pods.to_string()})
+}
+
+/// Returns the fields of the resource summary that change with pod churn.
+fn usage(round: u64) -> Value {
+    json!({
+        "allocated": sums(100_000 + round, 400_000 + round, 1000 + round),
+        "allocating": sums(round % 7 * 100, round % 7 * 128, round % 7),
+        "allocatableModelings": (0..9).map(|grade| json!({"grade": grade, "count": (round + grade) % 20})).collect::<Vec<_>>(),
+    })
+}
+
+/// Builds the patch from the status of an earlier round to that of `round`.
+pub fn status_change(round: u64) -> Value {
+    json!({"status": {"resourceSummary": usage(round)}})
+}
+
 /// Builds a full status of about 7 kB: version, about 100 enabled kinds, conditions and summaries. `round` varies the
 /// sums, as pod churn would.
 pub fn status(since: Timestamp, round: u64) -> impl Serialize + Send + Sync {
     let since = format_time(since);
     let condition = |type_: &str, reason: &str, message: &str| json!({"type": type_, "status": "True", "reason": reason, "message": message, "lastTransitionTime": since});
-    let sums = |cpu: u64, memory: u64, pods: u64| json!({"cpu": format!("{cpu}m"), "memory": format!("{memory}Mi"), "pods": pods.to_string()});
+    let mut summary = usage(round);
+    summary["allocatable"] = sums(400_000, 1_600_000, 11_000);
     let rest = json!({
         "kubernetesVersion": "v1.36.2",
         "conditions": [
@@ -86,11 +105,7 @@ pub fn status(since: Timestamp, round: u64) -> impl Serialize + Send + Sync {
             condition("Ready", "ClusterReady", "cluster is healthy and ready to accept workloads"),
         ],
         "nodeSummary": {"totalNum": 100, "readyNum": 100},
-        "resourceSummary": {
-            "allocatable": sums(400_000, 1_600_000, 11_000), "allocated": sums(100_000 + round, 400_000 + round, 1000 + round),
-            "allocating": sums(round % 7 * 100, round % 7 * 128, round % 7),
-            "allocatableModelings": (0..9).map(|grade| json!({"grade": grade, "count": (round + grade) % 20})).collect::<Vec<_>>(),
-        },
+        "resourceSummary": summary,
     });
     BTreeMap::from([(
         "status",

@@ -455,14 +455,19 @@ impl ControlPlane {
 
     /// Returns the sum over all series of a metric in `/metrics`.
     pub async fn metric(&self, name: &str) -> f64 {
+        self.try_metric(name).await.unwrap()
+    }
+
+    /// Returns that sum, or why it could not be read.
+    pub async fn try_metric(&self, name: &str) -> Result<f64, String> {
         let response = self
             .admin_endpoint()
             .once(http::Method::GET, "/metrics", None)
             .await;
         let text = response
-            .unwrap_or_else(|error| panic!("/metrics: {error}"))
+            .map_err(|error| format!("/metrics: {error}"))?
             .text();
-        crate::fleet::metrics::sum(&text, name).unwrap_or_else(|| panic!("no metric {name}"))
+        crate::fleet::metrics::sum(&text, name).ok_or_else(|| format!("no metric {name}"))
     }
 }
 

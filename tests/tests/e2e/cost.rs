@@ -2,7 +2,10 @@
 
 use std::{ops::Range, time::Duration};
 
-use evenkeel_tests::harness::{Agent, ControlPlane, Target, Timings, eventually};
+use evenkeel_tests::{
+    fleet::objects,
+    harness::{Agent, ControlPlane, Target, Timings, eventually, process::anonymous_resident},
+};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_mins(3);
@@ -83,9 +86,85 @@ async fn the_writes_and_the_agents_memory_for_a_deployment_are_bounded() {
     println!("{bytes:.0} bytes in the agent and {writes:.1} writes for each Deployment");
     // The margin covers what the allocator keeps in a run as short as this one.
     assert!(
-        bytes < 12_000.0,
+        bytes < 9_000.0,
         "the agent grew by {bytes:.0} bytes for each Work"
     );
     // A slow machine joins fewer changes of the status into one write.
     assert!(writes < 25.0, "each Deployment took {writes:.1} writes");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_manifest_is_held_once_however_many_clusters_get_it() {
+    const CLUSTERS: usize = 40;
+    const MAPS: usize = 15;
+    const MANIFEST_BYTES: usize = 200_000;
+    let mut control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
+    let clusters = (0..CLUSTERS).map(|index| objects::cluster(&format!("c{index}"), index));
+    create(&control_plane, objects::CLUSTERS, clusters).await;
+    let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
+    let status = json!({"status": {"apiEnablements": [{"groupVersion": "v1", "resources": [{"name": "configmaps", "kind": "ConfigMap"}]}],
+        "conditions": [{"type": "Ready", "status": "True", "reason": "ClusterReady", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"}]}});
+    for index in 0..CLUSTERS {
+        let response = connection
+            .patch(&format!("{}/c{index}/status", objects::CLUSTERS), &status)
+            .await
+            .unwrap();
+        assert!(response.code.is_success(), "{}", response.text());
+    }
+    let pid = control_plane.process().pid();
+    let before = anonymous_resident(pid).unwrap() as f64;
+    let text = |number: usize| format!("{number:05}").repeat(MANIFEST_BYTES / 5);
+    let maps = (0..MAPS).map(|number| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("map-{number}")}, "data": {"text": text(number)}}));
+    create(
+        &control_plane,
+        "/api/v1/namespaces/default/configmaps",
+        maps,
+    )
+    .await;
+    let policy = json!({"apiVersion": "policy.karmada.io/v1alpha1", "kind": "PropagationPolicy", "metadata": {"name": "all"},
+        "spec": {"resourceSelectors": [{"apiVersion": "v1", "kind": "ConfigMap"}], "placement": {"clusterTolerations": [{"operator": "Exists"}]}}});
+    create(
+        &control_plane,
+        "/apis/policy.karmada.io/v1alpha1/namespaces/default/propagationpolicies",
+        [policy],
+    )
+    .await;
+    let all_bytes = (CLUSTERS * MAPS * MANIFEST_BYTES) as f64;
+    eventually("all Works are written", TIMEOUT, async || {
+        // An unoptimized build may be too busy to answer in time.
+        let stored = control_plane.try_metric("evenkeel_store_bytes").await?;
+        (stored > all_bytes + (MAPS * MANIFEST_BYTES) as f64)
+            .then_some(())
+            .ok_or(format!("{stored} bytes"))
+    })
+    .await;
+
+    // The recent events and the store's page cache take about 30 MB, whatever the number of Works.
+    eventually(
+        "the manifests take little memory",
+        Duration::from_mins(1),
+        async || {
+            control_plane.object("/apis").await?;
+            let grown = anonymous_resident(pid).unwrap() as f64 - before;
+            (grown < 0.6 * all_bytes)
+                .then_some(())
+                .ok_or(format!("{grown} bytes for {all_bytes} of manifests"))
+        },
+    )
+    .await;
+    let works = control_plane
+        .object("/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-c7/works")
+        .await
+        .unwrap();
+    let works = works["items"].as_array().unwrap().iter();
+    let manifests = works.map(|work| &work["spec"]["workload"]["manifests"][0]);
+    let is_whole = |manifest: &&Value| {
+        let number = manifest["metadata"]["name"]
+            .as_str()
+            .unwrap()
+            .strip_prefix("map-");
+        number.is_some_and(|number| manifest["data"]["text"] == text(number.parse().unwrap()))
+            && manifest["metadata"]["annotations"]["work.karmada.io/namespace"] == "karmada-es-c7"
+    };
+    assert_eq!(manifests.filter(is_whole).count(), MAPS);
 }

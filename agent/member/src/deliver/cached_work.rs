@@ -1,6 +1,7 @@
 //! The form in which the agent keeps a Work between reconciles: its JSON, which takes far less memory than the decoded Work.
 
 use evenkeel_shared::work::Work;
+use serde_json::Value;
 
 use super::{
     abridged::{abridge, is_abridged},
@@ -48,6 +49,20 @@ impl CachedWork {
 
     pub fn decode(&self) -> Work {
         serde_json::from_slice(&self.json).expect("a Work decodes from its own encoding")
+    }
+}
+
+/// The encoded status of an applied object, if it has one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CachedStatus(Option<Box<str>>);
+
+impl CachedStatus {
+    pub fn new(status: Option<&Value>) -> Self {
+        Self(status.map(|status| status.to_string().as_str().into()))
+    }
+
+    pub fn decode(&self) -> Option<Value> {
+        serde_json::from_str(self.0.as_ref()?).ok()
     }
 }
 

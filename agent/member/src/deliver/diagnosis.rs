@@ -40,7 +40,7 @@ impl Cause {
 /// Returns whether an object has pods that may not be running.
 pub fn needs_diagnosis(key: &ObjectKey, applied: &AppliedObject) -> bool {
     if job::is_job(key) {
-        let status = applied.status.as_ref().unwrap_or(&Value::Null);
+        let status = &applied.status.decode().unwrap_or_default();
         return final_condition(status).is_none() && !job::is_suspended(status);
     }
     let has_pods = matches!(

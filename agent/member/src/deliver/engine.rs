@@ -457,7 +457,7 @@ impl WorkController {
                     // A CRD may have become Established, which makes its kind available for scheduling.
                     self.discover.notify_one();
                 }
-                state.enqueue(name);
+                state.enqueue_status(name, Instant::now());
             }
             Effect::Drift => {
                 self.metrics.drift_corrections.inc();

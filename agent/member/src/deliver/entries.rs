@@ -6,12 +6,12 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_shared::work::Work;
+use evenkeel_shared::{coalesce::Coalescer, work::Work};
 use serde_json::Value;
 use tokio::{task::AbortHandle, time::Instant};
 
 use super::{
-    cached_work::{CachedWork, work_version},
+    cached_work::{CachedStatus, CachedWork, work_version},
     census::Census,
     interpreter::Rules,
     manifest::{ObjectKey, with_tracking_metadata},
@@ -27,6 +27,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 const INITIAL_DIAGNOSIS_DELAY: Duration = Duration::from_secs(2);
 /// The number of deleted objects that are remembered in case a restore of the member brings them back.
 const REMEMBERED_DELETIONS: usize = 4096;
+/// The rate of status changes in the member above which those of one Work are joined.
+const IMMEDIATE_REPORTS_PER_SECOND: u32 = 10;
 
 /// A watch observation of one object in the member.
 #[derive(Clone, Debug)]
@@ -167,6 +169,8 @@ pub struct ControllerState {
     deleted: VecDeque<String>,
     /// The kinds of those objects, which stay watched.
     pub deleted_kinds: HashSet<RestMapping>,
+    /// The coalescer of status changes, and the start of its clock.
+    status_changes: Option<(Coalescer, Instant)>,
 }
 
 /// Records an observation in the cached state of an object, and returns its effect.
@@ -188,7 +192,7 @@ pub fn observation_effect(
     };
     let live = match observation {
         Observation::Deleted(last) => {
-            placed.status = placed.rules.interpret(last).status;
+            placed.status = CachedStatus::new(placed.rules.interpret(last).status.as_ref());
             placed.deletion_observed = true;
             return invalidate(placed, Effect::Drift);
         }
@@ -340,6 +344,17 @@ impl ControllerState {
             entry.requeue = true;
         } else {
             self.queue.insert((entry.work.rank, name.to_owned()));
+        }
+    }
+
+    /// Enqueues a Work whose status is to be reported. While many change, it waits for its next changes, to save writes.
+    pub fn enqueue_status(&mut self, name: &str, now: Instant) {
+        let (coalescer, since) = self
+            .status_changes
+            .get_or_insert_with(|| (Coalescer::new(IMMEDIATE_REPORTS_PER_SECOND), now));
+        match coalescer.delay(now - *since) {
+            None => self.enqueue(name),
+            Some(delay) => self.schedule(name, now + delay),
         }
     }
 

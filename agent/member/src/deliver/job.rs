@@ -59,7 +59,7 @@ pub fn not_recreated(
     let reported = reports.find(|report| key_of(&report.identifier).is_same(key));
     let statuses = [
         live.and_then(|live| reflect(live).ok().flatten()),
-        cached.and_then(|cached| cached.status.clone()),
+        cached.and_then(|cached| cached.status.decode()),
         reported.and_then(|report| report.status.clone()),
     ];
     if let Some(outcome) = statuses.iter().flatten().find_map(finished) {

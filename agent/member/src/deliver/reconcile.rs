@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::{
     abridged::is_abridged,
+    cached_work::CachedStatus,
     diagnosis,
     interpreter::{Interpretation, Rules},
     manifest::{ObjectKey, digest, with_tracking_metadata},
@@ -36,7 +37,7 @@ pub struct AppliedObject {
     pub projection: Option<u64>,
     /// The resourceVersion of the live object that this state was read from.
     pub version: u64,
-    pub status: Option<Value>,
+    pub status: CachedStatus,
     pub health: Health,
     /// The failure of a script that interprets the status.
     pub script_error: Option<String>,
@@ -63,7 +64,7 @@ impl AppliedObject {
             manifest_hash: digest(desired),
             projection: Some(projection(&drift_checked_fields(desired, live), live)),
             version: version(live),
-            status,
+            status: CachedStatus::new(status.as_ref()),
             health,
             script_error: error,
             rules,
@@ -359,10 +360,10 @@ impl Reconciler {
                 ..
             }) => ApplyOutcome::Uninterpreted {
                 why: why.clone(),
-                status: status.clone(),
+                status: status.decode(),
             },
             Some(applied) => ApplyOutcome::Applied {
-                status: applied.status.clone(),
+                status: applied.status.decode(),
                 health: applied.health.clone(),
             },
             None => ApplyOutcome::Unavailable("the object's state is unknown".to_owned()),

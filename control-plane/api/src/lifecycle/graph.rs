@@ -32,7 +32,9 @@ impl Graph {
         for kind in &server.registry().table().kinds {
             if matches!(kind.storage, Storage::Stored) && self.watched.insert(kind.resource()) {
                 let mut informer = Informer::new(server.store(), kind.resource());
-                let events = informer.take_initial_events().into_iter();
+                let events = informer
+                    .take_initial_events()
+                    .filter(|event| may_need_collection(&event.object));
                 self.backlog.extend(events.map(Update::Changed));
                 self.informers.push(informer);
             }
@@ -109,8 +111,7 @@ impl Graph {
 
     fn put(&mut self, object: &Object, previous: Option<&Object>) {
         self.wake_owners(&object.key);
-        let text = std::str::from_utf8(&object.json).unwrap_or_default();
-        if !text.contains("\"ownerReferences\"") && !text.contains("\"deletionTimestamp\"") {
+        if !may_need_collection(object) {
             self.dependents.remove(&object.key);
             return;
         }
@@ -154,6 +155,12 @@ impl Ownership {
             .map(|slim| slim.metadata)
             .unwrap_or_default()
     }
+}
+
+/// Returns `false` for an object that has no owner and is not being deleted, without decoding it.
+fn may_need_collection(object: &Object) -> bool {
+    let has = |field: &str| memchr::memmem::find(&object.json, field.as_bytes()).is_some();
+    has("\"ownerReferences\"") || has("\"deletionTimestamp\"")
 }
 
 /// Returns `false` for a lease renewal. That is a volatile write, which keeps its revision and its owners.

@@ -7,8 +7,9 @@ use std::{cell::Cell, sync::Arc};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use evenkeel_shared::json::parse::{EACH, Path, descend, parse, selects_current};
-use evenkeel_store::{Attributes, Body, Object, Resource};
-use serde_json::{Map, Value};
+use evenkeel_store::{Attributes, Body, Handle, Object, Resource};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
 
 use super::meta;
 use crate::kind::{Conversion, Kind, Registry};
@@ -179,14 +180,30 @@ pub(crate) fn field(object: &Value, path: &str) -> String {
 pub fn attributes_of(registry: Arc<Registry>) -> evenkeel_store::AttributeExtractor {
     Arc::new(move |resource: &Resource, json: &[u8]| {
         let table = registry.table();
-        let (Some(kind), Ok(object)) = (
-            table.find_resource(resource),
-            serde_json::from_slice::<Value>(json),
-        ) else {
+        let Some(kind) = table.find_resource(resource) else {
             return Attributes::default();
         };
-        attributes(&object, kind)
+        let object = if kind.selectable_fields.is_empty() {
+            metadata::<Labelled>(json)
+                .map(|Labelled { labels }| json!({"metadata": {"labels": labels}}))
+        } else {
+            serde_json::from_slice(json).ok()
+        };
+        object.map_or_else(Attributes::default, |object| attributes(&object, kind))
     })
+}
+
+#[derive(Deserialize)]
+struct Labelled {
+    #[serde(default)]
+    labels: Value,
+}
+
+/// Decodes the metadata of a stored object's JSON, and does not read what follows it.
+pub fn metadata<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Option<T> {
+    const FIELD: &[u8] = b"\"metadata\":";
+    let start = memchr::memmem::find(json, FIELD)? + FIELD.len();
+    T::deserialize(&mut serde_json::Deserializer::from_slice(&json[start..])).ok()
 }
 
 /// Decodes a stored object in the version of `kind`. The store holds only what this server encoded, so invalid JSON means
@@ -228,6 +245,15 @@ pub fn served(object: &Arc<Object>, kind: &Kind) -> Arc<Object> {
     let mut served = Object::assemble(key, body, revision, created);
     served.attributes = Arc::clone(&object.attributes);
     Arc::new(served)
+}
+
+/// Converts the objects of a list like [`served`].
+pub(crate) fn serve_all(handles: &mut [Handle], kind: &Kind) {
+    if conversion_on_read(kind).is_some() {
+        for handle in handles {
+            *handle = served(&handle.object(), kind).into();
+        }
+    }
 }
 
 /// Returns a stored object's bytes in the version of `kind`, without copying if that is the storage version.

@@ -1,9 +1,7 @@
 //! Streams lists of whole objects by copying their stored JSON, without encoding it again.
 
-use std::sync::Arc;
-
 use bytes::{BufMut, Bytes, BytesMut};
-use evenkeel_store::Object;
+use evenkeel_store::{Handle, Object};
 
 use crate::{CHUNK_SIZE, kind::Kind, object::encode, render::response::Page};
 
@@ -12,7 +10,7 @@ use crate::{CHUNK_SIZE, kind::Kind, object::encode, render::response::Page};
 pub(crate) struct ListEncoder {
     head: Option<Bytes>,
     tail: Option<Bytes>,
-    objects: std::vec::IntoIter<Arc<Object>>,
+    objects: std::vec::IntoIter<Handle>,
     first: bool,
     /// The JSON prefix with `apiVersion` and `kind` for the items of a custom kind. Items of a built-in kind have neither field.
     item_head: Option<String>,
@@ -47,7 +45,7 @@ impl ListEncoder {
         let items = page
             .objects
             .iter()
-            .map(|object| item_length(object, item_head.as_deref()) as u64)
+            .map(|object| item_length(&object.object(), item_head.as_deref()) as u64)
             .sum::<u64>();
         let commas = page.objects.len().saturating_sub(1) as u64;
         Self {
@@ -74,14 +72,14 @@ impl ListEncoder {
             chunk.put_slice(&head);
         }
         while let Some(object) = self.objects.as_slice().first() {
-            if !chunk.is_empty() && chunk.len() + object.json.len() >= CHUNK_SIZE {
+            if !chunk.is_empty() && chunk.len() + object.json_len() >= CHUNK_SIZE {
                 break;
             }
             if !self.first {
                 chunk.put_u8(b',');
             }
             self.first = false;
-            put_item(&mut chunk, object, self.item_head.as_deref());
+            put_item(&mut chunk, &object.object(), self.item_head.as_deref());
             self.objects.next();
         }
         if self.objects.as_slice().is_empty()

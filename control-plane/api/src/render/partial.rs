@@ -35,7 +35,7 @@ pub(crate) fn list(page: &Page, version: &str) -> Value {
     let items = page
         .objects
         .iter()
-        .map(|object| from_stored(object, version))
+        .map(|handle| from_stored(&handle.object(), version))
         .collect::<Vec<_>>();
     json!({
         "kind": "PartialObjectMetadataList",

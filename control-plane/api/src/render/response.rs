@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_store::{Object, Revision};
+use evenkeel_store::{Handle, Object, Revision};
 use http::StatusCode;
 use serde_json::Value;
 
@@ -54,7 +54,7 @@ impl ObjectResponse {
 
 /// A page of objects.
 pub(crate) struct Page {
-    pub objects: Vec<Arc<Object>>,
+    pub objects: Vec<Handle>,
     pub revision: Revision,
     /// Empty on the last page.
     pub continue_: String,

@@ -223,7 +223,15 @@ pub(crate) fn list(
     let rows = page
         .objects
         .iter()
-        .map(|object| row(&encode::decode(object, kind), kind, version, include, now))
+        .map(|handle| {
+            row(
+                &encode::decode(&handle.object(), kind),
+                kind,
+                version,
+                include,
+                now,
+            )
+        })
         .collect::<Vec<_>>();
     let mut table = table(version, &super::list_metadata(page), &columns(kind), &rows);
     if rows.is_empty() && has_default_columns(kind) {

@@ -535,9 +535,7 @@ impl ResourceHandler<'_> {
                 conversion,
                 ..Kind::clone(&self.call.kind)
             };
-            for object in &mut page.objects {
-                *object = encode::served(object, &redacted);
-            }
+            encode::serve_all(&mut page.objects, &redacted);
         }
         let rendered = render::page(page, &self.call.kind, self.view, self.call.now)?;
         Ok(self.respond(StatusCode::OK, rendered, &warnings))

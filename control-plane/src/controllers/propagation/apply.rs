@@ -4,16 +4,43 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_api::{kind::Kind, loopback::Preconditions, status::StatusError};
 use evenkeel_propagation::{
-    plan::{Action, Snapshot},
+    plan::{Action, PlannedAction, Snapshot},
     work::targets,
 };
-use evenkeel_shared::{names, well_known, work::Work};
-use serde_json::Value;
+use evenkeel_shared::{
+    json::limits::{Extent, MAX_DEPTH},
+    names, well_known,
+    work::Work,
+};
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture};
+use serde_json::{Value, json};
 
 use super::{Controller, encode, keys::BindingKeys};
 
+/// The number of concurrent writes for one template. They share the store's group commits.
+const MAX_CONCURRENT_WRITES: usize = 256;
+/// The bytes of one template that are written concurrently: a quarter of what the store queues.
+const MAX_CONCURRENT_BYTES: usize = 16 << 20;
+/// The most writes, and the most bytes of them, that are prepared before other tasks may run.
+const WRITES_PER_POLL: usize = 8;
+const BYTES_PER_POLL: usize = 64 << 10;
+
 impl Controller {
-    pub(super) async fn apply_action(
+    /// Applies one action. Most actions create a Work, and that future is far smaller than one for any action.
+    pub(super) fn apply_action<'a>(
+        &'a self,
+        kind: &'a Arc<Kind>,
+        keys: &'a BindingKeys,
+        snapshot: &'a Snapshot<'_>,
+        action: Action,
+    ) -> BoxFuture<'a, Result<(), StatusError>> {
+        match action {
+            Action::CreateWork { cluster, work } => self.create_work(cluster, work).boxed(),
+            action => self.apply_any_action(kind, keys, snapshot, action).boxed(),
+        }
+    }
+
+    async fn apply_any_action(
         &self,
         kind: &Arc<Kind>,
         keys: &BindingKeys,
@@ -58,10 +85,10 @@ impl Controller {
                 self.client.delete(&keys.kind, namespace, name, &same).await
             }
             Action::CreateWork { .. } | Action::UpdateWork { .. } | Action::DeleteWork { .. } => {
-                self.apply_work_action(action, &snapshot.works).await
+                Box::pin(self.apply_work_action(action, &snapshot.works)).await
             }
             Action::WriteRollout { .. } | Action::DeleteRollout | Action::DeleteSnapshot(_) => {
-                self.apply_rollout_action(action, snapshot.rollout.own.stored.as_ref())
+                Box::pin(self.apply_rollout_action(action, snapshot.rollout.own.stored.as_ref()))
                     .await
             }
             Action::MarkTemplate(patch) => {
@@ -110,6 +137,33 @@ impl Controller {
             .await
     }
 
+    /// Creates a Work. Its checks read only the type of each manifest, so they run on a stand-in, which costs far less.
+    async fn create_work(&self, cluster: String, mut work: Work) -> Result<(), StatusError> {
+        const MANIFESTS: &[&str] = &["spec", "workload", "manifests"];
+        let namespace = &names::execution_namespace(&cluster);
+        let (works, manifests) = (&self.kinds.works, &mut work.spec.workload.manifests);
+        let is_within_limits = |manifest: &Value| {
+            let extent = Extent::of(manifest);
+            extent.depth + MANIFESTS.len() <= MAX_DEPTH && !extent.has_reserved
+        };
+        if !manifests.iter().all(is_within_limits) {
+            return self
+                .client
+                .add(works, Some(namespace), encode(&work)?)
+                .await;
+        }
+        let json = serde_json::value::to_raw_value(manifests)
+            .map_err(|error| StatusError::internal(error.to_string()))?;
+        for manifest in manifests {
+            *manifest = json!({"apiVersion": manifest["apiVersion"], "kind": manifest["kind"]});
+        }
+        let stand_in = encode(&work)?;
+        drop(work);
+        self.client
+            .add_with_unchecked(works, Some(namespace), stand_in, (MANIFESTS, json))
+            .await
+    }
+
     /// Creates, updates or deletes a Work. `current` holds the Works that the planner saw, by cluster.
     pub(super) async fn apply_work_action(
         &self,
@@ -118,11 +172,7 @@ impl Controller {
     ) -> Result<(), StatusError> {
         let works = &self.kinds.works;
         match action {
-            Action::CreateWork { cluster, work } => {
-                let namespace = names::execution_namespace(&cluster);
-                let work = encode(&work)?;
-                self.client.add(works, Some(&namespace), work).await
-            }
+            Action::CreateWork { cluster, work } => self.create_work(cluster, work).await,
             Action::UpdateWork { cluster, work } => {
                 let namespace = names::execution_namespace(&cluster);
                 let work = encode(&work)?;
@@ -144,4 +194,32 @@ impl Controller {
             _ => Ok(()),
         }
     }
+}
+
+/// Applies all actions of a plan concurrently. They concern different objects, so a failure does not stop the others.
+pub(super) async fn apply_all<F>(
+    steps: Vec<PlannedAction>,
+    template_bytes: usize,
+    apply_one: impl FnMut(PlannedAction) -> F,
+) -> Result<(), StatusError>
+where
+    F: Future<Output = Result<(), StatusError>>,
+{
+    // Yield now and then. Otherwise hundreds of Works for each of many templates would delay API requests by a second.
+    let per_poll = (BYTES_PER_POLL / template_bytes.max(1)).clamp(1, WRITES_PER_POLL);
+    let steps =
+        futures::stream::iter(steps.into_iter().enumerate()).then(|(at, step)| async move {
+            if at > 0 && at % per_poll == 0 {
+                tokio::task::yield_now().await;
+            }
+            step
+        });
+    let outcomes = steps
+        .map(apply_one)
+        .buffer_unordered(
+            (MAX_CONCURRENT_BYTES / template_bytes.max(1)).clamp(1, MAX_CONCURRENT_WRITES),
+        )
+        .collect::<Vec<_>>()
+        .await;
+    outcomes.into_iter().collect()
 }

@@ -1,11 +1,11 @@
 //! Maps bindings and Works to their templates, and templates to the clusters that have their Works.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
 
-use evenkeel_api::kind::Table;
+use evenkeel_api::{kind::Table, object::encode};
 use evenkeel_shared::{names, well_known};
 use evenkeel_store::{Key, Object, Resource};
 use parking_lot::RwLock;
@@ -26,6 +26,22 @@ struct Inner {
     bindings: HashMap<Arc<str>, TemplateKey>,
     /// The template of each Work, by Work name and cluster. Works of the same name may belong to different templates.
     works: HashMap<Arc<str>, BTreeMap<Arc<str>, TemplateKey>>,
+    /// The names of the clusters, which all their Works share.
+    clusters: HashSet<Arc<str>>,
+}
+
+impl Inner {
+    fn intern_cluster(&mut self, name: &str) -> Arc<str> {
+        if let Some(known) = self.clusters.get(name) {
+            return Arc::clone(known);
+        }
+        if self.clusters.len() == self.clusters.capacity() {
+            self.clusters.retain(|name| Arc::strong_count(name) > 1);
+        }
+        let name: Arc<str> = name.into();
+        self.clusters.insert(Arc::clone(&name));
+        name
+    }
 }
 
 impl Index {
@@ -70,11 +86,12 @@ impl Index {
         {
             return Some(template.clone());
         }
-        let work: SlimWork = serde_json::from_slice(&object.json).ok()?;
+        let metadata: SlimWorkMetadata = encode::metadata(&object.json)?;
         // A ClusterOverridePolicy may have renamed the manifest, so the binding's reference takes precedence.
-        let binding = work.metadata.binding().and_then(|key| read(&key));
+        let binding = metadata.binding().and_then(|key| read(&key));
         let bound = binding.and_then(|binding| self.template_of(&binding, table));
         let template = bound.or_else(|| {
+            let work: SlimWork = serde_json::from_slice(&object.json).ok()?;
             let manifest = work.spec.workload.manifests.into_iter().next()?;
             let reference = Reference {
                 api_version: manifest.api_version,
@@ -85,8 +102,9 @@ impl Index {
             reference.key(table)
         })?;
         let mut inner = self.inner.write();
+        let cluster = inner.intern_cluster(cluster);
         let clusters = inner.works.entry(name.into()).or_default();
-        clusters.insert(cluster.into(), template.clone());
+        clusters.insert(cluster, template.clone());
         Some(template)
     }
 
@@ -200,8 +218,6 @@ impl Reference {
 
 #[derive(Deserialize)]
 struct SlimWork {
-    #[serde(default)]
-    metadata: SlimWorkMetadata,
     #[serde(default)]
     spec: SlimWorkSpec,
 }

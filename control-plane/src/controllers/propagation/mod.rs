@@ -2,7 +2,7 @@
 //! with `evenkeel_propagation` while `reservations` tracks the assigned capacity, writes the plan in `apply`, and records Events
 //! in `events` and `notices`. `quota_ledger` tracks the usage of quotas,
 //! `rollouts` reads and writes staged rollouts, `simulation` plans under assumptions,
-//! `unschedulable` offers freed capacity by priority, and `cooldown` throttles large templates.
+//! `unschedulable` offers freed capacity by priority, and `cooldown` and `pacing` limit the work under load.
 
 mod apply;
 mod cooldown;
@@ -19,6 +19,7 @@ mod matches;
 pub mod metrics;
 mod namespace;
 mod notices;
+mod pacing;
 pub mod policy_cache;
 mod quota_ledger;
 mod references;
@@ -51,7 +52,7 @@ use evenkeel_placement::{
 use evenkeel_propagation::{
     failover::GateState,
     overrides,
-    plan::{Action, Plan, PlannedAction, Snapshot, scheduler},
+    plan::{Action, Plan, Snapshot, scheduler},
     policies::Policy,
     skipped::SkippedNamespaces,
 };
@@ -60,18 +61,19 @@ use evenkeel_shared::{
     binding::ResourceBinding, condition, names, policy::StatusAggregation, well_known,
 };
 use evenkeel_store::{Key, Resource, Store};
-use futures::StreamExt;
 use parking_lot::{Mutex, RwLock};
 use serde_json::Value;
 use tokio::{sync::Notify, time::Instant};
 
 use self::{
+    apply::apply_all,
     cooldown::Cooldowns,
     dependency_index::DependencyIndex,
     eviction_gate::EvictionGate,
     index::{Index, TemplateKey},
     metrics::{Metrics, Stage},
     notices::LeftBehind,
+    pacing::Pacing,
     policy_cache::PolicyCache,
     quota_ledger::QuotaLedger,
     rollout_index::RolloutIndex,
@@ -87,8 +89,6 @@ use crate::{
 
 /// The number of templates that are reconciled concurrently.
 const CONCURRENCY: usize = 32;
-/// The number of concurrent writes for one template. They share the store's group commits.
-const MAX_CONCURRENT_WRITES: usize = 64;
 /// The delay before a template is reconciled again after a write conflict.
 const CONFLICT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -104,6 +104,7 @@ pub struct Controller {
     defaults: Arc<Defaults>,
     metrics: Metrics,
     cooldowns: Cooldowns,
+    pacing: Pacing,
     policies: PolicyCache<Policy>,
     overrides: PolicyCache<overrides::Policy>,
     restrictions: RestrictionCache,
@@ -168,7 +169,7 @@ impl evenkeel_runtime::Controller for Controller {
         };
         let outcome = if key.resource == self.kinds.namespaces.resource() {
             let started_at = Instant::now();
-            let result = self.reconcile_namespace(key.name()).await;
+            let result = Box::pin(self.reconcile_namespace(key.name())).await;
             self.cooldowns.start(&key, started_at.elapsed());
             result.map(|()| None)
         } else {
@@ -233,6 +234,7 @@ impl Controller {
             defaults: Arc::default(),
             metrics: Metrics::default(),
             cooldowns: Cooldowns::default(),
+            pacing: Pacing::default(),
             policies: PolicyCache::default(),
             overrides: PolicyCache::default(),
             restrictions: RestrictionCache::default(),
@@ -322,6 +324,10 @@ impl Controller {
         kind: &Arc<Kind>,
         key: &TemplateKey,
     ) -> Result<Option<Duration>, StatusError> {
+        if self.is_wide(kind, key) {
+            self.pacing.admit().await;
+        }
+        let template_bytes = self.store.get(key).map_or(0, |object| object.json.len());
         let started_at = Instant::now();
         let namespace = key.namespace().unwrap_or_default();
         let mut watch = Stopwatch::start();
@@ -388,6 +394,7 @@ impl Controller {
             outcome,
             ..
         } = plan;
+        let _decoded = self.pacing.hold(snapshot.works.len() + steps.len());
         took(Stage::Decide);
         if let Some(outcome) = outcome {
             self.metrics.record_decision(outcome);
@@ -398,9 +405,9 @@ impl Controller {
             self.delete_template(kind, template).await?;
         }
         // Deliver the Namespace first, so that no agent has to wait for it.
-        self.ensure_namespace(namespace, &steps).await?;
+        Box::pin(self.ensure_namespace(namespace, &steps)).await?;
         let (rejected, is_rollout_written) = (Mutex::new(BTreeMap::new()), AtomicBool::new(false));
-        let written = apply_all(steps, |step| {
+        let written = apply_all(steps, template_bytes, |step| {
             let action = step.action.name();
             tracing::debug!(template = ?key, action, reason = step.reason, "applying action");
             self.metrics.writes(action);
@@ -455,30 +462,6 @@ impl Controller {
         let namespace = names::execution_namespace(cluster);
         Key::new(self.kinds.works.resource(), Some(&namespace), name)
     }
-}
-
-/// Applies all actions of a plan concurrently. They concern different objects, so a failure does not stop the others.
-async fn apply_all<F>(
-    steps: Vec<PlannedAction>,
-    apply_one: impl FnMut(PlannedAction) -> F,
-) -> Result<(), StatusError>
-where
-    F: Future<Output = Result<(), StatusError>>,
-{
-    // Yield between actions. Otherwise hundreds of Works for each of many templates would delay API requests by a second.
-    let steps =
-        futures::stream::iter(steps.into_iter().enumerate()).then(|(at, step)| async move {
-            if at > 0 {
-                tokio::task::yield_now().await;
-            }
-            step
-        });
-    let outcomes = steps
-        .map(apply_one)
-        .buffer_unordered(MAX_CONCURRENT_WRITES)
-        .collect::<Vec<_>>()
-        .await;
-    outcomes.into_iter().collect()
 }
 
 fn decode<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<T, StatusError> {

@@ -19,7 +19,7 @@ use futures::FutureExt as _;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
 
-use super::{Controller, apply_all, decode};
+use super::{Controller, apply::apply_all, decode};
 
 /// The parts of a binding that name its clusters. A namespace may have thousands of bindings, each with a long status.
 #[derive(Deserialize)]
@@ -130,7 +130,7 @@ impl Controller {
         works: &BTreeMap<String, Work>,
     ) -> Result<(), StatusError> {
         self.record_override_failures(name, &misfits).await;
-        apply_all(steps, |step| {
+        apply_all(steps, 0, |step| {
             tracing::debug!(
                 namespace = name,
                 action = step.action.name(),

@@ -23,8 +23,8 @@ use evenkeel_store::{Event, EventKind, Key, ListQuery, Object, Resource, Scope};
 use futures::future::join_all;
 
 use super::{
-    Controller, decode, dependents::crds, index::TemplateKey, policy_cache::CachedPolicy,
-    reservations::RESERVATION_TIMEOUT, snapshot::priority_classes,
+    Controller, decode, dependents::crds, index::TemplateKey, pacing::is_status_update,
+    policy_cache::CachedPolicy, reservations::RESERVATION_TIMEOUT, snapshot::priority_classes,
 };
 use crate::{
     cache::{interpreters, quotas, restrictions, rollouts},
@@ -130,7 +130,7 @@ impl Controller {
         {
             return;
         }
-        self.queue.add(key.clone());
+        self.enqueue_paced(vec![key.clone()], is_status_update(event));
         self.enqueue_selecting_dependents(event);
         self.enqueue_staged_dependents(event);
         if key.resource == interpreters::resource() {
@@ -260,11 +260,11 @@ impl Controller {
                 EventKind::Modified => {}
             }
             // The dependencies have to follow the binding's clusters.
-            self.queue
-                .add_all(self.dependencies.dependencies_of(&template));
-            self.queue.add_all(self.staged_dependencies(&template));
-            self.queue.add_all(self.rollouts.dependents(&template));
-            self.queue.add(template);
+            let mut affected = Vec::from_iter(self.dependencies.dependencies_of(&template));
+            affected.extend(self.staged_dependencies(&template));
+            affected.extend(self.rollouts.dependents(&template));
+            affected.push(template);
+            self.enqueue_paced(affected, is_status_update(event));
         }
         // Other placement changes are written by this controller, which enqueues the Namespace itself.
         if change == EventKind::Deleted
@@ -316,9 +316,12 @@ impl Controller {
                 self.queue.add(crd);
             }
         }
-        self.queue.add_all(self.rollouts.dependents(&template));
-        self.queue.add_all(self.staged_dependents(&template));
-        self.queue.add(template);
+        let mut affected = Vec::from_iter(self.rollouts.dependents(&template));
+        affected.extend(self.staged_dependents(&template));
+        affected.push(template);
+        // At the start, the keys have to be in the queue when the informers have synced.
+        let is_new = change == EventKind::Added && self.is_synced();
+        self.enqueue_paced(affected, is_new || is_status_update(event));
     }
 
     /// Enqueues every template that has a binding in a namespace, or in all namespaces if `namespace` is empty.

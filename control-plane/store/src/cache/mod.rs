@@ -2,12 +2,17 @@
 //! serves all reads. The engine updates it through [`Sink`](crate::engine::Sink).
 //!
 //! - [`ring`]: recent events, for resumed watches and for lists at an older revision
+//! - [`packed`], `delta`: objects that are held as their difference from a similar one
+//! - `contents`: the objects and their history
 //! - `blobs`: state blobs and replica broadcasts
 //! - `sink`: applies the engine's changes
 //! - [`subscribers`]: the index of watchers by scope
 //! - [`queue`]: the event queue of one watcher
 
 mod blobs;
+mod contents;
+mod delta;
+pub(crate) mod packed;
 pub(crate) mod queue;
 pub(crate) mod ring;
 mod sink;
@@ -15,7 +20,6 @@ pub(crate) mod subscribers;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    ops::Bound,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -26,21 +30,24 @@ use std::{
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
+pub(crate) use self::contents::Missed;
 use self::{
+    packed::Bases,
     queue::Queue,
     ring::{Deletions, EventRing},
     subscribers::Subscribers,
 };
 use crate::{
-    Body, CommitError, Event, EventKind, Expired, Key, ListQuery, Listing, Object, Resource,
-    Revision, Scope, StoreOptions,
+    Body, CommitError, Event, EventKind, Expired, Handle, HandleListing, Key, ListQuery, Object,
+    Resource, Revision, Scope, StoreOptions,
     engine::{Blob, History},
+    handle::Form,
 };
 
 /// The minimum number of objects that a paginated list reads per lock acquisition.
 const MIN_CHUNK_SIZE: usize = 256;
 
-type Objects = BTreeMap<Arc<str>, Arc<Object>>;
+type Objects = BTreeMap<Arc<str>, Handle>;
 
 /// The watch cache of one store.
 pub(crate) struct Cache {
@@ -58,7 +65,7 @@ pub(crate) struct Cache {
 
 /// One unfiltered chunk of a list.
 struct ListChunk {
-    objects: Vec<Arc<Object>>,
+    objects: Vec<Handle>,
     /// The revision of the snapshot.
     revision: Revision,
     /// The path after which the next chunk starts, or `None` for the last chunk.
@@ -67,6 +74,7 @@ struct ListChunk {
 
 struct Contents {
     objects: HashMap<Resource, Objects>,
+    bases: Bases,
     revision: Revision,
     ring: EventRing,
     deletions: Deletions,
@@ -94,6 +102,7 @@ impl Cache {
         Self {
             contents: RwLock::new(Contents {
                 objects: HashMap::new(),
+                bases: Bases::default(),
                 revision: Revision::default(),
                 ring: EventRing::new(options.ring_events, options.ring_bytes),
                 deletions: Deletions::new(options.deletions, options.deletion_bytes),
@@ -116,7 +125,7 @@ impl Cache {
     pub fn load(&self, objects: Vec<Arc<Object>>) {
         let mut contents = self.contents.write();
         for object in objects {
-            contents.put(object);
+            contents.pack_and_put(object);
         }
     }
 
@@ -141,28 +150,36 @@ impl Cache {
         let _ = receiver.wait_for(|at| *at >= revision).await;
     }
 
-    pub fn get(&self, key: &Key) -> Option<Arc<Object>> {
-        let contents = self.contents.read();
-        contents
-            .objects
-            .get(&key.resource)?
-            .get(&key.path)
-            .map(Arc::clone)
+    pub fn get(&self, key: &Key) -> Option<Handle> {
+        self.contents.read().find(key).cloned()
+    }
+
+    /// Returns the cache's handle if it holds this state of the object packed, and otherwise one to the object itself.
+    pub fn handle(&self, object: &Arc<Object>) -> Handle {
+        let whole = Handle::from(Arc::clone(object));
+        let cached = packed::is_packable(object).then(|| self.get(&object.key));
+        cached
+            .flatten()
+            .filter(|cached| {
+                matches!(cached.0, Form::Packed(_)) && cached.revision() == object.revision
+            })
+            .unwrap_or(whole)
     }
 
     pub fn list(
         &self,
         scope: &Scope,
         query: &ListQuery,
-        filter: &dyn Fn(&Object) -> bool,
-    ) -> Result<Listing, Expired> {
+        filter: &dyn Fn(&Handle) -> bool,
+    ) -> Result<HandleListing, Expired> {
         // The filter runs outside the lock, so that a list does not block writes.
         let Some(limit) = query.limit else {
-            let chunk =
+            let mut chunk =
                 self.contents
                     .read()
                     .chunk(scope, query.after.as_deref(), query.at, None)?;
-            return Ok(Listing::all(chunk.objects, chunk.revision, filter));
+            chunk.objects.retain(filter);
+            return Ok(HandleListing::all(chunk.objects, chunk.revision));
         };
         self.page(scope, query, limit, filter)
     }
@@ -173,8 +190,8 @@ impl Cache {
         scope: &Scope,
         query: &ListQuery,
         limit: usize,
-        filter: &dyn Fn(&Object) -> bool,
-    ) -> Result<Listing, Expired> {
+        filter: &dyn Fn(&Handle) -> bool,
+    ) -> Result<HandleListing, Expired> {
         let mut objects = Vec::new();
         let mut at = query.at;
         let mut after: Option<Arc<str>> = query.after.as_deref().map(Into::into);
@@ -190,11 +207,11 @@ impl Cache {
                     continue;
                 }
                 if objects.len() == limit {
-                    let last = objects.last().map(|last: &Arc<Object>| &*last.key.path);
+                    let last = objects.last().map(|last: &Handle| &*last.key().path);
                     let after = last.or(query.after.as_deref());
                     let remaining = self.contents.read().count(scope, after, chunk.revision)?;
-                    return Ok(Listing {
-                        objects,
+                    return Ok(HandleListing {
+                        handles: objects,
                         revision: chunk.revision,
                         more: true,
                         remaining: Some(remaining),
@@ -203,7 +220,7 @@ impl Cache {
                 objects.push(object);
             }
             if chunk.end.is_none() {
-                return Ok(Listing::all(objects, chunk.revision, &|_| true));
+                return Ok(HandleListing::all(objects, chunk.revision));
             }
             after = chunk.end;
         }
@@ -222,13 +239,19 @@ impl Cache {
             if contents.closed {
                 return Err(CommitError::Unavailable("the store is closed".into()));
             }
-            let Some(previous) = contents.find(key).map(Arc::clone) else {
+            let Some(cached) = contents.find(key) else {
                 return Err(CommitError::Conflict {
                     key: key.clone(),
                     current: None,
                 });
             };
-            if from.is_some_and(|from| !Arc::ptr_eq(from, &previous)) {
+            let previous = cached.object();
+            // Each read of a packed object is a copy. A renewed object is never packed, so its revision names its state.
+            let is_current = |from: &Arc<Object>| match cached.0 {
+                Form::Whole(_) => Arc::ptr_eq(from, &previous),
+                Form::Packed(_) => from.revision == previous.revision,
+            };
+            if !from.is_none_or(is_current) {
                 return Err(CommitError::Conflict {
                     key: key.clone(),
                     current: Some(previous),
@@ -240,7 +263,7 @@ impl Cache {
                 previous.revision,
                 previous.created,
             ));
-            contents.put(Arc::clone(&object));
+            contents.put(Arc::clone(&object).into());
             contents.renewed.insert(object.key.clone());
             let event = Arc::new(Event {
                 kind: EventKind::Modified,
@@ -264,7 +287,7 @@ impl Cache {
         let mut contents = self.contents.write();
         let keys = std::mem::take(&mut contents.renewed);
         keys.iter()
-            .filter_map(|key| contents.find(key).map(Arc::clone))
+            .filter_map(|key| contents.find(key).map(Handle::object))
             .collect()
     }
 
@@ -283,23 +306,20 @@ impl Cache {
         &self,
         scope: &Scope,
         after: Revision,
-    ) -> Result<(Arc<Queue>, Vec<Arc<Event>>), Expired> {
+    ) -> Result<(Arc<Queue>, Vec<Missed>), Expired> {
         let contents = self.contents.read();
         let backlog = contents.events_after(scope, after)?;
         Ok((self.register_queue(&contents, scope, after), backlog))
     }
 
     /// Lists a scope and registers a watcher at the same revision.
-    pub fn list_and_subscribe(&self, scope: &Scope) -> (Listing, Arc<Queue>) {
+    pub fn list_and_subscribe(&self, scope: &Scope) -> (HandleListing, Arc<Queue>) {
         let contents = self.contents.read();
-        let objects = contents
-            .current_objects(scope, None)
-            .map(Arc::clone)
-            .collect();
+        let objects = contents.current_objects(scope, None).cloned().collect();
         let revision = contents.revision;
         let queue = self.register_queue(&contents, scope, revision);
         drop(contents);
-        (Listing::all(objects, revision, &|_| true), queue)
+        (HandleListing::all(objects, revision), queue)
     }
 
     /// Creates and registers a watcher's queue. The caller's lock on `contents` ensures that no event is missed meanwhile.
@@ -338,172 +358,4 @@ impl Cache {
             volatile_writes: self.volatile_writes.load(Ordering::Relaxed),
         }
     }
-}
-
-impl Contents {
-    fn find(&self, key: &Key) -> Option<&Arc<Object>> {
-        self.objects.get(&key.resource)?.get(&key.path)
-    }
-
-    fn put(&mut self, object: Arc<Object>) -> Option<Arc<Object>> {
-        self.bytes += object.json.len();
-        let resource_objects = match self.objects.get_mut(&object.key.resource) {
-            Some(objects) => objects,
-            None => self.objects.entry(object.key.resource.clone()).or_default(),
-        };
-        let previous = resource_objects.insert(Arc::clone(&object.key.path), object);
-        match &previous {
-            Some(previous) => self.bytes -= previous.json.len(),
-            None => self.count += 1,
-        }
-        previous
-    }
-
-    fn remove(&mut self, key: &Key) -> Option<Arc<Object>> {
-        let previous = self.objects.get_mut(&key.resource)?.remove(&key.path)?;
-        self.bytes -= previous.json.len();
-        self.count -= 1;
-        Some(previous)
-    }
-
-    /// Returns about `size` unfiltered objects of `scope` that sort after `after`, as they were at revision `at`.
-    fn chunk(
-        &self,
-        scope: &Scope,
-        after: Option<&str>,
-        at: Option<Revision>,
-        size: Option<usize>,
-    ) -> Result<ListChunk, Expired> {
-        let mut current_objects = self.current_objects(scope, after).map(Arc::clone);
-        let objects: Vec<_> = match size {
-            None => current_objects.collect(),
-            Some(size) => current_objects.by_ref().take(size).collect(),
-        };
-        let is_last = size.is_none_or(|size| objects.len() < size);
-        let end = objects.last().filter(|_| !is_last);
-        let end = end.map(|last| Arc::clone(&last.key.path));
-        let Some(at) = at.filter(|at| *at < self.revision) else {
-            return Ok(ListChunk {
-                objects,
-                revision: self.revision,
-                end,
-            });
-        };
-        let mut older_states = self.ring.states_at(scope, after, at)?;
-        if let Some(end) = &end {
-            older_states.retain(|path, _| path <= end);
-        }
-        Ok(ListChunk {
-            objects: ring::overlay(objects, older_states),
-            revision: at,
-            end,
-        })
-    }
-
-    /// Counts the objects of `scope` that sort after `after` at revision `at`.
-    fn count(&self, scope: &Scope, after: Option<&str>, at: Revision) -> Result<usize, Expired> {
-        let mut count = self.current_objects(scope, after).count();
-        if at < self.revision {
-            let current_objects = self.objects.get(&scope.resource);
-            for (path, state) in self.ring.states_at(scope, after, at)? {
-                let exists_now = current_objects.is_some_and(|objects| objects.contains_key(&path));
-                count = count + usize::from(state.is_some()) - usize::from(exists_now);
-            }
-        }
-        Ok(count)
-    }
-
-    /// Iterates over the current objects of `scope` in path order, starting after `after`.
-    fn current_objects<'a>(
-        &'a self,
-        scope: &'a Scope,
-        after: Option<&str>,
-    ) -> impl Iterator<Item = &'a Arc<Object>> + 'a {
-        let objects = self.objects.get(&scope.resource);
-        let first = || objects?.values().next();
-        // Look up a single object by its path, because every agent lists its own Cluster. Other scopes scan a range.
-        let path = scope.name.as_ref().and_then(|name| match &scope.namespace {
-            Some(namespace) => Some(format!("{namespace}/{name}")),
-            None => first()?.key.namespace().is_none().then(|| name.to_string()),
-        });
-        let range = match path {
-            Some(path) => {
-                let is_after = after.is_none_or(|after| path.as_str() > after);
-                is_after.then(|| (Bound::Included(path.clone()), Bound::Included(path)))
-            }
-            None => path_range(scope.namespace.as_deref(), after),
-        };
-        objects
-            .zip(range)
-            .into_iter()
-            .flat_map(|(objects, (lower, upper))| {
-                let bounds = (
-                    lower.as_ref().map(String::as_str),
-                    upper.as_ref().map(String::as_str),
-                );
-                objects.range::<str, _>(bounds)
-            })
-            .map(|(_, object)| object)
-            .filter(|object| {
-                scope
-                    .name
-                    .as_deref()
-                    .is_none_or(|name| object.key.name() == name)
-            })
-    }
-
-    /// Returns the events in `scope` after a revision. If the ring buffer does not reach back that far, they are collapsed to
-    /// the last change of each object.
-    fn events_after(&self, scope: &Scope, after: Revision) -> Result<Vec<Arc<Event>>, Expired> {
-        if after >= self.ring.floor() {
-            return Ok(self.ring.after(scope, after));
-        }
-        let deleted = self.deletions.after(scope, after)?;
-        let mut events: Vec<_> = self
-            .current_objects(scope, None)
-            .filter(|object| object.revision > after)
-            .map(Arc::clone)
-            .map(|object| {
-                let kind = if object.created > after {
-                    EventKind::Added
-                } else {
-                    EventKind::Modified
-                };
-                (kind, object)
-            })
-            .chain(deleted.map(|object| (EventKind::Deleted, object)))
-            .map(|(kind, object)| {
-                Arc::new(Event {
-                    kind,
-                    revision: object.revision,
-                    object,
-                    previous: None,
-                })
-            })
-            .collect();
-        events.sort_by_key(|event| event.revision);
-        Ok(events)
-    }
-}
-
-/// Returns the bounds of the paths after `after`, within `namespace` if given, or `None` if the range is empty. The paths of a
-/// namespace lie in `[namespace/, namespace0)`, because `0` follows `/` in ASCII.
-fn path_range(
-    namespace: Option<&str>,
-    after: Option<&str>,
-) -> Option<(Bound<String>, Bound<String>)> {
-    let start = namespace.map(|namespace| format!("{namespace}/"));
-    let end = namespace.map(|namespace| format!("{namespace}0"));
-    if let (Some(end), Some(after)) = (&end, after)
-        && after >= end.as_str()
-    {
-        return None;
-    }
-    let lower = match (start, after) {
-        (Some(start), Some(after)) if after < start.as_str() => Bound::Included(start),
-        (_, Some(after)) => Bound::Excluded(after.to_owned()),
-        (Some(start), None) => Bound::Included(start),
-        (None, None) => Bound::Unbounded,
-    };
-    Some((lower, end.map_or(Bound::Unbounded, Bound::Excluded)))
 }

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::{Event, Expired, Object, Revision, Scope};
+use crate::{Event, Expired, Handle, Object, Revision, Scope};
 
 /// The estimated memory of an event in bytes, excluding the objects that it keeps alive.
 const EVENT_OVERHEAD: usize = 96;
@@ -105,23 +105,27 @@ impl EventRing {
     }
 }
 
-/// Returns the size of an event. It excludes `previous`, so that each version of an object is counted once.
+/// Returns the size of an event. It excludes `previous`, which is the object of an earlier event unless that was packed or has left
+/// the ring. The events may therefore keep up to twice their size alive.
 fn event_size(event: &Event) -> usize {
     event.object.json.len() + EVENT_OVERHEAD
 }
 
 /// Replaces current objects with their older states. Both inputs and the result are in path order.
 pub(crate) fn overlay(
-    current: Vec<Arc<Object>>,
+    current: Vec<Handle>,
     older: BTreeMap<Arc<str>, Option<Arc<Object>>>,
-) -> Vec<Arc<Object>> {
+) -> Vec<Handle> {
     let mut result = Vec::with_capacity(current.len());
-    let mut older = older.into_iter().peekable();
+    let older = older.into_iter();
+    let mut older = older
+        .map(|(path, state)| (path, state.map(Handle::from)))
+        .peekable();
     for object in current {
-        while let Some((_, state)) = older.next_if(|(path, _)| *path < object.key.path) {
+        while let Some((_, state)) = older.next_if(|(path, _)| *path < object.key().path) {
             result.extend(state);
         }
-        match older.next_if(|(path, _)| *path == object.key.path) {
+        match older.next_if(|(path, _)| *path == object.key().path) {
             Some((_, state)) => result.extend(state),
             None => result.push(object),
         }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::{Cache, Contents};
 use crate::{
-    Event, EventKind, Key, Object, Revision,
+    Event, EventKind, Handle, Key, Object, Revision,
     engine::{Applied, Blob, Sink},
 };
 
@@ -75,7 +75,8 @@ impl Contents {
             Applied::Put(object) => {
                 self.renewed.remove(&object.key);
                 self.revision = object.revision;
-                let previous = self.put(Arc::clone(&object));
+                let previous = self.pack_and_put(Arc::clone(&object));
+                let previous = previous.as_ref().map(Handle::object);
                 Event {
                     kind: match previous {
                         Some(_) => EventKind::Modified,
@@ -89,7 +90,7 @@ impl Contents {
             Applied::Delete { key, revision } => {
                 self.renewed.remove(&key);
                 self.revision = revision;
-                let previous = self.remove(&key)?;
+                let previous = self.remove(&key)?.object();
                 let object = Arc::new(previous.at(revision));
                 self.deletions.push(Arc::clone(&object));
                 Event {
@@ -110,13 +111,13 @@ impl Contents {
             .objects
             .values()
             .flat_map(BTreeMap::values)
-            .map(|object| &object.key)
+            .map(Handle::key)
             .collect();
         let mut puts = Vec::new();
         for object in objects {
             deleted.remove(&object.key);
             let cached = self.find(&object.key);
-            if cached.is_none_or(|cached| cached.revision < object.revision) {
+            if cached.is_none_or(|cached| cached.revision() < object.revision) {
                 puts.push(object);
             }
         }

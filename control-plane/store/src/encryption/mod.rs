@@ -21,7 +21,7 @@ pub use keyring::{KeyFileError, Keyring};
 
 use self::cipher::{confidential_blob, confidential_resources, is_confidential};
 use crate::{
-    Change, CommitError, Fence, ListQuery, Object, OpenError, Precondition, Scope, Store,
+    Change, CommitError, Fence, Handle, ListQuery, OpenError, Precondition, Scope, Store,
     StoreOptions, Write,
     engine::embedded::{FILE_NAME, io_error, sync_dir},
 };
@@ -62,17 +62,16 @@ impl Store {
         }
     }
 
-    fn outdated_objects(&self) -> Vec<Arc<Object>> {
-        let is_outdated = |object: &Object| {
-            !self.cipher().is_current(&object.key) && is_confidential(&object.key, &object.json)
+    fn outdated_objects(&self) -> Vec<Handle> {
+        let is_outdated = |handle: &Handle| {
+            let key = handle.key();
+            !self.cipher().is_current(key) && is_confidential(key, &handle.object().json)
         };
-        // The filter runs outside the cache's lock, because it searches every Work.
-        let list = |resource| self.list(&Scope::all(resource), &ListQuery::default(), &|_| true);
+        let list = |resource| {
+            self.list_handles(&Scope::all(resource), &ListQuery::default(), &is_outdated)
+        };
         let listings = confidential_resources().into_iter().flat_map(list);
-        listings
-            .flat_map(|listing| listing.objects)
-            .filter(|object| is_outdated(object))
-            .collect()
+        listings.flat_map(|listing| listing.handles).collect()
     }
 
     fn outdated_states(&self) -> Vec<(Arc<str>, Bytes)> {
@@ -97,7 +96,8 @@ impl Store {
         }
         let (objects, states) = (self.outdated_objects(), self.outdated_states());
         let count = objects.len() + states.len();
-        let rewrite = |object: Arc<Object>| {
+        let rewrite = |handle: Handle| {
+            let object = handle.object();
             let write = Write {
                 key: object.key.clone(),
                 precondition: Precondition::At(object.revision),

@@ -147,7 +147,7 @@ spec:
               port: https
               scheme: HTTPS
             periodSeconds: 2
-            failureThreshold: 60
+            failureThreshold: 300
           livenessProbe:
             httpGet:
               path: /livez

@@ -134,9 +134,8 @@ impl Keys {
         let key = Key::new(Resource::new("", "secrets"), Some(NAMESPACE), NAME);
         let json = self.store.get(&key).ok_or(KeyError::None)?.json.clone();
         let mut cache = self.cache.lock();
-        // The cache keeps its bytes alive, so the same address and length imply the same content.
         if let Some((cached_json, ring)) = &*cache
-            && (cached_json.as_ptr(), cached_json.len()) == (json.as_ptr(), json.len())
+            && *cached_json == json
         {
             return Ok(Arc::clone(ring));
         }

@@ -1,8 +1,9 @@
 //! The create verb.
 
+use evenkeel_shared::json::parse::Path;
 use evenkeel_store::{Change, CommitError, Precondition};
 use http::StatusCode;
-use serde_json::Value;
+use serde_json::{Value, value::RawValue};
 
 use super::{ObjectResponse, ResourceRequest, managed, write};
 use crate::{
@@ -74,8 +75,20 @@ pub(crate) async fn insert(
     server: &Server,
     request: &ResourceRequest,
     options: &WriteOptions,
+    object: Value,
+    tracked: bool,
+) -> Result<ObjectResponse, StatusError> {
+    insert_with_unchecked(server, request, options, object, tracked, None).await
+}
+
+/// Creates an object like [`insert`]. Once it has passed all checks, `unchecked` replaces the value at its path.
+pub(crate) async fn insert_with_unchecked(
+    server: &Server,
+    request: &ResourceRequest,
+    options: &WriteOptions,
     mut object: Value,
     tracked: bool,
+    unchecked: Option<(Path, Box<RawValue>)>,
 ) -> Result<ObjectResponse, StatusError> {
     let kind = &request.kind;
     let name = meta::name(&object).to_owned();
@@ -144,7 +157,14 @@ pub(crate) async fn insert(
             ..ObjectResponse::value(object)
         });
     }
-    let change = Change::Put(encode::encode(&object, kind));
+    let verbatim = unchecked.map(|(path, json)| {
+        let field = path
+            .iter()
+            .fold(&mut object, |parent, name| &mut parent[name]);
+        *field = Value::String(Box::<str>::from(json).into());
+        path
+    });
+    let change = Change::Put(encode::encode_sparse(&object, kind, verbatim.as_slice()));
     drop(object);
     match write::commit(server, request, key, Precondition::Absent, change).await {
         Ok(object) => Ok(ObjectResponse {

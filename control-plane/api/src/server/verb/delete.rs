@@ -364,8 +364,8 @@ pub(crate) async fn collection(
     let mut warnings = Vec::new();
     for object in &page.objects {
         let mut one = request.clone();
-        object.key.name().clone_into(&mut one.name);
-        one.namespace = object.key.namespace().map(str::to_owned);
+        object.key().name().clone_into(&mut one.name);
+        one.namespace = object.key().namespace().map(str::to_owned);
         match delete(server, &one, options).await {
             Ok(response) => {
                 for warning in response.warnings {

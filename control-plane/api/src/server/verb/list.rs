@@ -1,6 +1,6 @@
 //! The list verb, with pagination.
 
-use evenkeel_store::{Expired, ListQuery, Listing, Revision, Scope};
+use evenkeel_store::{Expired, Handle, HandleListing, ListQuery, Revision, Scope};
 use http::StatusCode;
 
 use super::{ResourceRequest, read, select::Selectors, virtual_read};
@@ -55,8 +55,10 @@ pub(crate) async fn list(
     };
     let listing = server
         .store()
-        .list(&scope, &query, &|object| {
-            virtual_resource.is_some() || selection.matches(object)
+        .list_handles(&scope, &query, &|handle| {
+            virtual_resource.is_some()
+                || selection.is_empty()
+                || selection.matches(&handle.object())
         })
         .map_err(|Expired { .. }| expired_error(options, query.after.as_deref(), &scope))?;
     let mut page = page(listing, at, &selection, &scope);
@@ -67,21 +69,19 @@ pub(crate) async fn list(
             let computed = virtual_read::compute_objects(
                 virtual_resource,
                 &request.kind,
-                &source,
+                &source.object(),
                 Some(page.revision),
             );
             let selected = computed
                 .into_iter()
                 .filter(|object| selection.matches(object));
-            page.objects.extend(selected);
+            page.objects.extend(selected.map(Handle::from));
             // Computing virtual objects can be slow, so let other tasks run.
             tokio::task::yield_now().await;
         }
         return Ok(page);
     }
-    for object in &mut page.objects {
-        *object = encode::served(object, &request.kind);
-    }
+    encode::serve_all(&mut page.objects, &request.kind);
     Ok(page)
 }
 
@@ -111,17 +111,22 @@ async fn snapshot_revision(
     Ok(None)
 }
 
-fn page(listing: Listing, at: Option<Revision>, selection: &Selectors, scope: &Scope) -> Page {
+fn page(
+    listing: HandleListing,
+    at: Option<Revision>,
+    selection: &Selectors,
+    scope: &Scope,
+) -> Page {
     let revision = at.unwrap_or(listing.revision);
-    let last = listing.objects.last().filter(|_| listing.more);
+    let last = listing.handles.last().filter(|_| listing.more);
     let continue_ = last.map_or_else(String::new, |object| {
-        ContinueToken::at(revision.0, relative_path(&object.key.path, scope)).encode()
+        ContinueToken::at(revision.0, relative_path(&object.key().path, scope)).encode()
     });
     Page {
         remaining: listing
             .remaining
             .filter(|_| listing.more && selection.is_empty()),
-        objects: listing.objects,
+        objects: listing.handles,
         revision,
         continue_,
     }

@@ -3,7 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use evenkeel_store::{Event, EventKind, Expired, Lagged, Object, Revision, Scope, Store, Watch};
+use evenkeel_store::{
+    Event, EventKind, Expired, Handle, Lagged, Object, Revision, Scope, Store, Watch,
+};
 use futures::{FutureExt as _, Stream, future::BoxFuture, stream};
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -142,10 +144,10 @@ async fn open(
             }
         },
         WatchStart::All => {
-            let (listing, watch) = server.store().list_and_watch(scope);
+            let (listing, watch) = server.store().list_handles_and_watch(scope);
             let mut virtual_state = None;
             let objects = match virtual_read::virtual_resource(&encoder.kind) {
-                None => listing.objects,
+                None => listing.handles,
                 Some(virtual_resource) => {
                     let virtual_state = virtual_state.insert(Box::new(VirtualWatch::new(
                         virtual_resource,
@@ -153,7 +155,7 @@ async fn open(
                         None,
                     )));
                     let mut all = Vec::new();
-                    for source in listing.objects {
+                    for source in listing.handles.iter().map(Handle::object) {
                         let now = Some(listing.revision);
                         let computed = virtual_read::compute_objects(
                             virtual_resource,
@@ -162,7 +164,7 @@ async fn open(
                             now,
                         );
                         virtual_state.record_initial(&source.key, &computed, &encoder.kind);
-                        all.extend(computed);
+                        all.extend(computed.into_iter().map(Handle::from));
                         // Computing virtual objects can be slow, so let other tasks run.
                         tokio::task::yield_now().await;
                     }
@@ -171,7 +173,7 @@ async fn open(
             };
             let initial = objects
                 .into_iter()
-                .filter(|object| selection.matches(object))
+                .filter(|handle| selection.is_empty() || selection.matches(&handle.object()))
                 .collect::<Vec<_>>()
                 .into_iter();
             let marked = options.send_initial_events == Some(true) && options.bookmarks;
@@ -198,7 +200,7 @@ struct LiveWatch {
     /// The state for a virtual resource, in which case `watch` is on its sources.
     virtual_state: Option<Box<VirtualWatch>>,
     encoder: EventEncoder,
-    initial: std::vec::IntoIter<Arc<Object>>,
+    initial: std::vec::IntoIter<Handle>,
     /// The revision of the bookmark that follows the initial events.
     initial_end: Option<Revision>,
 }
@@ -226,10 +228,10 @@ impl WatchStream {
         };
         let mut out = BytesMut::new();
         while out.len() < CHUNK_SIZE / 2 {
-            let Some(object) = live.initial.next() else {
+            let Some(handle) = live.initial.next() else {
                 break;
             };
-            live.encoder.event(&mut out, "ADDED", &object);
+            live.encoder.event(&mut out, "ADDED", &handle.object());
         }
         if live.initial.as_slice().is_empty()
             && let Some(revision) = live.initial_end.take()

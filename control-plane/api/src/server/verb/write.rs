@@ -216,10 +216,7 @@ pub(crate) fn is_terminating(object: &Object) -> bool {
     }
     // The substring search is cheap and almost always avoids parsing.
     const FIELD: &[u8] = b"\"deletionTimestamp\"";
-    object
-        .json
-        .windows(FIELD.len())
-        .any(|window| window == FIELD)
+    memchr::memmem::find(&object.json, FIELD).is_some()
         && serde_json::from_slice::<MetadataOnly<'_>>(&object.json)
             .is_ok_and(|decoded| decoded.metadata.deletion.is_some())
 }

@@ -22,7 +22,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// Starts a control plane, connects a fleet of simulated agents to it, and reports latencies and resource usage.
 ///
 /// Each agent has its own certificate and HTTP/2 connection, watches its Works and its Cluster, and renews its lease
-/// every interval. A busy agent also writes 7 kB of status every interval. Exits with 1 if a target is missed.
+/// every interval. A busy agent also writes its changed status every interval. Exits with 1 if a target is missed.
 #[derive(Parser)]
 #[command(version, about, args_conflicts_with_subcommands = true)]
 struct Flags {
@@ -80,6 +80,7 @@ async fn main() -> ExitCode {
         return ExitCode::FAILURE;
     };
     print!("{report}");
+    report.record_figures();
     if let Some(path) = &flags.json {
         let text = serde_json::to_string_pretty(&report).unwrap_or_default();
         if let Err(error) = std::fs::write(path, text + "\n") {

@@ -68,6 +68,24 @@ impl Report {
         }
     }
 
+    pub fn record_figures(&self) {
+        let cores = self.control_planes.iter().map(|usage| usage.cores).sum();
+        let per_second = |count: usize| count as f64 / self.measured_seconds;
+        for (name, value) in [
+            ("cores", cores),
+            ("statuses_per_second", per_second(self.statuses.count)),
+            (
+                "requests_per_second",
+                per_second(self.statuses.count + self.renewals.count),
+            ),
+            ("unregistered", self.absent as f64),
+            ("not_ready", self.not_ready as f64),
+            ("turned_unknown", self.judged_unknown),
+        ] {
+            evenkeel_tests::targets::record_figure(name, value);
+        }
+    }
+
     /// Records every missed target in `missed`.
     pub fn check_targets(&mut self, p99: Option<Duration>) {
         let mut missed = Vec::new();

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use evenkeel_tests::harness::{
-    Agent, ControlPlane, Target, Timings,
-    process::{cpu_time, resident},
+use evenkeel_tests::{
+    harness::{
+        Agent, ControlPlane, Target, Timings,
+        process::{cpu_time, resident},
+    },
+    targets::record_figure,
 };
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -103,6 +106,14 @@ pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
         "  agent {:.1} ms, {:.1} kB",
         each.agent_ms, each.agent_kilobytes
     );
+    for (name, value) in [
+        ("cpu_percent", share * 1e2),
+        ("reconciles", each.reconciles),
+        ("writes", each.writes),
+        ("agent_kilobytes", each.agent_kilobytes),
+    ] {
+        record_figure(name, value);
+    }
     Ok(missed([(
         "the control plane's share of processor time",
         share,
@@ -125,6 +136,7 @@ pub async fn run_agent(flags: &AgentFlags) -> Result<MissedTargets, LoadError> {
         measure(flags.works).await?,
     );
     let growth = many.agent_ms / few.agent_ms;
+    record_figure("agent_growth", growth);
     println!("  a Work costs the agent {growth:.2} times as much in the larger run");
     Ok(missed([
         (

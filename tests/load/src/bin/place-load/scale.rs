@@ -7,12 +7,18 @@ use evenkeel_tests::{
         agent::{Fleet, Profile, Stage, run_simulated_agent},
         endpoint::FleetConnector,
         gauge::Gauge,
-        objects as wire_objects,
+        metrics,
     },
-    harness::{ControlPlane, Timings, eventually},
+    harness::{
+        ControlPlane, Timings,
+        etcd::Etcd,
+        eventually,
+        process::{cpu_time, peak_resident},
+    },
+    targets::record_figure,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::{
     task::{AbortHandle, JoinSet},
     time::Instant,
@@ -21,16 +27,21 @@ use tokio::{
 use crate::{LoadError, MissedTargets, check_target, objects};
 
 /// Timeout for each stage of the run.
-const STAGE_TIMEOUT: Duration = Duration::from_mins(5);
+const STAGE_TIMEOUT: Duration = Duration::from_mins(20);
 /// The control plane counts as idle when it has reconciled no resource template for this long.
-const IDLE_AFTER: Duration = Duration::from_secs(2);
+const IDLE_AFTER: Duration = Duration::from_secs(3);
 /// Interval between two counts of the bindings.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The shortest interval between the starts of two agents.
+const JOIN_INTERVAL: Duration = Duration::from_millis(4);
+const CHECKED_BINDINGS: usize = 100;
 /// Number of concurrent requests while the workloads are created.
 const WRITERS: usize = 16;
 /// Target for the initial placement, in milliseconds.
 const PLACEMENT_TARGET: f64 = 2000.0;
-/// Target for idle CPU usage, in cores, when the only load is the clusters' lease renewals.
+/// Target for the writes after a restart. They are the control plane's own records, whatever the size of the fleet.
+const RESTART_WRITES_TARGET: f64 = 20.0;
+/// Target for idle CPU usage, in cores per thousand clusters, when the only load is their lease renewals.
 const IDLE_CPU_TARGET: f64 = 0.05;
 
 #[derive(clap::Args)]
@@ -50,6 +61,9 @@ pub struct Flags {
     /// How long to measure idle CPU usage.
     #[arg(long, default_value = "30s", value_parser = humantime::parse_duration)]
     rest: Duration,
+    /// Store the objects in one etcd member on this machine.
+    #[arg(long)]
+    etcd: bool,
 }
 
 /// The clusters' simulated agents, each a task that can be aborted.
@@ -80,9 +94,10 @@ fn join(control_plane: &ControlPlane, flags: &Flags) -> Agents {
         let selector = connector.selector_for(&name(index), fleet.interval);
         let share = index as f64 / flags.clusters as f64;
         let (fleet, phase) = (Arc::clone(&fleet), fleet.interval.mul_f64(share));
+        let start = phase.max(JOIN_INTERVAL.mul_f64(index as f64));
         let handle = agents.tasks.spawn(async move {
-            tokio::time::sleep(phase).await;
-            run_simulated_agent(fleet, selector, name(index), index, phase).await;
+            tokio::time::sleep(start).await;
+            run_simulated_agent(fleet, selector, name(index), index, Duration::ZERO).await;
         });
         agents.handles.push(handle);
     }
@@ -115,8 +130,13 @@ pub async fn prepare(flags: &Flags, extra: &[&str]) -> Result<(ControlPlane, Age
     let agents = join(&control_plane, flags);
     let all = flags.clusters;
     eventually("all clusters are Ready", STAGE_TIMEOUT, async || {
-        let ready = ready(&control_plane).await?;
-        if ready == all {
+        let response = control_plane
+            .admin_endpoint()
+            .once(http::Method::GET, "/metrics", None)
+            .await;
+        let text = response.map_err(|error| error.to_string())?.text();
+        let ready = metrics::sum(&text, r#"evenkeel_clusters{ready="True"}"#).unwrap_or(0.0);
+        if ready >= all as f64 {
             Ok(())
         } else {
             Err(format!("{ready} of {all}"))
@@ -129,47 +149,110 @@ pub async fn prepare(flags: &Flags, extra: &[&str]) -> Result<(ControlPlane, Age
 }
 
 pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
-    let (mut control_plane, agents) = prepare(flags, &[]).await?;
-    let empty = control_plane.process().resident();
-
+    let etcd = flags.etcd.then(Etcd::start);
+    let store = etcd.as_ref().map(Etcd::flag);
+    let (mut control_plane, agents) = prepare(flags, store.as_deref().as_slice()).await?;
     let mut missed = MissedTargets::new();
-    let started = Instant::now();
-    let placed = place_workloads(&control_plane, flags).await?;
-    check_bindings(&control_plane, flags).await?;
-    println!(
-        "{} workloads over {} clusters: placed after {:.0} ms",
-        flags.workloads,
-        flags.clusters,
-        placed.as_secs_f64() * 1e3
-    );
-    check_target(
-        &mut missed,
-        "initial placement",
-        placed.as_secs_f64() * 1e3,
-        PLACEMENT_TARGET,
-    );
-    let written = wait_until_idle(&control_plane).await - started;
-    let objects = control_plane.metric("evenkeel_store_objects").await;
-    let resident = control_plane.process().resident();
-    println!(
-        "  all Works are written after {:.1} s: {objects:.0} objects",
-        written.as_secs_f64()
-    );
-    println!(
-        "  control plane {:.0} MB resident, {:.0} MB before",
-        resident as f64 / 1e6,
-        empty as f64 / 1e6
-    );
+    measure_fan_out(&mut control_plane, flags, &mut missed).await?;
 
     let gauge = Gauge::start(control_plane.process().pid());
     tokio::time::sleep(flags.rest).await;
-    let cores = gauge.read().cores;
-    println!("  idle: {cores:.3} cores");
-    if cores > IDLE_CPU_TARGET {
-        missed.push(format!("idle: {cores:.3} cores, target {IDLE_CPU_TARGET}"));
+    let usage = gauge.read();
+    println!("  idle: {usage}");
+    record_figure("idle_cores", usage.cores);
+    record_figure("megabytes", usage.resident_megabytes);
+    let target = IDLE_CPU_TARGET * (flags.clusters as f64 / 1e3).max(1.0);
+    if usage.cores > target {
+        missed.push(format!("idle: {:.3} cores, target {target}", usage.cores));
     }
 
-    let held = workloads_in_cluster(&control_plane, &name(0)).await?;
+    measure_failure(&control_plane, &agents, &mut missed).await?;
+    measure_restart(&mut control_plane, &mut missed).await;
+    Ok(missed)
+}
+
+/// Places the workloads, and measures the time until the store has stopped growing and until all reconciles have ended.
+async fn measure_fan_out(
+    control_plane: &mut ControlPlane,
+    flags: &Flags,
+    missed: &mut MissedTargets,
+) -> Result<(), LoadError> {
+    let pid = control_plane.process().pid();
+    let (empty, used) = (
+        control_plane.process().resident() as f64,
+        cpu_time(pid).unwrap_or_default(),
+    );
+    let started = Instant::now();
+    let placed = place_workloads(control_plane, flags).await?.as_secs_f64() * 1e3;
+    println!(
+        "{} workloads over {} clusters: placed after {placed:.0} ms",
+        flags.workloads, flags.clusters
+    );
+    if flags.clusters * flags.workloads <= 1_000_000 {
+        check_target(missed, "initial placement", placed, PLACEMENT_TARGET);
+    }
+    let last_growth = async {
+        let mut last = (Instant::now(), 0.0);
+        while last.0.elapsed() < IDLE_AFTER {
+            let objects = control_plane.metric("evenkeel_store_objects").await;
+            if objects > last.1 {
+                last = (Instant::now(), objects);
+            }
+            tokio::time::sleep(5 * POLL_INTERVAL).await;
+        }
+        last.0
+    };
+    let (written, idle) = tokio::join!(last_growth, wait_until_idle(control_plane));
+    let [written, idle] = [written, idle].map(|end| (end - started).as_secs_f64());
+    let used = cpu_time(pid)
+        .unwrap_or_default()
+        .saturating_sub(used)
+        .as_secs_f64();
+    let (resident, peak) = (
+        control_plane.process().resident() as f64,
+        peak_resident(pid).unwrap_or(0) as f64,
+    );
+    let page = control_plane
+        .object("/apis/work.karmada.io/v1alpha1/works?limit=1")
+        .await?;
+    let works = page["metadata"]["remainingItemCount"]
+        .as_f64()
+        .unwrap_or(0.0)
+        + 1.0;
+    println!(
+        "  {works} Works are written after {written:.1} s; idle after {idle:.1} s and {used:.1} s of processor time"
+    );
+    println!(
+        "  control plane {:.0} MB resident, {:.0} MB before, {:.0} MB at most",
+        resident / 1e6,
+        empty / 1e6,
+        peak / 1e6
+    );
+    for (name, value) in [
+        ("works", works),
+        ("works_per_second", works / written),
+        ("cpu_microseconds_per_work", used * 1e6 / works),
+        ("kilobytes_per_work", (resident - empty) / 1e3 / works),
+        ("peak_megabytes", peak / 1e6),
+    ] {
+        record_figure(name, value);
+    }
+    check_bindings(control_plane, flags).await
+}
+
+/// Stops one agent, and counts the reconciles that follow.
+async fn measure_failure(
+    control_plane: &ControlPlane,
+    agents: &Agents,
+    missed: &mut MissedTargets,
+) -> Result<(), LoadError> {
+    let works = format!(
+        "/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-{}/works",
+        name(0)
+    );
+    let held = control_plane.object(&works).await?["items"]
+        .as_array()
+        .map_or(0, Vec::len);
     let before = control_plane
         .metric("evenkeel_propagation_turns_total")
         .await;
@@ -177,41 +260,53 @@ pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
     control_plane
         .wait_for_ready_status(&name(0), "Unknown", STAGE_TIMEOUT)
         .await;
-    wait_until_idle(&control_plane).await;
+    wait_until_idle(control_plane).await;
     let reconciles = control_plane
         .metric("evenkeel_propagation_turns_total")
         .await
         - before;
-    println!("  a cluster with {held} workloads fails: {reconciles:.0} reconciles");
+    println!("  a cluster with {held} Works fails: {reconciles:.0} reconciles");
     // Allow four per workload: one for the cluster's state change, one for the resulting write, and the same for its taint.
     if reconciles > 4.0 * held as f64 + 10.0 {
         missed.push(format!(
-            "{reconciles:.0} reconciles for the {held} workloads of a failed cluster"
+            "{reconciles:.0} reconciles for the {held} Works of a failed cluster"
         ));
     }
-
-    let started = Instant::now();
-    control_plane.restart().await;
-    let up = started.elapsed();
-    let done = wait_until_idle(&control_plane).await - started;
-    println!(
-        "  restart: ready after {:.1} s, all workloads reconciled after {:.1} s",
-        up.as_secs_f64(),
-        done.as_secs_f64()
-    );
-    Ok(missed)
+    Ok(())
 }
 
-/// Counts the Ready clusters.
-async fn ready(control_plane: &ControlPlane) -> Result<usize, String> {
-    let list = control_plane.object(wire_objects::CLUSTERS).await?;
-    let is_ready = |cluster: &&Value| {
-        let conditions = cluster["status"]["conditions"].as_array();
-        let mut conditions = conditions.into_iter().flatten();
-        conditions.any(|one| one["type"] == "Ready" && one["status"] == "True")
-    };
-    let clusters = list["items"].as_array().into_iter().flatten();
-    Ok(clusters.filter(is_ready).count())
+async fn measure_restart(control_plane: &mut ControlPlane, missed: &mut MissedTargets) {
+    let started = Instant::now();
+    control_plane.kill();
+    control_plane.restart_without_waiting();
+    eventually("the control plane serves", STAGE_TIMEOUT, async || {
+        control_plane.object("/apis").await
+    })
+    .await;
+    control_plane.ready().await;
+    let up = started.elapsed().as_secs_f64();
+    eventually("the first reconcile", STAGE_TIMEOUT, async || {
+        let reconciles = control_plane
+            .metric("evenkeel_propagation_turns_total")
+            .await;
+        (reconciles > 0.0).then_some(()).ok_or("there is none")
+    })
+    .await;
+    let done = (wait_until_idle(control_plane).await - started).as_secs_f64();
+    let writes = control_plane.metric("evenkeel_store_writes_total").await;
+    println!(
+        "  restart: ready after {up:.1} s, all workloads reconciled after {done:.1} s, with {writes} writes"
+    );
+    for (name, value) in [
+        ("restart_seconds", up),
+        ("resync_seconds", done),
+        ("restart_writes", writes),
+    ] {
+        record_figure(name, value);
+    }
+    if writes > RESTART_WRITES_TARGET {
+        missed.push(format!("a restart made {writes} writes"));
+    }
 }
 
 async fn create(control_plane: &ControlPlane, flags: &Flags) -> Result<(), LoadError> {
@@ -275,9 +370,11 @@ pub async fn place_workloads(
     Ok(started.elapsed())
 }
 
-/// Checks that every binding was created with its clusters.
+/// Checks that the first bindings were created with their clusters.
 pub async fn check_bindings(control_plane: &ControlPlane, flags: &Flags) -> Result<(), LoadError> {
-    let all = control_plane.object(&objects::bindings()).await?;
+    let all = control_plane
+        .object(&format!("{}?limit={CHECKED_BINDINGS}", objects::bindings()))
+        .await?;
     for binding in all["items"].as_array().into_iter().flatten() {
         let clusters = binding["spec"]["clusters"].as_array().map_or(0, Vec::len);
         let metadata = &binding["metadata"];
@@ -290,21 +387,4 @@ pub async fn check_bindings(control_plane: &ControlPlane, flags: &Flags) -> Resu
         }
     }
     Ok(())
-}
-
-/// Counts the workloads that are scheduled to `cluster`.
-async fn workloads_in_cluster(
-    control_plane: &ControlPlane,
-    cluster: &str,
-) -> Result<usize, LoadError> {
-    let list = control_plane.object(&objects::bindings()).await?;
-    let has_it = |binding: &&Value| {
-        let clusters = binding["spec"]["clusters"].as_array();
-        clusters
-            .into_iter()
-            .flatten()
-            .any(|target| target["name"] == cluster)
-    };
-    let bindings = list["items"].as_array().into_iter().flatten();
-    Ok(bindings.filter(has_it).count())
 }

@@ -1,0 +1,212 @@
+//! Runs the scale benchmarks with two builds, one after the other, and prints the table of docs/benchmarks.md.
+
+use std::{
+    collections::HashMap,
+    path::{Path, PathBuf},
+    process::{Command, ExitCode},
+};
+
+use clap::Parser;
+use evenkeel_tests::{
+    harness::Folder,
+    targets::{FIGURES_VARIABLE, LoadError},
+};
+
+/// Runs the scale benchmarks, and prints their figures as a Markdown table. Their own output goes to standard error.
+#[derive(Parser)]
+#[command(version, about)]
+struct Flags {
+    /// The folder with the programs to compare with.
+    #[arg(long, value_name = "FOLDER")]
+    baseline: PathBuf,
+    /// The folder with the programs to measure. Defaults to that of this program.
+    #[arg(long, value_name = "FOLDER")]
+    current: Option<PathBuf>,
+    /// The scenarios to run. Defaults to all.
+    #[arg(value_parser = SCENARIOS.map(|scenario| scenario.name))]
+    scenarios: Vec<String>,
+}
+
+/// One run of a load program.
+#[derive(Clone, Copy)]
+struct Scenario {
+    name: &'static str,
+    title: &'static str,
+    command: &'static str,
+    /// Whether the baseline runs it too.
+    has_baseline: bool,
+    /// The name of each figure, its label and its number of decimals.
+    rows: &'static [(&'static str, &'static str, usize)],
+}
+
+const FAN_OUT_ROWS: &[(&str, &str, usize)] = &[
+    ("works_per_second", "Works written per second", 0),
+    (
+        "cpu_microseconds_per_work",
+        "Processor time per Work until idle, µs",
+        0,
+    ),
+    ("kilobytes_per_work", "Memory per Work, kB", 1),
+    ("peak_megabytes", "Peak memory, MB", 0),
+    ("idle_cores", "Cores at rest", 2),
+    ("restart_seconds", "Restart until ready, s", 1),
+    ("resync_seconds", "Restart until all is reconciled, s", 1),
+    ("restart_writes", "Writes after the restart", 0),
+];
+
+const OVERLOAD_ROWS: &[(&str, &str, usize)] = &[
+    ("statuses_per_second", "Status writes per second", 0),
+    (
+        "requests_per_second",
+        "Status writes and renewals per second",
+        0,
+    ),
+    ("cores", "Cores", 2),
+    ("unregistered", "Agents that did not register", 0),
+    ("not_ready", "Clusters that never became Ready", 0),
+    ("turned_unknown", "Clusters that turned Unknown", 0),
+];
+
+const SCENARIOS: [Scenario; 8] = [
+    Scenario {
+        name: "delivery",
+        title: "3,000 Deployments to two real members",
+        command: "place-load cost",
+        has_baseline: true,
+        rows: &[
+            ("cpu_percent", "Processor time, % of both API servers'", 0),
+            ("reconciles", "Reconciles per Deployment", 1),
+            ("writes", "Writes per Deployment", 1),
+            ("agent_kilobytes", "The agent's memory per Work, kB", 1),
+        ],
+    },
+    Scenario {
+        name: "agent",
+        title: "An agent with 10,000 Works",
+        command: "place-load agent",
+        has_baseline: false,
+        rows: &[(
+            "agent_growth",
+            "Processor time per Work, relative to 1,000 Works",
+            2,
+        )],
+    },
+    Scenario {
+        name: "fan-out",
+        title: "56,000 Works in 1,000 clusters",
+        command: "place-load scale --rest 10s",
+        has_baseline: true,
+        rows: FAN_OUT_ROWS,
+    },
+    Scenario {
+        name: "etcd",
+        title: "The same on one etcd member",
+        command: "place-load scale --rest 10s --etcd",
+        has_baseline: true,
+        rows: FAN_OUT_ROWS,
+    },
+    Scenario {
+        name: "million",
+        title: "A million Works in 10,000 clusters",
+        command: "place-load scale --rest 10s --clusters 10000 --copies 1000 --shares 1000",
+        has_baseline: false,
+        rows: FAN_OUT_ROWS,
+    },
+    Scenario {
+        name: "quiet",
+        title: "10,000 quiet agents",
+        command: "fleet-load --agents 10000 --ramp 70s --duration 20s",
+        has_baseline: true,
+        rows: &[("cores", "Cores", 2)],
+    },
+    Scenario {
+        name: "busy",
+        title: "10,000 busy agents",
+        command: "fleet-load --agents 10000 --ramp 70s --duration 30s --profile busy",
+        has_baseline: true,
+        rows: OVERLOAD_ROWS,
+    },
+    Scenario {
+        name: "overload",
+        title: "19,500 busy agents",
+        command: "fleet-load --agents 19500 --ramp 200s --duration 30s --profile busy",
+        // The simulated agents slow down under overload, which those of 0.1.0 do not.
+        has_baseline: false,
+        rows: OVERLOAD_ROWS,
+    },
+];
+
+/// Runs a scenario with the programs in `build`, and returns its figures. A run that fails lacks some or all of them.
+fn measure(
+    scenario: &Scenario,
+    tools: &Path,
+    build: &Path,
+) -> Result<HashMap<String, f64>, LoadError> {
+    let folder = Folder::new();
+    let figures = folder.write("figures", "");
+    let mut words = scenario.command.split(' ');
+    let program = tools.join(words.next().unwrap_or_default());
+    eprintln!("==> {} with {}", scenario.command, build.display());
+    // A missed target also exits with 1, so the status says nothing here.
+    Command::new(&program)
+        .args(words)
+        .env("EVENKEEL_BIN_DIR", build)
+        .env(FIGURES_VARIABLE, &figures)
+        .stdout(std::io::stderr())
+        .status()
+        .map_err(|error| format!("{}: {error}", program.display()))?;
+    let text = std::fs::read_to_string(&figures)?;
+    let pairs = text.lines().filter_map(|line| line.split_once(' '));
+    pairs
+        .map(|(name, value)| Ok((name.to_owned(), value.parse()?)))
+        .collect()
+}
+
+/// Prints the table. Returns whether the current build has every figure.
+fn report(flags: &Flags) -> Result<bool, LoadError> {
+    let program = std::env::current_exe()?;
+    let tools = program.parent().ok_or("this program is in no folder")?;
+    let current = flags.current.as_deref().unwrap_or(tools);
+    let is_chosen = |scenario: &&Scenario| {
+        flags.scenarios.is_empty() || flags.scenarios.iter().any(|name| name == scenario.name)
+    };
+    let mut table = vec![
+        "| | Baseline | Current |".to_owned(),
+        "|---|---|---|".to_owned(),
+    ];
+    let mut is_complete = true;
+    for scenario in SCENARIOS.iter().filter(is_chosen) {
+        let baseline = scenario
+            .has_baseline
+            .then(|| measure(scenario, tools, &flags.baseline))
+            .transpose()?;
+        let current = measure(scenario, tools, current)?;
+        table.push(format!(
+            "| **{}** (`{}`) | | |",
+            scenario.title, scenario.name
+        ));
+        for &(name, label, decimals) in scenario.rows {
+            let cell = |figures: &HashMap<String, f64>| {
+                figures.get(name).map_or_else(
+                    || "failed".to_owned(),
+                    |value| format!("{value:.decimals$}"),
+                )
+            };
+            let before = baseline.as_ref().map_or_else(|| "not run".to_owned(), cell);
+            table.push(format!("| {label} | {before} | {} |", cell(&current)));
+            is_complete &= current.contains_key(name);
+        }
+    }
+    println!("{}", table.join("\n"));
+    Ok(is_complete)
+}
+
+fn main() -> ExitCode {
+    match report(&Flags::parse()) {
+        Ok(is_complete) => ExitCode::from(u8::from(!is_complete)),
+        Err(error) => {
+            eprintln!("scale-report: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
