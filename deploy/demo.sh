@@ -445,6 +445,10 @@ start_agent "$last"
 await 40 "$last turns True" condition "$last" True
 show hub get clusters
 
+say "The web UI. Your browser warns of the certificate, because the demo has its own CA"
+printf '\033[2m$ evenkeel-control-plane ui --data-dir %s\033[0m\n' "$data_dir"
+"$bin/evenkeel-control-plane" ui --data-dir "$data_dir" --ttl 1h
+
 if $once; then
     say "The demo passed."
     exit 0
@@ -461,6 +465,7 @@ Everything stays up until Ctrl-C. Try, in another terminal:
   kubectl scale deployment web -n shop --replicas=18
   kubectl describe hostedcluster lisbon
   kubectl get works -A
+  $bin/evenkeel-control-plane ui --data-dir $data_dir
   kubectl --kubeconfig $work/$last.kubeconfig get pods -A
 
 Logs are in $work/logs.

@@ -3,7 +3,7 @@
 #
 #   ./tests/run.sh            format, lints, licences, unit, property and end-to-end tests, and the demo; CI runs this
 #   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, semver, the demo on real members, installs and the upgrade
-#   ./tests/run.sh STAGE…     some stages: format licences build clients test models demo lint; moto fuzz schedules semver real-demo install upgrade
+#   ./tests/run.sh STAGE…     some stages: format licences build clients scripts test models demo lint; moto fuzz schedules semver real-demo install upgrade
 #   ./tests/run.sh benchmarks the scale benchmarks beside 0.1.0, in release builds
 #
 # A test that cannot run on this machine is listed as skipped. With CI=true a missing program fails the run.
@@ -109,7 +109,9 @@ clients() {
     mkdir -p "$folder"
     python_client "$folder/oidc" oidc || missing "the OIDC provider"
     python_client "$folder/python" || missing "the Python client"
-    javascript_client "$folder/javascript" || missing "the JavaScript client"
+    node_modules "$folder/javascript" tests/clients/javascript || missing "the JavaScript client"
+    node_modules "$folder/ui" tests/ui || missing "the tools of the web UI's tests"
+    command -v chromium >/dev/null || apt chromium fonts-dejavu-core || missing chromium
     helm_client "$folder/helm" || missing helm
     helm4_client "$folder/helm4" || missing "helm 4"
 }
@@ -138,8 +140,9 @@ python_client() {
     return 1
 }
 
-javascript_client() {
-    local wanted=tests/clients/javascript
+# node_modules FOLDER SOURCE: installs the packages of SOURCE/package-lock.json.
+node_modules() {
+    local wanted=$2
     cmp -s "$wanted/package-lock.json" "$1/package-lock.json" && [ -e "$1/node_modules" ] && return
     if ! command -v npm >/dev/null; then apt nodejs npm || return 1; fi
     rm -rf "$1"
@@ -148,6 +151,15 @@ javascript_client() {
     (cd "$1" && npm ci --ignore-scripts --no-audit --no-fund --silent) && return
     rm -rf "$1"
     return 1
+}
+
+# Runs ESLint on all JavaScript, and the type checker on the web UI's source.
+scripts() {
+    local modules
+    modules=$(realpath -m "$target/clients/ui/node_modules")
+    node_modules "$target/clients/ui" tests/ui || { skip_stage npm; return; }
+    NODE_PATH=$modules "$modules/.bin/eslint" --config tests/ui/eslint.config.js --max-warnings 0 control-plane/ui tests/ui tests/clients
+    "$modules/.bin/tsc" --project tests/ui
 }
 
 # Starts the two real members that the delivery tests share.
@@ -388,7 +400,7 @@ stage() {
     times+=($((SECONDS - start)))
 }
 
-default=(format licences build clients test models demo lint)
+default=(format licences build clients scripts test models demo lint)
 all=("${default[@]}" real-demo install upgrade moto schedules semver fuzz)
 case $* in
     "") chosen=("${default[@]}") ;;

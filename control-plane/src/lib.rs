@@ -10,6 +10,7 @@
 //! - [`admission`]: the permissions that policies and Secret references need, deletion protection, and warnings
 //! - [`pki`]: the CA, the serving certificate and the admin kubeconfig
 //! - [`proxy`]: the cluster proxy, and the pods of the `fleet` context
+//! - [`ui`]: the web UI's files, sign-in and reduced views of objects
 //! - [`controllers`]: one module per controller
 //! - [`cache`]: the in-memory caches of clusters and their topology
 //! - [`clock`]: the wall clock and the monotonic clock
@@ -27,3 +28,4 @@ pub mod controllers;
 pub mod pki;
 pub mod proxy;
 pub mod server;
+pub mod ui;

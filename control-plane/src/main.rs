@@ -6,7 +6,7 @@ use clap::{CommandFactory, Parser};
 use evenkeel_control_plane::{
     cli::{
         Cli, Command, approve, backup, ca, cordon, discover, doctor, drain, encryption, import,
-        kubeconfig, migrate, restore, revoke, survivability, token, unjoin,
+        kubeconfig, migrate, restore, revoke, survivability, token, ui, unjoin,
     },
     config::{ServeFlags, Settings},
     server::{ControlPlane, log, open_files},
@@ -57,6 +57,7 @@ async fn run(cli: Cli) -> Outcome {
         Some(Command::Serve(flags)) => return serve(*flags).await,
         Some(Command::Token(command)) => token::run(&command).await?,
         Some(Command::Kubeconfig(flags)) => kubeconfig::run(&flags).await?,
+        Some(Command::Ui(flags)) => ui::run(&flags).await?,
         Some(Command::Cordon(flags)) => cordon::cordon(&flags).await?,
         Some(Command::Uncordon(flags)) => cordon::uncordon(&flags).await?,
         Some(Command::Drain(flags)) => drain::run(&flags).await?,

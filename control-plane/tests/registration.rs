@@ -61,7 +61,7 @@ impl Fixture {
         )
         .unwrap();
         let pki = Arc::new(pki);
-        let mut access = AuthChains::new(&store, &pki, &clock, None, &stop);
+        let mut access = AuthChains::new(&store, &pki, &clock, None, false, &stop);
         let registry = Registry::new(evenkeel_kinds::kubernetes());
         registry.register(std::mem::take(&mut access.reviews));
         let mut builder = Server::builder(store.clone(), Arc::new(registry));

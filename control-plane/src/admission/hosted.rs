@@ -1,14 +1,31 @@
-//! Previews the cloud operations that a HostedCluster would cause, and warns of a confirmation that releases nothing.
+//! Previews the cloud operations that a HostedCluster would cause, and warns of a confirmation or a choice that has no effect.
 
 use evenkeel_api::{
     auth::{Admission, Attributes, UserInfo},
     status::StatusError,
 };
-use evenkeel_shared::hosted::{GROUP, intent::CONFIRM};
+use evenkeel_shared::hosted::{
+    Difference, GROUP,
+    intent::{CONFIRM, ConflictChoice, RESOLVE},
+};
+use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::permission::{items, text};
 use crate::clock;
+
+/// Returns a warning for each choice that matches no conflict.
+fn idle_choices(object: &Value) -> impl Iterator<Item = String> {
+    let differences = ["conflicts", "drift"]
+        .map(|field| Vec::<Difference>::deserialize(&object["status"][field]).unwrap_or_default())
+        .concat();
+    let choices = ConflictChoice::open_of(object)
+        .unwrap_or_default()
+        .into_iter();
+    choices
+        .filter(move |choice| !differences.iter().any(|difference| choice.is_about(difference)))
+        .map(|choice| format!("metadata.annotations[{RESOLVE}]: no conflict at {:?} has these values, so the choice has no effect", choice.path))
+}
 
 /// Answers a dry run of a HostedCluster with its plan.
 pub struct HostedPreview;
@@ -34,7 +51,7 @@ impl Admission for HostedPreview {
             .split(',')
             .map(str::trim);
         let unknown = named.filter(|id| !id.is_empty() && !is_held(id));
-        unknown.map(|id| format!("metadata.annotations[{CONFIRM}]: no held operation has the ID {id:?}, so it has no effect")).collect()
+        unknown.map(|id| format!("metadata.annotations[{CONFIRM}]: no held operation has the ID {id:?}, so it has no effect")).chain(idle_choices(object)).collect()
     }
 
     fn dry_run_warnings(

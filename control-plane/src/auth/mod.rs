@@ -28,6 +28,7 @@ pub mod keys;
 pub mod oidc;
 pub mod redaction;
 pub mod rollouts;
+pub mod sessions;
 pub mod setup;
 pub mod signers;
 
@@ -62,6 +63,15 @@ pub fn priority_level(user: &UserInfo, attributes: &Attributes) -> PriorityLevel
         }
         _ => PriorityLevel::Agents,
     }
+}
+
+/// Returns the bearer token, unless it is being reviewed for another audience than this server.
+fn own_bearer<'a>(credentials: &evenkeel_api::auth::Credentials<'a>) -> Option<&'a str> {
+    let audiences = credentials.audiences;
+    let is_own = |audience: &String| audience == evenkeel_api::auth::ISSUER;
+    credentials
+        .bearer
+        .filter(|_| audiences.is_empty() || audiences.iter().any(is_own))
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     CsrRequesterLookup, admission::AgentAdmission, agent::AgentAuthorizer,
     binding_views::BindingViewAuthorizer, bootstrap::BootstrapAuthorizer,
-    certificates::ClientCertAuthenticator, defaults, signers::SignerAdmission,
+    certificates::ClientCertAuthenticator, defaults, sessions::Sessions, signers::SignerAdmission,
 };
 use crate::{
     controllers::registration::ClusterIndex,
@@ -42,6 +42,8 @@ pub struct AuthChains {
     pub tokens: Subresource,
     /// The index of Clusters that registration checks requests against.
     pub fleet: Arc<ClusterIndex>,
+    /// The sessions of the web UI, unless it is off.
+    pub sessions: Option<Arc<Sessions>>,
     /// Keeps the RBAC and Cluster indexes in sync with the store until `stop` is cancelled. The caller must spawn it.
     pub informers: BoxFuture<'static, ()>,
 }
@@ -52,6 +54,7 @@ impl AuthChains {
         pki: &Arc<Pki>,
         clock: &Clock,
         oidc: Option<Arc<super::oidc::Oidc>>,
+        has_ui: bool,
         stop: &CancellationToken,
     ) -> Self {
         let (rbac, rbac_informer) = Rbac::of_store(store, stop.clone());
@@ -81,9 +84,16 @@ impl AuthChains {
             )) as _,
             Arc::new(BootstrapTokenAuthenticator::new(secrets, Arc::clone(clock))) as _,
         ];
+        let sessions = has_ui.then(|| {
+            Arc::new(Sessions {
+                store: store.clone(),
+                index: Arc::clone(&fleet),
+            })
+        });
         let authenticators: Arc<[Arc<dyn Authenticator>]> = oidc
             .map(|oidc| oidc as _)
             .into_iter()
+            .chain(sessions.clone().map(|sessions| sessions as _))
             .chain(built_in)
             .collect();
         let authorizers: Arc<[Arc<dyn Authorizer>]> = Arc::new([
@@ -104,6 +114,7 @@ impl AuthChains {
             authenticators,
             authorizers,
             fleet,
+            sessions,
             informers: futures::future::join(rbac_informer, fleet_informer)
                 .map(|_| ())
                 .boxed(),

@@ -18,6 +18,7 @@ pub mod restore;
 pub mod revoke;
 pub mod survivability;
 pub mod token;
+pub mod ui;
 pub mod unjoin;
 
 use std::path::PathBuf;
@@ -66,6 +67,8 @@ pub enum Command {
     Token(token::TokenCommand),
     /// Print a kubeconfig for the administrator, a user or an OIDC login, with the context `fleet`. The control plane must be running
     Kubeconfig(Box<kubeconfig::KubeconfigFlags>),
+    /// Print a link that signs you in to the web UI. The control plane must be running
+    Ui(ui::UiFlags),
     /// Keep new workloads away from a cluster
     Cordon(cordon::ClusterFlags),
     /// Let workloads be scheduled to a cluster again, and end its drain

@@ -131,6 +131,37 @@ pub struct ServeFlags {
     )]
     pub peer_address: Option<String>,
 
+    /// Serve the web UI at /ui [default: true]
+    #[arg(long, env = "EVENKEEL_UI", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Web UI")]
+    pub ui: Option<bool>,
+
+    /// The client ID with which the web UI signs people in. It must be an audience of an issuer in --authentication-config
+    #[arg(
+        long,
+        env = "EVENKEEL_UI_OIDC_CLIENT_ID",
+        value_name = "ID",
+        help_heading = "Web UI"
+    )]
+    pub ui_oidc_client_id: Option<String>,
+
+    /// File with the secret of that client [default: none, as for a public client]
+    #[arg(
+        long,
+        env = "EVENKEEL_UI_OIDC_CLIENT_SECRET_FILE",
+        value_name = "FILE",
+        help_heading = "Web UI"
+    )]
+    pub ui_oidc_client_secret_file: Option<PathBuf>,
+
+    /// The scopes that the web UI asks for besides openid, separated by commas [default: email,profile]
+    #[arg(
+        long,
+        env = "EVENKEEL_UI_OIDC_SCOPES",
+        value_name = "SCOPES",
+        help_heading = "Web UI"
+    )]
+    pub ui_oidc_scopes: Option<String>,
+
     /// The storage backend: `embedded` for a file in the data directory, or etcd://HOST:PORT,HOST:PORT/PREFIX (etcds://… for
     /// TLS). Several control planes can share one etcd prefix [default: embedded]
     #[arg(
@@ -591,6 +622,7 @@ impl ServeFlags {
             request_timeout shutdown_timeout log_format log_level audit_log audit_level audit_max_size
             audit_max_backups extra_ca_cert encryption_key_file reinitialize cluster_removal_timeout max_cpu_per_identity
             status_aggregation authentication_config peer_address max_proxy_streams_per_identity per_cluster_metrics
+            ui ui_oidc_client_id ui_oidc_client_secret_file ui_oidc_scopes
         }
     }
 }

@@ -4,6 +4,7 @@ pub mod flags;
 mod placement;
 pub mod settings;
 pub mod storage;
+pub mod ui;
 pub mod value;
 
 pub mod advertise;

@@ -78,6 +78,8 @@ pub struct Settings {
     pub advertise: Vec<Advertised>,
     pub ca_files: Option<CaFiles>,
     pub authentication_config: Option<PathBuf>,
+    /// The web UI's settings, or `None` if it is off.
+    pub ui: Option<super::ui::UiSettings>,
     pub peer_address: Option<String>,
     pub storage: Storage,
     pub encryption_key_file: Option<PathBuf>,
@@ -137,6 +139,7 @@ impl Settings {
         Ok(Self {
             ca_files: ca_files(&flags)?,
             authentication_config: flags.authentication_config.clone(),
+            ui: super::ui::resolve(&flags)?,
             peer_address: peer_address(&flags)?,
             proxy_streams_per_identity: flags
                 .max_proxy_streams_per_identity

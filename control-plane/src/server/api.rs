@@ -29,6 +29,7 @@ use crate::{
     controllers::cluster_health::{heartbeat_column, heartbeats::Heartbeats, isolation::Isolation},
     pki::Pki,
     proxy::{self, Proxy, peers::Peers},
+    ui::{self, Ui},
 };
 
 #[expect(
@@ -48,6 +49,7 @@ pub(super) fn build(
     fleet: &Arc<Fleet>,
     operations: &Operations,
     peers: Peers,
+    login: Option<auth::oidc::login::Login>,
     audit: Option<&audit::AuditLog>,
 ) -> Arc<Server> {
     let namespaces = Resource::new("", "namespaces");
@@ -111,6 +113,19 @@ pub(super) fn build(
     if let Some(log) = audit {
         builder = builder.audit(log.audit());
     }
+    let last_heartbeats = heartbeat_column::source(store.clone(), Arc::clone(heartbeats));
+    if let Some(sessions) = &chains.sessions {
+        let routes = Ui {
+            store: store.clone(),
+            authorizers: Arc::clone(&chains.authorizers),
+            sessions: Arc::clone(sessions),
+            login,
+            agent_image: settings.agent_image.clone(),
+        };
+        builder = builder
+            .open_route(ui::PATH, Arc::new(routes))
+            .views(ui::views::of(Arc::clone(&last_heartbeats)));
+    }
     let proxy_metrics = proxy::Metrics::default();
     let server = builder
         .relay(Arc::new(Proxy::new(
@@ -126,10 +141,7 @@ pub(super) fn build(
         .lane_of(Arc::new(auth::priority_level))
         .observer(Arc::clone(heartbeats) as Arc<dyn Observer>)
         .cores_per_identity(settings.cores_per_identity)
-        .table_source(heartbeat_column::source(
-            store.clone(),
-            Arc::clone(heartbeats),
-        ))
+        .table_source(last_heartbeats)
         .download(
             backup::DOWNLOAD_PATH,
             Arc::new(BackupDownload {

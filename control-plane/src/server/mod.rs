@@ -51,7 +51,7 @@ use self::{
 use crate::{
     auth::{
         AuthChains, keys,
-        oidc::{self, Oidc},
+        oidc::{self, Oidc, login::Login},
     },
     cache::fleet::Fleet,
     clock,
@@ -187,6 +187,13 @@ impl ControlPlane {
             .transpose()
             .map_err(ServeError::Authentication)?
             .map(Arc::new);
+        let login = oidc
+            .clone()
+            .zip(settings.ui.as_ref().and_then(|ui| ui.oidc.clone()));
+        let login = login
+            .map(|(oidc, client)| Login::new(oidc, client))
+            .transpose()
+            .map_err(ServeError::Authentication)?;
         let store = open_store::open(&settings).await?;
         let pki = Arc::new(Pki::open(
             &PkiOptions {
@@ -210,7 +217,14 @@ impl ControlPlane {
         let ready = Arc::new(Readiness::default());
         let stop = CancellationToken::new();
         let controllers = TaskTracker::new();
-        let chains = AuthChains::new(&store, &pki, &clock::wall(), oidc.clone(), &stop);
+        let chains = AuthChains::new(
+            &store,
+            &pki,
+            &clock::wall(),
+            oidc.clone(),
+            settings.ui.is_some(),
+            &stop,
+        );
         if let Some(oidc) = oidc {
             let reloading = async move {
                 periodic::repeat(
@@ -288,6 +302,7 @@ impl ControlPlane {
             &fleet,
             &operations,
             peers,
+            login,
             audit.as_ref(),
         );
         controllers.spawn(chains.informers);

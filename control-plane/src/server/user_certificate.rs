@@ -28,6 +28,31 @@ pub struct CertificateOrder {
     pub seconds: u64,
 }
 
+/// Rejects a user or a group that no person may be given.
+pub fn check_names(user: &str, groups: &[String]) -> Result<(), StatusError> {
+    let groups = groups
+        .iter()
+        .filter(|group| *group != MASTERS)
+        .map(|group| ("--group", group.as_str()));
+    for (flag, name) in groups.chain([("--user", user)]) {
+        if name.is_empty()
+            || name.trim() != name
+            || name.contains(char::is_control)
+            || name.len() > 256
+        {
+            return Err(StatusError::bad_request(format!(
+                "{flag}: {name:.300?} must have 1 to 256 bytes, without control characters or spaces at its ends"
+            )));
+        }
+        if name.starts_with("system:") || name == pki::kubeconfig::ADMIN {
+            return Err(StatusError::bad_request(format!(
+                "{flag}: {name:?} is reserved for the control plane and its agents"
+            )));
+        }
+    }
+    Ok(())
+}
+
 pub struct UserCertificates(pub Arc<Pki>);
 
 impl Operation for UserCertificates {
@@ -36,27 +61,7 @@ impl Operation for UserCertificates {
     const ACTION: &'static str = "issue the certificates of users";
 
     async fn run(&self, issuer: &UserInfo, order: CertificateOrder) -> Result<Value, StatusError> {
-        let groups = order
-            .groups
-            .iter()
-            .filter(|group| *group != MASTERS)
-            .map(|group| ("--group", group));
-        for (flag, name) in groups.chain([("--user", &order.user)]) {
-            if name.is_empty()
-                || name.trim() != name
-                || name.contains(char::is_control)
-                || name.len() > 256
-            {
-                return Err(StatusError::bad_request(format!(
-                    "{flag}: {name:.300?} must have 1 to 256 bytes, without control characters or spaces at its ends"
-                )));
-            }
-            if name.starts_with("system:") || name == pki::kubeconfig::ADMIN {
-                return Err(StatusError::bad_request(format!(
-                    "{flag}: {name:?} is reserved for the control plane and its agents"
-                )));
-            }
-        }
+        check_names(&order.user, &order.groups)?;
         let lifetime = Duration::from_secs(order.seconds);
         if !(MIN_LIFETIME..=MAX_LIFETIME).contains(&lifetime) {
             return Err(StatusError::bad_request(

@@ -1,11 +1,58 @@
 //! The part of a HostedCluster's status that keeps destructive changes from running without the user's intent.
 
+use serde::Deserialize;
 use serde_json::Value;
 
+use super::Difference;
 use crate::wire::wire;
 
 /// The annotation that releases held operations. Its value is their IDs, separated by commas.
 pub const CONFIRM: &str = "hosted.evenkeel.io/confirm";
+/// The annotation that settles single conflicts. Its value is a JSON list of [`ConflictChoice`].
+pub const RESOLVE: &str = "hosted.evenkeel.io/resolve";
+
+/// The side that wins a conflict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+pub enum Side {
+    /// The spec's value is pushed to the cloud.
+    Desired,
+    /// The cloud's value is written to the spec.
+    Upstream,
+}
+
+/// A user's decision of one conflict. It holds only while both sides have the values that the user saw.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ConflictChoice {
+    /// The path of the conflict.
+    pub path: String,
+    /// The side that wins.
+    pub keep: Side,
+    /// The value in the spec.
+    pub desired: Option<Value>,
+    /// The value in the cloud.
+    pub upstream: Option<Value>,
+    /// Any text that tells this choice from an earlier one with the same values.
+    pub time: Option<String>,
+}
+
+impl ConflictChoice {
+    /// Returns whether this choice was made for a difference.
+    pub fn is_about(&self, difference: &Difference) -> bool {
+        (&self.path, &self.desired, &self.upstream)
+            == (&difference.path, &difference.desired, &difference.upstream)
+    }
+
+    /// Returns the choices of a HostedCluster's annotation [`RESOLVE`], or none once the controller has finished with them.
+    ///
+    /// # Errors
+    /// Fails if the annotation is not a list of choices.
+    pub fn open_of(object: &Value) -> Result<Vec<Self>, serde_json::Error> {
+        let text = object["metadata"]["annotations"][RESOLVE].as_str();
+        text.filter(|text| object["status"]["lastResolveRequest"] != *text)
+            .map_or(Ok(Vec::new()), serde_json::from_str)
+    }
+}
 
 wire! {
     /// Further fields of a HostedCluster's status.
@@ -14,6 +61,8 @@ wire! {
         pub held_operations: Vec<HeldOperation>,
         /// The values that do not count as an edit when the spec has them, such as those of an outdated file.
         pub stale_values: Vec<StaleValue>,
+        /// The last value of the `hosted.evenkeel.io/resolve` annotation that the controller has finished with. It settles nothing more.
+        pub last_resolve_request: Option<String>,
     }
 
     /// A change that waits for a confirmation.

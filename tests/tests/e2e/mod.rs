@@ -46,6 +46,7 @@ mod simulation;
 mod tokens;
 mod topology;
 mod trust;
+mod ui;
 
 use std::time::Duration;
 

@@ -4,6 +4,7 @@
 
 mod absent;
 mod aks;
+mod choices;
 mod clouds;
 mod crash;
 mod eks;

@@ -46,6 +46,8 @@ impl ServerBuilder {
                 cpu_budget: CpuBudget::new(DEFAULT_CORES_PER_IDENTITY),
                 redaction: None,
                 table_source: None,
+                views: None,
+                open_paths: Vec::new(),
                 read_warning: None,
                 downloads: Vec::new(),
                 request_filter: |_, _| None,
@@ -191,6 +193,21 @@ impl ServerBuilder {
     #[must_use]
     pub fn route(mut self, path: impl Into<String>, route: Arc<dyn NonResourceHandler>) -> Self {
         self.server.routes.push((path.into(), route));
+        self
+    }
+
+    /// Adds a non-resource endpoint for a path and all below it. Its requests are authenticated and audited, but not authorized.
+    #[must_use]
+    pub fn open_route(mut self, path: &str, route: Arc<dyn NonResourceHandler>) -> Self {
+        self.server.open_paths.push(path.to_owned());
+        self.route(path, Arc::clone(&route))
+            .route(format!("{path}/"), route)
+    }
+
+    /// Sets the views that reads can ask for. They must not name a kind that has a conversion or a redaction.
+    #[must_use]
+    pub fn views(mut self, views: super::ViewFn) -> Self {
+        self.server.views = Some(views);
         self
     }
 

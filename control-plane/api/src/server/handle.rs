@@ -407,11 +407,12 @@ fn method_verb(method: &Method) -> &'static str {
 }
 
 fn is_public(server: &Server, path: &str, method: &Method) -> bool {
-    matches!(*method, Method::GET | Method::HEAD)
-        && server.public_paths.iter().any(|public| {
-            path.strip_prefix(public.as_str())
-                .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        })
+    let covers = |prefix: &String| {
+        path.strip_prefix(prefix.as_str())
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    server.open_paths.iter().any(covers)
+        || (matches!(*method, Method::GET | Method::HEAD) && server.public_paths.iter().any(covers))
 }
 
 pub(super) fn attributes(verb: &str, path: &path::ResourcePath, query: &Query) -> Attributes {

@@ -83,6 +83,10 @@ pub type RedactionFn = Arc<dyn Fn(&UserInfo, &Kind) -> Option<Arc<dyn Conversion
 /// Returns a conversion that adds to the objects of a kind what only the columns of their Table show.
 pub type TableSourceFn = Arc<dyn Fn(&Kind) -> Option<Arc<dyn Conversion>> + Send + Sync>;
 
+/// Returns the conversion that reduces a kind's objects to what the query parameter `view` asks for, if the kind has that view.
+pub type ViewFn =
+    Arc<dyn Fn(&Kind, &crate::request::query::Query) -> Option<Arc<dyn Conversion>> + Send + Sync>;
+
 /// A function that returns the Warning for a read of one object, if the object calls for one.
 pub type ReadWarningFn = Arc<dyn Fn(&crate::auth::Attributes) -> Option<String> + Send + Sync>;
 
@@ -121,6 +125,8 @@ pub struct Server {
     readiness: Vec<(String, ReadinessCheck)>,
     role: Option<RoleFn>,
     public_paths: Vec<String>,
+    /// The paths of routes that decide for themselves who may do what.
+    open_paths: Vec<String>,
     routes: Vec<(String, Arc<dyn NonResourceHandler>)>,
     metrics_registry: Arc<Mutex<MetricsRegistry>>,
     metrics: metrics::Metrics,
@@ -134,6 +140,7 @@ pub struct Server {
     cpu_budget: cpu_budget::CpuBudget,
     redaction: Option<RedactionFn>,
     table_source: Option<TableSourceFn>,
+    views: Option<ViewFn>,
     read_warning: Option<ReadWarningFn>,
     downloads: Vec<(String, Arc<dyn Download>)>,
     request_filter: RequestFilter,

@@ -143,10 +143,12 @@ where
             accept::not_acceptable_error()
         }
     })?;
-    if matches!(accept.shape, Representation::Table(_))
-        && matches!(info.verb, "get" | "list" | "watch")
-        && let Some(source) = server.table_source.as_ref().and_then(|of| of(&call.kind))
-    {
+    let source = match accept.shape {
+        _ if !matches!(info.verb, "get" | "list" | "watch") => None,
+        Representation::Table(_) => server.table_source.as_ref().and_then(|of| of(&call.kind)),
+        _ => server.views.as_ref().and_then(|of| of(&call.kind, query)),
+    };
+    if let Some(source) = source {
         call.kind = Arc::new(Kind {
             conversion: Some(source),
             ..Kind::clone(&call.kind)

@@ -19,6 +19,7 @@ mod three_way;
 
 use evenkeel_shared::hosted::{
     ConflictPolicy, Difference, Provider,
+    intent::{ConflictChoice, Side},
     table::{Field, Form},
 };
 pub use leaf::is_switch_on;
@@ -91,19 +92,25 @@ pub struct MergeOutcome {
 
 /// Merges the desired and upstream configs against their base.
 pub fn merge(input: &MergeInput<'_>) -> MergeOutcome {
-    run_merge(input, None)
+    merge_with_choices(input, None, &[])
 }
 
 /// Merges like [`merge`], for when the spec cannot be updated. Leaves that would be adopted become conflicts with the reason
 /// `why`, and the other leaves are merged as usual.
 pub fn merge_without_adopting(input: &MergeInput<'_>, why: &str) -> MergeOutcome {
-    run_merge(input, Some(why))
+    merge_with_choices(input, Some(why), &[])
 }
 
-fn run_merge(input: &MergeInput<'_>, adoption_error: Option<&str>) -> MergeOutcome {
+/// Merges with choices that override the policy for single conflicts.
+pub(crate) fn merge_with_choices(
+    input: &MergeInput<'_>,
+    adoption_error: Option<&str>,
+    choices: &[ConflictChoice],
+) -> MergeOutcome {
     let mut merge = Merge {
         input: *input,
         adoption_error,
+        choices,
         outcome: MergeOutcome::default(),
     };
     let empty = Map::new();
@@ -128,6 +135,7 @@ struct Merge<'a> {
     input: MergeInput<'a>,
     /// The reason why adoption is impossible, if it is.
     adoption_error: Option<&'a str>,
+    choices: &'a [ConflictChoice],
     outcome: MergeOutcome,
 }
 
@@ -267,10 +275,24 @@ impl Merge<'_> {
         false
     }
 
-    /// Applies the conflict policy to a leaf that both sides changed, and records the result. `may_push` says whether the
+    /// Returns the side that the user chose for a difference.
+    fn choice(&self, difference: &Difference) -> Option<Side> {
+        let choice = self
+            .choices
+            .iter()
+            .find(|choice| choice.is_about(difference));
+        choice.map(|choice| choice.keep)
+    }
+
+    /// Applies the user's choice or the conflict policy to a leaf that both sides changed, and records the result. `may_push` says whether the
     /// cloud would accept the desired value.
     fn resolve_conflict(&mut self, difference: Difference, may_push: bool) -> Resolution {
-        match self.input.policy {
+        let policy = match self.choice(&difference) {
+            Some(Side::Desired) => &ConflictPolicy::PreferDesired,
+            Some(Side::Upstream) => &ConflictPolicy::PreferUpstream,
+            None => self.input.policy,
+        };
+        match policy {
             ConflictPolicy::PreferUpstream => {
                 if self.try_adopt(difference) {
                     Resolution::Adopt

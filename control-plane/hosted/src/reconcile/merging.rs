@@ -1,6 +1,9 @@
 //! Merges a HostedCluster's spec with the cloud, and holds the changes that need a confirmation.
 
-use evenkeel_shared::hosted::{ConflictPolicy, intent::HeldOperation};
+use evenkeel_shared::hosted::{
+    ConflictPolicy,
+    intent::{ConflictChoice, HeldOperation, RESOLVE},
+};
 use jiff::Timestamp;
 use serde_json::Value;
 
@@ -32,9 +35,21 @@ impl State {
             allow_last_pool: self.allows_last_pool(),
             is_current: self.remaining_edit_lag(now).is_none(),
         };
-        match why {
-            Some(why) => merge::merge_without_adopting(&input, why),
-            None => merge::merge(&input),
+        merge::merge_with_choices(&input, why, &self.choices())
+    }
+
+    fn choices(&self) -> Vec<ConflictChoice> {
+        ConflictChoice::open_of(&self.object).unwrap_or_default()
+    }
+
+    /// Records that the choices have had their effect, once none waits for a push. A later conflict then needs a new choice, even
+    /// if it has the same values.
+    pub fn retire_choices(&mut self, outcome: &MergeOutcome) {
+        let is_waiting =
+            |choice: &ConflictChoice| outcome.drift.iter().any(|drift| choice.is_about(drift));
+        if !self.choices().iter().any(is_waiting) {
+            let annotation = self.object["metadata"]["annotations"][RESOLVE].as_str();
+            self.intent.last_resolve_request = annotation.map(str::to_owned);
         }
     }
 

@@ -309,6 +309,7 @@ impl Reconciler<'_> {
                 format!("{}: adopted from the cloud", adopted.path),
             );
         }
+        self.state.retire_choices(&outcome);
         for message in self.state.hold(upstream, &mut outcome, self.token) {
             self.record_event("Held", true, message);
         }

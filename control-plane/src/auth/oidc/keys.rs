@@ -24,8 +24,10 @@ const MIN_REFRESH_PERIOD: Duration = Duration::from_secs(5);
 /// A key with its ID.
 type Key = (Option<String>, DecodingKey);
 
-#[derive(Default)]
 struct Shared {
+    client: HttpClient,
+    /// The issuer's discovery document, or null before the first answer.
+    discovery: RwLock<Value>,
     keys: RwLock<Vec<Key>>,
     wanted: Notify,
 }
@@ -64,17 +66,29 @@ impl KeySet {
                 issuer.url.trim_end_matches('/')
             )
         });
-        let shared = Arc::<Shared>::default();
-        let refreshing = tokio::spawn(refresh(
-            Arc::clone(&shared),
+        let shared = Arc::new(Shared {
             client,
-            issuer.url.clone(),
-            discovery,
-        ));
+            discovery: RwLock::default(),
+            keys: RwLock::default(),
+            wanted: Notify::new(),
+        });
+        let refreshing = tokio::spawn(refresh(Arc::clone(&shared), issuer.url.clone(), discovery));
         Ok(Self {
             shared,
             _refreshing: AbortOnDropHandle::new(refreshing),
         })
+    }
+
+    /// Returns the client that trusts the issuer.
+    pub fn client(&self) -> &HttpClient {
+        &self.shared.client
+    }
+
+    /// Returns an `https` URL of the discovery document.
+    pub fn endpoint(&self, name: &str) -> Option<String> {
+        let discovery = self.shared.discovery.read();
+        let url = discovery[name].as_str().filter(|url| is_https(url));
+        url.map(str::to_owned)
     }
 
     /// Returns the claims of a valid token.
@@ -104,10 +118,10 @@ impl KeySet {
     }
 }
 
-async fn refresh(shared: Arc<Shared>, client: HttpClient, issuer: String, discovery: String) {
+async fn refresh(shared: Arc<Shared>, issuer: String, discovery: String) {
     let mut last_error = None;
     loop {
-        let error = fetch(&client, &issuer, &discovery)
+        let error = fetch(&shared, &issuer, &discovery)
             .await
             .map(|keys| *shared.keys.write() = keys)
             .err();
@@ -127,7 +141,8 @@ async fn refresh(shared: Arc<Shared>, client: HttpClient, issuer: String, discov
     }
 }
 
-async fn fetch(client: &HttpClient, issuer: &str, discovery: &str) -> Result<Vec<Key>, String> {
+async fn fetch(shared: &Shared, issuer: &str, discovery: &str) -> Result<Vec<Key>, String> {
+    let client = &shared.client;
     let document = get(client, discovery).await?;
     if document["issuer"] != issuer {
         return Err(format!(
@@ -140,6 +155,7 @@ async fn fetch(client: &HttpClient, issuer: &str, discovery: &str) -> Result<Vec
         .filter(|url| is_https(url))
         .ok_or_else(|| format!("{discovery} has no jwks_uri with https"))?;
     let set = get(client, url).await?;
+    shared.discovery.write().clone_from(&document);
     // A key of an unknown type must not make the others unusable.
     let keys = set["keys"]
         .as_array()

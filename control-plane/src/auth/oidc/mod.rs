@@ -3,11 +3,13 @@
 //! - [`config`]: the file
 //! - [`claims`]: the rules and the mappings that turn claims into a user, with the CEL of [`expression`]
 //! - [`keys`]: the issuer's keys, which are fetched in the background, so that no request waits for the issuer
+//! - [`login`]: the web UI's side of the authorization code flow
 
 mod claims;
 mod config;
 mod expression;
 mod keys;
+pub mod login;
 
 use std::{
     path::PathBuf,
@@ -136,12 +138,7 @@ impl Authenticator for Oidc {
         &self,
         credentials: &Credentials<'_>,
     ) -> Result<Option<UserInfo>, BadCredential> {
-        let is_for_this_server = credentials.audiences.is_empty()
-            || credentials
-                .audiences
-                .iter()
-                .any(|audience| audience == evenkeel_api::auth::ISSUER);
-        let Some(token) = credentials.bearer.filter(|_| is_for_this_server) else {
+        let Some(token) = super::own_bearer(credentials) else {
             return Ok(None);
         };
         self.issuer_of(token)

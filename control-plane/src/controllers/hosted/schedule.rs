@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use evenkeel_shared::hosted::{ALLOW_LAST_POOL, Provider, REFRESH, intent::CONFIRM};
+use evenkeel_shared::hosted::{
+    ALLOW_LAST_POOL, Provider, REFRESH,
+    intent::{CONFIRM, RESOLVE},
+};
 use evenkeel_store::Revision;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -21,6 +24,8 @@ pub struct Triggers {
     pub last_pool: Option<String>,
     /// The annotation [`CONFIRM`].
     pub confirm: Option<String>,
+    /// The annotation [`RESOLVE`].
+    pub resolve: Option<String>,
     /// Whether the object has a deletion timestamp.
     pub terminating: bool,
     /// The revision of the credential's Secret, or `None` if the config names none or it does not exist.
@@ -38,6 +43,7 @@ impl Triggers {
             refresh: annotation(REFRESH),
             last_pool: annotation(ALLOW_LAST_POOL),
             confirm: annotation(CONFIRM),
+            resolve: annotation(RESOLVE),
             terminating: !metadata["deletionTimestamp"].is_null(),
             secret,
         }
@@ -56,6 +62,7 @@ impl Triggers {
         self.terminating
             || open
             || (self.confirm.is_some() && status["heldOperations"].is_array())
+            || status["lastResolveRequest"].as_str() != self.resolve.as_deref()
             || status["observedGeneration"].as_i64() != Some(self.generation)
             || status["lastRefreshRequest"].as_str() != self.refresh.as_deref()
     }

@@ -3,6 +3,7 @@
 //! | Request | Response |
 //! |---|---|
 //! | logs | `CLUSTER NAMESPACE/POD`, and with `follow` a `tick` every 200 ms. With `limitBytes`, that many bytes at full speed. |
+//! | logs of a container named `markup` | The same, with a line of HTML. |
 //! | exec or attach without input | The cluster and the command. The command `false` fails. |
 //! | exec or attach with input | The input. For `tar`, its length. |
 //! | port-forward | What is sent to the port. |
@@ -75,9 +76,14 @@ fn answer(cluster: &str, request: Request<Incoming>) -> http::Result<Response<Pr
         Query::parse(request.uri().query().unwrap_or_default()),
     );
     let (is_exec, protocol) = match path.split('/').collect::<Vec<_>>()[..] {
-        [_, "containerLogs", namespace, pod, _] => {
+        [_, "containerLogs", namespace, pod, container] => {
+            let markup = if container == "markup" {
+                "<img src=x onerror=alert(1)><b>log</b>\n"
+            } else {
+                ""
+            };
             return Ok(Response::new(logs(
-                format!("{cluster} {namespace}/{pod}\n"),
+                format!("{cluster} {namespace}/{pod}\n{markup}"),
                 &query,
             )));
         }

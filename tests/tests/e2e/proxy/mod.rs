@@ -4,7 +4,7 @@ mod access;
 mod bench;
 mod faults;
 mod fleet;
-mod oidc;
+pub mod oidc;
 mod streams;
 
 use std::{path::PathBuf, process::Stdio};

@@ -14,7 +14,7 @@ use evenkeel_shared::{
     field::FieldError,
     hosted::{
         GROUP, HostedCluster, HostedClusterSpec, HostedClusterStatus, Provider, VERSION,
-        intent::IntentStatus,
+        intent::{ConflictChoice, IntentStatus, RESOLVE},
         table::{Field, Form},
     },
     openapi::Shape,
@@ -120,7 +120,7 @@ fn is_added_field(part: &str, steps: &[PathSegment]) -> bool {
     });
     let first = names.next().unwrap_or_default();
     if part == "status" {
-        return ["heldOperations", "staleValues"].contains(&first);
+        return ["heldOperations", "staleValues", "lastResolveRequest"].contains(&first);
     }
     let provider = Provider::ALL
         .into_iter()
@@ -183,6 +183,13 @@ impl Strategy for HostedStrategy {
             Err(error) => errors.extend(type_errors::<HostedClusterSpec, HostedClusterStatus>(
                 object, "spec", error,
             )),
+        }
+        if let Err(error) = ConflictChoice::open_of(object) {
+            errors.push(FieldError::invalid(
+                format!("metadata.annotations[{RESOLVE}]"),
+                &object["metadata"]["annotations"][RESOLVE],
+                &error.to_string(),
+            ));
         }
         if let Some(status) = object.get("status")
             && let Err(error) = decode::read::<HostedClusterStatus>(status, "status")

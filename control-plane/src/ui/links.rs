@@ -1,0 +1,65 @@
+//! Decides who gets a sign-in link.
+
+use std::time::Duration;
+
+use evenkeel_api::{
+    auth::{MASTERS, UserInfo},
+    status::StatusError,
+};
+use http::{HeaderMap, header};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::{
+    auth::sessions::Sessions,
+    server::{admin_route::require_masters, user_certificate::check_names},
+};
+
+pub const PATH: &str = "/ui/api/links";
+const MAX_LIFETIME: Duration = Duration::from_hours(1);
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LinkOrder {
+    /// The user of the session. The default is the caller.
+    pub user: Option<String>,
+    pub groups: Vec<String>,
+    /// How long the link is valid.
+    pub seconds: u64,
+}
+
+pub(super) async fn create(
+    sessions: &Sessions,
+    caller: &UserInfo,
+    headers: &HeaderMap,
+    order: LinkOrder,
+) -> Result<Value, StatusError> {
+    let (user, groups) = if let Some(user) = order.user {
+        require_masters(caller, "create a link for another user")?;
+        check_names(&user, &order.groups)?;
+        (user, order.groups)
+    } else {
+        // Only a certificate is revoked through the list that also ends sessions. A session must not outlive any other credential.
+        let is_certificate = !headers.contains_key(header::AUTHORIZATION)
+            && !headers.contains_key("impersonate-user");
+        if !is_certificate || (caller.name.starts_with("system:") && !caller.is_in(MASTERS)) {
+            require_masters(
+                caller,
+                "create a link without a person's client certificate",
+            )?;
+        }
+        (caller.name.clone(), caller.groups.clone())
+    };
+    let lifetime = Duration::from_secs(order.seconds);
+    if lifetime.is_zero() || lifetime > MAX_LIFETIME {
+        return Err(StatusError::bad_request("--ttl: must be between 1s and 1h"));
+    }
+    tracing::info!(
+        user,
+        ?groups,
+        ?lifetime,
+        by = caller.name,
+        "web UI link issued"
+    );
+    Ok(json!({"code": sessions.create_link(user, groups, lifetime).await?}))
+}

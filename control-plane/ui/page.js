@@ -1,0 +1,110 @@
+// What a page reads and does. All of it ends when the user leaves the page.
+
+import { ApiError, call, sleep } from "./api.js";
+import { Live } from "./live.js";
+
+/** @typedef {{verb: string, group: string, resource: string, subresource?: string, namespace?: string, name?: string}} Access */
+/** @typedef {() => import("./dom.js").Child} View */
+
+const RETRY_MILLISECONDS = 5000;
+/** How long a success is shown. A failure stays until it is dismissed. */
+const SUCCESS_MILLISECONDS = 8000;
+/** How long clicks are ignored after a write. The button under the pointer may by then be the one that undoes it. */
+const DOUBLE_CLICK_MILLISECONDS = 600;
+
+export class Page {
+  #lifetime = new AbortController();
+  /** @type {Map<string, Live<never>>} */
+  #watches = new Map();
+  /** @type {Map<string, {value?: unknown, error?: ApiError}>} */
+  #answers = new Map();
+  signal = this.#lifetime.signal;
+  /** Whether a write is in flight. */
+  isBusy = false;
+  /** The outcome of the last write. @type {{tone: Tone, text: string} | undefined} */
+  outcome;
+
+  /** @param {User} user @param {(isUrgent?: boolean) => void} update Renders the page again: soon, or in the next frame. */
+  constructor(user, update) {
+    this.user = user;
+    this.update = update;
+  }
+
+  close() {
+    this.#lifetime.abort();
+  }
+
+  /** Whether the page shows objects that may be out of date. */
+  get isStale() {
+    return [...this.#watches.values()].some((live) => live.isStale);
+  }
+
+  restartWatches() {
+    for (const live of this.#watches.values()) live.restart();
+  }
+
+  /** Returns a collection that stays current. @template {ApiObject} T @param {string} path @param {Dictionary} [query] @returns {Live<T>} */
+  watch(path, query = {}) {
+    const key = JSON.stringify([path, query]);
+    const live = this.#watches.get(key) ?? new Live(path, query, this.signal, () => this.update());
+    this.#watches.set(key, live);
+    return live;
+  }
+
+  /** Watches one object. @template {ApiObject} T @param {string} path @param {string} name @param {Dictionary} [query] @returns {Live<T>} */
+  watchOne(path, name, query) {
+    return this.watch(path, { ...query, fieldSelector: `metadata.name=${name.replace(/[\\,=]/g, "\\$&")}` });
+  }
+
+  /**
+   * Sends a request that changes nothing, once for the page, and returns its answer so far. It is repeated if the server fails.
+   * @template T @param {string} path @param {import("./api.js").Options} [options] @returns {{value?: T, error?: ApiError}}
+   */
+  ask(path, options) {
+    const key = JSON.stringify([path, options]);
+    if (!this.#answers.has(key)) {
+      this.#answers.set(key, {});
+      void (async () => {
+        while (!this.signal.aborted) {
+          const value = await call(path, { ...options, signal: this.signal }).catch(ApiError.from);
+          this.#answers.set(key, value instanceof ApiError ? { error: value } : { value });
+          this.update();
+          if (!(value instanceof ApiError) || [400, 403, 404].includes(value.code)) return;
+          await sleep(RETRY_MILLISECONDS, this.signal);
+        }
+      })();
+    }
+    return /** @type {{value?: T}} */ (this.#answers.get(key));
+  }
+
+  /** Returns whether the user may do something, or `undefined` until that is known. @param {Access} resourceAttributes */
+  can(resourceAttributes) {
+    const body = { apiVersion: "authorization.k8s.io/v1", kind: "SelfSubjectAccessReview", spec: { resourceAttributes } };
+    /** @type {{value?: {status: {allowed: boolean}}}} */
+    const review = this.ask("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", { method: "POST", body });
+    return review.value?.status.allowed;
+  }
+
+  dismiss() {
+    this.outcome = undefined;
+    this.update(true);
+  }
+
+  /** Carries out a write, and reports how it went. @param {() => Promise<unknown>} write @param {string} [success] */
+  async act(write, success) {
+    if (this.isBusy) return;
+    [this.isBusy, this.outcome] = [true, undefined];
+    this.update(true);
+    try {
+      await write();
+      const outcome = (this.outcome = success ? { tone: "good", text: success } : undefined);
+      void sleep(SUCCESS_MILLISECONDS).then(() => this.outcome === outcome && this.dismiss());
+      this.update(true);
+      await sleep(DOUBLE_CLICK_MILLISECONDS);
+    } catch (error) {
+      this.outcome = { tone: "bad", text: ApiError.from(error).message };
+    }
+    this.isBusy = false;
+    this.update(true);
+  }
+}

@@ -1,0 +1,83 @@
+// What the pages say about a cluster: its readiness, its capacity and its last heartbeat.
+
+import { call, CLUSTER_API, pathOf } from "../api.js";
+import { ago, conditionOf, NONE, quantity, secondsSince } from "../format.js";
+import { meter } from "../widgets.js";
+
+export const CLUSTERS = pathOf(CLUSTER_API, "clusters");
+export const CORDON = { key: "cluster.karmada.io/unschedulable", effect: "NoSchedule" };
+export const DRAIN = { key: "cluster.evenkeel.io/drain", effect: "NoExecute" };
+export const NO_REGION = "No region";
+const HEARTBEAT_SECONDS = 10;
+
+/** @param {import("../page.js").Page} page @returns {import("../live.js").Live<Cluster>} */
+export function watchClusters(page) {
+  return page.watch(CLUSTERS, { view: "summary" });
+}
+
+/** @param {Taint} a @param {Taint} b */
+export function isSameTaint(a, b) {
+  return a.key === b.key && a.effect === b.effect;
+}
+
+/** @param {Cluster} cluster @param {Taint} taint */
+export function hasTaint(cluster, taint) {
+  return (cluster.spec.taints ?? []).some((other) => isSameTaint(other, taint));
+}
+
+/** @param {Cluster} cluster */
+export function zonesOf({ spec }) {
+  return spec.zones ?? (spec.zone ? [spec.zone] : []);
+}
+
+/** @param {Cluster} cluster */
+export function providerOf(cluster) {
+  return cluster.spec.provider ?? cluster.metadata.annotations?.["hosted.evenkeel.io/provider"] ?? NONE;
+}
+
+/** @param {Cluster} cluster @returns {{tone: Tone, text: string, reason: string}} */
+export function readiness(cluster) {
+  const ready = conditionOf(cluster, "Ready");
+  const reason = [ready?.reason, ready?.message].filter(Boolean).join(": ");
+  if (cluster.metadata.deletionTimestamp) return { tone: "warn", text: "Being removed", reason };
+  if (!ready) return { tone: "warn", text: "Joining", reason: "The cluster has reported no status yet." };
+  if (ready.status !== "True") return { tone: "bad", text: ready.status === "False" ? "Not ready" : "Unknown", reason };
+  const { totalNum = 0, readyNum = 0 } = cluster.status?.nodeSummary ?? {};
+  const text = hasTaint(cluster, DRAIN) ? "Ready, draining" : hasTaint(cluster, CORDON) ? "Ready, cordoned" : "Ready";
+  if (readyNum < totalNum) return { tone: "warn", text, reason: `${totalNum - readyNum} of ${totalNum} nodes are not ready.` };
+  return { tone: text === "Ready" ? "good" : "warn", text, reason: "" };
+}
+
+/** @param {Cluster} cluster @param {string} resource */
+export function capacity(cluster, resource) {
+  const { allocated, allocatable } = cluster.status?.resourceSummary ?? {};
+  return meter(resource, quantity(allocated?.[resource]), quantity(allocatable?.[resource]));
+}
+
+/**
+ * Returns a function that says how old a cluster's last heartbeat is. A heartbeat causes no watch event, so the function reads a
+ * cluster again once its next heartbeat is due. Only the clusters on the screen cost a request.
+ * @param {import("../page.js").Page} page
+ */
+export function heartbeats(page) {
+  /** @type {Map<string, {time?: string, asked: number}>} */
+  const reads = new Map();
+  return (/** @type {Cluster} */ cluster) => {
+    const { name } = cluster.metadata;
+    const read = reads.get(name) ?? { asked: 0 };
+    const time = [cluster.status?.lastHeartbeatTime, read.time].filter(Boolean).sort().at(-1);
+    const isDue = time && secondsSince(time) > HEARTBEAT_SECONDS && Date.now() - read.asked > 1000 * HEARTBEAT_SECONDS;
+    if (isDue && !document.hidden && conditionOf(cluster, "Ready")?.status !== "Unknown") {
+      reads.set(name, Object.assign(read, { asked: Date.now() }));
+      call(pathOf(CLUSTER_API, "clusters", { name }), { query: { view: "summary" }, signal: page.signal }).then(
+        (/** @type {Cluster} */ fresh) => {
+          read.time = fresh.status?.lastHeartbeatTime;
+          page.update();
+        },
+        // The age then keeps growing, which is the truth as far as it is known.
+        () => undefined,
+      );
+    }
+    return ago(time);
+  };
+}

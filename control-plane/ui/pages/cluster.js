@@ -1,0 +1,129 @@
+// One cluster: its conditions, zones, workloads and events, and cordon and drain.
+
+import { CLUSTER_API, patchShown, pathOf, WORK_API } from "../api.js";
+import { h } from "../dom.js";
+import { byName, groupBy, NONE, pairs, quantity } from "../format.js";
+import { keyOf } from "../live.js";
+import { badge, button, chips, conditionTable, facts, heading, healthBadge, link, loaded, meter, muted, notice, section, table } from "../widgets.js";
+import { capacity, CLUSTERS, CORDON, DRAIN, hasTaint, heartbeats, isSameTaint, providerOf, readiness, zonesOf } from "./cluster-state.js";
+import { eventSection } from "./events.js";
+import { workloadLink } from "./workloads.js";
+
+/** @typedef {import("../page.js").Page} Page */
+
+/** @param {Page} page @param {string} name */
+function zoneSection(page, name) {
+  /** @type {import("../live.js").Live<ClusterTopology>} */
+  const live = page.watchOne(pathOf("topology.evenkeel.io/v1alpha1", "clustertopologies"), name);
+  const zones = groupBy(live.item?.spec.cells ?? [], (cell) => cell.labels?.["topology.kubernetes.io/zone"] ?? "No zone");
+  /** @typedef {(typeof zones)[number]} Zone */
+  const sum = (/** @type {Zone} */ [, cells], /** @type {(cell: Zone[1][number]) => number} */ of) => cells.reduce((total, cell) => total + of(cell), 0);
+  const requested = (/** @type {string} */ resource) => (/** @type {Zone} */ zone) =>
+    meter(resource, sum(zone, (cell) => quantity(cell.requested?.[resource])), sum(zone, (cell) => quantity(cell.allocatable?.[resource])));
+  const empty = "The cluster has reported no nodes.";
+  const view = () =>
+    zones.length === 0
+      ? muted(empty)
+      : table(page, "Zones", zones, ([zone]) => zone, {
+          Zone: ([zone]) => zone,
+          "Ready nodes": (zone) => `${sum(zone, (cell) => cell.ready ?? 0)} of ${sum(zone, (cell) => cell.nodes ?? 0)}`,
+          "CPU requested": requested("cpu"),
+          "Memory requested": requested("memory"),
+        });
+  return section("Zones", loaded(live, "the zones", empty, view));
+}
+
+/** @param {Page} page @param {string} cluster */
+function workloadSection(page, cluster) {
+  /** @type {import("../live.js").Live<BindingSummary>} */
+  const live = page.watch(pathOf(WORK_API, "resourcebindings"), { view: "summary", cluster });
+  const empty = "No namespaced object is placed in this cluster.";
+  const view = (/** @type {BindingSummary[]} */ all) => {
+    const bindings = all.filter((binding) => binding.summary.inCluster).sort(byName);
+    if (bindings.length === 0) return muted(empty);
+    return table(page, "Workloads", bindings, keyOf, {
+      Name: (binding) => workloadLink(binding),
+      Namespace: (binding) => binding.metadata.namespace,
+      Kind: (binding) => binding.spec.resource.kind,
+      Replicas: ({ summary }) => summary.inCluster?.replicas || NONE,
+      Health: ({ summary }) => (summary.inCluster?.isLeaving ? badge("warn", "Leaving") : healthBadge(summary.inCluster?.health)),
+    });
+  };
+  return section("Workloads", loaded(live, "the workloads of all namespaces", empty, view));
+}
+
+/** @param {Page} page @param {string} name @returns {import("../page.js").View} */
+export function clusterPage(page, name) {
+  /** @type {import("../live.js").Live<Cluster>} */
+  const live = page.watchOne(CLUSTERS, name, { view: "detail" });
+  const lastHeartbeat = heartbeats(page);
+  let isConfirmingDrain = false;
+
+  /** @param {boolean} isOpen */
+  function confirmDrain(isOpen) {
+    isConfirmingDrain = isOpen;
+    page.update(true);
+  }
+
+  /** Replaces the taints of cordon and drain, and keeps all others. @param {Cluster} cluster @param {Taint[]} wanted @param {string} success */
+  function setTaints(cluster, wanted, success) {
+    const kept = (cluster.spec.taints ?? []).filter((taint) => ![CORDON, DRAIN].some((own) => isSameTaint(own, taint)));
+    isConfirmingDrain = false;
+    return page.act(() => patchShown(pathOf(CLUSTER_API, "clusters", { name }), cluster, { spec: { taints: [...kept, ...wanted] } }), success);
+  }
+
+  /** @param {Cluster} cluster */
+  function actions(cluster) {
+    if (!page.can({ verb: "patch", group: "cluster.karmada.io", resource: "clusters", name })) return undefined;
+    return [
+      hasTaint(cluster, CORDON) || hasTaint(cluster, DRAIN)
+        ? button(page, "Uncordon", () => setTaints(cluster, [], `Cluster ${name} takes workloads again.`))
+        : button(page, "Cordon", () => setTaints(cluster, [CORDON], `Cluster ${name} takes no new workloads.`)),
+      !hasTaint(cluster, DRAIN) && button(page, "Drain…", () => confirmDrain(true)),
+    ];
+  }
+
+  /** @param {Cluster} cluster */
+  function drainQuestion(cluster) {
+    return notice("warn", [
+      h("p", `Draining moves the workloads of ${name} to other clusters. Each leaves once its replacement is healthy.`),
+      h(
+        "div.actions",
+        button(page, `Drain ${name}`, () => setTaints(cluster, [CORDON, DRAIN], `Cluster ${name} is being drained.`), { style: "primary" }),
+        button(page, "Cancel", () => confirmDrain(false)),
+      ),
+    ]);
+  }
+
+  return () => {
+    const cluster = live.item;
+    if (!cluster) return [heading(name), loaded(live, "this cluster", "The fleet has no cluster of this name.", () => undefined)];
+    const { tone, text, reason } = readiness(cluster);
+    const { totalNum = 0, readyNum = 0 } = cluster.status?.nodeSummary ?? {};
+    const isHosted = cluster.metadata.annotations?.["hosted.evenkeel.io/provider"];
+    return [
+      heading(name, [badge(tone, text), reason], [isHosted && link(["hosted", name], "Hosted cluster"), link(["what-if", "cluster", name], "What if it is lost?"), actions(cluster)]),
+      isConfirmingDrain && drainQuestion(cluster),
+      section(
+        "Overview",
+        facts([
+          ["Region", cluster.spec.region],
+          ["Zones", zonesOf(cluster).length > 0 && zonesOf(cluster).map((zone) => h("div", zone))],
+          ["Provider", providerOf(cluster)],
+          ["Version", cluster.status?.kubernetesVersion],
+          ["Last heartbeat", cluster.spec.syncMode === "Push" ? "None, in push mode" : lastHeartbeat(cluster)],
+          ["Ready nodes", `${readyNum} of ${totalNum}`],
+          ["CPU requested", capacity(cluster, "cpu")],
+          ["Memory requested", capacity(cluster, "memory")],
+          ["Pods", capacity(cluster, "pods")],
+          ["Labels", chips(pairs(cluster.metadata.labels))],
+          ["Taints", chips((cluster.spec.taints ?? []).map(({ key, value, effect }) => `${key}${value ? `=${value}` : ""}:${effect}`))],
+        ]),
+      ),
+      section("Conditions", conditionTable(page, cluster.status?.conditions)),
+      zoneSection(page, name),
+      workloadSection(page, name),
+      eventSection(page, { kind: "Cluster", name }),
+    ];
+  };
+}

@@ -1,0 +1,138 @@
+// One hosted cluster: its conflicts, its held and running operations, and its effective spec.
+
+import { HOSTED_API, patchShown, pathOf } from "../api.js";
+import { h } from "../dom.js";
+import { ago, conditionOf, valueText } from "../format.js";
+import { badge, button, conditionTable, heading, loaded, muted, notice, section, table } from "../widgets.js";
+import { effectiveSpecSection } from "./effective-spec.js";
+import { eventSection } from "./events.js";
+import { cloudOf, HOSTED_CLUSTERS, syncState } from "./hosted-list.js";
+
+const CONFIRM = "hosted.evenkeel.io/confirm";
+const RESOLVE = "hosted.evenkeel.io/resolve";
+/** The reasons of conflicts in which either side can win, and of those in which the cloud rejects the spec's value. */
+const EITHER_SIDE = /^(changed in|removed from) /;
+const ONLY_UPSTREAM = /^(the cloud sets it|the version cannot|can only be set)/;
+
+/** @typedef {import("../page.js").Page} Page */
+
+/** @param {Page} page @param {HostedCluster} hosted */
+function mayEdit(page, { metadata: { name } }) {
+  return page.can({ verb: "patch", group: "hosted.evenkeel.io", resource: "hostedclusters", name });
+}
+
+/** @param {Page} page @param {HostedCluster} hosted @param {Dictionary} annotations @param {string} success */
+function annotate(page, hosted, annotations, success) {
+  return page.act(() => patchShown(pathOf(HOSTED_API, "hostedclusters", { name: hosted.metadata.name }), hosted, { annotations }), success);
+}
+
+/** Returns the choices that the controller has not finished with. @param {HostedCluster} hosted @returns {ConflictChoice[]} */
+function openChoices({ metadata, status }) {
+  const text = metadata.annotations?.[RESOLVE];
+  try {
+    return text && text !== status?.lastResolveRequest ? [...JSON.parse(text)] : [];
+  } catch {
+    return [];
+  }
+}
+
+/** @param {Page} page @param {HostedCluster} hosted @param {Difference} conflict */
+function choiceButtons(page, hosted, { path, desired, upstream, reason = "" }) {
+  const choices = openChoices(hosted);
+  const isAbout = (/** @type {ConflictChoice} */ choice) => JSON.stringify([choice.path, choice.desired, choice.upstream]) === JSON.stringify([path, desired, upstream]);
+  const chosen = choices.find(isAbout);
+  if (chosen && (EITHER_SIDE.test(reason) || ONLY_UPSTREAM.test(reason))) return badge("neutral", chosen.keep === "Desired" ? "Keeping mine…" : "Taking cloud's…");
+  if (!mayEdit(page, hosted)) return undefined;
+  const choose = (/** @type {string} */ text, /** @type {ConflictChoice["keep"]} */ keep, /** @type {string} */ success) => {
+    const all = () => [...choices.filter((choice) => choice.path !== path), { path, keep, desired, upstream, time: new Date().toISOString() }];
+    return button(page, text, () => annotate(page, hosted, { [RESOLVE]: JSON.stringify(all()) }, success), { label: `${text}: ${path}` });
+  };
+  const canAdopt = EITHER_SIDE.test(reason) || (ONLY_UPSTREAM.test(reason) && upstream !== undefined);
+  return h(
+    "div.actions",
+    EITHER_SIDE.test(reason) && choose("Keep mine", "Desired", `The spec's value of ${path} will be sent to the cloud.`),
+    canAdopt ? choose("Take cloud's", "Upstream", `The cloud's value of ${path} will be written to the spec.`) : muted("Edit the spec to resolve this."),
+  );
+}
+
+/** @param {Page} page @param {HostedCluster} hosted */
+function differenceSection(page, hosted) {
+  const { conflicts = [], drift = [] } = hosted.status ?? {};
+  if (conflicts.length + drift.length === 0) return undefined;
+  const value = (/** @type {unknown} */ shown) => h("code", valueText(shown));
+  // A row whose values change is replaced, so that a click meant for the earlier values is lost.
+  const keyOf = (/** @type {Difference} */ difference) => JSON.stringify(difference);
+  return section(
+    "Where the spec and the cloud differ",
+    table(page, "Differences", [...conflicts, ...drift], keyOf, {
+      Field: ({ path, reason }) => [h("code", path), h("small", reason)],
+      "Desired (spec)": (difference) => value(difference.desired),
+      "Upstream (in force)": (difference) => value(difference.upstream),
+      "Last synced": (difference) => value(difference.synced),
+      Resolution: (difference) =>
+        conflicts.includes(difference) ? (choiceButtons(page, hosted, difference) ?? badge("bad", "In conflict")) : badge("warn", "To be pushed"),
+    }),
+  );
+}
+
+/** @param {Page} page @param {HostedCluster} hosted */
+function heldSection(page, hosted) {
+  const held = hosted.status?.heldOperations ?? [];
+  if (held.length === 0) return undefined;
+  const named = (hosted.metadata.annotations?.[CONFIRM] ?? "").split(",").map((id) => id.trim());
+  const confirmed = held.map(({ id }) => id).filter((id) => named.includes(id));
+  const confirm = (/** @type {(typeof held)[number]} */ { id, path }) => {
+    if (confirmed.includes(id)) return badge("good", "Confirmed");
+    const onclick = () => annotate(page, hosted, { [CONFIRM]: [...confirmed, id].join(",") }, `The change of ${path} is confirmed.`);
+    return mayEdit(page, hosted) ? button(page, "Confirm", onclick, { label: `Confirm: ${path}`, style: "danger" }) : badge("warn", "Held");
+  };
+  return section(
+    "Held operations",
+    table(page, "Held operations", held, ({ id }) => id, {
+      Field: ({ path }) => h("code", path),
+      Risk: ({ risk = "" }) => badge(risk === "Safe" ? "neutral" : "warn", risk),
+      Effect: ({ effect, reason }) => [`It would ${effect}.`, h("small", `It is held because ${reason}.`)],
+      Confirmation: confirm,
+    }),
+  );
+}
+
+/** @param {HostedCluster} hosted */
+function operationSection(hosted) {
+  const { operation, failedOperations = [] } = hosted.status ?? {};
+  const updating = conditionOf(hosted, "Updating");
+  const isOwn = operation && !operation.outcome;
+  const running = updating?.status === "True" || isOwn;
+  const failed = [operation, ...failedOperations].filter((one) => one?.failure);
+  return section(
+    "Operation",
+    running
+      ? h("p", badge("warn", "Running"), ` ${updating?.status === "True" ? updating.message : hosted.status?.phase}`, h("span.muted", ` · started ${ago(isOwn ? operation.started : updating?.lastTransitionTime)}`))
+      : muted("No operation is running."),
+    isOwn && h("details", h("summary", "Request"), h("pre", valueText(operation.request))),
+    failed.map((one) => notice("bad", `An operation failed: ${one?.failure}`)),
+  );
+}
+
+/** @param {Page} page @param {string} name @returns {import("../page.js").View} */
+export function hostedPage(page, name) {
+  /** @type {import("../live.js").Live<HostedCluster>} */
+  const live = page.watchOne(HOSTED_CLUSTERS, name);
+  return () => {
+    const hosted = live.item;
+    if (!hosted) return [heading(name), loaded(live, "this hosted cluster", "There is no HostedCluster of this name.", () => undefined)];
+    const { tone, text, reason } = syncState(hosted);
+    const { provider, location } = cloudOf(hosted);
+    const about = [`${provider} in ${location}`, hosted.status?.phase, hosted.status?.lastRefreshTime && `refreshed ${ago(hosted.status.lastRefreshTime)}`];
+    return [
+      heading(name, [badge(tone, text), about.filter(Boolean).join(" · ")]),
+      reason && notice(tone, reason),
+      differenceSection(page, hosted),
+      heldSection(page, hosted),
+      operationSection(hosted),
+      effectiveSpecSection(page, hosted),
+      section("Conditions", conditionTable(page, hosted.status?.conditions)),
+      eventSection(page, { kind: "HostedCluster", name }),
+    ];
+  };
+}

@@ -1,0 +1,117 @@
+// Simulates the loss of a region, a zone or a cluster.
+
+import { ApiError, pathOf, PLACEMENT_API, send, warningsOf } from "../api.js";
+import { h, valueOf } from "../dom.js";
+import { compareText, count, NONE, pairs } from "../format.js";
+import { address, badge, chips, heading, muted, notice, section, select, table } from "../widgets.js";
+import { watchClusters, zonesOf } from "./cluster-state.js";
+import { LIST_CLUSTERS } from "./fleet.js";
+
+export const SIMULATE = { verb: "create", group: "placement.evenkeel.io", resource: "placementsimulations" };
+const MAX_SUGGESTIONS = 100;
+
+/** @type {Record<string, (cluster: Cluster) => string[]>} */
+const DOMAINS = { region: ({ spec }) => (spec.region ? [spec.region] : []), zone: zonesOf, cluster: ({ metadata }) => [metadata.name] };
+
+/** @typedef {import("../page.js").Page} Page */
+
+/** Describes the clusters whose replicas change. @param {SimulatedWorkload} workload */
+function moves({ before = [], after = [] }) {
+  const [from, to] = [before, after].map((targets) => new Map(targets.map(({ name, replicas = 0 }) => [name, replicas])));
+  const names = [...new Set([...before, ...after].map((target) => target.name))].filter((name) => from?.get(name) !== to?.get(name));
+  return names.sort(compareText).map((name) => {
+    const [old, next] = [from?.get(name), to?.get(name)];
+    return old || next ? `${name}: ${old ?? 0} → ${next ?? 0}` : `${name}: ${next === undefined ? "leaves" : "arrives"}`;
+  });
+}
+
+/** @param {Page} page @param {Simulation} simulation */
+function results(page, { status: { workloads = [], clusters = [], partial } = {} }) {
+  const { short = [], stuck = [], moved = [] } = Object.groupBy(workloads, (workload) => (workload.unplacedReplicas ? "short" : workload.reason ? "stuck" : "moved"));
+  const overfull = clusters.filter((cluster) => pairs(cluster.shortfall).length > 0);
+  const name = (/** @type {SimulatedWorkload} */ { resource }) => `${resource.kind} ${[resource.namespace, resource.name].filter(Boolean).join("/")}`;
+  const change = (/** @type {SimulatedWorkload} */ workload) => chips(moves(workload)) || NONE;
+  const faults = [
+    short.length > 0 && `${count(short.length, "workload")} would not run in full.`,
+    overfull.length > 0 && `${count(overfull.length, "cluster")} would lack capacity.`,
+    stuck.length > 0 && `${count(stuck.length, "object")} would not be placed as asked.`,
+  ].filter(Boolean);
+  const verdict = faults.length > 0 ? faults.join(" ") : moved.length > 0 ? `${count(moved.length, "workload")} would move, and all replicas would find capacity.` : "No workload would move.";
+  return [
+    h("div", { role: "status" }, notice(faults.length > 0 ? "bad" : partial ? "neutral" : "good", [verdict, partial && " This covers only what you may read."])),
+    short.length > 0 &&
+      section("What would not run", table(page, "Unplaced", short, name, {
+        Workload: name,
+        Lacks: (workload) => [badge("bad", count(workload.unplacedReplicas ?? 0, "replica")), h("small", pairs(workload.unplacedRequests).join(", "))],
+        Why: (workload) => workload.message ?? workload.reason,
+        Moves: change,
+      })),
+    stuck.length > 0 &&
+      section("What would not be placed as asked", table(page, "Stuck", stuck, name, { Object: name, Why: (workload) => workload.message ?? workload.reason, Moves: change })),
+    moved.length > 0 && section("What would move", table(page, "Moves", moved, name, { Workload: name, Replicas: change })),
+    clusters.length > 0 &&
+      section("Affected clusters", table(page, "Affected clusters", clusters, (cluster) => cluster.name, {
+        Cluster: (cluster) => cluster.name,
+        Effect: (cluster) => (cluster.lost ? "It is lost." : "It loses some nodes."),
+        "Its remaining nodes lack": (cluster) => pairs(cluster.shortfall).join(", ") || NONE,
+      })),
+  ];
+}
+
+/** @param {Page} page @param {string} [askedKey] @param {string} [askedValue] @returns {import("../page.js").View} */
+export function whatIfPage(page, askedKey = "region", askedValue = "") {
+  let [key, value] = [Object.hasOwn(DOMAINS, askedKey) ? askedKey : "region", askedValue];
+  /** @type {import("../dom.js").Child | (() => import("../dom.js").Child)} */
+  let outcome;
+
+  async function simulate() {
+    const without = key === "cluster" ? { clusters: [value] } : { domains: [{ key, value }] };
+    const body = { apiVersion: PLACEMENT_API, kind: "PlacementSimulation", spec: { without } };
+    outcome = h("p.muted", { "aria-busy": "true" }, "Simulating…");
+    page.update(true);
+    try {
+      const response = await send(pathOf(PLACEMENT_API, "placementsimulations"), { method: "POST", body, signal: page.signal });
+      const [simulation, time] = [await response.json(), new Date().toLocaleTimeString()];
+      outcome = () => [warningsOf(response).map((warning) => notice("warn", warning)), results(page, simulation), muted(`Simulated at ${time}.`)];
+    } catch (error) {
+      outcome = notice("bad", ApiError.from(error).message);
+    }
+    page.update(true);
+  }
+
+  /** @param {Event} event */
+  function onsubmit(event) {
+    event.preventDefault();
+    value = value.trim();
+    if (location.hash === address(["what-if", key, value])) void simulate();
+    else location.assign(address(["what-if", key, value]));
+  }
+
+  /** @param {string} nextKey @param {string} nextValue */
+  function choose(nextKey, nextValue) {
+    [key, value] = [nextKey, nextValue];
+    page.update(true);
+  }
+
+  if (value) void simulate();
+  return () => {
+    const known = page.can(LIST_CLUSTERS) ? [...new Set(watchClusters(page).items.flatMap((cluster) => DOMAINS[key]?.(cluster) ?? []))] : [];
+    const suggestions = known.filter((name) => name.includes(value)).sort(compareText).slice(0, MAX_SUGGESTIONS);
+    const input = { key, list: "domains", required: true, value, autocomplete: "off", placeholder: suggestions[0] && `For example ${suggestions[0]}` };
+    return [
+      heading("What if", "The scheduler works out what a loss would do, on a copy of its state. Nothing changes."),
+      h(
+        "section",
+        h(
+          "form.actions",
+          { onsubmit },
+          select("Lose a", Object.keys(DOMAINS), key, (next) => choose(next, "")),
+          h("label.field", "Name", h("input", { ...input, oninput: (event) => choose(key, valueOf(event)) })),
+          h("datalist", { id: "domains" }, suggestions.map((name) => h("option", { key: name, value: name }))),
+          h("button.primary", "Simulate"),
+        ),
+      ),
+      typeof outcome === "function" ? outcome() : outcome,
+    ];
+  };
+}

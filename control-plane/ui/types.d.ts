@@ -1,0 +1,217 @@
+// The parts of the API's objects that the pages read. The API omits empty fields.
+
+type Dictionary = Record<string, string>;
+type Tone = "good" | "warn" | "bad" | "neutral";
+
+interface ApiObject {
+  metadata: {
+    name: string;
+    namespace?: string;
+    uid?: string;
+    resourceVersion: string;
+    creationTimestamp?: string;
+    deletionTimestamp?: string;
+    labels?: Dictionary;
+    annotations?: Dictionary;
+  };
+}
+
+interface List<T> {
+  metadata: { resourceVersion: string; continue?: string; remainingItemCount?: number };
+  items: T[];
+}
+
+interface Condition {
+  type: string;
+  status: string;
+  reason?: string;
+  message?: string;
+  lastTransitionTime?: string;
+}
+
+interface Reference {
+  apiVersion: string;
+  kind: string;
+  namespace?: string;
+  name: string;
+}
+
+interface User {
+  name: string;
+  /** Whether the user may list the bindings of all namespaces. Otherwise `namespaces` has those that they may list. */
+  hasAllNamespaces: boolean;
+  namespaces: string[];
+}
+
+interface Taint {
+  key: string;
+  value?: string;
+  effect: string;
+}
+
+interface Cluster extends ApiObject {
+  spec: { syncMode?: string; provider?: string; region?: string; zone?: string; zones?: string[]; taints?: Taint[] };
+  status?: {
+    kubernetesVersion?: string;
+    lastHeartbeatTime?: string;
+    conditions?: Condition[];
+    nodeSummary?: { totalNum?: number; readyNum?: number };
+    resourceSummary?: { allocatable?: Dictionary; allocated?: Dictionary };
+  };
+}
+
+interface ClusterTopology extends ApiObject {
+  spec: { cells?: { labels?: Dictionary; nodes?: number; ready?: number; allocatable?: Dictionary; requested?: Dictionary }[] };
+}
+
+interface ApiEvent extends ApiObject {
+  type?: string;
+  reason?: string;
+  message?: string;
+  count?: number;
+  lastTimestamp?: string;
+}
+
+/** The status of an object in a member, whose kind decides the types. */
+interface MemberStatus {
+  conditions?: unknown;
+  replicas?: unknown;
+  readyReplicas?: unknown;
+}
+
+interface Binding extends ApiObject {
+  spec: { resource: Reference; replicas?: number };
+  status?: {
+    conditions?: Condition[];
+    aggregatedStatus?: { clusterName: string; appliedMessage?: string; status?: MemberStatus }[];
+  };
+}
+
+interface BindingSummary extends Binding {
+  summary: { clusters: number; healthy: number; inCluster?: { replicas: number; health: string; isLeaving: boolean } };
+}
+
+interface SpreadConstraint {
+  topologyKey: string;
+  maxSkew?: number;
+  planned?: { skew?: number };
+  actual?: { skew?: number };
+  domains?: { value: string; planned?: number; actual?: number; counted?: boolean }[];
+}
+
+interface PlacedCluster {
+  name: string;
+  replicas?: number;
+  running?: number;
+  health?: string;
+  reason?: string;
+}
+
+interface Explanation extends ApiObject {
+  spec: { policy?: string };
+  status: {
+    scheduled?: boolean;
+    summary?: string;
+    clusters?: PlacedCluster[];
+    others?: { reason: string; count: number; names?: string[] }[];
+    tried?: { name: string; reason?: string }[];
+    constraints?: SpreadConstraint[];
+  };
+}
+
+interface Rollout extends ApiObject {
+  spec: { strategyName: string };
+  status?: {
+    phase?: string;
+    revision?: number;
+    stage?: string;
+    message?: string;
+    stages?: { name: string; endTime?: string }[];
+    approvals?: { stage: string; user: string }[];
+    clusters?: { name: string; stage?: string; revision?: number; state?: string; message?: string }[];
+  };
+}
+
+interface RolloutStrategy extends ApiObject {
+  spec: { stages?: { name: string }[] };
+}
+
+interface LabelSelector {
+  matchLabels?: Dictionary;
+  matchExpressions?: { key: string; operator: string; values?: string[] }[];
+}
+
+interface Template extends ApiObject {
+  spec?: { selector?: LabelSelector; template?: { metadata?: { labels?: Dictionary } } };
+}
+
+interface Pod extends ApiObject {
+  spec: { nodeName?: string; containers: { name: string }[]; initContainers?: { name: string }[] };
+  status?: {
+    phase?: string;
+    conditions?: Condition[];
+    containerStatuses?: { restartCount?: number; state?: { waiting?: { reason?: string } } }[];
+  };
+}
+
+interface Difference {
+  path: string;
+  desired?: unknown;
+  upstream?: unknown;
+  synced?: unknown;
+  reason?: string;
+}
+
+interface ConflictChoice {
+  path: string;
+  keep: "Desired" | "Upstream";
+  desired?: unknown;
+  upstream?: unknown;
+  time: string;
+}
+
+interface Operation {
+  request?: unknown;
+  outcome?: string;
+  started?: string;
+  failure?: string;
+  retryAfter?: string;
+}
+
+type Config = Record<string, unknown>;
+
+interface HostedCluster extends ApiObject {
+  spec: { aksConfig?: Config; eksConfig?: Config; gkeConfig?: Config; conflictPolicy?: string };
+  status?: {
+    phase?: string;
+    conditions?: Condition[];
+    effectiveSpec?: Config;
+    managedFields?: string[];
+    conflicts?: Difference[];
+    drift?: Difference[];
+    heldOperations?: { id: string; path: string; risk?: string; effect?: string; reason?: string; confirmed?: boolean }[];
+    operation?: Operation;
+    failedOperations?: Operation[];
+    lastRefreshTime?: string;
+    lastResolveRequest?: string;
+  };
+}
+
+interface Target {
+  name: string;
+  replicas?: number;
+}
+
+interface SimulatedWorkload {
+  resource: Reference;
+  before?: Target[];
+  after?: Target[];
+  unplacedReplicas?: number;
+  unplacedRequests?: Dictionary;
+  reason?: string;
+  message?: string;
+}
+
+interface Simulation {
+  status?: { partial?: boolean; workloads?: SimulatedWorkload[]; clusters?: { name: string; lost?: boolean; shortfall?: Dictionary }[] };
+}

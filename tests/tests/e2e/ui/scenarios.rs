@@ -1,0 +1,127 @@
+//! What each browser script needs around it.
+
+use evenkeel_tests::{
+    fleet::objects,
+    harness::{
+        ControlPlane, Folder, Target, Timings, free_port,
+        process::{Process, program},
+    },
+};
+use serde_json::json;
+
+use super::{run, script};
+use crate::e2e::{delivery::fixture::Fleet, proxy::oidc::Provider};
+
+async fn no_requests(request: &str) {
+    unreachable!("{request}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_workload_is_followed_from_its_rollout_to_the_loss_of_a_cluster() {
+    let mut fleet = Fleet::with_flags(2, &["--failover", "--failover-toleration=1h"]).await;
+    let mut command = script("workload.js", &fleet.control_plane);
+    command.env("NS", &fleet.members[0].namespace);
+    run(&mut command, async |_| fleet.agents[1].kill()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_is_added_drained_and_shown_as_stale_without_a_connection() {
+    let member = Target::real("m1", 0).await;
+    let mut control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
+    let mut command = script("cluster.js", &control_plane);
+    command.env("MEMBER_KUBECONFIG", &member.admin_kubeconfig);
+    run(&mut command, async |request| match request {
+        "restart" => control_plane.restart().await,
+        signal => control_plane.process().signal(signal),
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn conflicts_are_resolved_and_a_held_operation_is_confirmed() {
+    let (folder, address) = (Folder::new(), format!("127.0.0.1:{}", free_port()));
+    let mut cloud = std::process::Command::new(program("simulate"));
+    cloud.args([
+        "cloud",
+        "serve",
+        "--cluster-takes=1s",
+        "--pool-takes=1s",
+        "--listen",
+        &address,
+    ]);
+    let _cloud = Process::start("cloud", &mut cloud, &folder.path().join("cloud.log")).unwrap();
+    let variables = evenkeel_tests::cloud::variables(address.parse().unwrap());
+    let control_plane = ControlPlane::start_with_env(
+        variables,
+        Timings::DEFAULT,
+        &["--hosted-refresh-interval=1s"],
+    )
+    .await;
+    run(
+        script("hosted.js", &control_plane).env("CLOUD", format!("http://{address}")),
+        no_requests,
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn people_sign_in_with_openid_connect() {
+    let provider = Provider::new();
+    let _running = provider.start();
+    let flags = [
+        &format!(
+            "--authentication-config={}",
+            provider.configure("").display()
+        ),
+        "--ui-oidc-client-id=fleet",
+        &format!(
+            "--ui-oidc-client-secret-file={}",
+            provider.folder.write("secret", "secret\n").display()
+        ),
+    ];
+    // This login also creates the user at the provider.
+    provider.login("fleet", "shop").await;
+    let control_plane = ControlPlane::start_with(Timings::DEFAULT, &flags).await;
+    run(
+        script("oidc.js", &control_plane).env("ISSUER", &provider.issuer),
+        no_requests,
+    )
+    .await;
+}
+
+/// `EVENKEEL_UI_CLUSTERS` sets the size of the fleet.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_fleet_is_shown_before_it_is_loaded() {
+    let size: usize =
+        std::env::var("EVENKEEL_UI_CLUSTERS").map_or(600, |size| size.parse().unwrap());
+    let hour = std::time::Duration::from_hours(1);
+    let timings = Timings {
+        monitor_grace: hour,
+        startup_grace: hour,
+        ..Timings::DEFAULT
+    };
+    let control_plane = ControlPlane::start_with(timings, &[]).await;
+    let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
+    for index in 0..size {
+        let name = format!("c{index:05}");
+        let ready = json!({"type": "Ready", "status": if index == size - 1 { "False" } else { "True" }, "reason": "Probed", "message": "",
+            "lastTransitionTime": "2026-01-01T00:00:00Z"});
+        let status = json!({"status": {"conditions": [ready], "kubernetesVersion": "v1.35.0",
+            "apiEnablements": [{"groupVersion": "v1", "resources": [{"name": "configmaps", "kind": "ConfigMap"}]}],
+            "resourceSummary": {"allocatable": {"cpu": "64", "memory": "256Gi"}, "allocated": {"cpu": "12500m", "memory": "31Gi"}}}});
+        connection
+            .post(objects::CLUSTERS, &objects::cluster(&name, index))
+            .await
+            .unwrap();
+        let response = connection
+            .patch(&format!("{}/{name}/status", objects::CLUSTERS), &status)
+            .await
+            .unwrap();
+        assert!(response.code.is_success(), "{}", response.text());
+    }
+    run(
+        script("large.js", &control_plane).env("CLUSTERS", size.to_string()),
+        no_requests,
+    )
+    .await;
+}
