@@ -76,13 +76,14 @@ export function find(path) {
   return call(path).catch((/** @type {ApiError} */ error) => (error.code === 404 ? undefined : Promise.reject(error)));
 }
 
-/** Returns whether the control plane answers, and reads its clock. */
-export async function isReachable() {
-  const response = await send("/livez", { isAnonymous: true, signal: AbortSignal.timeout(5000) }).catch(ApiError.from);
-  if (response instanceof ApiError) return response.code !== 0 && response.code < 500;
+/** Returns whether the control plane answers and follows its store, and reads its clock. */
+export async function probeServer() {
+  const options = { isAnonymous: true, signal: AbortSignal.timeout(5000) };
+  const response = await send("/readyz?exclude=controllers&exclude=certificate", options).catch(ApiError.from);
+  if (response instanceof ApiError) return response.code === 0 ? "unreachable" : response.code >= 500 ? "unready" : "ready";
   const offset = Date.parse(response.headers.get("Date") ?? "") + 500 - Date.now();
   clockOffset = Math.abs(offset) > 2000 ? offset : 0;
-  return true;
+  return "ready";
 }
 
 /** Returns the texts of a response's Warning headers. @param {Response} response */

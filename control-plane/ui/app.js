@@ -1,6 +1,6 @@
 // The frame around the pages: sign-in, navigation, and the state of the connection.
 
-import { ApiError, apiEvents, call, isReachable, sleep, token } from "./api.js";
+import { ApiError, apiEvents, call, probeServer, sleep, token } from "./api.js";
 import { h, patch } from "./dom.js";
 import { Page } from "./page.js";
 import { addClusterPage, CREATE_TOKENS } from "./pages/add-cluster.js";
@@ -56,9 +56,19 @@ function render() {
   patch(root, [
     header(),
     h("div.banner", { role: "alert" }, isStale && notice("warn", "Disconnected. This page may be out of date, and reconnects by itself.")),
-    h("main", { key: location.hash, tabindex: "-1", "data-stale": isStale }, view()),
+    h("main", { key: location.hash, tabindex: "-1", "data-stale": isStale }, contentOf(view)),
     h("div.outcome", { role: "status" }, outcome),
   ]);
+}
+
+/** A view that fails must not leave its last state on the screen. @param {View} view */
+function contentOf(view) {
+  try {
+    return view();
+  } catch (error) {
+    reportError(error);
+    return notice("bad", `This page failed to render: ${error}`);
+  }
 }
 
 function header() {
@@ -135,8 +145,9 @@ function navigateAfter(failure) {
 async function probe() {
   for (;;) {
     if (!document.hidden) {
-      isConnected = await isReachable();
-      if (!isConnected) current.page?.restartWatches();
+      const state = await probeServer();
+      isConnected = state === "ready";
+      if (state === "unreachable") current.page?.restartWatches();
       update();
     }
     await sleep(PROBE_MILLISECONDS);

@@ -34,9 +34,9 @@ export class Page {
     this.#lifetime.abort();
   }
 
-  /** Whether the page shows objects that may be out of date. */
+  /** Whether the page shows objects that may be out of date. A 503 comes from a member, and concerns only its section. */
   get isStale() {
-    return [...this.#watches.values()].some((live) => live.isStale);
+    return [...this.#watches.values()].some((live) => live.isStale && live.error?.code !== 503);
   }
 
   restartWatches() {

@@ -9,6 +9,7 @@ interface ApiObject {
     namespace?: string;
     uid?: string;
     resourceVersion: string;
+    generation?: number;
     creationTimestamp?: string;
     deletionTimestamp?: string;
     labels?: Dictionary;
@@ -192,6 +193,7 @@ interface HostedCluster extends ApiObject {
     heldOperations?: { id: string; path: string; risk?: string; effect?: string; reason?: string; confirmed?: boolean }[];
     operation?: Operation;
     failedOperations?: Operation[];
+    observedGeneration?: number;
     lastRefreshTime?: string;
     lastResolveRequest?: string;
   };

@@ -122,7 +122,12 @@ export function pending(error, what) {
 export function loaded(live, what, empty, view) {
   const { items } = live;
   if (items.length === 0 && (live.error || !live.isLoaded)) return pending(live.error, what);
-  return [live.warnings.map((warning) => notice("warn", warning)), items.length > 0 ? view(items) : muted(empty)];
+  return [
+    live.error && live.error.code !== 0 && notice("warn", `This may be out of date: ${live.error.message}`),
+    live.warnings.map((warning) => notice("warn", warning)),
+    !live.isLoaded && pending(undefined, `more of ${what}`),
+    items.length > 0 ? view(items) : muted(empty),
+  ];
 }
 
 /** @param {Page} page @param {Condition[]} [conditions] */

@@ -66,6 +66,18 @@ await scenario(async (open) => {
   assert.equal(await pools(), "workers extra");
   await clickUntil("Confirm: nodePools[extra]", pools, "workers");
 
+  // Keeping the removal of a pool that the console has changed deletes nodes, so it takes a second step.
+  await kubectl(["patch", "hostedcluster", "lisbon", "--type=json", "-p", '[{"op":"add","path":"/spec/gkeConfig/nodePools/-","value":{"name":"batch","initialNodeCount":1}}]']);
+  await eventually(pools, "workers batch");
+  await sees(page, "In sync");
+  await cloud("edit", "lisbon", "/initialNodeCount", "5", "--pool=batch", "--takes=1h");
+  await kubectl(["patch", "hostedcluster", "lisbon", "--type=json", "-p", '[{"op":"remove","path":"/spec/gkeConfig/nodePools/1"}]']);
+  await cloud("finish", "lisbon");
+  await page.getByText("Keep mine…").click();
+  await sees(differences, "This deletes nodePools[batch] in the cloud");
+  await check(page, "hosted-pool");
+  await clickUntil("Take cloud's: nodePools[batch]", () => field(".spec.gkeConfig.nodePools[1].initialNodeCount"), "5");
+
   // An imported cluster manages only the fields that its spec has.
   await apply({ ...file, metadata: { name: "observed" }, spec: { gkeConfig: { clusterName: "lisbon", projectID: "demo", region: "europe-west1", imported: true } } });
   await go(page, "hosted", "observed");

@@ -35,8 +35,9 @@ struct Grant {
     user: String,
     groups: Vec<String>,
     expires: Timestamp,
-    /// The revision of the revocation list. Any later revocation ends the grant, because it may concern the credential behind it.
-    revocations: u64,
+    created: Timestamp,
+    /// The client certificate that asked for the link, in base64. The grant is valid no longer than it is.
+    certificate: String,
 }
 
 #[derive(Deserialize)]
@@ -48,6 +49,7 @@ struct Stored {
 pub struct Sessions {
     pub store: Store,
     pub index: Arc<ClusterIndex>,
+    pub certificates: Arc<dyn Authenticator>,
 }
 
 fn resource() -> Resource {
@@ -91,15 +93,20 @@ fn creation(prefix: &str, grant: &Grant) -> Result<(String, Write), StatusError>
 }
 
 impl Sessions {
-    fn revocations(&self) -> Option<u64> {
-        let (revision, _) = self.index.removals().revocations().read().ok()?;
-        Some(revision.0)
-    }
-
     fn valid_grant(&self, object: &Object) -> Option<Grant> {
         let Stored { grant } = serde_json::from_slice(&object.json).ok()?;
-        (grant.expires > clock::now() && Some(grant.revocations) == self.revocations())
-            .then_some(grant)
+        let requester = Credentials {
+            certificate: Some(&BASE64_URL_SAFE_NO_PAD.decode(&grant.certificate).ok()?),
+            bearer: None,
+            audiences: &[],
+        };
+        self.certificates.authenticate(&requester).ok()??;
+        let revoked = self.index.removals().revocations().current();
+        let is_revoked = revoked
+            .users
+            .get(&grant.user)
+            .is_some_and(|before| grant.created < *before);
+        (!is_revoked && grant.expires > clock::now()).then_some(grant)
     }
 
     fn find(&self, prefix: &str, secret: &str) -> Option<(Arc<Object>, Grant)> {
@@ -114,13 +121,15 @@ impl Sessions {
         user: String,
         groups: Vec<String>,
         lifetime: Duration,
+        certificate: &[u8],
     ) -> Result<String, StatusError> {
         self.prune(&user).await;
         let grant = Grant {
             user,
             groups,
             expires: clock::now() + lifetime,
-            revocations: self.revocations().unwrap_or_default(),
+            created: clock::now(),
+            certificate: BASE64_URL_SAFE_NO_PAD.encode(certificate),
         };
         let (code, write) = creation(LINK_PREFIX, &grant)?;
         self.store.commit(vec![write]).await.map_err(internal)?;

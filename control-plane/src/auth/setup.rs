@@ -71,12 +71,13 @@ impl AuthChains {
             })
         };
         let keys = Keys::new(store.clone());
+        let certificates: Arc<dyn Authenticator> = Arc::new(ClientCertAuthenticator::new(
+            Arc::clone(clock),
+            Arc::clone(&fleet),
+            Arc::clone(pki),
+        ));
         let built_in: [Arc<dyn Authenticator>; 3] = [
-            Arc::new(ClientCertAuthenticator::new(
-                Arc::clone(clock),
-                Arc::clone(&fleet),
-                Arc::clone(pki),
-            )) as _,
+            Arc::clone(&certificates),
             Arc::new(ServiceAccountAuthenticator::new(
                 store.clone(),
                 keys.clone(),
@@ -88,6 +89,7 @@ impl AuthChains {
             Arc::new(Sessions {
                 store: store.clone(),
                 index: Arc::clone(&fleet),
+                certificates: Arc::clone(&certificates),
             })
         });
         let authenticators: Arc<[Arc<dyn Authenticator>]> = oidc

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use evenkeel_api::{
     auth::{MASTERS, UserInfo},
+    server::ClientCertificate,
     status::StatusError,
 };
-use http::{HeaderMap, header};
+use http::{StatusCode, header, request::Parts};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -31,23 +32,27 @@ pub struct LinkOrder {
 pub(super) async fn create(
     sessions: &Sessions,
     caller: &UserInfo,
-    headers: &HeaderMap,
+    request: &Parts,
     order: LinkOrder,
 ) -> Result<Value, StatusError> {
+    // A session ends with the certificate that asked for it. No other credential could be checked again later.
+    let is_own = !request.headers.contains_key(header::AUTHORIZATION)
+        && !request.headers.contains_key("impersonate-user");
+    let is_person = !caller.name.starts_with("system:") || caller.is_in(MASTERS);
+    let Some(ClientCertificate(certificate)) =
+        request.extensions.get().filter(|_| is_own && is_person)
+    else {
+        return Err(StatusError::new(
+            StatusCode::FORBIDDEN,
+            "Forbidden",
+            "a link can only be created with a person's client certificate",
+        ));
+    };
     let (user, groups) = if let Some(user) = order.user {
         require_masters(caller, "create a link for another user")?;
         check_names(&user, &order.groups)?;
         (user, order.groups)
     } else {
-        // Only a certificate is revoked through the list that also ends sessions. A session must not outlive any other credential.
-        let is_certificate = !headers.contains_key(header::AUTHORIZATION)
-            && !headers.contains_key("impersonate-user");
-        if !is_certificate || (caller.name.starts_with("system:") && !caller.is_in(MASTERS)) {
-            require_masters(
-                caller,
-                "create a link without a person's client certificate",
-            )?;
-        }
         (caller.name.clone(), caller.groups.clone())
     };
     let lifetime = Duration::from_secs(order.seconds);
@@ -61,5 +66,5 @@ pub(super) async fn create(
         by = caller.name,
         "web UI link issued"
     );
-    Ok(json!({"code": sessions.create_link(user, groups, lifetime).await?}))
+    Ok(json!({"code": sessions.create_link(user, groups, lifetime, certificate).await?}))
 }

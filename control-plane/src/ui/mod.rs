@@ -110,13 +110,7 @@ impl Ui {
                 Ok(json!({}))
             }
             ("POST", "links", _) => {
-                links::create(
-                    &self.sessions,
-                    user,
-                    &request.headers,
-                    decode(request, body)?,
-                )
-                .await
+                links::create(&self.sessions, user, request, decode(request, body)?).await
             }
             ("POST", "join", _) => {
                 join::render(&self.store, &self.agent_image, &decode(request, body)?)

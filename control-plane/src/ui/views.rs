@@ -7,6 +7,7 @@ use evenkeel_api::{
     schema::TypeRef,
     server::{TableSourceFn, ViewFn},
 };
+use evenkeel_shared::well_known::FULLY_APPLIED;
 use serde_json::{Value, json};
 
 const COMMON: &str = "/apiVersion /kind /metadata/name /metadata/namespace /metadata/resourceVersion /metadata/deletionTimestamp";
@@ -18,7 +19,8 @@ const CLUSTER_DETAIL: &str =
     "/status/resourceSummary/allocatable/pods /status/resourceSummary/allocated/pods";
 const BINDING: &str = "/spec/resource /spec/replicas /status/conditions /summary";
 const BINDING_DETAIL: &str = "/status/aggregatedStatus";
-const HOSTED: &str = "/spec/aksConfig/resourceLocation /spec/eksConfig/region /spec/gkeConfig/region /spec/gkeConfig/zone /status/phase \
+const HOSTED: &str = "/metadata/generation /status/observedGeneration \
+    /spec/aksConfig/resourceLocation /spec/eksConfig/region /spec/gkeConfig/region /spec/gkeConfig/zone /status/phase \
     /status/conditions /status/conflicts /status/heldOperations /status/lastRefreshTime";
 
 #[derive(Clone, Copy)]
@@ -62,7 +64,15 @@ fn binding_summary(binding: &Value, cluster: &str) -> Value {
         .clone()
         .filter(is_target)
         .filter(|report| report["health"] == "Healthy");
-    let mut summary = json!({"clusters": targets.len(), "healthy": healthy.count()});
+    // A Job can have clusters that get no Work. Nothing is missing there if the binding is fully applied.
+    let is_applied = items(&binding["status"]["conditions"])
+        .any(|condition| condition["type"] == FULLY_APPLIED && condition["status"] == "True");
+    let total = if is_applied {
+        reports.clone().filter(is_target).count()
+    } else {
+        targets.len()
+    };
+    let mut summary = json!({"clusters": total, "healthy": healthy.count()});
     let is_leaving =
         items(&spec["gracefulEvictionTasks"]).any(|task| task["fromCluster"] == cluster);
     if is_leaving || targets.contains(cluster) {
@@ -157,4 +167,23 @@ pub fn of(unstored: TableSourceFn) -> ViewFn {
             cluster: query.text("cluster").to_owned(),
         }))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_without_a_report_counts_unless_the_binding_is_fully_applied() {
+        for (status, clusters) in [("False", 2), ("True", 1)] {
+            let binding = json!({"spec": {"clusters": [{"name": "a", "replicas": 1}, {"name": "idle"}], "gracefulEvictionTasks": [{"fromCluster": "old"}]},
+                "status": {"conditions": [{"type": "FullyApplied", "status": status}],
+                    "aggregatedStatus": [{"clusterName": "a", "health": "Healthy"}, {"clusterName": "old", "health": "Healthy"}]}});
+            let leaving = json!({"replicas": 0, "health": "Healthy", "isLeaving": true});
+            assert_eq!(
+                binding_summary(&binding, "old"),
+                json!({"clusters": clusters, "healthy": 1, "inCluster": leaving})
+            );
+        }
+    }
 }

@@ -40,7 +40,7 @@ function workloadSection(page, cluster) {
   const empty = "No namespaced object is placed in this cluster.";
   const view = (/** @type {BindingSummary[]} */ all) => {
     const bindings = all.filter((binding) => binding.summary.inCluster).sort(byName);
-    if (bindings.length === 0) return muted(empty);
+    if (bindings.length === 0) return live.isLoaded && muted(empty);
     return table(page, "Workloads", bindings, keyOf, {
       Name: (binding) => workloadLink(binding),
       Namespace: (binding) => binding.metadata.namespace,

@@ -36,23 +36,25 @@ function openChoices({ metadata, status }) {
   }
 }
 
-/** @param {Page} page @param {HostedCluster} hosted @param {Difference} conflict */
-function choiceButtons(page, hosted, { path, desired, upstream, reason = "" }) {
+/** @param {Page} page @param {HostedCluster} hosted @param {Difference} difference @param {boolean} isConflict */
+function resolution(page, hosted, { path, desired, upstream, reason = "" }, isConflict) {
   const choices = openChoices(hosted);
-  const isAbout = (/** @type {ConflictChoice} */ choice) => JSON.stringify([choice.path, choice.desired, choice.upstream]) === JSON.stringify([path, desired, upstream]);
-  const chosen = choices.find(isAbout);
-  if (chosen && (EITHER_SIDE.test(reason) || ONLY_UPSTREAM.test(reason))) return badge("neutral", chosen.keep === "Desired" ? "Keeping mine…" : "Taking cloud's…");
-  if (!mayEdit(page, hosted)) return undefined;
-  const choose = (/** @type {string} */ text, /** @type {ConflictChoice["keep"]} */ keep, /** @type {string} */ success) => {
-    const all = () => [...choices.filter((choice) => choice.path !== path), { path, keep, desired, upstream, time: new Date().toISOString() }];
-    return button(page, text, () => annotate(page, hosted, { [RESOLVE]: JSON.stringify(all()) }, success), { label: `${text}: ${path}` });
-  };
+  const chosen = choices.find((choice) => JSON.stringify([choice.path, choice.desired, choice.upstream]) === JSON.stringify([path, desired, upstream]));
   const canAdopt = EITHER_SIDE.test(reason) || (ONLY_UPSTREAM.test(reason) && upstream !== undefined);
-  return h(
-    "div.actions",
-    EITHER_SIDE.test(reason) && choose("Keep mine", "Desired", `The spec's value of ${path} will be sent to the cloud.`),
-    canAdopt ? choose("Take cloud's", "Upstream", `The cloud's value of ${path} will be written to the spec.`) : muted("Edit the spec to resolve this."),
-  );
+  const choose = (/** @type {string} */ text, /** @type {ConflictChoice["keep"]} */ keep, /** @type {string} */ success, style = "plain") => {
+    const all = () => [...choices.filter((choice) => choice.path !== path), { path, keep, desired, upstream, time: new Date().toISOString() }];
+    return mayEdit(page, hosted) && button(page, text, () => annotate(page, hosted, { [RESOLVE]: JSON.stringify(all()) }, success), { label: `${text}: ${path}`, style });
+  };
+  const take = choose("Take cloud's", "Upstream", `The cloud's value of ${path} will be written to the spec.`);
+  if (chosen?.keep === "Upstream" && (canAdopt || !isConflict)) return badge("neutral", "Taking cloud's…");
+  // A choice whose push is held, or has failed, can be taken back.
+  if (!isConflict) return h("div.actions", badge("warn", "To be pushed"), chosen && conditionOf(hosted, "Updating")?.status !== "True" && take);
+  if (chosen && EITHER_SIDE.test(reason)) return badge("neutral", "Keeping mine…");
+  if (!mayEdit(page, hosted)) return badge("bad", "In conflict");
+  const keep = reason.startsWith("removed from")
+    ? h("details", h("summary", "Keep mine…"), h("p", `This deletes ${path} in the cloud, with any nodes.`), choose("Delete in the cloud", "Desired", `${path} will be deleted.`, "danger"))
+    : choose("Keep mine", "Desired", `The spec's value of ${path} will be sent to the cloud.`);
+  return h("div.actions", EITHER_SIDE.test(reason) && keep, canAdopt ? take : muted("Edit the spec to resolve this."));
 }
 
 /** @param {Page} page @param {HostedCluster} hosted */
@@ -69,8 +71,7 @@ function differenceSection(page, hosted) {
       "Desired (spec)": (difference) => value(difference.desired),
       "Upstream (in force)": (difference) => value(difference.upstream),
       "Last synced": (difference) => value(difference.synced),
-      Resolution: (difference) =>
-        conflicts.includes(difference) ? (choiceButtons(page, hosted, difference) ?? badge("bad", "In conflict")) : badge("warn", "To be pushed"),
+      Resolution: (difference) => resolution(page, hosted, difference, conflicts.includes(difference)),
     }),
   );
 }

@@ -29,12 +29,12 @@ function podBadge(pod) {
 }
 
 /** @param {LabelSelector} selector */
-function selectorText({ matchLabels, matchExpressions = [] }) {
-  const terms = matchExpressions.map(({ key, operator, values = [] }) => {
+function selectorText({ matchLabels, matchExpressions }) {
+  const terms = (matchExpressions ?? []).map(({ key, operator, values }) => {
     if (operator === "Exists" || operator === "DoesNotExist") return operator === "Exists" ? key : `!${key}`;
-    return `${key} ${operator.toLowerCase()} (${values.join(",")})`;
+    return `${key} ${operator.toLowerCase()} (${values?.join(",")})`;
   });
-  return [...pairs(matchLabels), ...terms].join(",");
+  return [...pairs(matchLabels ?? {}), ...terms].join(",");
 }
 
 /**

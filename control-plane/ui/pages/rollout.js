@@ -39,7 +39,7 @@ export function rolloutSection(page, namespace, name) {
     if (!stage || (members.length === 0 && stage !== currentStage)) return undefined;
     const approval = approvals.find((approval) => approval.stage === stage);
     const isWaiting = stage === currentStage && !approval && message.includes("Waiting for the approval");
-    const hasPassed = phase === "Succeeded" || entered.some(({ name, endTime }) => name === stage && endTime);
+    const hasPassed = phase === "Succeeded" || (stage !== currentStage && entered.some(({ name, endTime }) => name === stage && endTime));
     const state = isWaiting ? badge("warn", "Needs approval") : hasPassed ? badge("good", "Passed") : stateBadge(stage === currentStage ? phase : "Pending");
     const member = (/** @type {(typeof clusters)[number]} */ cluster) =>
       h("li", { key: cluster.name }, cluster.name, h("span.muted", ` · ${cluster.state ?? "Updated"}, revision ${cluster.revision}`), cluster.message && h("small", cluster.message));

@@ -54,10 +54,11 @@ function regionChart(page, clusters) {
   return chart("Regions", regions);
 }
 
-/** @param {import("../page.js").Page} page @param {Explanation} explanation @param {string[]} stale Clusters that are not Ready. */
-export function spreadSection(page, { status: { clusters: placed = [], constraints = [], summary } }, stale) {
+/** @param {import("../page.js").Page} page @param {Explanation} explanation @param {string[]} stale Clusters that are not Ready. @param {string} kind */
+export function spreadSection(page, { status: { clusters: placed = [], constraints = [], summary } }, stale, kind) {
   const clusters = placed.map(({ name, replicas, running }) => ({ value: name, planned: replicas, actual: running, isStale: stale.includes(name) }));
-  if (!clusters.some(({ planned, actual }) => planned || actual)) return section("Placement", h("p", summary));
+  // A Job that has finished lacks no replicas.
+  if (!clusters.some(({ planned, actual }) => actual || (planned && kind !== "Job"))) return section("Placement", h("p", summary));
   const titles = /** @type {Dictionary} */ ({ [REGION]: "Regions", [ZONE]: "Zones" });
   const on = (/** @type {string} */ key) => constraints.find((constraint) => constraint.topologyKey === key);
   const charts = constraints

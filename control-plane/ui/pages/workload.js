@@ -19,7 +19,7 @@ const PROBLEM = "; pods not running: ";
 /** Returns the clusters that are not Ready, so that only their last report is known. @param {Binding} binding */
 function staleClusters(binding) {
   const reports = binding.status?.aggregatedStatus ?? [];
-  return reports.filter((report) => report.appliedMessage?.startsWith("stale:")).map((report) => report.clusterName);
+  return reports.filter((report) => report.appliedMessage?.includes("stale:")).map((report) => report.clusterName);
 }
 
 /** @param {Page} page @param {string} name */
@@ -88,7 +88,7 @@ export function workloadPage(page, scope, name) {
       reason && notice(tone, reason),
       rolloutSection(page, namespace, name),
       loaded(explanations, "the placement", "The scheduler has not explained this placement yet.", () => explanation && [
-        spreadSection(page, explanation, stale),
+        spreadSection(page, explanation, stale, resource.kind),
         healthSection(page, explanation, binding),
         otherClustersSection(page, explanation),
       ]),

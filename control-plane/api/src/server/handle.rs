@@ -369,7 +369,7 @@ where
         authorize_and_audit(server, info)?;
     }
     let _place = acquire_seat(server, priority_level).await?;
-    non_resource::serve(server, parts, &query, &route, body, info).await
+    non_resource::serve(server, peer, parts, &query, &route, body, info).await
 }
 
 /// Counts the request against the limits of its effective user.

@@ -99,6 +99,10 @@ pub trait Download: Send + Sync {
     ) -> BoxFuture<'_, Result<Response<relay::RelayBody>, crate::status::StatusError>>;
 }
 
+/// An extension of a request to a [`NonResourceHandler`]: the client certificate of its connection, in DER.
+#[derive(Clone, Debug)]
+pub struct ClientCertificate(pub Vec<u8>);
+
 /// The handler of a non-resource endpoint. Requests are authorized by path, with the lower-case HTTP method as the verb.
 pub trait NonResourceHandler: Send + Sync {
     /// Handles one authorized request whose body has been read.

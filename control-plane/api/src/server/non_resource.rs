@@ -40,6 +40,7 @@ pub(super) fn page_not_found(server: &Arc<Server>) -> Response<Body> {
 /// Handles a non-resource request that is authorized or goes to a public path.
 pub(super) async fn serve<B>(
     server: &Arc<Server>,
+    peer: &super::peer::Peer,
     parts: &Parts,
     query: &Query,
     route: &Route,
@@ -56,9 +57,13 @@ where
     });
     if let Some((_, route)) = found {
         let bytes = read_body(server, parts, body).await?;
-        let response = route
-            .answer(Arc::clone(&info.user), parts.clone(), bytes)
-            .await;
+        let mut parts = parts.clone();
+        if let Some(der) = &peer.certificate {
+            parts
+                .extensions
+                .insert(super::ClientCertificate(der.clone()));
+        }
+        let response = route.answer(Arc::clone(&info.user), parts, bytes).await;
         return Ok(response.map(|bytes| Body::whole(server, bytes)));
     }
     if let Some((_, download)) = server.downloads.iter().find(|(known, _)| known == path) {

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use evenkeel_shared::hosted::{
-    intent::Side,
-    table::{Field, Form, Use},
-};
+use evenkeel_shared::hosted::table::{Field, Form, Use};
 use serde_json::{Map, Value};
 
 use super::{
@@ -81,17 +78,7 @@ impl Merge<'_> {
             };
             self.outcome.managed.push(path.to_string());
             let describe = |reason| difference(&path, d, u, b, reason);
-            let action = match classify(d == b, u == b, d == u) {
-                // A key that cannot be pushed is reported as a conflict, so a choice may settle it.
-                MergeAction::Push
-                    if field.usage == Use::Fixed
-                        && self.choice(&describe("")) == Some(Side::Upstream) =>
-                {
-                    MergeAction::Conflict
-                }
-                action => action,
-            };
-            let (next, agreed) = match action {
+            let (next, agreed) = match classify(d == b, u == b, d == u) {
                 MergeAction::InStep => (d, b),
                 MergeAction::Agree => (d, self.advance_base(d, b)),
                 MergeAction::Adopt => {

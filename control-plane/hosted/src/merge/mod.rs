@@ -275,19 +275,14 @@ impl Merge<'_> {
         false
     }
 
-    /// Returns the side that the user chose for a difference.
-    fn choice(&self, difference: &Difference) -> Option<Side> {
-        let choice = self
-            .choices
-            .iter()
-            .find(|choice| choice.is_about(difference));
-        choice.map(|choice| choice.keep)
-    }
-
     /// Applies the user's choice or the conflict policy to a leaf that both sides changed, and records the result. `may_push` says whether the
     /// cloud would accept the desired value.
     fn resolve_conflict(&mut self, difference: Difference, may_push: bool) -> Resolution {
-        let policy = match self.choice(&difference) {
+        let choice = self
+            .choices
+            .iter()
+            .find(|choice| choice.is_about(&difference));
+        let policy = match choice.map(|choice| choice.keep) {
             Some(Side::Desired) => &ConflictPolicy::PreferDesired,
             Some(Side::Upstream) => &ConflictPolicy::PreferUpstream,
             None => self.input.policy,

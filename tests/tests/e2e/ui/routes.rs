@@ -104,12 +104,34 @@ async fn a_link_works_once_and_its_session_is_audited_until_a_revocation() {
     control_plane.restart().await;
     assert_eq!(user_of(&control_plane, &token).await, "ann");
     let unused = link(&control_plane, &["--user=ann"]);
+    let admin = redeem(&control_plane, &link(&control_plane, &[]))
+        .await
+        .unwrap();
     control_plane.command(&["revoke", "--user=ann"]);
     assert_eq!(user_of(&control_plane, &token).await, "");
     assert_eq!(
         redeem(&control_plane, &unused).await,
         Err(StatusCode::UNAUTHORIZED)
     );
+
+    // A session cannot renew itself, and ends with the certificate that asked for it.
+    assert_eq!(user_of(&control_plane, &admin).await, "evenkeel-admin");
+    assert!(
+        link_as(&with_token(&control_plane, &admin), &[])
+            .unwrap_err()
+            .contains("client certificate")
+    );
+    let kubectl = control_plane.kubectl_with(&with_token(&control_plane, &admin));
+    std::fs::remove_file(control_plane.admin_kubeconfig()).unwrap();
+    eventually("the session ends", ARRIVES, async || {
+        let printed = kubectl.run_with(&["get", "namespaces"], "").await;
+        printed
+            .stderr
+            .contains("must be logged in")
+            .then_some(())
+            .ok_or(printed.stderr)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
