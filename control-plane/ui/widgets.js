@@ -1,7 +1,7 @@
 // The elements that several pages share.
 
 import { h, valueOf } from "./dom.js";
-import { ago, NONE, share } from "./format.js";
+import { ago, count, NONE, share, valueText } from "./format.js";
 
 /** @typedef {import("./dom.js").Child} Child */
 /** @typedef {import("./page.js").Page} Page */
@@ -9,6 +9,7 @@ import { ago, NONE, share } from "./format.js";
 /** Each tone has a shape, so that no state is told by colour alone. */
 const SHAPES = { good: "✓", warn: "!", bad: "✕", neutral: "–" };
 const ROWS_PER_STEP = 100;
+const MAX_VALUE_LINES = 6;
 
 /** @param {string[]} parts */
 export function address(parts) {
@@ -58,6 +59,13 @@ export function facts(entries) {
 /** @param {string[]} texts */
 export function chips(texts) {
   return texts.length > 0 && h("ul.chips", texts.map((text) => h("li", text)));
+}
+
+/** Shows a value of a provider config. A long one, such as a node pool, is folded. @param {unknown} value */
+export function valueView(value) {
+  const text = valueText(value);
+  if (typeof value !== "object" || !value || text.split("\n").length <= MAX_VALUE_LINES) return h("code", text);
+  return h("details", h("summary", count(Object.keys(value).length, Array.isArray(value) ? "item" : "field")), h("code", text));
 }
 
 /** A button for a write. It keeps the focus while it waits. @param {Page} page @param {string} text @param {() => unknown} onclick @param {{label?: string, style?: string}} [options] */

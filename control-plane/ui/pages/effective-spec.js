@@ -1,8 +1,7 @@
 // A hosted cluster's effective spec, with each field marked as managed or not.
 
 import { h } from "../dom.js";
-import { valueText } from "../format.js";
-import { badge, muted, section, table } from "../widgets.js";
+import { badge, muted, section, table, valueView } from "../widgets.js";
 import { cloudOf } from "./hosted-list.js";
 
 /** The fields that name an item of a list, such as a node pool. */
@@ -49,7 +48,7 @@ export function effectiveSpecSection(page, hosted) {
     muted("A managed field is in the spec, and is kept in sync. The others show what the cloud reports."),
     table(page, "Effective spec", leaves(effectiveSpec, "", managed), ([path]) => path, {
       Field: ([path]) => h("code", path),
-      Value: ([, value]) => h("code", valueText(value)),
+      Value: ([, value]) => valueView(value),
       Management: ([path]) => mark(path),
     }),
   );

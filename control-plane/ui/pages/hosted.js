@@ -3,7 +3,7 @@
 import { HOSTED_API, patchShown, pathOf } from "../api.js";
 import { h } from "../dom.js";
 import { ago, conditionOf, valueText } from "../format.js";
-import { badge, button, conditionTable, heading, loaded, muted, notice, section, table } from "../widgets.js";
+import { badge, button, conditionTable, heading, loaded, muted, notice, section, table, valueView } from "../widgets.js";
 import { effectiveSpecSection } from "./effective-spec.js";
 import { eventSection } from "./events.js";
 import { cloudOf, HOSTED_CLUSTERS, syncState } from "./hosted-list.js";
@@ -48,7 +48,7 @@ function resolution(page, hosted, { path, desired, upstream, reason = "" }, isCo
   const take = choose("Take cloud's", "Upstream", `The cloud's value of ${path} will be written to the spec.`);
   if (chosen?.keep === "Upstream" && (canAdopt || !isConflict)) return badge("neutral", "Taking cloud's…");
   // A choice whose push is held, or has failed, can be taken back.
-  if (!isConflict) return h("div.actions", badge("warn", "To be pushed"), chosen && conditionOf(hosted, "Updating")?.status !== "True" && take);
+  if (!isConflict) return h("div.actions", badge("warn", reason.startsWith("held") ? "Held" : "To be pushed"), chosen && conditionOf(hosted, "Updating")?.status !== "True" && take);
   if (chosen && EITHER_SIDE.test(reason)) return badge("neutral", "Keeping mine…");
   if (!mayEdit(page, hosted)) return badge("bad", "In conflict");
   const keep = reason.startsWith("removed from")
@@ -61,16 +61,15 @@ function resolution(page, hosted, { path, desired, upstream, reason = "" }, isCo
 function differenceSection(page, hosted) {
   const { conflicts = [], drift = [] } = hosted.status ?? {};
   if (conflicts.length + drift.length === 0) return undefined;
-  const value = (/** @type {unknown} */ shown) => h("code", valueText(shown));
   // A row whose values change is replaced, so that a click meant for the earlier values is lost.
   const keyOf = (/** @type {Difference} */ difference) => JSON.stringify(difference);
   return section(
     "Where the spec and the cloud differ",
     table(page, "Differences", [...conflicts, ...drift], keyOf, {
       Field: ({ path, reason }) => [h("code", path), h("small", reason)],
-      "Desired (spec)": (difference) => value(difference.desired),
-      "Upstream (in force)": (difference) => value(difference.upstream),
-      "Last synced": (difference) => value(difference.synced),
+      "Desired (spec)": (difference) => valueView(difference.desired),
+      "Upstream (in force)": (difference) => valueView(difference.upstream),
+      "Last synced": (difference) => valueView(difference.synced),
       Resolution: (difference) => resolution(page, hosted, difference, conflicts.includes(difference)),
     }),
   );
@@ -128,8 +127,8 @@ export function hostedPage(page, name) {
     return [
       heading(name, [badge(tone, text), about.filter(Boolean).join(" · ")]),
       reason && notice(tone, reason),
-      differenceSection(page, hosted),
       heldSection(page, hosted),
+      differenceSection(page, hosted),
       operationSection(hosted),
       effectiveSpecSection(page, hosted),
       section("Conditions", conditionTable(page, hosted.status?.conditions)),

@@ -63,7 +63,7 @@ function otherClustersSection(page, { status: { others = [], tried = [] } }) {
     Reason: (group) => group.reason,
   });
   const terms = tried.map((term) => muted(`The affinity ${term.name} was tried first: ${term.reason}`));
-  return section("Why not the other clusters", others.length > 0 ? groups : muted("There are no other clusters."), terms);
+  return others.length + tried.length > 0 && section("Why not the other clusters", others.length > 0 && groups, terms);
 }
 
 /** @param {Page} page @param {string} scope @param {string} name The name of the binding. @returns {import("../page.js").View} */
