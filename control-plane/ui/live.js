@@ -74,8 +74,9 @@ export class Live {
         }
       } catch (thrown) {
         const error = ApiError.from(thrown);
-        // 410 only means that the watch has fallen too far behind.
-        if (error.code !== 410 && !this.#attempt.signal.aborted) this.error = error;
+        // A restart is no failure, and 410 only means that the watch has fallen too far behind.
+        if (error.code === 410 || this.#attempt.signal.aborted) delay = 500;
+        else this.error = error;
         this.#changed();
         await sleep(error.code === 403 ? 4 * MAX_RETRY_MILLISECONDS : delay, this.signal);
       }
