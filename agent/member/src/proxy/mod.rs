@@ -127,3 +127,41 @@ impl MemberProxy {
         .await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        convert::Infallible,
+        sync::atomic::{AtomicUsize, Ordering},
+    };
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn request_bodies_wait_for_their_share_of_memory() {
+        let arrived = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&arrived);
+        let member = tower::service_fn(move |_: Request<kube::client::Body>| {
+            counted.fetch_add(1, Ordering::Relaxed);
+            async {
+                tokio::time::sleep(Duration::from_secs(2)).await;
+                Ok::<_, Infallible>(Response::new(kube::client::Body::empty()))
+            }
+        });
+        let proxy = MemberProxy::new("m1", kube::Client::new(member, "default"));
+        let post = || {
+            proxy.forward(
+                Request::post("/api/v1/configmaps")
+                    .body(stream::whole(vec![0; 3 << 20]))
+                    .unwrap(),
+            )
+        };
+        let (responses, at_first) =
+            tokio::join!(futures::future::join_all((0..5).map(|_| post())), async {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                arrived.load(Ordering::Relaxed)
+            });
+        assert_eq!(at_first, 2);
+        assert!(responses.iter().all(|response| response.status() == 200));
+    }
+}

@@ -128,3 +128,40 @@ async fn a_cluster_that_does_not_answer_is_named_in_a_warning() {
         .sees("--context=fleet get pods", "(ServiceUnavailable)")
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resumed_watch_misses_no_deletion() {
+    let fleet = Fleet::start(1).await;
+    fleet.run_web("m1").await;
+    // The StatefulSet keeps the cluster among those that are asked.
+    fleet
+        .hub
+        .apply(&workload("StatefulSet", "db", "serviceName: db,", APP))
+        .await;
+    let admin = fleet.person("");
+    admin.sees("--context=fleet get pod db-0", "Running").await;
+    let pods = format!(
+        "get --raw /apis/search.karmada.io/v1alpha1/proxying/karmada/proxy/api/v1/namespaces/{}/pods",
+        fleet.members[0].namespace
+    );
+    for (deleted, expected) in [
+        ("pod db-0", ["\"DELETED\"", "db-0"]),
+        // Without its workload, nothing shows that the client knew a pod. The client must list again.
+        ("deployment web", ["\"ERROR\"", "Expired"]),
+    ] {
+        let list: serde_json::Value = serde_json::from_str(&admin.ok(&pods).await).unwrap();
+        let version = list["metadata"]["resourceVersion"].as_str().unwrap();
+        admin
+            .ok(&format!("--context=fleet delete {deleted} --wait=false"))
+            .await;
+        if deleted == "deployment web" {
+            admin
+                .sees("--context=m1 get pods -l app=web", "No resources found")
+                .await;
+        }
+        admin
+            .start(&format!("{pods}?watch=true&resourceVersion={version}"))
+            .line_with(&expected)
+            .await;
+    }
+}

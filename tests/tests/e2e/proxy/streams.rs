@@ -1,5 +1,7 @@
 //! kubectl's streams through the proxy.
 
+use std::time::Duration;
+
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -124,4 +126,28 @@ async fn kubectl_works_in_a_push_mode_member() {
     let admin = fleet.person("--cluster=pushed");
     use_streams(&admin, "pushed", &fleet.control_plane.folder).await;
     assert_contains(&admin.ok("--context=fleet get pods").await, " pushed ");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stalled_upgrade_ends_with_its_permission() {
+    let fleet = Fleet::start(1).await;
+    fleet.run_web("m1").await;
+    fleet.hub.grant("ann", "edit").await;
+    let ann = fleet.person("--user=ann");
+    ann.sees("--context=fleet get pods", "Running").await;
+    let mut forwarding =
+        ann.start("--context=fleet port-forward --address=127.0.0.1 deploy/web :80");
+    let line = forwarding.line_with(&["Forwarding from"]).await;
+    let mut socket = tokio::net::TcpStream::connect(line.split(' ').nth(2).unwrap())
+        .await
+        .unwrap();
+    // The port sends everything back and nothing is read, so the buffers of both directions fill up.
+    let bytes = vec![0; 1 << 16];
+    while let Ok(written) = tokio::time::timeout(Duration::from_secs(2), socket.write(&bytes)).await
+    {
+        written.unwrap();
+    }
+    wait_for_metric(&fleet.control_plane, "evenkeel_proxy_streams", 1).await;
+    fleet.hub.run("delete rolebindings --all").await;
+    wait_for_metric(&fleet.control_plane, "evenkeel_proxy_streams", 0).await;
 }
