@@ -16,11 +16,11 @@ use tracing_subscriber::EnvFilter;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The settings of jemalloc: one arena that returns freed pages within a second, so that memory drops after a list of all pods.
-/// Blocks of 64 KiB and more are returned at once. That is above the buffers of a proxied stream, which are freed all the time.
+/// Blocks of 1 MiB and more are returned at once. That is above the buffers of a proxied stream, which are freed all the time.
 #[expect(unsafe_code, reason = "jemalloc reads its settings from this symbol")]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 static ALLOCATOR_SETTINGS: &u8 =
-    &c"narenas:1,oversize_threshold:65536,dirty_decay_ms:1000,muzzy_decay_ms:0,lg_tcache_max:13"
+    &c"narenas:1,oversize_threshold:1048576,dirty_decay_ms:1000,muzzy_decay_ms:0,lg_tcache_max:13"
         .to_bytes_with_nul()[0];
 
 fn main() -> ExitCode {

@@ -24,7 +24,7 @@ use crate::{CONTROL_PLANE_TIMEOUT, annotations::annotation, transport::Channel};
 const MAX_TUNNELS: usize = 16;
 /// What is buffered for one stream, towards the member and towards the control plane.
 const STREAM_WINDOW: u32 = 128 << 10;
-const SEND_BUFFER: usize = 64 << 10;
+const SEND_BUFFER: usize = 128 << 10;
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Answers the control plane's calls until the task is aborted, which closes all tunnels.

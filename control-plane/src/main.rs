@@ -19,6 +19,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// The settings of jemalloc. With its defaults, a control plane with thousands of agents needs a third more memory.
 ///
 /// - Blocks of 16 KiB and more, such as a connection's write buffer, bypass the thread caches and are returned when freed.
+///   The proxy's `bulk.rs` suspends that during a bulk stream.
 /// - The pages of smaller blocks are kept for a second, because faulting them in again was half the cost of a list request.
 /// - A thread caches up to 1,000 small blocks of a size, because one write allocates and frees several thousand.
 #[expect(unsafe_code, reason = "jemalloc reads its settings from this symbol")]

@@ -172,7 +172,6 @@ impl Channel {
         } = self.0.connection().await;
         let mut tls = (*credentials.tls).clone();
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
-        tls.max_fragment_size = Some(evenkeel_member::proxy::stream::CHUNK_BYTES + 32);
         let connector = Connector::new(Some(Arc::new(tls)), None)
             .through(self.0.proxy.as_ref())
             .buffered(0, TUNNEL_WRITE_BUFFER);

@@ -8,6 +8,7 @@ mod connector;
 mod endpoints;
 mod http_proxy;
 mod member;
+mod stream;
 mod trust;
 
 pub use channel::{Channel, Credentials};

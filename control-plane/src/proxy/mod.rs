@@ -5,7 +5,9 @@
 //! - [`members`]: sends a request to a member, in pull or push mode
 //! - [`tunnels`]: the connections that agents open on demand; [`peers`] passes one on to another replica
 //! - [`limits`]: the open streams of each user
+//! - [`bulk`]: tunes the allocator while streams carry much data
 
+mod bulk;
 mod cluster;
 mod fleet;
 mod limits;
@@ -107,9 +109,10 @@ impl Relay for Proxy {
     fn relay(
         self: Arc<Self>,
         server: Arc<Server>,
-        request: RelayRequest,
+        mut call: RelayRequest,
     ) -> BoxFuture<'static, Outcome> {
-        Box::pin(async move { self.answer(server, request).await })
+        call.request = call.request.map(bulk::metered);
+        Box::pin(async move { Ok(self.answer(server, call).await?.map(bulk::metered)) })
     }
 }
 

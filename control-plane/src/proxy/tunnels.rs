@@ -23,6 +23,7 @@ use evenkeel_shared::{
     well_known::CONTROL_PLANE_MANAGER,
 };
 use http::{HeaderValue, Request, Response, StatusCode};
+use http_body_util::BodyExt as _;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
@@ -32,6 +33,7 @@ use tokio::{
     sync::watch,
     time::{Instant, timeout},
 };
+use tokio_util::io::StreamReader;
 
 use super::{
     Outcome,
@@ -48,8 +50,10 @@ const CALL_INTERVAL: Duration = Duration::from_secs(1);
 /// A tunnel is closed when it was unused for between one and two such periods.
 const IDLE_PERIOD: Duration = Duration::from_mins(1);
 const PING_INTERVAL: Duration = Duration::from_secs(10);
-/// What is buffered for a client that does not read. It limits a stream to 5 MB/s at a round trip of 50 ms.
-const STREAM_WINDOW: u32 = 256 << 10;
+/// What is buffered for a client that does not read. It limits a stream to 10 MB/s at a round trip of 50 ms.
+const STREAM_WINDOW: u32 = 512 << 10;
+/// The pieces in which kube-apiserver copies a stream.
+const MAX_FRAME_BYTES: u32 = 32 << 10;
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// An open tunnel. Each of its streams holds a reference.
@@ -198,17 +202,19 @@ impl Tunnels {
                 .pass_on(&cluster, replica, request.into_body())
                 .await;
         }
-        let (near, far) = tokio::io::duplex(BUFFER_BYTES);
+        let (writer, written) = tokio::io::duplex(BUFFER_BYTES);
+        let reader = StreamReader::new(request.into_body().into_data_stream());
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .initial_stream_window_size(STREAM_WINDOW)
+            .max_frame_size(MAX_FRAME_BYTES)
             // Stalled streams must not use up the window of the others.
             .initial_connection_window_size(STREAM_WINDOW * MAX_TUNNEL_STREAMS)
             .max_send_buf_size(BUFFER_BYTES)
             .keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_INTERVAL)
             .keep_alive_while_idle(true)
-            .handshake(TokioIo::new(near))
+            .handshake(TokioIo::new(tokio::io::join(reader, writer)))
             .await
             .map_err(internal)?;
         let slot = self.slot(&cluster);
@@ -239,7 +245,7 @@ impl Tunnels {
             }
             gauge.dec();
         });
-        let mut response = Response::new(stream::splice(far, request.into_body()));
+        let mut response = Response::new(stream::read_from(written));
         response
             .headers_mut()
             .insert(UPGRADE_HEADER, HeaderValue::from_static(TUNNEL_PROTOCOL));

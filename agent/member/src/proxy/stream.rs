@@ -17,8 +17,8 @@ pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 /// The body of a proxied request or response.
 pub type ProxyBody = UnsyncBoxBody<Bytes, std::io::Error>;
 
-/// The most that is read from a connection at a time. The allocator returns larger blocks to the system, which is slow for a stream.
-pub const CHUNK_BYTES: usize = 14_000;
+/// The most that is read from a connection at a time.
+pub const CHUNK_BYTES: usize = 64 << 10;
 
 /// Returns any body as a [`ProxyBody`].
 pub fn boxed<B>(body: B) -> ProxyBody
@@ -56,14 +56,16 @@ pub fn splice(
         }
         writer.shutdown().await
     });
+    holding(read_from(reader), AbortOnDropHandle::new(writing))
+}
+
+/// Returns what is read from a connection.
+pub fn read_from(reader: impl AsyncRead + Send + 'static) -> ProxyBody {
     // A read error ends the body normally, because a reset would discard the bytes that HTTP/2 has not sent yet.
     let chunks =
         ReaderStream::with_capacity(reader, CHUNK_BYTES).scan((), |(), chunk| ready(chunk.ok()));
     let frames = chunks.map(|chunk| Ok::<_, std::io::Error>(Frame::data(chunk)));
-    holding(
-        boxed(http_body_util::StreamBody::new(frames)),
-        AbortOnDropHandle::new(writing),
-    )
+    boxed(http_body_util::StreamBody::new(frames))
 }
 
 /// Makes an HTTP/1.1 request ask for an upgrade.

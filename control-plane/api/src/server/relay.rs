@@ -40,6 +40,9 @@ use crate::{
     status::StatusError,
 };
 
+/// The most that is read from an upgraded connection at a time.
+const READ_BYTES: usize = 64 << 10;
+
 /// The body of a relayed request or response.
 pub type RelayBody = UnsyncBoxBody<Bytes, std::io::Error>;
 
@@ -157,8 +160,7 @@ impl PendingUpgrade {
     fn new(connection: OnUpgrade) -> (Self, RelayBody) {
         let ((reader, upgraded), ended) = (oneshot::channel(), CancellationToken::new());
         let readers = futures::stream::once(upgraded).filter_map(|reader| ready(reader.ok()));
-        let chunks =
-            readers.flat_map(|reader| ReaderStream::with_capacity(reader, crate::CHUNK_SIZE));
+        let chunks = readers.flat_map(|reader| ReaderStream::with_capacity(reader, READ_BYTES));
         let frames = chunks
             .scan((), |(), chunk| ready(chunk.ok()))
             .map(|chunk| Ok(Frame::data(chunk)));

@@ -1,8 +1,11 @@
 //! The proxy beside a direct connection to the same member. docs/benchmarks.md has the figures.
 
-use std::time::Duration;
+use std::{process::Stdio, time::Duration};
 
-use evenkeel_tests::{fleet::objects::LEASES, harness::control_plane::client_of};
+use evenkeel_tests::{
+    fleet::objects::LEASES,
+    harness::{Kubectl, control_plane::client_of},
+};
 use http_body_util::BodyExt as _;
 use tokio::time::Instant;
 
@@ -25,14 +28,38 @@ async fn time(client: &kube::Client, path: &str) -> Duration {
     started.elapsed()
 }
 
-/// Returns the median times, directly and through the proxy, of requests that take turns.
-async fn compare(clients: [&kube::Client; 2], path: &str, rounds: usize) -> [Duration; 2] {
+/// Returns the median times, directly and through the proxy, of requests that alternate. `time` gets the index of the route.
+async fn alternate(
+    path: &str,
+    rounds: usize,
+    time: impl AsyncFn(usize, &str) -> Duration,
+) -> [Duration; 2] {
     let mut times = [Vec::new(), Vec::new()];
     for _ in 0..rounds {
-        times[0].push(time(clients[0], path).await);
-        times[1].push(time(clients[1], &format!("{PROXY}{path}")).await);
+        times[0].push(time(0, path).await);
+        times[1].push(time(1, &format!("{PROXY}{path}")).await);
     }
     times.map(|mut times| *times.select_nth_unstable(rounds / 2).1)
+}
+
+async fn compare(clients: [&kube::Client; 2], path: &str, rounds: usize) -> [Duration; 2] {
+    alternate(path, rounds, async |route, path| {
+        time(clients[route], path).await
+    })
+    .await
+}
+
+async fn time_kubectl(kubectl: &Kubectl, path: &str) -> Duration {
+    let (started, mut command) = (Instant::now(), kubectl.command(&["get", "--raw", path]));
+    assert!(
+        command
+            .stdout(Stdio::null())
+            .status()
+            .await
+            .unwrap()
+            .success()
+    );
+    started.elapsed()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -56,13 +83,24 @@ async fn beside_a_direct_connection() {
         "small GET, direct and proxied: {:?}",
         compare([&direct, &proxied], &pod, 501).await
     );
+    let logs = format!("{pod}/log?limitBytes={}", 256 << 20);
     println!(
-        "256 MiB of logs: {:?}",
-        compare(
-            [&direct, &proxied],
-            &format!("{pod}/log?limitBytes={}", 256 << 20),
-            5
+        "256 MiB of logs, over HTTP/1.1: {:?}",
+        compare([&direct, &proxied], &logs, 9).await
+    );
+    let kubectls = [
+        fleet
+            .control_plane
+            .kubectl_with(&fleet.members[0].admin_kubeconfig),
+        fleet.person("").kubectl,
+    ];
+    println!(
+        "256 MiB of logs, with kubectl: {:?}",
+        alternate(&logs, 9, async |route, path| time_kubectl(
+            &kubectls[route],
+            path
         )
+        .await)
         .await
     );
 
