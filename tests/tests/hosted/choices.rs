@@ -91,3 +91,32 @@ async fn a_choice_settles_its_own_conflict_once() {
         assert_eq!(cloud_state(&env, provider).await[names.tags]["w"], "theirs");
     }
 }
+
+#[tokio::test]
+async fn a_choice_deletes_a_changed_pool_only_as_the_user_saw_it() {
+    for provider in Provider::ALL {
+        let (env, names) = (CloudFixture::new().await, field_names(provider));
+        let mut hosted = HostedFixture::synced(&env, provider, config(provider, "c")).await;
+        env.cloud.take_log();
+        names.size_in_cloud(&env, "red", 4);
+        hosted
+            .edit(|config| {
+                let pools = config[provider.pools_field()].as_array_mut().unwrap();
+                pools.retain(|pool| pool[provider.pool_name_field()] != "red");
+            })
+            .await;
+        let outdated = conflicts(&mut hosted, 1).await;
+        names.size_in_cloud(&env, "red", 5);
+        choose(&mut hosted, &[(&outdated[0], "Desired")]).await;
+        let shown = conflicts(&mut hosted, 1).await;
+        assert_eq!(env.writes(), [""; 0], "{provider:?}: {outdated} {shown}");
+
+        choose(&mut hosted, &[(&shown[0], "Desired")]).await;
+        hosted.sync("the pool is deleted").await;
+        let writes = env.writes();
+        assert!(
+            matches!(&writes[..], [only] if only.starts_with("DELETE") && only.contains("/red")),
+            "{provider:?}: {writes:?}"
+        );
+    }
+}
