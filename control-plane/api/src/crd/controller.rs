@@ -11,6 +11,7 @@ use std::{
 
 use evenkeel_runtime::{Controller, ReconcileResult, Runtime, WorkQueue};
 use evenkeel_store::{Key, Resource, Scope};
+use http::StatusCode;
 use serde_json::Value;
 use tokio_util::{
     sync::{CancellationToken, DropGuard},
@@ -30,7 +31,7 @@ use crate::{
 
 /// The field manager of this controller's writes. It is the name that kube-apiserver uses for the same writes.
 const FIELD_MANAGER: &str = "kube-apiserver";
-/// The requeue delay while a CRD is still terminating or failed to reconcile.
+/// The requeue delay while a CRD is still terminating or after a write conflict.
 const REQUEUE_DELAY: Duration = Duration::from_millis(250);
 
 /// A CRD whose kinds are in the registry.
@@ -69,11 +70,7 @@ impl Controller for CrdController {
     }
 
     async fn reconcile(&self, (): ()) -> ReconcileResult {
-        if self.0.lock().await.reconcile_all().await {
-            ReconcileResult::RequeueAfter(REQUEUE_DELAY)
-        } else {
-            ReconcileResult::Done
-        }
+        self.0.lock().await.reconcile_all().await
     }
 }
 
@@ -125,10 +122,10 @@ impl CrdRegistrar {
         definitions
     }
 
-    /// Reconciles every CRD, unregisters the deleted ones, and returns whether to requeue.
-    async fn reconcile_all(&mut self) -> bool {
+    /// Reconciles every CRD, and unregisters the deleted ones.
+    async fn reconcile_all(&mut self) -> ReconcileResult {
         let mut definitions = self.list_crds();
-        let mut requeue = false;
+        let (mut requeue, mut has_failed) = (false, false);
         for index in 0..definitions.len() {
             let outcome = if meta::is_terminating(&definitions[index]) {
                 self.finalize_crd(&definitions[index]).await
@@ -139,14 +136,18 @@ impl CrdRegistrar {
             };
             match outcome {
                 Ok(done) => requeue |= !done,
+                Err(failure)
+                    if [StatusCode::CONFLICT, StatusCode::NOT_FOUND].contains(&failure.code) =>
+                {
+                    requeue = true
+                }
                 Err(failure) => {
-                    // A write conflict or a busy store: the requeue retries it.
-                    tracing::debug!(
+                    tracing::warn!(
                         definition = meta::name(&definitions[index]),
                         error = failure.message,
                         "failed to reconcile CRD, requeueing"
                     );
-                    requeue = true;
+                    has_failed = true;
                 }
             }
         }
@@ -166,7 +167,11 @@ impl CrdRegistrar {
                 registry.replace_custom(&served.resource, []);
             }
         }
-        requeue
+        match (requeue, has_failed) {
+            (true, _) => ReconcileResult::RequeueAfter(REQUEUE_DELAY),
+            (false, true) => ReconcileResult::Failed,
+            (false, false) => ReconcileResult::Done,
+        }
     }
 
     /// Updates the accepted names and the conditions of a CRD that is not terminating, and registers its kinds.

@@ -70,9 +70,12 @@ impl Controller for GarbageCollector {
 
     async fn reconcile(&self, key: Key) -> ReconcileResult {
         match self.reconcile_object(&key).await {
-            Err(error) if error.code != StatusCode::NOT_FOUND => {
-                tracing::debug!(error = error.message, "failed to collect garbage");
+            Err(error) if error.code == StatusCode::CONFLICT => {
                 ReconcileResult::RequeueAfter(RETRY_DELAY)
+            }
+            Err(error) if error.code != StatusCode::NOT_FOUND => {
+                tracing::warn!(error = error.message, "failed to collect garbage");
+                ReconcileResult::Failed
             }
             _ => ReconcileResult::Done,
         }

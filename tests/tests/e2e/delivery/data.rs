@@ -333,3 +333,21 @@ async fn a_crd_is_delivered_again_after_its_binding_was_deleted() {
         .await;
     assert_eq!(uid, placed["metadata"]["uid"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_names_garbage_that_cannot_be_collected() {
+    let (mut control_plane, hub) = crate::e2e::trust::start_alone(&[]).await;
+    hub.run("create configmap owner").await;
+    let uid = hub.field("v1/configmaps/owner", "/metadata/uid").await;
+    hub.apply(&format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: kept, labels: {{resourcetemplate.karmada.io/deletion-protected: Always}},
+        ownerReferences: [{{apiVersion: v1, kind: ConfigMap, name: owner, uid: {uid}}}]}}}}")).await;
+    hub.run("delete configmap owner").await;
+    control_plane
+        .process()
+        .wait_for_log("failed to collect garbage")
+        .await;
+    assert!(control_plane.process().log().contains("kept"));
+    hub.run("label configmap kept resourcetemplate.karmada.io/deletion-protected-")
+        .await;
+    hub.wait_for_deletion("v1/configmaps/kept").await;
+}
