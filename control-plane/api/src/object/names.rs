@@ -27,6 +27,12 @@ fn mask_trailing_dash(name: &str, prefix: bool) -> String {
     }
 }
 
+/// Returns a name for a `generateName`. As in Kubernetes, the prefix is cut so that the name has at most 63 bytes.
+pub(crate) fn generate(prefix: &str) -> String {
+    let end = prefix.floor_char_boundary(63 - SUFFIX);
+    format!("{}{}", &prefix[..end], suffix())
+}
+
 /// Returns a random suffix of five characters without vowels or look-alikes, as kube-apiserver does.
 pub fn suffix() -> String {
     const LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
@@ -39,6 +45,21 @@ pub fn suffix() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_generated_name_fits_into_a_label() {
+        for (prefix, kept) in [
+            ("web-".to_owned(), 4),
+            ("a".repeat(63), 58),
+            (format!("a{}", "é".repeat(40)), 57),
+        ] {
+            let name = generate(&prefix);
+            assert_eq!(
+                (&name[..kept], name.len()),
+                (&prefix[..kept], kept + SUFFIX)
+            );
+        }
+    }
 
     #[test]
     fn names() {

@@ -59,7 +59,7 @@ async fn create_with_generated_name(
 ) -> Result<ObjectResponse, StatusError> {
     for attempt in 1.. {
         let mut candidate = object.clone();
-        let name = format!("{}{}", meta::text(object, "generateName"), names::suffix());
+        let name = names::generate(meta::text(object, "generateName"));
         meta::set(&mut candidate, "name", name);
         match insert(server, request, options, candidate, false).await {
             Err(status_error)

@@ -32,6 +32,11 @@ pub fn columns() -> Vec<Column> {
 /// The maximum size of the data in a ConfigMap or Secret, in bytes.
 pub const MAX_DATA: usize = 1 << 20;
 
+/// Returns the number of bytes that a text in base64 stands for.
+pub(super) fn decoded_size(base64: &str) -> usize {
+    base64.trim_end_matches('=').len() * 3 / 4
+}
+
 pub struct ConfigMap;
 
 impl Strategy for ConfigMap {
@@ -41,7 +46,7 @@ impl Strategy for ConfigMap {
         for field in ["data", "binaryData"] {
             for (key, value) in pairs(object, &format!("/{field}")) {
                 size += match field {
-                    "binaryData" => value.trim_end_matches('=').len() * 3 / 4,
+                    "binaryData" => decoded_size(value),
                     _ => value.len(),
                 };
                 for fault in names::config_key(key) {

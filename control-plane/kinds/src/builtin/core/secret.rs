@@ -9,7 +9,7 @@ use evenkeel_shared::{field::FieldError, validate::names};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::config::MAX_DATA;
+use super::config::{MAX_DATA, decoded_size};
 use crate::{
     column::{age, shown},
     json::{at, child, drop_field, fill, pairs, text},
@@ -78,7 +78,7 @@ impl Strategy for Secret {
         let mut errors = Vec::new();
         let mut size = 0;
         for (key, value) in pairs(object, "/data") {
-            size += value.len() / 4 * 3;
+            size += decoded_size(value);
             for fault in names::config_key(key) {
                 errors.push(FieldError::invalid(
                     format!("data[{key}]"),
@@ -177,4 +177,19 @@ fn json_document(object: &Value, key: &str) -> Option<FieldError> {
         &"<secret contents redacted>".into(),
         "the content is not a JSON object",
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_limit_counts_decoded_bytes() {
+        for (size, errors) in [(MAX_DATA, 0), (MAX_DATA + 1, 1)] {
+            let secret = json!({"data": {"key": STANDARD.encode(vec![0; size])}});
+            assert_eq!(Secret.validate(&secret).len(), errors, "{size} bytes");
+        }
+    }
 }
