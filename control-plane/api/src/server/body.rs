@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _};
+use futures::Stream;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -106,14 +106,6 @@ impl Body {
         }
     }
 
-    /// Ends a watch in place of the first event at which `is_over` holds.
-    pub(super) fn end_watch_when(&mut self, is_over: impl Fn() -> bool + Send + 'static) {
-        if let Content::Watch(watch) = &mut self.content {
-            let events = std::mem::replace(&mut watch.events, Box::pin(futures::stream::empty()));
-            watch.events = Box::pin(events.take_while(move |_| std::future::ready(!is_over())));
-        }
-    }
-
     /// Attaches the guard that logs the end of a watch when the body is dropped.
     pub(crate) fn set_audit_guard(&mut self, audit_guard: WatchAuditGuard) {
         self.audit_guard = Some(audit_guard);
@@ -147,7 +139,7 @@ impl HttpBody for Body {
                 let (access, server) = (watch.access.as_mut(), &this.server);
                 match watch.events.as_mut().poll_next(context) {
                     Poll::Ready(events) => {
-                        events.filter(|_| access.is_none_or(|access| access.is_valid(server)))
+                        events.filter(|_| access.is_none_or(|access| access.allows_event(server)))
                     }
                     Poll::Pending => {
                         if access.is_none_or(|access| access.is_valid_while_idle(server, context)) {

@@ -112,9 +112,9 @@ where
         ),
     };
     let is_relayed = response.body().is_relayed();
-    if !is_relayed && response.status().is_success() {
-        super::read_warning::add(&server, &info.attributes, &mut response);
-    }
+    let was_warned = !is_relayed
+        && response.status().is_success()
+        && super::read_warning::add(&server, &info.attributes, &mut response);
     if is_relayed || response.body().is_watch() {
         let is_login = |token| {
             server
@@ -129,6 +129,7 @@ where
             authenticated_user: Arc::clone(&info.authenticated_user),
             user: Arc::clone(&info.user),
             attributes: info.attributes.clone(),
+            was_warned,
             verified: None,
             idle_check: (is_relayed || info.priority_level == PriorityLevel::Others)
                 .then(WatchAccess::idle_timer),
@@ -472,13 +473,8 @@ pub(super) fn authenticate(
         audiences: &[],
     };
     match chain::authenticate(&server.authenticators, &credentials) {
-        Ok(user) => {
-            let user = Arc::new(user);
-            if bearer.is_none() {
-                peer.cache_user(&user, generation);
-            }
-            Ok(user)
-        }
+        Ok(user) if bearer.is_none() => Ok(peer.cache_user(user, generation)),
+        Ok(user) => Ok(Arc::new(user)),
         Err(error) => {
             tracing::debug!(%error, "failed to authenticate request");
             Err(StatusError::unauthorized())

@@ -63,12 +63,38 @@ impl Peer {
             .map(|known| Arc::clone(&known.user))
     }
 
-    /// Caches the user. `generation` must have been read before authenticating.
-    pub fn cache_user(&self, user: &Arc<UserInfo>, generation: u64) {
-        *self.user.lock() = Some(CachedIdentity {
-            user: Arc::clone(user),
+    /// Caches the user and returns it. `generation` must have been read before authenticating.
+    pub fn cache_user(&self, user: UserInfo, generation: u64) -> Arc<UserInfo> {
+        let mut cached = self.user.lock();
+        // The connection's watches hold the former value, so an equal one would be a second copy for each agent.
+        let former = cached.take().filter(|former| *former.user == user);
+        let user = former.map_or_else(|| Arc::new(user), |former| former.user);
+        *cached = Some(CachedIdentity {
+            user: Arc::clone(&user),
             authenticated_at: Instant::now(),
             generation,
         });
+        user
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unchanged_user_is_held_once() {
+        let peer = Peer::default();
+        let cache = |name: &str| {
+            peer.cache_user(
+                UserInfo {
+                    name: name.into(),
+                    ..UserInfo::default()
+                },
+                0,
+            )
+        };
+        assert!(Arc::ptr_eq(&cache("ann"), &cache("ann")));
+        assert_eq!(cache("bob").name, "bob");
     }
 }

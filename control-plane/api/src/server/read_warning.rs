@@ -3,27 +3,24 @@
 //! A watch has sent its headers by the time that a Warning arises. It is therefore ended before its next event, and the client
 //! gets the Warning and that event when it watches again.
 
-use std::sync::Arc;
-
 use http::Response;
 
-use super::{ReadWarningFn, Server, body::Body, handle::add_warnings};
+use super::{Server, body::Body, handle::add_warnings};
 use crate::auth::Attributes;
 
-/// Adds the Warning that the server has for a successful request, if any.
-pub(super) fn add(server: &Server, attributes: &Attributes, response: &mut Response<Body>) {
+/// Returns the Warning that the server has for a request, if any.
+pub(super) fn find(server: &Server, attributes: &Attributes) -> Option<String> {
     let reads_one =
         ["get", "list", "watch"].contains(&attributes.verb.as_str()) && !attributes.name.is_empty();
-    let Some(source) = server.read_warning.as_ref().filter(|_| reads_one) else {
-        return;
+    server.read_warning.as_ref().filter(|_| reads_one)?(attributes)
+}
+
+/// Adds the Warning for a successful request, and returns whether there is one.
+pub(super) fn add(server: &Server, attributes: &Attributes, response: &mut Response<Body>) -> bool {
+    let Some(warning) = find(server, attributes) else {
+        return false;
     };
-    if let Some(warning) = source(attributes) {
-        let warning = warning.replace(char::is_control, " ");
-        add_warnings(response.headers_mut(), [warning.as_str()].into_iter());
-    } else if response.body().is_watch() {
-        let (source, attributes): (ReadWarningFn, _) = (Arc::clone(source), attributes.clone());
-        response
-            .body_mut()
-            .end_watch_when(move || source(&attributes).is_some());
-    }
+    let warning = warning.replace(char::is_control, " ");
+    add_warnings(response.headers_mut(), [warning.as_str()].into_iter());
+    true
 }

@@ -4,7 +4,7 @@ use std::{pin::Pin, sync::Arc, task::Context, time::Duration};
 
 use tokio::time::{Instant, Sleep};
 
-use super::{Server, handle::authenticate, peer::Peer};
+use super::{Server, handle::authenticate, peer::Peer, read_warning};
 use crate::auth::{Attributes, UserInfo, chain};
 
 /// A bearer token is verified again before an event is sent, but at most this often, because that takes a signature check.
@@ -22,6 +22,8 @@ pub(super) struct WatchAccess {
     /// The user that is authorized, which differs from the authenticated one under impersonation.
     pub user: Arc<UserInfo>,
     pub attributes: Attributes,
+    /// Whether the response had a [`read_warning`].
+    pub was_warned: bool,
     /// When the credential was last verified, and the generation of the authenticators at that time.
     pub verified: Option<(Instant, u64)>,
     /// The timer of the next check without an event. The many watches of agents have none.
@@ -34,7 +36,7 @@ impl WatchAccess {
     }
 
     /// Returns whether the watch may go on.
-    pub fn is_valid(&mut self, server: &Server) -> bool {
+    fn is_valid(&mut self, server: &Server) -> bool {
         let generation = chain::edition(&server.authenticators);
         let is_verified = self.verified.is_some_and(|(at, known)| {
             known == generation && (self.bearer.is_none() || at.elapsed() < TOKEN_CHECK_INTERVAL)
@@ -47,6 +49,12 @@ impl WatchAccess {
             self.verified = Some((Instant::now(), generation));
         }
         chain::authorize(&server.authorizers, &self.user, &self.attributes).allowed
+    }
+
+    /// Returns whether the watch may send an event. It ends instead if a Warning has arisen since its headers were sent.
+    pub fn allows_event(&mut self, server: &Server) -> bool {
+        self.is_valid(server)
+            && (self.was_warned || read_warning::find(server, &self.attributes).is_none())
     }
 
     /// Returns whether a watch without events may go on, and arranges for its task to be woken for the next check.
