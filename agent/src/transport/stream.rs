@@ -11,10 +11,7 @@ use hyper_util::{
     client::legacy::connect::{Connected, Connection},
     rt::TokioIo,
 };
-use tokio::{
-    io::{AsyncBufRead, BufStream},
-    net::TcpStream,
-};
+use tokio::{io::BufStream, net::TcpStream};
 use tokio_rustls::client::TlsStream;
 
 /// A write of this size is probably followed by more.
@@ -80,29 +77,8 @@ impl Read for Stream {
         cx: &mut Context<'_>,
         buffer: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
-        match &mut self.get_mut().transport {
-            Transport::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Transport::Tls(stream) => read_records(Pin::new(stream.inner_mut()), cx, buffer),
-        }
+        delegate!(self, stream => stream.poll_read(cx, buffer))
     }
-}
-
-/// Reads all the TLS records that have arrived, where `poll_read` would read one. A bulk stream then has fewer and larger chunks.
-fn read_records(
-    mut stream: Pin<&mut impl AsyncBufRead>,
-    cx: &mut Context<'_>,
-    mut buffer: ReadBufCursor<'_>,
-) -> Poll<io::Result<()>> {
-    ready!(stream.as_mut().poll_fill_buf(cx))?;
-    // An error must not discard the records before it. TLS reports a broken connection again at the next read.
-    while buffer.remaining() > 0
-        && let Poll::Ready(Ok(record @ [_, ..])) = stream.as_mut().poll_fill_buf(cx)
-    {
-        let count = record.len().min(buffer.remaining());
-        buffer.put_slice(&record[..count]);
-        stream.as_mut().consume(count);
-    }
-    Poll::Ready(Ok(()))
 }
 
 impl Write for Stream {
@@ -140,35 +116,5 @@ impl Write for Stream {
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         delegate!(self, stream => stream.poll_shutdown(cx))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::task::Waker;
-
-    use bytes::Bytes;
-    use hyper::rt::ReadBuf;
-    use tokio_util::io::StreamReader;
-
-    use super::*;
-
-    #[test]
-    fn records_are_joined_and_an_error_comes_after_them() {
-        let records = ["ab", "cd", "ef"].map(|text| Ok(Bytes::from(text)));
-        let broken = std::iter::repeat_with(|| Err(io::Error::from(io::ErrorKind::UnexpectedEof)));
-        let mut stream =
-            StreamReader::new(futures::stream::iter(records.into_iter().chain(broken)));
-        let mut read = || {
-            let mut bytes = [0; 5];
-            let (mut buffer, mut cx) =
-                (ReadBuf::new(&mut bytes), Context::from_waker(Waker::noop()));
-            read_records(Pin::new(&mut stream), &mut cx, buffer.unfilled())
-                .map_ok(|()| buffer.filled().to_vec())
-                .map_err(|error| error.kind())
-        };
-        assert_eq!(read(), Poll::Ready(Ok(b"abcde".to_vec())));
-        assert_eq!(read(), Poll::Ready(Ok(b"f".to_vec())));
-        assert_eq!(read(), Poll::Ready(Err(io::ErrorKind::UnexpectedEof)));
     }
 }

@@ -14,10 +14,10 @@ use evenkeel_member::proxy::stream::ProxyBody;
 use http_body_util::BodyExt as _;
 
 const PERIOD: Duration = Duration::from_millis(50);
-/// The bytes in a period, over all streams, that count as bulk: 20 MB/s. At lower rates the page faults matter little.
+/// The bytes in a period, over all streams, that count as bulk. Those of a tunnel count twice, so that is 10 MB/s in pull mode.
 const BULK_BYTES: usize = 1_000_000;
 
-/// The settings of jemalloc during a bulk stream. Arena 0 has the small blocks, and arena 1 those of 16 KiB and more.
+/// The settings of jemalloc during a bulk stream. Arena 0 is the usual one, and arena 1 that of oversized blocks.
 const SETTINGS: [(&CStr, isize); 3] = [
     (c"arena.0.oversize_threshold", isize::MAX),
     (c"arena.1.oversize_threshold", isize::MAX),

@@ -31,7 +31,7 @@ use crate::{
 
 /// The field manager of this controller's writes. It is the name that kube-apiserver uses for the same writes.
 const FIELD_MANAGER: &str = "kube-apiserver";
-/// The requeue delay while a CRD is still terminating or after a write conflict.
+/// The requeue delay while a CRD is still terminating or failed to reconcile.
 const REQUEUE_DELAY: Duration = Duration::from_millis(250);
 
 /// A CRD whose kinds are in the registry.
@@ -49,6 +49,8 @@ pub struct CrdRegistrar {
     kind: Arc<Kind>,
     /// The served CRDs by name.
     served: HashMap<String, ServedCrd>,
+    /// The errors of the last reconcile, by the name of the CRD. An error that lasts is logged once.
+    failures: HashMap<String, String>,
 }
 
 /// Reconciles all CRDs under one key, because their names can conflict with each other.
@@ -70,7 +72,11 @@ impl Controller for CrdController {
     }
 
     async fn reconcile(&self, (): ()) -> ReconcileResult {
-        self.0.lock().await.reconcile_all().await
+        if self.0.lock().await.reconcile_all().await {
+            ReconcileResult::RequeueAfter(REQUEUE_DELAY)
+        } else {
+            ReconcileResult::Done
+        }
     }
 }
 
@@ -88,6 +94,7 @@ impl CrdRegistrar {
             client,
             kind,
             served: HashMap::new(),
+            failures: HashMap::new(),
         };
         for definition in definitions.list_crds() {
             definitions.register_kinds(&definition);
@@ -122,10 +129,11 @@ impl CrdRegistrar {
         definitions
     }
 
-    /// Reconciles every CRD, and unregisters the deleted ones.
-    async fn reconcile_all(&mut self) -> ReconcileResult {
+    /// Reconciles every CRD, unregisters the deleted ones, and returns whether to requeue.
+    async fn reconcile_all(&mut self) -> bool {
         let mut definitions = self.list_crds();
-        let (mut requeue, mut has_failed) = (false, false);
+        let mut requeue = false;
+        let logged = std::mem::take(&mut self.failures);
         for index in 0..definitions.len() {
             let outcome = if meta::is_terminating(&definitions[index]) {
                 self.finalize_crd(&definitions[index]).await
@@ -142,12 +150,12 @@ impl CrdRegistrar {
                     requeue = true
                 }
                 Err(failure) => {
-                    tracing::warn!(
-                        definition = meta::name(&definitions[index]),
-                        error = failure.message,
-                        "failed to reconcile CRD, requeueing"
-                    );
-                    has_failed = true;
+                    let (definition, error) = (meta::name(&definitions[index]), failure.message);
+                    if logged.get(definition) != Some(&error) {
+                        tracing::warn!(definition, error, "failed to reconcile CRD, requeueing");
+                    }
+                    self.failures.insert(definition.to_owned(), error);
+                    requeue = true;
                 }
             }
         }
@@ -167,11 +175,7 @@ impl CrdRegistrar {
                 registry.replace_custom(&served.resource, []);
             }
         }
-        match (requeue, has_failed) {
-            (true, _) => ReconcileResult::RequeueAfter(REQUEUE_DELAY),
-            (false, true) => ReconcileResult::Failed,
-            (false, false) => ReconcileResult::Done,
-        }
+        requeue
     }
 
     /// Updates the accepted names and the conditions of a CRD that is not terminating, and registers its kinds.

@@ -38,7 +38,7 @@ use crate::{
     status::StatusError,
 };
 
-/// The delay before an object is reconciled again after a failure.
+/// The delay before an object is reconciled again after a write conflict.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The garbage collector.
