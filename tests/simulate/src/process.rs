@@ -50,6 +50,8 @@ impl Process {
     pub fn start(name: &str, command: &mut Command, log: &Path) -> io::Result<Self> {
         let output = File::options().create(true).append(true).open(log)?;
         let child = command
+            // A program that is killed while it holds libfaketime's shared semaphore would block the start of every later one.
+            .env_remove("FAKETIME_SHARED")
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
             .stderr(output)
