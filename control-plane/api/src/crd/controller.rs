@@ -147,7 +147,7 @@ impl CrdRegistrar {
                 Err(failure)
                     if [StatusCode::CONFLICT, StatusCode::NOT_FOUND].contains(&failure.code) =>
                 {
-                    requeue = true
+                    requeue = true;
                 }
                 Err(failure) => {
                     let (definition, error) = (meta::name(&definitions[index]), failure.message);
