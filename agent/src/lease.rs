@@ -35,7 +35,7 @@ pub trait LeaseClient {
 
 /// The member's Lease.
 pub struct ClusterLease {
-    channel: Channel,
+    channel: Option<Channel>,
     control: ApiClient,
     cluster: String,
     /// The UID of the Cluster that owns the Lease.
@@ -45,7 +45,7 @@ pub struct ClusterLease {
 
 impl ClusterLease {
     pub fn new(
-        channel: Channel,
+        channel: Option<Channel>,
         control: ApiClient,
         cluster: String,
         owner: String,
@@ -71,11 +71,16 @@ impl ClusterLease {
 
 impl LeaseClient for ClusterLease {
     async fn server(&self) -> CancellationToken {
-        self.channel.server().await
+        match &self.channel {
+            Some(channel) => channel.server().await,
+            None => CancellationToken::new(),
+        }
     }
 
     fn switch_server(&self) {
-        self.channel.switch_server();
+        if let Some(channel) = &self.channel {
+            channel.switch_server();
+        }
     }
 
     async fn renew(&self, now: Timestamp) -> Result<(), RequestError> {

@@ -91,6 +91,28 @@ pub async fn run(settings: Settings, stop: CancellationToken) -> Result<(), RunE
     outcome
 }
 
+/// Registers the member and runs its tasks over clients that are already authenticated, until a fatal error. It is internal: the
+/// simulation uses it.
+#[doc(hidden)]
+pub async fn run_with_clients(
+    settings: &Settings,
+    control: kube::Client,
+    member: kube::Client,
+) -> RunError {
+    let mut membership = Membership {
+        settings,
+        readiness: Arc::new(Readiness::new(Metrics::default())),
+        channel: None,
+        control: ApiClient::new(control, CONTROL_PLANE_TIMEOUT),
+        member: ApiClient::new(member, MEMBER_TIMEOUT),
+        proxy: None,
+        endpoint: http::Uri::from_static("https://kubernetes.default.svc"),
+        was_registered: false,
+    };
+    let Err(error) = membership.run().await;
+    error
+}
+
 /// Returns the error for a background task that exited, which no task should do before shutdown.
 fn task_exited(ended: Result<(), JoinError>) -> RunError {
     RunError::Task(match ended {
@@ -167,7 +189,7 @@ async fn run_agent(
         settings,
         readiness: Arc::clone(readiness),
         control: ApiClient::new(channel.client(), CONTROL_PLANE_TIMEOUT),
-        channel: channel.clone(),
+        channel: Some(channel.clone()),
         member,
         proxy: proxy.map(|client| Arc::new(MemberProxy::new(&settings.cluster, client))),
         endpoint: clients.url,
@@ -209,7 +231,8 @@ async fn run_agent(
 struct Membership<'a> {
     settings: &'a Settings,
     readiness: Arc<Readiness>,
-    channel: Channel,
+    /// The connection behind `control`, unless the caller has provided that client.
+    channel: Option<Channel>,
     control: ApiClient,
     member: ApiClient,
     proxy: Option<Arc<MemberProxy>>,
@@ -328,9 +351,9 @@ impl Membership<'_> {
             self.proxy.is_some(),
             settings.timings.status_frequency,
         ));
-        if let Some(proxy) = &self.proxy {
+        if let Some((proxy, channel)) = self.proxy.as_ref().zip(self.channel.clone()) {
             tasks.spawn(tunnel::run(
-                self.channel.clone(),
+                channel,
                 Arc::clone(proxy),
                 cluster_state.subscribe(),
             ));

@@ -38,6 +38,7 @@ use evenkeel_api::{
 use evenkeel_cloud::transport::{ProxyError, TrustError};
 use evenkeel_shared::well_known;
 use evenkeel_store::{CommitError, OpenError, Store, engine::EngineError};
+use futures::FutureExt as _;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -160,6 +161,40 @@ impl ControlPlane {
         };
         let listener = listen(settings.bind).map_err(bind)?;
         let address = listener.local_addr().map_err(bind)?;
+        let listener = Some(listener);
+        Box::pin(Self::assemble(
+            settings,
+            (stopwatch, lock),
+            address,
+            listener,
+            None,
+        ))
+        .await
+    }
+
+    /// Starts on an open store and without a listener, so that only [`server`](Self::server) reaches it. It is internal: the
+    /// simulation uses it.
+    #[doc(hidden)]
+    pub async fn start_in_process(settings: Settings, store: Store) -> Result<Self, ServeError> {
+        let started = (Stopwatch::start(), DirLock::acquire(&settings.data_dir)?);
+        let address = settings.bind;
+        Box::pin(Self::assemble(
+            settings,
+            started,
+            address,
+            None,
+            Some(store),
+        ))
+        .await
+    }
+
+    async fn assemble(
+        settings: Settings,
+        (stopwatch, lock): (Stopwatch, DirLock),
+        address: SocketAddr,
+        listener: Option<TcpListener>,
+        store: Option<Store>,
+    ) -> Result<Self, ServeError> {
         if settings.advertise.is_empty() && address.ip().is_unspecified() {
             tracing::warn!(
                 "agents on other machines cannot join: set --advertise to the name or address under which they reach this server"
@@ -194,7 +229,10 @@ impl ControlPlane {
             .map(|(oidc, client)| Login::new(oidc, client))
             .transpose()
             .map_err(ServeError::Authentication)?;
-        let store = open_store::open(&settings).await?;
+        let store = match store {
+            Some(store) => store,
+            None => open_store::open(&settings).await?,
+        };
         let pki = Arc::new(Pki::open(
             &PkiOptions {
                 data_dir: settings.data_dir.clone(),
@@ -352,11 +390,14 @@ impl ControlPlane {
                 .await?;
         }
 
-        let serving = tokio::spawn(Arc::clone(&server).serve(
-            listener,
-            Some(pki.server_config()),
-            stop.clone(),
-        ));
+        let serving = match listener {
+            Some(listener) => tokio::spawn(Arc::clone(&server).serve(
+                listener,
+                Some(pki.server_config()),
+                stop.clone(),
+            )),
+            None => tokio::spawn(stop.clone().cancelled_owned().map(Ok)),
+        };
         Ok(Self {
             server,
             store,

@@ -142,8 +142,9 @@ impl Store {
         Self::load(Box::new(engine), options, cipher).await
     }
 
-    /// Opens a store that passes values to `engine` as they are.
-    pub(crate) async fn from_engine(
+    /// Opens a store that passes values to `engine` as they are. It is internal: the simulation brings its own engine.
+    #[doc(hidden)]
+    pub async fn from_engine(
         engine: Box<dyn Engine>,
         options: &StoreOptions,
     ) -> Result<Self, EngineError> {

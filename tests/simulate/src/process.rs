@@ -21,7 +21,7 @@ pub fn program(name: &str) -> PathBuf {
         || {
             let own = std::env::current_exe().unwrap_or_default();
             let folder = own.parent().unwrap_or(Path::new("."));
-            if folder.ends_with("deps") {
+            if folder.ends_with("deps") || folder.ends_with("examples") {
                 folder.join("..")
             } else {
                 folder.to_owned()

@@ -87,6 +87,11 @@ impl Kubernetes {
         cluster
     }
 
+    /// Stops the fake kubelet, for a test that reports the pods itself.
+    pub fn stop_kubelet(&mut self) {
+        self.kubelet = None;
+    }
+
     /// Returns the process ID of kube-apiserver.
     pub fn api_server_pid(&self) -> u32 {
         self.processes[1].pid()

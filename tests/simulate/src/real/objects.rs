@@ -34,6 +34,12 @@ impl ObjectError {
         self.code() == Some(404)
     }
 
+    /// Returns whether the same request may succeed later: it got no response, a conflict, or an error of the server.
+    pub fn is_transient(&self) -> bool {
+        self.code()
+            .is_none_or(|code| matches!(code, 409 | 429 | 500..))
+    }
+
     /// Returns whether a concurrent writer has already created, deleted or changed the object (404 or 409).
     pub fn is_conflict_or_not_found(&self) -> bool {
         matches!(self.code(), Some(404 | 409))
@@ -104,6 +110,18 @@ impl Objects {
     pub async fn replace(&self, path: &str, object: &Value) -> Result<Value, ObjectError> {
         self.send(Method::PUT, path, "application/json", Some(object))
             .await
+    }
+
+    /// Applies an object server-side, and takes over conflicting fields.
+    pub async fn apply(&self, path: &str, object: &Value) -> Result<Value, ObjectError> {
+        let path = format!("{path}?fieldManager=kubectl&force=true&fieldValidation=Strict");
+        self.send(
+            Method::PATCH,
+            &path,
+            "application/apply-patch+yaml",
+            Some(object),
+        )
+        .await
     }
 
     /// Applies a JSON merge patch.

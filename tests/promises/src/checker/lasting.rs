@@ -1,0 +1,235 @@
+//! Differences between what was asked, what a member holds and what is reported. Each may occur, but may not last.
+
+use std::collections::BTreeMap;
+
+use super::{
+    Checker, Rule, is_obstructing,
+    world::{Binding, text},
+};
+use crate::{
+    history::{Behaviour, Cluster, Time, app::Start, intent::Written},
+    kubelet::Pod,
+};
+
+/// The seconds between two checks.
+const PERIOD: Time = 5;
+/// How long a difference may last: the minute of promise 9, and the time that a program needs after a crash.
+const PATIENCE: Time = 80;
+/// The writes to one object within a minute that make a fight.
+const FIGHT: usize = 6;
+
+impl Checker {
+    pub fn check_lasting(&mut self) {
+        if self.now % PERIOD != 0 {
+            return;
+        }
+        let (intent, mut found) = (self.intent.now(), BTreeMap::new());
+        for cluster in self
+            .setup
+            .clusters()
+            .filter(|cluster| !intent.cut_off.contains(cluster))
+        {
+            if !self.reported.ready.now().contains(&cluster) {
+                found.insert(
+                    (Rule::HeartbeatLost, cluster.to_string(), cluster),
+                    "is connected and not Ready".to_owned(),
+                );
+                continue;
+            }
+            for (app, written) in intent.apps.iter().chain(&intent.deleted) {
+                let differences =
+                    self.differences_in(cluster, written, intent.apps.contains_key(app));
+                found.extend(
+                    differences
+                        .into_iter()
+                        .map(|(rule, message)| ((rule, app.clone(), cluster), message)),
+                );
+            }
+        }
+        self.differences.retain(|key, _| found.contains_key(key));
+        for (key, message) in found {
+            let since = *self.differences.entry(key.clone()).or_insert(self.now);
+            if self.now - since >= PATIENCE {
+                self.report(key.0, &key.1, None, format!("{message}, since {since} s"));
+            }
+        }
+    }
+
+    fn differences_in(
+        &self,
+        cluster: Cluster,
+        written: &Written,
+        exists: bool,
+    ) -> Vec<(Rule, String)> {
+        let (app, held, intent) = (&written.app, self.held(cluster), self.intent.now());
+        let (name, mut found) = (app.name.as_str(), Vec::new());
+        let binding = self.binding(written);
+        let is_target =
+            exists && binding.is_some_and(|binding| binding.clusters.contains_key(&cluster));
+        let is_leaving = binding.is_some_and(|binding| binding.evictions.contains_key(&cluster));
+        let is_green = binding.is_none_or(Binding::is_green);
+        let is_warned = |object: &str| {
+            (self.reported.warnings.iter()).any(|warning| {
+                warning.object == object && warning.message.contains(&cluster.to_string())
+            })
+        };
+        let is_staged = self.reported.rollouts.contains_key(&app.binding_name());
+        let copy = held.live(name);
+        let is_stale = copy.is_none_or(|copy| copy.image != app.image && !is_staged);
+
+        // Promise 4.
+        if exists && !is_obstructing(intent, cluster) && app.kind.serves() {
+            let mut needed: Vec<_> = held
+                .pods_of(name)
+                .filter(|pod| pod.serves())
+                .map(|pod| ("configmaps", pod.config.as_str()))
+                .collect();
+            if !needed.is_empty() {
+                needed.push(("serviceaccounts", name));
+                if app.has_service && held.get("services", name).is_none() {
+                    found.push((
+                        Rule::ServiceMissing,
+                        format!("serves in {cluster} without its Service"),
+                    ));
+                }
+            }
+            let lacks =
+                |(resource, object): &&(&'static str, &str)| held.get(resource, object).is_none();
+            found.extend(needed.iter().find(lacks).map(|(resource, object)| {
+                (
+                    Rule::DependencyMissing,
+                    format!("serves in {cluster} without {resource}/{object}"),
+                )
+            }));
+        }
+
+        // Promise 9.
+        let is_planned = is_target
+            && binding.is_some_and(|binding| {
+                binding.share(cluster) > 0 || !written.active.mode.is_divided()
+            });
+        if is_green && is_planned && is_stale && app.kind != crate::history::app::Kind::Job {
+            found.push((
+                Rule::DifferenceUnreported,
+                format!("is green, although {cluster} lacks {}", app.image),
+            ));
+        }
+        if is_green && exists && is_leaving && is_stale && held.serving(name) > 0 {
+            found.push((
+                Rule::FrozenCopyUnreported,
+                format!(
+                    "is green, although the copy that serves in {cluster} lacks {}",
+                    app.image
+                ),
+            ));
+        }
+        let is_kept_job = exists && app.kind == crate::history::app::Kind::Job;
+        if is_green
+            && !is_target
+            && !is_leaving
+            && !is_kept_job
+            && held.copies.contains_key(name)
+            && !is_warned(name)
+        {
+            found.push((
+                Rule::RemainingCopyUnreported,
+                format!("is still in {cluster}, and nothing says so"),
+            ));
+        }
+        let team = app.team().to_string();
+        let lacks_label = held
+            .get("namespaces", &team)
+            .is_some_and(|namespace| namespace["metadata"]["labels"]["env"].is_null());
+        if is_green && is_target && copy.is_some() && lacks_label && !is_warned(&team) {
+            found.push((
+                Rule::NamespaceLabelUnreported,
+                format!("is green, although its namespace lacks a label in {cluster}"),
+            ));
+        }
+        let account = held.objects.get(&("serviceaccounts", name.to_owned()));
+        if account.is_some_and(|(_, writes)| {
+            writes.iter().filter(|at| **at > self.now - 60).count() >= FIGHT
+        }) && self
+            .reported
+            .bindings
+            .get(&format!("{name}-serviceaccount"))
+            .is_some_and(Binding::is_green)
+            && !is_warned(name)
+        {
+            found.push((
+                Rule::FightUnreported,
+                format!("is green, although its ServiceAccount is fought over in {cluster}"),
+            ));
+        }
+        if app.kind.serves()
+            && is_target
+            && binding.is_some_and(|binding| binding.healthy.contains(&cluster))
+            && copy.is_some_and(|copy| copy.replicas > held.serving(name))
+        {
+            found.push((
+                Rule::HealthyWithoutPods,
+                format!(
+                    "is reported Healthy in {cluster}, where {} replicas serve",
+                    held.serving(name)
+                ),
+            ));
+        }
+        let is_failed = |pod: &Pod| {
+            pod.image == app.image && pod.image.start == Start::Never && !pod.is_terminating
+        };
+        if is_target
+            && self
+                .reported
+                .rollouts
+                .get(&app.binding_name())
+                .is_some_and(|status| text(&status["phase"]) == "RolledBack")
+            && copy.is_some_and(|copy| copy.image != app.image)
+            && held.pods_of(name).any(is_failed)
+            && self.is_stable_revision_sound(cluster, name)
+        {
+            found.push((
+                Rule::RollbackIncomplete,
+                format!(
+                    "is reported as rolled back, but {cluster} keeps a pod of {}",
+                    app.image
+                ),
+            ));
+        }
+
+        // Promise 12.
+        let hangs = |own: bool| {
+            (intent.behaviours.iter()).any(|(at, behaviour)| {
+                *at == cluster
+                    && matches!(behaviour, Behaviour::Hangs(team) if (*team == app.team()) == own)
+            })
+        };
+        let is_held = binding.is_some_and(|binding| {
+            binding
+                .complaints
+                .iter()
+                .any(|complaint| !complaint.starts_with("FullyApplied"))
+        });
+        if is_planned && is_stale && !is_held && app.kind.serves() && hangs(false) && !hangs(true) {
+            found.push((
+                Rule::DeliveryStarved,
+                format!(
+                    "does not get {} in {cluster}, where another team's webhook hangs",
+                    app.image
+                ),
+            ));
+        }
+        found
+    }
+
+    /// Returns whether the image to which a copy was rolled back could serve.
+    fn is_stable_revision_sound(&self, cluster: Cluster, app: &str) -> bool {
+        !self
+            .intent
+            .now()
+            .behaves(cluster, Behaviour::BreaksPods(app.to_owned()))
+            && self
+                .held(cluster)
+                .live(app)
+                .is_some_and(|copy| copy.image.start != Start::Never)
+    }
+}

@@ -1,0 +1,180 @@
+//! Searches for a placement by brute force: every set of clusters within every affinity term.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Checker;
+use crate::history::{
+    Behaviour, Cluster,
+    app::{Kind, Mode},
+    intent::Written,
+};
+
+/// A search for one application, with all others where they are.
+pub struct Search<'a> {
+    pub checker: &'a Checker,
+    pub written: &'a Written,
+    /// The requests of one replica.
+    pub millicpus: u32,
+    /// The clusters that may not be used, besides those that are forbidden, cut off or draining.
+    pub excluded: BTreeSet<Cluster>,
+    /// Whether `minGroups` and a strict topology spread may be broken, as they may when a failure has broken them.
+    pub is_relaxed: bool,
+    /// Whether the replicas have to fit onto the nodes even if the policy does not look at capacity.
+    pub must_fit: bool,
+}
+
+impl<'a> Search<'a> {
+    pub fn new(checker: &'a Checker, written: &'a Written) -> Self {
+        Self {
+            checker,
+            written,
+            millicpus: written.app.millicpus,
+            excluded: BTreeSet::new(),
+            is_relaxed: false,
+            must_fit: false,
+        }
+    }
+
+    pub fn is_usable(&self, cluster: Cluster) -> bool {
+        let intent = self.checker.intent.now();
+        intent.allows(self.written, cluster)
+            && !intent.cut_off.contains(&cluster)
+            && !intent.draining.contains(&cluster)
+            && !self.excluded.contains(&cluster)
+            && !(self.written.app.kind == Kind::Database
+                && intent.behaves(cluster, Behaviour::DropsVersion))
+    }
+
+    /// Returns the zone of each node of a cluster, and the replicas that fit onto it beside the pods of other applications.
+    fn nodes(&self, cluster: Cluster) -> Vec<(String, u32)> {
+        let (app, nodes) = (&self.written.app, self.checker.setup.clusters[cluster.0]);
+        let has_lost_nodes = self
+            .checker
+            .intent
+            .now()
+            .behaves(cluster, Behaviour::LosesNodes);
+        let matches = app
+            .instance_type
+            .is_none_or(|wanted| wanted == cluster.instance_type());
+        let others = || {
+            self.checker
+                .held(cluster)
+                .pods
+                .values()
+                .filter(|pod| pod.app != app.name)
+        };
+        // A pending pod of another application may take any node.
+        let pending: u32 = others()
+            .filter(|pod| pod.node.is_none())
+            .map(|pod| pod.millicpus)
+            .sum();
+        let node = |index: usize| {
+            let name = format!("node-{index}");
+            let used: u32 = others()
+                .filter(|pod| pod.runs() && pod.node.as_ref() == Some(&name))
+                .map(|pod| pod.millicpus)
+                .sum();
+            let free = (nodes.cpus * 1000).saturating_sub(used + pending);
+            (
+                cluster.zone(index),
+                if matches { free / self.millicpus } else { 0 },
+            )
+        };
+        (0..if has_lost_nodes { 1 } else { nodes.count })
+            .map(node)
+            .collect()
+    }
+
+    /// Returns the replicas that can run in a cluster, on its nodes and within its static assignment.
+    pub fn capacity(&self, cluster: Cluster) -> u32 {
+        let (app, checker) = (&self.written.app, self.checker);
+        let on_nodes: u32 = self
+            .nodes(cluster)
+            .iter()
+            .map(|(_, replicas)| replicas)
+            .sum();
+        let assigned = checker
+            .intent
+            .now()
+            .quotas
+            .get(&app.team())
+            .and_then(|quota| quota.per_cluster);
+        let is_teammate = |name: &str| {
+            name != app.name
+                && checker
+                    .written(name)
+                    .is_some_and(|other| other.app.team == app.team)
+        };
+        let used: u32 = (checker.held(cluster).copies.iter())
+            .filter(|(name, _)| is_teammate(name))
+            .map(|(_, copy)| copy.replicas * copy.millicpus)
+            .sum();
+        assigned.map_or(on_nodes, |assigned| {
+            on_nodes.min(assigned.saturating_sub(used) / self.millicpus)
+        })
+    }
+
+    /// Returns the most of `wanted` replicas that a placement holds, or `None` if no set of clusters satisfies the policy. Of a
+    /// duplicated workload, each cluster of the set holds that many.
+    pub fn best(&self, wanted: u32) -> Option<u32> {
+        let all: BTreeSet<_> = self.checker.setup.clusters().collect();
+        let policy = &self.written.active;
+        let terms = if policy.terms.is_empty() {
+            std::slice::from_ref(&all)
+        } else {
+            &policy.terms
+        };
+        let sets = terms.iter().flat_map(|term| {
+            let usable: Vec<_> = term
+                .iter()
+                .copied()
+                .filter(|cluster| self.is_usable(*cluster))
+                .collect();
+            (1..1_u32 << usable.len()).map(move |bits| {
+                let chosen = usable
+                    .iter()
+                    .enumerate()
+                    .filter(|(index, _)| bits >> index & 1 == 1);
+                (
+                    term,
+                    chosen.map(|(_, cluster)| *cluster).collect::<Vec<_>>(),
+                )
+            })
+        });
+        sets.filter_map(|(term, set)| self.holds(term, &set, wanted))
+            .max()
+    }
+
+    fn holds(&self, term: &BTreeSet<Cluster>, set: &[Cluster], wanted: u32) -> Option<u32> {
+        let policy = &self.written.active;
+        let (least, most) = policy.spread.unwrap_or((1, usize::MAX));
+        if set.len() > most || (set.len() < least && !self.is_relaxed) {
+            return None;
+        }
+        let capacities = || set.iter().map(|cluster| self.capacity(*cluster));
+        let fitting = match policy.mode {
+            Mode::Duplicated | Mode::Weighted(_) if !self.must_fit => wanted,
+            Mode::Duplicated | Mode::Weighted(_) => capacities().min()?,
+            Mode::Zones { strict: true } if !self.is_relaxed => {
+                self.within_skew(term, set).min(capacities().sum())
+            }
+            _ => capacities().sum(),
+        };
+        Some(fitting.min(wanted))
+    }
+
+    /// Returns the replicas that fit with a skew of 1 over all zones of a term, also those without a usable cluster.
+    fn within_skew(&self, term: &BTreeSet<Cluster>, set: &[Cluster]) -> u32 {
+        let mut zones = BTreeMap::<String, u32>::new();
+        for cluster in term {
+            for (zone, replicas) in self.nodes(*cluster) {
+                *zones.entry(zone).or_default() += if set.contains(cluster) { replicas } else { 0 };
+            }
+        }
+        let least = zones.values().copied().min().unwrap_or(0);
+        zones
+            .values()
+            .map(|replicas| (least + 1).min(*replicas))
+            .sum()
+    }
+}

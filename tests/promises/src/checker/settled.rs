@@ -1,0 +1,606 @@
+//! What holds once the fleet has settled: progress, limits, and that it has settled at all.
+
+use super::{
+    Checker, DELIVERY, Rule, is_obstructing,
+    search::Search,
+    world::{Binding, text},
+};
+use crate::history::{
+    Action, Behaviour, Cluster, Team,
+    app::{Kind, Start, Strategy},
+    intent::{Intent, Written},
+    manifests::OVERRIDDEN_REGISTRY,
+};
+
+/// One application in a settled fleet.
+struct Settled<'a> {
+    checker: &'a Checker,
+    intent: &'a Intent,
+    written: &'a Written,
+    name: &'a str,
+    binding: Binding,
+    /// The clusters whose agents are connected.
+    live: Vec<Cluster>,
+    found: Vec<(Rule, String)>,
+}
+
+impl Checker {
+    pub fn check_settled(&mut self) {
+        self.note("* The fleet is judged");
+        let (intent, mut found) = (self.intent.now(), Vec::new());
+        // Promise 6 holds once faults have stopped. A cluster may stay dead, because of promise 5.
+        let is_obstructed = self
+            .setup
+            .clusters()
+            .any(|cluster| is_obstructing(intent, cluster));
+        for (name, written) in intent.apps.iter().chain(&intent.deleted) {
+            let mut settled = Settled {
+                checker: self,
+                intent,
+                written,
+                name,
+                binding: self.binding(written).cloned().unwrap_or_default(),
+                live: self
+                    .setup
+                    .clusters()
+                    .filter(|cluster| !intent.cut_off.contains(cluster))
+                    .collect(),
+                found: Vec::new(),
+            };
+            if !self.is_at_rest(name) {
+                settled.check_rests();
+            } else if !is_obstructed {
+                settled.check();
+            }
+            found.extend(
+                settled
+                    .found
+                    .into_iter()
+                    .map(|(rule, message)| (rule, name.clone(), message)),
+            );
+        }
+        if self.has_settled() && !is_obstructed {
+            found.extend(
+                Team::ALL
+                    .into_iter()
+                    .filter_map(|team| self.exceeded_quota(team)),
+            );
+        }
+        for (rule, subject, message) in found {
+            self.report(rule, &subject, None, message);
+        }
+    }
+
+    /// Returns what the copies of a team's other applications request, or what their templates could request if that is more.
+    fn requested_by_others(&self, team: Team, except: &str) -> u32 {
+        let others = self
+            .intent
+            .now()
+            .apps
+            .values()
+            .filter(|other| other.app.team() == team && other.app.name != except);
+        others.map(|other| self.requests_at_most(other)).sum()
+    }
+
+    /// Returns the most that an application can count against a quota.
+    fn requests_at_most(&self, written: &Written) -> u32 {
+        let name = &written.app.name;
+        let versions = || {
+            self.intent
+                .since(0)
+                .filter_map(|intent| intent.apps.get(name))
+        };
+        let millicpus = versions()
+            .map(|version| version.app.millicpus)
+            .max()
+            .unwrap_or(0);
+        let clusters = if written.active.mode.is_divided() {
+            1
+        } else {
+            self.members.len()
+        };
+        let written = written.app.replicas.max(1) * u32::try_from(clusters).unwrap_or(u32::MAX);
+        let held: u32 = self
+            .members
+            .iter()
+            .filter_map(|held| held.copies.get(name))
+            .map(|copy| copy.replicas)
+            .sum();
+        written.max(held) * millicpus
+    }
+
+    /// Promise 8: a team stays within its quota, unless its workloads could have exceeded the quota when it was set.
+    fn exceeded_quota(&self, team: Team) -> Option<(Rule, String, String)> {
+        let limit = self.intent.now().quotas.get(&team)?.overall;
+        let (set, ..) = self
+            .steps
+            .iter()
+            .rfind(|(.., step)| matches!(step, Action::Quota(own, _) if *own == team))?;
+        let clusters = u32::try_from(self.members.len()).ok()?;
+        let asked = |intent: &Intent| -> u32 {
+            let own = intent
+                .apps
+                .values()
+                .filter(|written| written.app.team() == team);
+            own.map(|Written { app, active, .. }| {
+                app.replicas.max(1)
+                    * app.millicpus
+                    * if active.mode.is_divided() {
+                        1
+                    } else {
+                        clusters
+                    }
+            })
+            .sum()
+        };
+        if self
+            .intent
+            .first(|intent| asked(intent) > limit)
+            .is_some_and(|at| at <= *set)
+        {
+            return None;
+        }
+        let usage = |written: &Written| -> Option<(u32, String)> {
+            let targets = self
+                .binding(written)?
+                .clusters
+                .keys()
+                .filter(|cluster| !self.intent.now().cut_off.contains(cluster));
+            let copies = targets.filter_map(|cluster| self.held(*cluster).live(&written.app.name));
+            Some((
+                copies.map(|copy| copy.replicas * copy.millicpus).sum(),
+                written.app.name.clone(),
+            ))
+        };
+        let own = self
+            .intent
+            .now()
+            .apps
+            .values()
+            .filter(|written| written.app.team() == team && written.app.kind.serves());
+        let usages: Vec<_> = own.filter_map(usage).collect();
+        let total: u32 = usages.iter().map(|(usage, _)| usage).sum();
+        let is_autoscaled = |name: &String| {
+            self.intent
+                .now()
+                .autoscalers
+                .keys()
+                .any(|(app, _)| app == name)
+        };
+        let (_, suspect) = usages
+            .into_iter()
+            .max_by_key(|(usage, name)| (is_autoscaled(name), *usage))?;
+        (total > limit).then(|| {
+            (
+                Rule::QuotaExceeded,
+                suspect,
+                format!("and the rest of {team} request {total}m, with a quota of {limit}m"),
+            )
+        })
+    }
+}
+
+impl Settled<'_> {
+    fn search(&self) -> Search<'_> {
+        Search::new(self.checker, self.written)
+    }
+
+    /// Promise 11: without input, the placement stops changing.
+    fn check_rests(&mut self) {
+        let Checker {
+            moves, disturbed, ..
+        } = self.checker;
+        let late = moves
+            .get(self.name)
+            .into_iter()
+            .flatten()
+            .filter(|at| **at > disturbed + 3 * self.checker.setup.quiet_period())
+            .count();
+        if late >= 3 {
+            self.found.push((
+                Rule::NeverSettles,
+                format!("has moved {late} times, long after the last step"),
+            ));
+        }
+    }
+
+    fn check(&mut self) {
+        if !self.intent.apps.contains_key(self.name) {
+            return self.check_deletion();
+        }
+        if self.written.app.kind == Kind::Job {
+            return;
+        }
+        self.check_scale_down();
+        self.check_departures();
+        if self.is_within_quota() {
+            self.check_placement();
+            self.check_content();
+        }
+    }
+
+    fn is_within_quota(&self) -> bool {
+        let team = self.written.app.team();
+        (self.intent.quotas.get(&team)).is_none_or(|quota| {
+            self.checker.requested_by_others(team, self.name)
+                + self.checker.requests_at_most(self.written)
+                <= quota.overall
+        })
+    }
+
+    fn wanted(&self) -> u32 {
+        if self.written.app.kind == Kind::Database {
+            1
+        } else {
+            self.written.app.replicas
+        }
+    }
+
+    /// Returns the replicas that the control plane has given to a cluster. An autoscaler may have changed them since.
+    fn given(&self, cluster: Cluster) -> u32 {
+        match self.checker.held(cluster).live(self.name) {
+            Some(_) if self.intent.is_autoscaled(self.name, cluster) => self.binding.share(cluster),
+            copy => copy.map_or(0, |copy| copy.replicas),
+        }
+    }
+
+    fn serves_fully(&self, cluster: Cluster) -> bool {
+        let (held, is_live) = (self.checker.held(cluster), self.live.contains(&cluster));
+        let is_complete = |copy: &super::Copy| {
+            copy.kind == Kind::Database
+                || held.count_pods(self.name, |pod| pod.serves() && pod.image == copy.image)
+                    >= copy.replicas
+                    && held.count_pods(self.name, |_| true) == copy.replicas
+        };
+        is_live && held.live(self.name).is_some_and(is_complete)
+    }
+
+    fn can_fail_over(&self) -> bool {
+        self.checker.setup.failover && !self.checker.is_outage(self.checker.reported.ready.now())
+    }
+
+    fn check_deletion(&mut self) {
+        for cluster in &self.live {
+            let held = self.checker.held(*cluster);
+            let mut others = ["services", "configmaps", "serviceaccounts"]
+                .into_iter()
+                .flat_map(|resource| held.all(resource));
+            if held.copies.contains_key(self.name)
+                || others.any(|object| object["metadata"]["labels"]["app"] == self.name)
+            {
+                self.found.push((
+                    Rule::DeletionUnfinished,
+                    format!("is deleted, and still has objects in {cluster}"),
+                ));
+            }
+        }
+    }
+
+    fn check_scale_down(&mut self) {
+        let targets = self
+            .live
+            .iter()
+            .filter(|cluster| self.binding.clusters.contains_key(cluster));
+        let given = targets.map(|cluster| self.given(*cluster));
+        let most = if self.written.active.mode.is_divided() {
+            given.sum()
+        } else {
+            given.max().unwrap_or(0)
+        };
+        if most > self.wanted() {
+            self.found.push((
+                Rule::ScaleDownIgnored,
+                format!("has {most} replicas, and its template {}", self.wanted()),
+            ));
+        }
+    }
+
+    /// A workload leaves clusters that are dead, draining or no longer allowed, if it can run elsewhere.
+    fn check_departures(&mut self) {
+        let (checker, name) = (self.checker, self.name);
+        let are_targets_serving = !self.binding.clusters.is_empty()
+            && self
+                .binding
+                .clusters
+                .keys()
+                .all(|target| self.serves_fully(*target));
+        for cluster in checker.setup.clusters() {
+            let Some(copy) = checker.held(cluster).live(name) else {
+                continue;
+            };
+            let (is_dead, is_draining) = (
+                !self.live.contains(&cluster),
+                self.intent.draining.contains(&cluster),
+            );
+            if self.binding.clusters.contains_key(&cluster) {
+                let as_it_runs = Search {
+                    millicpus: copy.millicpus.max(self.written.app.millicpus),
+                    is_relaxed: true,
+                    must_fit: true,
+                    ..self.search()
+                };
+                let total = if self.written.active.mode.is_divided() {
+                    self.binding.clusters.values().sum()
+                } else {
+                    copy.replicas
+                };
+                let total = total.max(self.wanted());
+                // A duplicated workload loses nothing by keeping a dead cluster that no other could replace.
+                let is_spare = |other: &Cluster| {
+                    !self.binding.clusters.contains_key(other) && as_it_runs.is_usable(*other)
+                };
+                let policy = &self.written.active;
+                let is_replaceable = policy.mode.is_divided()
+                    || !self
+                        .live
+                        .iter()
+                        .any(|other| self.binding.clusters.contains_key(other))
+                    || (policy.spread.is_some()
+                        && policy.terms.len() <= 1
+                        && self.live.iter().any(is_spare));
+                let is_lost = if is_dead {
+                    self.can_fail_over() && is_replaceable
+                } else {
+                    is_draining
+                };
+                if is_lost && copy.replicas > 0 && as_it_runs.best(total) == Some(total) {
+                    let state = if is_dead { "dead" } else { "draining" };
+                    self.found.push((
+                        Rule::StaysInLostCluster,
+                        format!(
+                            "stays in the {state} {cluster}, although it fits elsewhere: {:?}",
+                            self.binding.complaints
+                        ),
+                    ));
+                }
+            } else if !is_dead
+                && (are_targets_serving
+                    || (is_draining
+                        && copy.kind.serves()
+                        && checker.held(cluster).serving(name) == 0))
+            {
+                self.found.push((
+                    Rule::MoveUnfinished,
+                    format!(
+                        "stays in {cluster}, where it serves {}, and is placed in {:?}",
+                        checker.held(cluster).serving(name),
+                        self.binding.clusters
+                    ),
+                ));
+            }
+        }
+    }
+
+    fn check_placement(&mut self) {
+        let (checker, name, wanted, policy) =
+            (self.checker, self.name, self.wanted(), &self.written.active);
+        let versions = checker
+            .intent
+            .since(0)
+            .filter_map(|intent| intent.apps.get(name));
+        // A rollout schedules by its stable revision, which may be any earlier one.
+        let has_one_shape = |other: &Written| {
+            (other.app.millicpus, other.app.instance_type)
+                == (self.written.app.millicpus, self.written.app.instance_type)
+        };
+        if policy.strategy.is_some() && !versions.into_iter().all(has_one_shape) {
+            return;
+        }
+        let Some(best) = self.search().best(wanted) else {
+            return;
+        };
+        let share = |cluster: Cluster| {
+            if self.live.contains(&cluster) {
+                self.given(cluster)
+            } else {
+                self.binding
+                    .share(cluster)
+                    .max(u32::from(self.written.app.kind == Kind::Database))
+            }
+        };
+        let shares = self.binding.clusters.keys().map(|cluster| share(*cluster));
+        let placed = if policy.mode.is_divided() {
+            shares.sum()
+        } else {
+            shares.min().unwrap_or(0)
+        };
+        // With `Directly`, a replacement waits for an old copy that cannot be deleted.
+        let waits_for_purge = self
+            .binding
+            .evictions
+            .iter()
+            .any(|(cluster, (_, is_direct))| *is_direct && !self.live.contains(cluster));
+        if placed < best && !waits_for_purge {
+            let rule = if best == wanted {
+                Rule::ReplicasUnplaced
+            } else {
+                Rule::FewerRunThanFit
+            };
+            self.found.push((
+                rule,
+                format!(
+                    "has {placed} of {wanted} replicas placed, and {best} fit: {:?}",
+                    self.binding.complaints
+                ),
+            ));
+        }
+        if !self.written.app.kind.serves()
+            || placed < wanted
+            || !self
+                .binding
+                .clusters
+                .keys()
+                .all(|cluster| self.live.contains(cluster))
+        {
+            return;
+        }
+        let count = |holds: fn(&crate::kubelet::Pod) -> bool| {
+            self.live
+                .iter()
+                .map(|cluster| checker.held(*cluster).count_pods(name, holds))
+                .sum::<u32>()
+        };
+        let is_autoscaled = self
+            .live
+            .iter()
+            .any(|cluster| self.intent.is_autoscaled(name, *cluster));
+        let pending = count(|pod| pod.node.is_none());
+        if policy.mode.uses_capacity()
+            && !is_autoscaled
+            && pending > 0
+            && count(crate::kubelet::Pod::runs) < wanted
+        {
+            let is_undisturbed = checker.has_always(name, 0, |_, other| {
+                has_one_shape(other) && other.active.mode.uses_capacity()
+            }) && checker.intent.always(0, |intent| {
+                intent.autoscalers.is_empty()
+                    && intent
+                        .behaviours
+                        .iter()
+                        .all(|(_, behaviour)| *behaviour != Behaviour::LosesNodes)
+                    && intent.apps.values().all(|other| {
+                        other.app.policy.mode.uses_capacity() && other.app.image.version == 0
+                    })
+            });
+            if is_undisturbed {
+                self.found.push((
+                    Rule::CapacityOverbooked,
+                    format!("has {pending} pods for which no node has capacity"),
+                ));
+            } else if best == wanted {
+                self.found.push((
+                    Rule::ReplicasPending,
+                    format!("has {pending} pending pods, although all {wanted} fit"),
+                ));
+            }
+        }
+        let broken = checker.setup.clusters().filter(|cluster| {
+            self.intent
+                .behaves(*cluster, Behaviour::BreaksPods(name.to_owned()))
+        });
+        let elsewhere = Search {
+            excluded: broken.collect(),
+            must_fit: true,
+            ..self.search()
+        };
+        let stays_in = elsewhere
+            .excluded
+            .iter()
+            .copied()
+            .find(|cluster| self.binding.share(*cluster) > 0);
+        if let Some(cluster) =
+            stays_in.filter(|_| policy.application_failover && self.can_fail_over())
+            && self.written.app.image.start == Start::Fast
+            && elsewhere.best(wanted) == Some(wanted)
+        {
+            self.found.push((
+                Rule::StaysInBrokenCluster,
+                format!(
+                    "stays in {cluster}, where no pod is Ready: {:?}",
+                    self.binding.complaints
+                ),
+            ));
+        }
+    }
+
+    /// Every cluster of the placement has what was last written, unless a rollout has a reason to keep it away.
+    fn check_content(&mut self) {
+        let app = &self.written.app;
+        if let Some(status) = self.checker.reported.rollouts.get(&app.binding_name()) {
+            if !self.must_roll_out() {
+                return;
+            }
+            let rule = match text(&status["phase"]) {
+                "Succeeded" => None,
+                "RolledBack" => Some(Rule::GoodRevisionRolledBack),
+                _ => Some(Rule::RolloutUnfinished),
+            };
+            if let Some(rule) = rule {
+                return self.found.push((
+                    rule,
+                    format!(
+                        "does not get the sound {}: {}",
+                        app.image, status["message"]
+                    ),
+                ));
+            }
+        }
+        let targets = self.live.iter().filter(|cluster| {
+            self.binding.clusters.contains_key(cluster)
+                && !self.intent.forbids(app.team(), **cluster)
+        });
+        for cluster in targets {
+            let held = self.checker.held(*cluster);
+            let Some(copy) = held.live(self.name) else {
+                continue;
+            };
+            let config = held.get("configmaps", &app.config_name(app.config));
+            let lacking = [
+                (copy.image != app.image, "image"),
+                (
+                    copy.object["metadata"]["labels"]["label"] != app.label.to_string().as_str(),
+                    "label",
+                ),
+                (
+                    app.kind.serves() && copy.millicpus != app.millicpus,
+                    "requests",
+                ),
+                (
+                    app.kind.serves()
+                        && copy.reference.contains(OVERRIDDEN_REGISTRY)
+                            != (app.override_in == Some(*cluster)),
+                    "override",
+                ),
+                (
+                    config.is_some_and(|config| {
+                        config["data"]["setting"] != app.setting.to_string().as_str()
+                    }),
+                    "ConfigMap",
+                ),
+            ];
+            if let Some((_, what)) = lacking.into_iter().find(|(lacks, _)| *lacks) {
+                self.found.push((
+                    Rule::EditUndelivered,
+                    format!(
+                        "lacks its latest {what} in {cluster}: {:?}",
+                        self.binding.complaints
+                    ),
+                ));
+            }
+        }
+    }
+
+    /// Returns whether nothing has ever been wrong with an application, and nothing that its rollout waits for is missing.
+    fn must_roll_out(&self) -> bool {
+        let (checker, name) = (self.checker, self.name);
+        let is_sound = |intent: &Intent, written: &Written| {
+            written.app.image.start == Start::Fast
+                && intent.quotas.is_empty()
+                && intent
+                    .apps
+                    .values()
+                    .all(|other| other.app.millicpus < 1000 && other.app.instance_type.is_none())
+                && intent.behaviours.iter().all(|(_, behaviour)| {
+                    matches!(
+                        behaviour,
+                        Behaviour::MutatesOnCreate | Behaviour::AddsPullSecret
+                    )
+                })
+        };
+        let last_edit = checker.steps.iter().rposition(|(.., step)| matches!(step, Action::Edit(own, _) | Action::Recreate(own, _) if own == name));
+        let edited = last_edit.map_or(0, |index| checker.steps[index].1);
+        let is_approved = checker.has_step(
+            edited + DELIVERY,
+            |step| matches!(step, Action::Approve(own) if own == name),
+        );
+        let is_needed = |cluster: &Cluster| self.intent.allows(self.written, *cluster);
+        checker.has_always(name, 0, is_sound)
+            && (is_approved || self.written.active.strategy == Some(Strategy::Soak))
+            && !self
+                .intent
+                .cut_off
+                .iter()
+                .chain(&self.intent.draining)
+                .any(is_needed)
+    }
+}

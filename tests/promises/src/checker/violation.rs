@@ -1,0 +1,124 @@
+//! The rules that make the promises checkable, and a violation of one.
+
+use std::{collections::BTreeSet, fmt};
+
+use serde::{Deserialize, Serialize};
+
+use crate::history::Time;
+
+/// A way to break a promise. docs/concepts/promises.md states the promises.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Rule {
+    ClaimDeleted,
+    CopyDeletedWithoutCause,
+    ServingReplicasRemoved,
+    EvictedWhileServing,
+    TwoWriters,
+    DependencyMissing,
+    ServiceMissing,
+    DeadClusterGains,
+    LiveClusterShrinksFirst,
+    EvictedAfterPartition,
+    ReplicasUnplaced,
+    FewerRunThanFit,
+    ReplicasPending,
+    StaysInLostCluster,
+    StaysInBrokenCluster,
+    MoveUnfinished,
+    ScaleDownIgnored,
+    EditUndelivered,
+    DeletionUnfinished,
+    RolloutUnfinished,
+    GoodRevisionRolledBack,
+    ApprovalSkipped,
+    CanarySkipped,
+    RestrictionBroken,
+    QuotaExceeded,
+    CapacityOverbooked,
+    DifferenceUnreported,
+    FrozenCopyUnreported,
+    RemainingCopyUnreported,
+    NamespaceLabelUnreported,
+    FightUnreported,
+    HealthyWithoutPods,
+    RollbackIncomplete,
+    MemberFieldOverwritten,
+    NeverSettles,
+    RestartChangesMember,
+    DeliveryStarved,
+    HeartbeatLost,
+    SimulationWrong,
+}
+
+impl Rule {
+    /// Returns the number and the name of the promise.
+    pub fn promise(self) -> (u8, &'static str) {
+        #[expect(clippy::enum_glob_use, reason = "the table lists every variant")]
+        use Rule::*;
+        match self {
+            ClaimDeleted | CopyDeletedWithoutCause => (1, "Data stays"),
+            ServingReplicasRemoved | EvictedWhileServing => (2, "Service stays"),
+            TwoWriters => (3, "One writer"),
+            DependencyMissing | ServiceMissing => (4, "Applications stay whole"),
+            DeadClusterGains | LiveClusterShrinksFirst | EvictedAfterPartition => {
+                (5, "A dead cluster costs only itself")
+            }
+            ReplicasUnplaced
+            | FewerRunThanFit
+            | ReplicasPending
+            | StaysInLostCluster
+            | StaysInBrokenCluster
+            | MoveUnfinished
+            | ScaleDownIgnored
+            | EditUndelivered
+            | DeletionUnfinished
+            | RolloutUnfinished
+            | GoodRevisionRolledBack => (6, "Progress"),
+            ApprovalSkipped | CanarySkipped => (7, "Gates hold"),
+            RestrictionBroken | QuotaExceeded | CapacityOverbooked => (8, "Limits hold"),
+            DifferenceUnreported
+            | FrozenCopyUnreported
+            | RemainingCopyUnreported
+            | NamespaceLabelUnreported
+            | FightUnreported
+            | HealthyWithoutPods
+            | RollbackIncomplete => (9, "Status is true"),
+            MemberFieldOverwritten => (10, "Only what was written"),
+            NeverSettles | RestartChangesMember => (11, "Quiet"),
+            DeliveryStarved | HeartbeatLost => (12, "Fair"),
+            SimulationWrong => (13, "The plan is the deed"),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Violation {
+    pub rule: Rule,
+    pub at: Time,
+    /// The application, or else the cluster or the team.
+    pub subject: String,
+    pub message: String,
+    /// What else has happened to the subject. A known violation names the circumstances that it needs.
+    pub circumstances: BTreeSet<String>,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (
+            (number, name),
+            Self {
+                rule,
+                at,
+                subject,
+                message,
+                ..
+            },
+        ) = (self.rule.promise(), self);
+        let circumstances =
+            Vec::from_iter(self.circumstances.iter().map(String::as_str)).join(", ");
+        write!(
+            formatter,
+            "Promise {number} ({name}), {rule:?} at {at} s: {subject} {message}. Circumstances: [{circumstances}]"
+        )
+    }
+}

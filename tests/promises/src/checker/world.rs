@@ -1,0 +1,209 @@
+//! What the members hold and what the control plane reports, as read from their objects.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::series::Series;
+use crate::{
+    history::{
+        Cluster, Time,
+        app::{Image, Kind},
+    },
+    kubelet::Pod,
+};
+
+pub fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+pub fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+fn count(value: &Value) -> u32 {
+    value
+        .as_u64()
+        .and_then(|count| count.try_into().ok())
+        .unwrap_or(0)
+}
+
+/// The objects of one member.
+#[derive(Default)]
+pub struct Held {
+    /// The workloads, by application.
+    pub copies: BTreeMap<String, Copy>,
+    /// The pods, by UID.
+    pub pods: BTreeMap<String, Pod>,
+    /// All other objects by resource and name, with the times at which they were written.
+    pub objects: BTreeMap<(&'static str, String), (Value, Vec<Time>)>,
+    /// The pods that serve, by application.
+    pub serving: BTreeMap<String, Series<u32>>,
+    /// The versions of each application's image that have ever served.
+    pub proven: BTreeSet<(String, u32)>,
+}
+
+impl Held {
+    pub fn get(&self, resource: &'static str, name: &str) -> Option<&Value> {
+        self.objects
+            .get(&(resource, name.to_owned()))
+            .map(|(object, _)| object)
+    }
+
+    pub fn all(&self, resource: &'static str) -> impl Iterator<Item = &Value> {
+        let objects = self
+            .objects
+            .iter()
+            .filter(move |((own, _), _)| *own == resource);
+        objects.map(|(_, (object, _))| object)
+    }
+
+    pub fn pods_of(&self, app: &str) -> impl Iterator<Item = &Pod> {
+        self.pods.values().filter(move |pod| pod.app == app)
+    }
+
+    pub fn count_pods(&self, app: &str, holds: impl Fn(&Pod) -> bool) -> u32 {
+        self.pods_of(app).map(|pod| u32::from(holds(pod))).sum()
+    }
+
+    /// Returns the numbers of an application's pods that served from `start` on.
+    pub fn serving_since(&self, app: &str, start: Time) -> impl Iterator<Item = u32> {
+        self.serving
+            .get(app)
+            .into_iter()
+            .flat_map(move |series| series.since(start).copied())
+    }
+
+    pub fn serving(&self, app: &str) -> u32 {
+        self.serving.get(app).map_or(0, |series| *series.now())
+    }
+
+    /// Returns the copy of an application, unless it is being deleted.
+    pub fn live(&self, app: &str) -> Option<&Copy> {
+        self.copies.get(app).filter(|copy| !copy.is_terminating)
+    }
+}
+
+/// A workload's object in one member.
+#[derive(Clone)]
+pub struct Copy {
+    pub kind: Kind,
+    pub object: Value,
+    pub replicas: u32,
+    pub image: Image,
+    pub reference: String,
+    pub millicpus: u32,
+    pub is_terminating: bool,
+    pub created: Time,
+}
+
+impl Copy {
+    pub fn of(kind: Kind, object: &Value, created: Time) -> Self {
+        let spec = &object["spec"];
+        let (replicas, reference) = match kind {
+            Kind::Database => (1, &spec["image"]),
+            Kind::Job => (
+                count(&spec["parallelism"]),
+                &spec["template"]["spec"]["containers"][0]["image"],
+            ),
+            _ => (
+                count(&spec["replicas"]),
+                &spec["template"]["spec"]["containers"][0]["image"],
+            ),
+        };
+        Self {
+            kind,
+            object: object.clone(),
+            replicas,
+            image: Image::parse(text(reference)).unwrap_or_default(),
+            reference: text(reference).to_owned(),
+            millicpus: Pod::of(&spec["template"]).map_or(0, |pod| pod.millicpus),
+            is_terminating: !object["metadata"]["deletionTimestamp"].is_null(),
+            created,
+        }
+    }
+
+    pub fn uid(&self) -> &Value {
+        &self.object["metadata"]["uid"]
+    }
+}
+
+/// What the control plane reports.
+#[derive(Default)]
+pub struct Reported {
+    /// The clusters that are Ready.
+    pub ready: Series<BTreeSet<Cluster>>,
+    pub bindings: BTreeMap<String, Binding>,
+    /// The status of each StagedRollout.
+    pub rollouts: BTreeMap<String, Value>,
+    pub warnings: Vec<Warning>,
+    pub evictions: Vec<Eviction>,
+}
+
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Binding {
+    /// The replicas of each cluster.
+    pub clusters: BTreeMap<Cluster, u32>,
+    /// The reason of the eviction from each cluster, and whether it is `Directly`.
+    pub evictions: BTreeMap<Cluster, (String, bool)>,
+    /// The conditions that are not as they are when all is well.
+    pub complaints: Vec<String>,
+    pub healthy: BTreeSet<Cluster>,
+}
+
+impl Binding {
+    pub fn of(object: &Value) -> Self {
+        let (spec, status) = (&object["spec"], &object["status"]);
+        let cluster = |name: &Value| Cluster::named(text(name));
+        let eviction = |task: &Value| {
+            let why = (
+                text(&task["reason"]).to_owned(),
+                task["purgeMode"] == "Directly",
+            );
+            Some((cluster(&task["fromCluster"])?, why))
+        };
+        let is_complaint = |condition: &&Value| {
+            (condition["status"] == "True") == (condition["type"] == "Degraded")
+        };
+        let complaints = items(&status["conditions"]).filter(is_complaint);
+        let healthy = items(&status["aggregatedStatus"]).filter(|item| item["health"] == "Healthy");
+        Self {
+            clusters: (items(&spec["clusters"]))
+                .filter_map(|target| Some((cluster(&target["name"])?, count(&target["replicas"]))))
+                .collect(),
+            evictions: items(&spec["gracefulEvictionTasks"])
+                .filter_map(eviction)
+                .collect(),
+            complaints: complaints
+                .map(|one| format!("{}: {}", text(&one["type"]), text(&one["message"])))
+                .collect(),
+            healthy: healthy
+                .filter_map(|item| cluster(&item["clusterName"]))
+                .collect(),
+        }
+    }
+
+    pub fn share(&self, cluster: Cluster) -> u32 {
+        self.clusters.get(&cluster).copied().unwrap_or(0)
+    }
+
+    pub fn is_green(&self) -> bool {
+        self.complaints.is_empty()
+    }
+}
+
+/// An event of the type Warning.
+pub struct Warning {
+    pub at: Time,
+    /// The name of the object that it is about.
+    pub object: String,
+    pub message: String,
+}
+
+/// The start of an eviction.
+pub struct Eviction {
+    pub at: Time,
+    pub app: String,
+    pub cluster: Cluster,
+    pub is_direct: bool,
+}

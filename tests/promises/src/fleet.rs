@@ -1,0 +1,79 @@
+//! What a driver provides: a running fleet, the switches of its faults, and a stream of observations.
+
+use std::collections::BTreeSet;
+
+use evenkeel_simulate::real::objects::Objects;
+use serde_json::Value;
+use tokio::sync::{mpsc, watch};
+
+use crate::history::{Behaviour, Cluster, Crash};
+
+/// The collections of the control plane that the checker reads.
+pub const REPORTED: [&str; 4] = [
+    "/apis/cluster.karmada.io/v1alpha1/clusters",
+    "/apis/work.karmada.io/v1alpha2/resourcebindings",
+    "/apis/rollout.evenkeel.io/v1alpha1/stagedrollouts",
+    "/api/v1/events",
+];
+
+/// The collections of a member that the checker reads.
+pub const HELD: [&str; 10] = [
+    "/api/v1/namespaces",
+    "/api/v1/pods",
+    "/api/v1/services",
+    "/api/v1/configmaps",
+    "/api/v1/serviceaccounts",
+    "/api/v1/persistentvolumeclaims",
+    "/apis/apps/v1/deployments",
+    "/apis/apps/v1/statefulsets",
+    "/apis/batch/v1/jobs",
+    "/apis/example.com/v1/databases",
+];
+
+/// Returns the resource of one of those collections.
+pub fn plural(collection: &'static str) -> &'static str {
+    collection.rsplit('/').next().unwrap_or(collection)
+}
+
+/// A write to an object.
+pub struct Observation {
+    /// The member that has the object, or `None` for the control plane.
+    pub cluster: Option<Cluster>,
+    pub resource: &'static str,
+    pub object: Value,
+    pub is_deleted: bool,
+}
+
+pub type Observer = mpsc::UnboundedSender<Observation>;
+pub type Behaviours = watch::Receiver<BTreeSet<Behaviour>>;
+
+pub struct Fleet {
+    /// An administrator's client of the control plane.
+    pub control_plane: Objects,
+    pub crashes: mpsc::UnboundedSender<Crash>,
+    pub members: Vec<Member>,
+    pub observations: mpsc::UnboundedReceiver<Observation>,
+}
+
+pub struct Member {
+    /// An administrator's client of the member.
+    pub objects: Objects,
+    pub behaviours: watch::Sender<BTreeSet<Behaviour>>,
+    /// Whether the agent reaches the control plane.
+    pub connected: watch::Sender<bool>,
+    pub agent_crashes: mpsc::UnboundedSender<Crash>,
+}
+
+/// Returns the flags that say where a cluster is.
+pub fn agent_flags(cluster: Cluster) -> Vec<String> {
+    let ring = if cluster == Cluster::CANARY {
+        "canary"
+    } else {
+        "production"
+    };
+    vec![
+        format!("--cluster-name={cluster}"),
+        format!("--cluster-labels=ring={ring}"),
+        "--cluster-proxy=false".to_owned(),
+    ]
+}

@@ -1,0 +1,277 @@
+//! Renders an [`Intent`] as the objects that its users apply to the control plane.
+
+use serde_json::{Value, json};
+
+use super::{
+    APPLICATION_TOLERATION, Cluster, EVICTION_TIMEOUT, Setup, Team,
+    app::{App, Kind, Mode, Policy, Strategy},
+    intent::{Intent, Written},
+};
+
+/// The registry that an override policy gives to an image.
+pub const OVERRIDDEN_REGISTRY: &str = "regional.example";
+pub const INSTANCE_TYPE_LABEL: &str = "node.kubernetes.io/instance-type";
+pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+const KARMADA_POLICY: &str = "policy.karmada.io/v1alpha1";
+const BULK_SIZE: usize = 32;
+
+/// Returns the API path of an object.
+pub fn path(object: &Value) -> String {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let (version, metadata) = (text(&object["apiVersion"]), &object["metadata"]);
+    let kind = text(&object["kind"]).to_lowercase();
+    let plural = match kind.strip_suffix('y') {
+        Some(stem) => format!("{stem}ies"),
+        None if kind.ends_with('s') => format!("{kind}es"),
+        None => format!("{kind}s"),
+    };
+    let root = if version == "v1" { "api" } else { "apis" };
+    let namespace = metadata["namespace"].as_str();
+    let namespace = namespace.map_or(String::new(), |name| format!("namespaces/{name}/"));
+    let name = text(&metadata["name"]);
+    format!("/{root}/{version}/{namespace}{plural}/{name}")
+}
+
+/// Returns all objects, in the order in which they are applied.
+pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
+    let mut objects = vec![
+        json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": "high"}, "value": 1000}),
+        strategy(Strategy::Soak),
+        strategy(Strategy::Approval),
+    ];
+    for team in Team::ALL {
+        let labels = json!({"team": team.to_string(), "env": "production"});
+        objects.push(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": team.to_string(), "labels": labels}}));
+        objects.extend(limits(setup, intent, team));
+        objects.extend(
+            intent
+                .bulk
+                .get(&team)
+                .into_iter()
+                .flat_map(|n| bulk(team, *n)),
+        );
+    }
+    objects.extend(intent.apps.values().flat_map(application));
+    objects
+}
+
+/// Returns the CRD of [`Kind::Database`], which the control plane and each member have on their own.
+pub fn crd(serves_beta: bool) -> Value {
+    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "databases.example.com"},
+        "spec": {
+            "group": "example.com", "scope": "Namespaced",
+            "names": {"kind": "Database", "plural": "databases"},
+            "versions": [
+                {"name": "v1", "served": true, "storage": false, "schema": schema},
+                {"name": "v1beta1", "served": serves_beta, "storage": true, "schema": schema},
+            ],
+        },
+    })
+}
+
+fn strategy_name(strategy: Strategy) -> String {
+    format!("{strategy:?}").to_lowercase()
+}
+
+fn strategy(strategy: Strategy) -> Value {
+    json!({
+        "apiVersion": "rollout.evenkeel.io/v1alpha1", "kind": "RolloutStrategy",
+        "metadata": {"name": strategy_name(strategy)},
+        "spec": {"progressDeadline": "60s", "stages": [
+            {"name": "canary", "labelSelector": {"matchLabels": {"ring": "canary"}}, "soak": "15s"},
+            {"name": "production", "labelSelector": {}, "maxConcurrency": "100%", "requireApproval": strategy == Strategy::Approval},
+        ]},
+    })
+}
+
+fn names<'a>(clusters: impl IntoIterator<Item = &'a Cluster>) -> Vec<String> {
+    clusters.into_iter().map(Cluster::to_string).collect()
+}
+
+fn limits(setup: &Setup, intent: &Intent, team: Team) -> impl Iterator<Item = Value> {
+    let name = team.to_string();
+    let quota = intent.quotas.get(&team).map(|quota| {
+        let assignment = |cluster: Cluster| {
+            Some(json!({"clusterName": cluster.to_string(), "hard": {"cpu": format!("{}m", quota.per_cluster?)}}))
+        };
+        let assignments: Vec<_> = setup.clusters().filter_map(assignment).collect();
+        json!({
+            "apiVersion": KARMADA_POLICY, "kind": "FederatedResourceQuota", "metadata": {"name": name, "namespace": name},
+            "spec": {"overall": {"cpu": format!("{}m", quota.overall)}, "staticAssignments": assignments},
+        })
+    });
+    let restriction = intent.restrictions.get(&team).map(|allowed| {
+        json!({
+            "apiVersion": "policy.evenkeel.io/v1alpha1", "kind": "PlacementRestriction", "metadata": {"name": name},
+            "spec": {"namespaceSelector": {"matchLabels": {"team": name}}, "clusterAffinity": {"clusterNames": names(allowed)}},
+        })
+    });
+    quota.into_iter().chain(restriction)
+}
+
+fn bulk(team: Team, revision: u32) -> Vec<Value> {
+    let (namespace, labels) = (team.to_string(), json!({"bulk": "true"}));
+    let policy = json!({
+        "apiVersion": KARMADA_POLICY, "kind": "PropagationPolicy", "metadata": {"name": "bulk", "namespace": namespace},
+        "spec": {"placement": {}, "resourceSelectors": [{"apiVersion": "v1", "kind": "ConfigMap", "labelSelector": {"matchLabels": labels}}]},
+    });
+    let config_maps = (0..BULK_SIZE).map(|index| {
+        let metadata = json!({"name": format!("bulk-{index}"), "namespace": namespace, "labels": labels});
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"revision": revision.to_string()}})
+    });
+    [policy].into_iter().chain(config_maps).collect()
+}
+
+fn metadata(app: &App, name: &str) -> Value {
+    json!({"name": name, "namespace": app.team().to_string(), "labels": {"app": app.name}})
+}
+
+fn application(Written { app, configs, .. }: &Written) -> Vec<Value> {
+    let own = metadata(app, &app.name);
+    let mut objects = vec![
+        json!({"apiVersion": KARMADA_POLICY, "kind": "PropagationPolicy", "metadata": own, "spec": policy(app)}),
+    ];
+    objects.extend(app.override_in.filter(|_| app.kind != Kind::Database).map(|cluster| {
+        let overrider = json!({"component": "Registry", "operator": "replace", "value": OVERRIDDEN_REGISTRY});
+        let rule = json!({"targetCluster": {"clusterNames": names([&cluster])}, "overriders": {"imageOverrider": [overrider]}});
+        json!({
+            "apiVersion": KARMADA_POLICY, "kind": "OverridePolicy", "metadata": own,
+            "spec": {"resourceSelectors": [selector(app)], "overrideRules": [rule]},
+        })
+    }));
+    if app.kind != Kind::Database {
+        objects.push(json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": own, "imagePullSecrets": [{"name": "registry"}]}));
+        objects.extend(configs.iter().map(|(config, setting)| {
+            let metadata = metadata(app, &app.config_name(*config));
+            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"setting": setting.to_string()}})
+        }));
+    }
+    if app.has_service {
+        let spec = json!({"selector": {"app": app.name}, "ports": [{"port": 80}]});
+        objects.push(json!({"apiVersion": "v1", "kind": "Service", "metadata": own, "spec": spec}));
+    }
+    objects.push(workload(app));
+    objects
+}
+
+fn selector(app: &App) -> Value {
+    json!({"apiVersion": app.kind.api_version(), "kind": app.kind, "name": app.name})
+}
+
+pub fn workload(app: &App) -> Value {
+    let labels = json!({"app": app.name});
+    let image = format!("registry.example/{}:{}", app.name, app.image);
+    let mut container = json!({"name": "main", "image": image, "resources": {"requests": {"cpu": format!("{}m", app.millicpus)}}});
+    if app.storage {
+        container["resources"]["requests"]["ephemeral-storage"] = "1Gi".into();
+    }
+    let mut pod = json!({"metadata": {"labels": labels}, "spec": {
+        "serviceAccountName": app.name, "containers": [container],
+        "volumes": [{"name": "config", "configMap": {"name": app.config_name(app.config)}}],
+    }});
+    if let Some(instance_type) = app.instance_type {
+        pod["spec"]["nodeSelector"] = json!({INSTANCE_TYPE_LABEL: format!("t{instance_type}")});
+    }
+    let spec = match app.kind {
+        Kind::Deployment => {
+            json!({"replicas": app.replicas, "selector": {"matchLabels": labels}, "template": pod})
+        }
+        Kind::StatefulSet => json!({
+            "replicas": app.replicas, "selector": {"matchLabels": labels}, "template": pod, "serviceName": app.name,
+            "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"},
+            "volumeClaimTemplates": [{
+                "metadata": {"name": "data"},
+                "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+            }],
+        }),
+        Kind::Job => {
+            pod["spec"]["restartPolicy"] = "Never".into();
+            json!({"completions": app.replicas.max(1), "parallelism": app.replicas.max(1), "template": pod})
+        }
+        Kind::Database => json!({"image": image}),
+    };
+    let mut metadata = metadata(app, &app.name);
+    metadata["labels"]["label"] = app.label.to_string().into();
+    metadata["labels"]["group"] = "together".into();
+    json!({"apiVersion": app.kind.api_version(), "kind": app.kind, "metadata": metadata, "spec": spec})
+}
+
+fn policy(app: &App) -> Value {
+    let policy = &app.policy;
+    let own = |kind: &str| json!({"apiVersion": "v1", "kind": kind, "labelSelector": {"matchLabels": {"app": app.name}}});
+    let mut selectors = vec![selector(app), own("Service")];
+    if policy.selects_dependencies {
+        selectors.extend([own("ConfigMap"), own("ServiceAccount")]);
+    }
+    let mut spec = json!({
+        "resourceSelectors": selectors, "placement": placement(policy),
+        "propagateDeps": !policy.selects_dependencies || policy.application_failover,
+    });
+    if app.lazy {
+        spec["activationPreference"] = "Lazy".into();
+    }
+    if let Some(strategy) = policy.strategy {
+        spec["rolloutStrategyName"] = strategy_name(strategy).into();
+    }
+    if policy.high_priority {
+        spec["schedulePriority"] =
+            json!({"priorityClassSource": "KubePriorityClass", "priorityClassName": "high"});
+    }
+    if policy.directly {
+        spec["failover"]["cluster"]["purgeMode"] = "Directly".into();
+    }
+    if policy.application_failover {
+        let mut application = if policy.directly {
+            json!({"purgeMode": "Directly"})
+        } else {
+            json!({"purgeMode": "Gracefully", "gracePeriodSeconds": EVICTION_TIMEOUT})
+        };
+        application["decisionConditions"]["tolerationSeconds"] = APPLICATION_TOLERATION.into();
+        spec["failover"]["application"] = application;
+    }
+    spec
+}
+
+fn placement(policy: &Policy) -> Value {
+    let weighted = |preference: Value| json!({"replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted", "weightPreference": preference}});
+    let mut placement = match &policy.mode {
+        Mode::Duplicated => json!({"replicaScheduling": {"replicaSchedulingType": "Duplicated"}}),
+        Mode::Weighted(weights) => {
+            let weights = weights.iter().enumerate().map(|(index, weight)| {
+                json!({"targetCluster": {"clusterNames": names([&Cluster(index)])}, "weight": weight})
+            });
+            weighted(json!({"staticWeightList": weights.collect::<Vec<_>>()}))
+        }
+        Mode::Dynamic => weighted(json!({"dynamicWeight": "AvailableReplicas"})),
+        Mode::Aggregated => {
+            json!({"replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Aggregated"}})
+        }
+        Mode::Zones { strict } => {
+            let when = if *strict {
+                "DoNotSchedule"
+            } else {
+                "ScheduleAnyway"
+            };
+            json!({"topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": ZONE_LABEL, "whenUnsatisfiable": when}]})
+        }
+    };
+    match policy.terms.as_slice() {
+        [] => {}
+        [term] => placement["clusterAffinity"] = json!({"clusterNames": names(term)}),
+        terms => {
+            let term = |(index, term)| json!({"affinityName": format!("term{index}"), "clusterNames": names(term)});
+            placement["clusterAffinities"] = terms.iter().enumerate().map(term).collect();
+        }
+    }
+    if let Some((least, most)) = policy.spread {
+        placement["spreadConstraints"] =
+            json!([{"spreadByField": "cluster", "minGroups": least, "maxGroups": most}]);
+    }
+    if policy.grouped {
+        placement["workloadAffinity"] = json!({"affinity": {"groupByLabelKey": "group"}});
+    }
+    placement
+}

@@ -1,0 +1,286 @@
+//! A history: a fleet, and what users, members and faults do to it, step by step.
+//!
+//! - [`app`]: an application and its policy
+//! - [`intent`]: the state that the steps lead to
+//! - [`manifests`]: that state as objects of the control plane
+//! - [`generate`]: a random history from a seed
+
+pub mod app;
+pub mod generate;
+pub mod intent;
+pub mod manifests;
+
+use std::{collections::BTreeSet, fmt};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use self::app::{App, Edit};
+
+/// Seconds since the start of a history.
+pub type Time = i64;
+
+/// `--failover-toleration`.
+pub const FAILOVER_TOLERATION: Time = 20;
+/// `--graceful-eviction-timeout`, and the `gracePeriodSeconds` of application failover.
+pub const EVICTION_TIMEOUT: Time = 60;
+/// The `tolerationSeconds` of application failover.
+pub const APPLICATION_TOLERATION: Time = 20;
+
+/// A member, by its index.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Cluster(pub usize);
+
+impl Cluster {
+    /// The only cluster of the first stage of a rollout.
+    pub const CANARY: Self = Self(0);
+
+    pub fn named(name: &str) -> Option<Self> {
+        name.strip_prefix('m')?.parse().ok().map(Self)
+    }
+
+    pub fn region(self) -> String {
+        format!("r{}", self.0 % 2)
+    }
+
+    /// Returns the zone of the node with this index.
+    pub fn zone(self, node: usize) -> String {
+        format!("{}-{}", self.region(), node % 2)
+    }
+
+    /// Returns the instance type of all its nodes.
+    pub fn instance_type(self) -> usize {
+        self.0 / 2 % 2
+    }
+}
+
+/// A team, which has one namespace.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Team(pub usize);
+
+impl Team {
+    pub const ALL: [Self; 2] = [Self(0), Self(1)];
+}
+
+macro_rules! named {
+    ($type:ty, $prefix:literal) => {
+        impl fmt::Display for $type {
+            fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+                write!(formatter, "{}{}", $prefix, self.0)
+            }
+        }
+
+        impl fmt::Debug for $type {
+            fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+                fmt::Display::fmt(self, formatter)
+            }
+        }
+    };
+}
+named!(Cluster, "m");
+named!(Team, "team");
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct History {
+    pub seed: u64,
+    pub setup: Setup,
+    pub steps: Vec<Step>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Setup {
+    /// Whether the control plane runs with `--failover`.
+    pub failover: bool,
+    /// The nodes of each cluster.
+    pub clusters: Vec<Nodes>,
+    /// Whether all programs restart once the history has settled.
+    pub restart: bool,
+    /// The cluster whose loss is first simulated and then caused, at the very end.
+    pub rehearsal: Option<Cluster>,
+}
+
+impl Setup {
+    pub fn clusters(&self) -> impl Iterator<Item = Cluster> + Clone + use<> {
+        (0..self.clusters.len()).map(Cluster)
+    }
+
+    /// Returns the timeout of a move. Without failover it cannot be set.
+    pub fn eviction_timeout(&self) -> Time {
+        if self.failover { EVICTION_TIMEOUT } else { 600 }
+    }
+
+    /// Returns the time without a change after which the fleet has settled. It is longer than every timeout.
+    pub fn quiet_period(&self) -> Time {
+        self.eviction_timeout() + 40
+    }
+
+    /// Returns the flags of the control plane. Its timeouts are short, so that real members get through a history in minutes.
+    pub fn control_plane_flags(&self) -> Vec<String> {
+        let mut flags = vec!["--rebalance-after=30s".to_owned()];
+        if self.failover {
+            flags.push("--failover".to_owned());
+            flags.push(format!("--graceful-eviction-timeout={EVICTION_TIMEOUT}s"));
+            flags.push(format!("--failover-toleration={FAILOVER_TOLERATION}s"));
+        }
+        flags
+    }
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Nodes {
+    pub count: usize,
+    pub cpus: u32,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Step {
+    /// The seconds since the step before.
+    pub wait: u32,
+    pub action: Action,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Action {
+    Create(Box<App>),
+    Edit(String, Edit),
+    Delete(String),
+    /// Deletes an application's workload and creates it again at once, after an edit.
+    Recreate(String, Edit),
+    /// Approves the latest revision for the stage after the canary.
+    Approve(String),
+    /// Creates a WorkloadRebalancer.
+    Rebalance(String),
+    /// Creates or edits many ConfigMaps for all clusters.
+    Bulk(Team),
+    Quota(Team, Option<Quota>),
+    /// Sets the clusters that a PlacementRestriction allows.
+    Restrict(Team, Option<BTreeSet<Cluster>>),
+    Drain(Cluster),
+    Uncordon(Cluster),
+    /// Cuts the agent off from the control plane. Its member keeps running.
+    CutOff(Cluster),
+    Reconnect(Cluster),
+    Crash(Program, Crash),
+    Begin(Cluster, Behaviour),
+    End(Cluster, Behaviour),
+    /// Pins an application's replicas with an autoscaler in the member, or deletes the autoscaler.
+    Autoscale(String, Cluster, Option<u32>),
+    /// Sets a field in the member that the manifest does not have.
+    SetInMember(String, Cluster, MemberField),
+    /// Deletes an application's workload in the member, which is drift.
+    DeleteInMember(String, Cluster),
+}
+
+/// A FederatedResourceQuota, in thousandths of a CPU.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Quota {
+    pub overall: u32,
+    /// The static assignment of every cluster.
+    pub per_cluster: Option<u32>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Program {
+    ControlPlane,
+    Agent(Cluster),
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Crash {
+    /// The writes that the program still makes.
+    pub after_writes: u32,
+    /// The seconds until it starts again.
+    pub downtime: u32,
+}
+
+/// A way in which a member behaves for a while.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Behaviour {
+    /// No pod of this application is Ready.
+    BreaksPods(String),
+    SlowTermination,
+    /// All nodes but the first are gone.
+    LosesNodes,
+    /// A webhook rewrites the image of a workload when it is created.
+    MutatesOnCreate,
+    /// A webhook rejects the deletion of workloads.
+    RejectsDeletion,
+    /// A webhook rejects the label `env` of namespaces.
+    RejectsNamespaceLabel,
+    /// A webhook for this team's namespace times out.
+    Hangs(Team),
+    /// A controller keeps a finalizer on workloads.
+    HoldsFinalizer,
+    /// A controller keeps its own pull secret in service accounts.
+    AddsPullSecret,
+    /// The CRD does not serve the version of the templates.
+    DropsVersion,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MemberField {
+    /// A field without a default.
+    Annotation,
+    /// A field of Deployments and StatefulSets that the control plane defaults.
+    HistoryLimit,
+    /// A field of Jobs that the control plane defaults, and that a queue sets.
+    Suspend,
+}
+
+impl MemberField {
+    pub const ALL: [Self; 3] = [Self::Annotation, Self::HistoryLimit, Self::Suspend];
+
+    /// Returns the merge patch that sets the field.
+    pub fn patch(self) -> Value {
+        match self {
+            Self::Annotation => json!({"metadata": {"annotations": {"note": "member"}}}),
+            Self::HistoryLimit => json!({"spec": {"revisionHistoryLimit": 3}}),
+            Self::Suspend => json!({"spec": {"suspend": true}}),
+        }
+    }
+
+    pub fn is_set(self, object: &Value) -> bool {
+        match self {
+            Self::Annotation => object["metadata"]["annotations"]["note"] == "member",
+            Self::HistoryLimit => object["spec"]["revisionHistoryLimit"] == 3,
+            Self::Suspend => object["spec"]["suspend"] == true,
+        }
+    }
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = match self {
+            Self::Create(app) => format!("A user creates {app}"),
+            Self::Edit(app, edit) => format!("A user edits {app}: {edit}"),
+            Self::Delete(app) => format!("A user deletes {app}"),
+            Self::Recreate(app, edit) => format!("A user re-creates {app}: {edit}"),
+            Self::Approve(app) => format!("A user approves the latest revision of {app}"),
+            Self::Rebalance(app) => format!("A user rebalances {app}"),
+            Self::Bulk(team) => format!("A user of {team} writes many ConfigMaps"),
+            Self::Quota(team, Some(quota)) => format!("A user gives {team} the {quota:?}"),
+            Self::Quota(team, None) => format!("A user deletes the quota of {team}"),
+            Self::Restrict(team, Some(to)) => format!("A user restricts {team} to {to:?}"),
+            Self::Restrict(team, None) => format!("A user deletes the restriction of {team}"),
+            Self::Drain(cluster) => format!("A user drains {cluster}"),
+            Self::Uncordon(cluster) => format!("A user uncordons {cluster}"),
+            Self::CutOff(cluster) => format!("The agent of {cluster} is cut off"),
+            Self::Reconnect(cluster) => format!("The agent of {cluster} is connected again"),
+            Self::Crash(program, crash) => format!(
+                "{program:?} crashes after {} more writes, for {} s",
+                crash.after_writes, crash.downtime
+            ),
+            Self::Begin(cluster, behaviour) => format!("{cluster} begins with {behaviour:?}"),
+            Self::End(cluster, behaviour) => format!("{cluster} ends {behaviour:?}"),
+            Self::Autoscale(app, cluster, Some(replicas)) => {
+                format!("An autoscaler in {cluster} wants {replicas} of {app}")
+            }
+            Self::Autoscale(app, cluster, None) => {
+                format!("The autoscaler of {app} in {cluster} is deleted")
+            }
+            Self::SetInMember(app, cluster, field) => format!("{cluster} sets {field:?} on {app}"),
+            Self::DeleteInMember(app, cluster) => format!("{cluster} deletes its copy of {app}"),
+        };
+        formatter.write_str(&text)
+    }
+}

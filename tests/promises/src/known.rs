@@ -1,0 +1,35 @@
+//! The list of known violations, in known.yaml.
+
+use std::collections::BTreeSet;
+
+use serde::Deserialize;
+
+use crate::checker::{Rule, Violation};
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Known {
+    pub rule: Rule,
+    /// The circumstances that a violation of the rule has to have.
+    #[serde(default)]
+    pub with: BTreeSet<String>,
+    /// A seed that shows it.
+    pub seed: u64,
+    pub cause: String,
+}
+
+impl Known {
+    pub fn matches(&self, violation: &Violation) -> bool {
+        self.rule == violation.rule && self.with.is_subset(&violation.circumstances)
+    }
+}
+
+pub fn load() -> Result<Vec<Known>, String> {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/known.yaml");
+    let text = std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?;
+    serde_saphyr::from_str(&text).map_err(|error| format!("{path}: {error}"))
+}
+
+pub fn is_known(known: &[Known], violation: &Violation) -> bool {
+    known.iter().any(|entry| entry.matches(violation))
+}

@@ -1,0 +1,202 @@
+//! Checks the promises of delivery over random histories. CONTRIBUTING.md says how to use it.
+//!
+//! A [`history`] comes from a seed. A driver, [`simulated`] or [`real`], provides a [`fleet`] on which it is [`play`]ed, and the
+//! [`checker`] judges what it observes. A [`campaign`] plays many, and compares their violations with the [`known`] ones.
+
+mod admission;
+mod campaign;
+mod checker;
+mod fleet;
+mod history;
+mod known;
+mod kubelet;
+mod member_admin;
+mod play;
+mod real;
+mod shrink;
+mod simulated;
+mod worker;
+
+use std::{collections::BTreeSet, process::ExitCode, time::Duration};
+
+use clap::Parser;
+
+use crate::{
+    campaign::Campaign,
+    checker::Rule,
+    history::generate::{self, Driver},
+};
+
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+/// The seeds that CI plays, besides those of the known violations.
+const FIXED_SEEDS: std::ops::Range<u64> = 0..30;
+
+/// Checks the promises of delivery over random histories.
+#[derive(Parser)]
+enum Command {
+    /// Simulate the fixed seeds, as CI does. Fails on a new violation, and on a known one that they do not show
+    Check,
+    /// Simulate one seed after the other. Fails on a new violation
+    Run {
+        /// How long to run, such as 10m or 2h
+        #[arg(value_parser = humantime::parse_duration)]
+        duration: Duration,
+        /// The first seed [default: a random one]
+        #[arg(long)]
+        from: Option<u64>,
+    },
+    /// Play one seed after the other on the built programs and three real members. Fails on a new violation
+    Real {
+        /// For how long to begin further histories
+        #[arg(value_parser = humantime::parse_duration)]
+        duration: Duration,
+        /// The first seed [default: a random one]
+        #[arg(long)]
+        from: Option<u64>,
+    },
+    /// Print all that happens in the simulation of a seed. RUST_LOG adds the programs' logs
+    Replay {
+        seed: u64,
+        /// Simulate the history that `real` plays for the seed
+        #[arg(long)]
+        real: bool,
+    },
+    /// Print the shortest history that is found for a seed's violation of a rule
+    Shrink {
+        seed: u64,
+        #[arg(value_parser = |name: &str| serde_json::from_value::<Rule>(name.into()))]
+        rule: Rule,
+        /// The circumstances that the violation has to keep
+        with: Vec<String>,
+    },
+    #[command(hide = true)]
+    Worker,
+}
+
+fn main() -> ExitCode {
+    let outcome = match Command::parse() {
+        Command::Worker => worker::serve().map_err(|error| error.to_string()),
+        command => tokio::runtime::Runtime::new()
+            .map_err(|error| error.to_string())
+            .and_then(|runtime| runtime.block_on(run(command))),
+    };
+    outcome.map_or_else(
+        |error| {
+            eprintln!("promises: {error}");
+            ExitCode::FAILURE
+        },
+        |()| ExitCode::SUCCESS,
+    )
+}
+
+fn seeds_from(first: Option<u64>) -> std::ops::RangeFrom<u64> {
+    let first = first.unwrap_or_else(|| rand::random::<u32>().into());
+    println!("The first seed is {first}.");
+    first..
+}
+
+async fn run(command: Command) -> Result<(), String> {
+    let mut campaign = Campaign::new()?;
+    match command {
+        Command::Check => check(&mut campaign).await,
+        Command::Run { duration, from } => {
+            campaign.simulate(seeds_from(from), duration).await;
+            for (known, seeds) in campaign.known.iter().zip(&campaign.seen) {
+                println!(
+                    "{:>5} × {:?} {:?}, first in {:?}",
+                    seeds.len(),
+                    known.rule,
+                    known.with,
+                    &seeds[..seeds.len().min(8)]
+                );
+            }
+            let concluded = campaign.conclude();
+            campaign.explain().await.and(concluded)
+        }
+        Command::Real { duration, from } => {
+            for seed in seeds_from(from) {
+                play_for_real(&mut campaign, seed).await;
+                if campaign.elapsed() >= duration {
+                    break;
+                }
+            }
+            campaign.conclude()
+        }
+        Command::Replay { seed, real } => {
+            let history = generate::history(
+                seed,
+                if real {
+                    Driver::Real
+                } else {
+                    Driver::Simulated
+                },
+            );
+            campaign::print(&history, &worker::simulate(&history).await?);
+            Ok(())
+        }
+        Command::Shrink { seed, rule, with } => {
+            campaign::print_shrunk(seed, |one| {
+                one.rule == rule && with.iter().all(|name| one.circumstances.contains(name))
+            })
+            .await
+        }
+        Command::Worker => unreachable!("a worker has no runtime"),
+    }
+}
+
+async fn check(campaign: &mut Campaign) -> Result<(), String> {
+    let history = generate::history(FIXED_SEEDS.start, Driver::Simulated);
+    let (first, second) = tokio::try_join!(worker::simulate(&history), worker::simulate(&history))?;
+    if (first.digest, &first.log) != (second.digest, &second.log) {
+        return Err(format!(
+            "seed {} gave two histories, so the simulation is not deterministic",
+            history.seed
+        ));
+    }
+    let seeds: BTreeSet<_> = FIXED_SEEDS
+        .chain(campaign.known.iter().map(|known| known.seed))
+        .collect();
+    campaign.simulate(seeds.into_iter(), Duration::MAX).await;
+    let concluded = campaign.conclude();
+    campaign.explain().await.and(concluded)?;
+    let unseen = campaign
+        .known
+        .iter()
+        .zip(&campaign.seen)
+        .filter(|(_, seeds)| seeds.is_empty());
+    let unseen: Vec<_> = unseen
+        .map(|(known, _)| format!("\n{:?} {:?}: {}", known.rule, known.with, known.cause))
+        .collect();
+    if unseen.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "no seed shows these entries of known.yaml. Delete each, or give it a seed that `run` finds:{}",
+        unseen.concat()
+    ))
+}
+
+/// Plays a seed on real members and in the simulation, and prints the rules that only one of them finds broken.
+async fn play_for_real(campaign: &mut Campaign, seed: u64) {
+    let history = generate::history(seed, Driver::Real);
+    let outcome = real::run(&history).await.map_err(|error| error.to_string());
+    if let (Ok(real), Ok(simulated)) = (&outcome, worker::simulate(&history).await) {
+        let [in_real, in_model] = [real, &simulated]
+            .map(|outcome| BTreeSet::from_iter(outcome.violations.iter().map(|one| one.rule)));
+        println!(
+            "Seed {seed} took {} s. It breaks {in_real:?} on real members, and {in_model:?} in the simulation.",
+            real.seconds
+        );
+        if in_real != in_model
+            || real
+                .violations
+                .iter()
+                .any(|one| !known::is_known(&campaign.known, one))
+        {
+            campaign::print(&history, real);
+        }
+    }
+    campaign.record(seed, outcome.as_ref());
+}

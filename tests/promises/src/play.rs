@@ -1,0 +1,327 @@
+//! Plays a history on a fleet of either driver, and feeds the checker.
+//!
+//! After its steps, a history is judged up to four times, each time once the fleet has settled: with its faults still in force,
+//! after they have ended, after a restart of all programs, and after the loss of a cluster that was simulated beforehand.
+
+use std::time::Duration;
+
+use evenkeel_simulate::real::objects::ObjectError;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    checker::{Checker, Violation},
+    fleet::Fleet,
+    history::{Action, Cluster, Crash, History, Program, Setup, Time, intent::Intent, manifests},
+    member_admin,
+};
+
+/// The bound within which a fleet has to settle, in quiet periods.
+const PROGRESS_BOUND: Time = 6;
+/// The bound on the start of a fleet, and on one step of a user while the control plane restarts.
+const START_BOUND: Time = 180;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Outcome {
+    pub violations: Vec<Violation>,
+    /// The length of the history on the fleet's clock.
+    pub seconds: Time,
+    /// A hash of all observations and their times.
+    pub digest: u64,
+    /// The steps and the observed changes, in order.
+    pub log: Vec<String>,
+}
+
+struct Player<'a> {
+    setup: &'a Setup,
+    fleet: Fleet,
+    checker: Checker,
+    intent: Intent,
+    /// The objects that users have applied.
+    applied: Vec<Value>,
+    start: Instant,
+}
+
+/// Returns an error if the history could not be played, which is a fault of the driver or the generator.
+pub async fn play(history: &History, fleet: Fleet) -> Result<Outcome, String> {
+    let setup = &history.setup;
+    let mut player = Player {
+        setup,
+        fleet,
+        checker: Checker::new(setup.clone()),
+        intent: Intent::default(),
+        applied: Vec::new(),
+        start: Instant::now(),
+    };
+    player.prepare().await?;
+    for step in &history.steps {
+        player.wait(step.wait.into()).await;
+        player.take(&step.action).await?;
+    }
+    player.settle().await;
+    let mut has_recovered = false;
+    for action in player.intent.recovery() {
+        has_recovered |= player.take(&action).await?;
+    }
+    if has_recovered {
+        player.settle().await;
+    }
+    if setup.restart {
+        player.restart_all().await?;
+    }
+    if let Some(cluster) = setup.rehearsal {
+        player.rehearse(cluster).await?;
+    }
+    Ok(player.checker.finish())
+}
+
+impl Player<'_> {
+    fn now(&self) -> Time {
+        self.start.elapsed().as_secs().cast_signed()
+    }
+
+    fn observe(&mut self) {
+        self.checker.advance(self.now());
+        while let Ok(observation) = self.fleet.observations.try_recv() {
+            self.checker.observe(&observation);
+        }
+    }
+
+    async fn wait(&mut self, seconds: Time) {
+        for _ in 0..seconds {
+            sleep(Duration::from_secs(1)).await;
+            self.observe();
+            self.checker.check_lasting();
+            for (cluster, member) in self.setup.clusters().zip(&self.fleet.members) {
+                member_admin::run_controllers(member, self.checker.held(cluster)).await;
+            }
+        }
+    }
+
+    async fn prepare(&mut self) -> Result<(), String> {
+        let crd = manifests::crd(true);
+        self.request(async |fleet| {
+            fleet
+                .control_plane
+                .apply(&manifests::path(&crd), &crd)
+                .await
+        })
+        .await?;
+        self.apply_manifests().await?;
+        while !self.checker.is_fleet_ready() {
+            if self.now() > START_BOUND {
+                return Err("the clusters did not become Ready".to_owned());
+            }
+            self.wait(1).await;
+        }
+        Ok(())
+    }
+
+    /// Sends a request, and sends it again while the control plane is down or another writer is faster.
+    async fn request<T>(
+        &mut self,
+        send: impl AsyncFn(&Fleet) -> Result<T, ObjectError>,
+    ) -> Result<T, String> {
+        let deadline = self.now() + START_BOUND;
+        loop {
+            match send(&self.fleet).await {
+                Err(error) if error.is_transient() && self.now() < deadline => self.wait(1).await,
+                result => return result.map_err(|error| error.to_string()),
+            }
+        }
+    }
+
+    async fn delete(&mut self, path: &str) -> Result<(), String> {
+        self.request(
+            async |fleet| match fleet.control_plane.delete(path, "Background").await {
+                Err(error) if error.is_not_found() => Ok(()),
+                result => result,
+            },
+        )
+        .await
+    }
+
+    /// Applies the objects that have changed and deletes those that are gone, as a GitOps tool does.
+    async fn apply_manifests(&mut self) -> Result<(), String> {
+        let wanted = manifests::all(self.setup, &self.intent);
+        let before = std::mem::take(&mut self.applied);
+        for object in wanted.iter().filter(|object| !before.contains(object)) {
+            let path = manifests::path(object);
+            self.request(async |fleet| fleet.control_plane.apply(&path, object).await)
+                .await?;
+        }
+        let kept: Vec<_> = wanted.iter().map(manifests::path).collect();
+        for path in before.iter().rev().map(manifests::path) {
+            if !kept.contains(&path) {
+                self.delete(&path).await?;
+            }
+        }
+        self.applied = wanted;
+        Ok(())
+    }
+
+    /// Takes a step, and returns whether it was possible.
+    async fn take(&mut self, action: &Action) -> Result<bool, String> {
+        if !self.intent.apply(action) {
+            return Ok(false);
+        }
+        self.observe();
+        self.checker.step(action, &self.intent);
+        match action {
+            Action::Create(_)
+            | Action::Edit(..)
+            | Action::Delete(_)
+            | Action::Bulk(_)
+            | Action::Quota(..)
+            | Action::Restrict(..) => {
+                self.apply_manifests().await?;
+            }
+            Action::Recreate(name, _) => {
+                let path = manifests::path(&manifests::workload(&self.intent.apps[name].app));
+                self.delete(&path).await?;
+                self.applied
+                    .retain(|object| manifests::path(object) != path);
+                self.apply_manifests().await?;
+            }
+            Action::Approve(name) => self.approve(name).await?,
+            Action::Rebalance(name) => self.rebalance(name).await?,
+            Action::Drain(cluster) | Action::Uncordon(cluster) => {
+                self.update_taints(*cluster).await?
+            }
+            Action::CutOff(cluster) | Action::Reconnect(cluster) => {
+                let is_connected = !self.intent.cut_off.contains(cluster);
+                self.fleet.members[cluster.0]
+                    .connected
+                    .send_replace(is_connected);
+            }
+            Action::Crash(program, crash) => {
+                let crashes = match program {
+                    Program::ControlPlane => &self.fleet.crashes,
+                    Program::Agent(cluster) => &self.fleet.members[cluster.0].agent_crashes,
+                };
+                crashes
+                    .send(*crash)
+                    .map_err(|_| format!("{program:?} has ended"))?;
+            }
+            Action::Begin(cluster, _)
+            | Action::End(cluster, _)
+            | Action::Autoscale(_, cluster, _)
+            | Action::SetInMember(_, cluster, _)
+            | Action::DeleteInMember(_, cluster) => {
+                let (intent, nodes) = (self.intent.clone(), self.setup.clusters[cluster.0]);
+                self.request(async |fleet| {
+                    member_admin::take(&fleet.members[cluster.0], nodes, &intent, action).await
+                })
+                .await?;
+            }
+        }
+        self.checker.step_ended(self.now());
+        Ok(true)
+    }
+
+    async fn approve(&mut self, name: &str) -> Result<(), String> {
+        let app = &self.intent.apps[name].app;
+        let (rollout, namespace) = (app.binding_name(), app.team());
+        let base = format!("/apis/rollout.evenkeel.io/v1alpha1/namespaces/{namespace}");
+        self.request(async |fleet| {
+            let found = fleet.control_plane.get(&format!("{base}/stagedrollouts/{rollout}")).await?;
+            let Some(found) = found.filter(|found| found["status"]["phase"] == "Progressing") else {
+                return Ok(());
+            };
+            let approval = json!({
+                "apiVersion": "rollout.evenkeel.io/v1alpha1", "kind": "RolloutApproval", "metadata": {"name": rollout},
+                "spec": {"rolloutName": rollout, "revision": found["status"]["revision"], "stage": "production"},
+            });
+            // The control plane rejects the approval of a stage that needs none, or of a revision that was just superseded.
+            match fleet.control_plane.create(&format!("{base}/rolloutapprovals"), &approval).await {
+                Err(error) if error.is_transient() => Err(error),
+                _ => Ok(()),
+            }
+        })
+        .await
+    }
+
+    async fn rebalance(&mut self, name: &str) -> Result<(), String> {
+        let app = &self.intent.apps[name].app;
+        let workload = json!({"apiVersion": app.kind.api_version(), "kind": app.kind, "namespace": app.team().to_string(), "name": name});
+        let rebalancer = json!({
+            "apiVersion": "apps.karmada.io/v1alpha1", "kind": "WorkloadRebalancer",
+            "metadata": {"name": format!("{name}-{}", self.now())}, "spec": {"workloads": [workload]},
+        });
+        let path = manifests::path(&rebalancer);
+        self.request(async |fleet| {
+            fleet
+                .control_plane
+                .apply(&path, &rebalancer)
+                .await
+                .map(drop)
+        })
+        .await
+    }
+
+    /// Sets the taints of `drain`, or removes them as `uncordon` does.
+    async fn update_taints(&mut self, cluster: Cluster) -> Result<(), String> {
+        let own = [
+            json!({"key": "cluster.karmada.io/unschedulable", "effect": "NoSchedule"}),
+            json!({"key": "cluster.evenkeel.io/drain", "effect": "NoExecute"}),
+        ];
+        let path = format!("/apis/cluster.karmada.io/v1alpha1/clusters/{cluster}");
+        let is_draining = self.intent.draining.contains(&cluster);
+        self.request(async |fleet| {
+            let object = fleet.control_plane.get(&path).await?.unwrap_or_default();
+            let mut taints = object["spec"]["taints"].as_array().cloned().unwrap_or_default();
+            taints.retain(|taint| own.iter().all(|own| own["key"] != taint["key"]));
+            taints.extend(own.iter().filter(|_| is_draining).cloned());
+            let patch = json!({"metadata": {"resourceVersion": object["metadata"]["resourceVersion"]}, "spec": {"taints": taints}});
+            fleet.control_plane.merge(&path, &patch).await.map(drop)
+        })
+        .await
+    }
+
+    async fn settle(&mut self) {
+        let deadline = self.now() + PROGRESS_BOUND * self.setup.quiet_period();
+        while self.now() < deadline && !self.checker.has_settled() {
+            self.wait(1).await;
+        }
+        self.checker.check_settled();
+    }
+
+    async fn restart_all(&mut self) -> Result<(), String> {
+        self.checker.expect_no_change(true);
+        let crash = Crash {
+            after_writes: 0,
+            downtime: 1,
+        };
+        for program in self
+            .setup
+            .clusters()
+            .map(Program::Agent)
+            .chain([Program::ControlPlane])
+        {
+            self.take(&Action::Crash(program, crash)).await?;
+        }
+        self.wait(60).await;
+        self.checker.expect_no_change(false);
+        if self.checker.last_change() > self.now() - 58 {
+            self.settle().await;
+        }
+        Ok(())
+    }
+
+    async fn rehearse(&mut self, cluster: Cluster) -> Result<(), String> {
+        let simulation = json!({
+            "apiVersion": "placement.evenkeel.io/v1alpha1", "kind": "PlacementSimulation", "metadata": {"name": "rehearsal"},
+            "spec": {"without": {"clusters": [cluster.to_string()]}},
+        });
+        let path = "/apis/placement.evenkeel.io/v1alpha1/placementsimulations";
+        let predicted = self
+            .request(async |fleet| fleet.control_plane.create(path, &simulation).await)
+            .await?;
+        let predicted = self.checker.predict(cluster, &predicted);
+        self.take(&Action::CutOff(cluster)).await?;
+        self.settle().await;
+        self.checker.check_prediction(&predicted);
+        Ok(())
+    }
+}

@@ -1,0 +1,101 @@
+//! A client's connection to an API server in the same process.
+
+use std::{sync::Arc, time::Duration};
+
+use evenkeel_api::{Server, auth::UserInfo};
+use futures::StreamExt as _;
+use http::{Method, Request, Response, StatusCode};
+use http_body_util::{BodyExt as _, BodyStream, StreamBody};
+use kube::client::Body;
+use serde_json::json;
+use tokio::{sync::watch, time::sleep};
+use tower::BoxError;
+
+use super::fuse::Fuse;
+use crate::{admission, fleet::Behaviours};
+
+/// An API server, or `None` while it is down.
+pub type Endpoint = watch::Receiver<Option<Arc<Server>>>;
+
+#[derive(Clone)]
+pub struct Link {
+    pub endpoint: Endpoint,
+    pub user: Arc<UserInfo>,
+    pub connected: Option<watch::Receiver<bool>>,
+    /// The behaviours of the member, if its webhook applies to this client.
+    pub webhook: Option<Behaviours>,
+    /// The fuse of the client's program.
+    pub fuse: Fuse,
+}
+
+type ResponseBody = http_body_util::combinators::UnsyncBoxBody<bytes::Bytes, BoxError>;
+
+impl Link {
+    pub fn new(endpoint: Endpoint, name: &str, groups: &[&str]) -> Self {
+        let groups = groups.iter().chain([&evenkeel_api::auth::AUTHENTICATED]);
+        Self {
+            endpoint,
+            user: Arc::new(UserInfo {
+                name: name.to_owned(),
+                groups: groups.map(|group| (*group).to_owned()).collect(),
+                ..UserInfo::default()
+            }),
+            connected: None,
+            webhook: None,
+            fuse: Fuse::default(),
+        }
+    }
+
+    pub fn client(self) -> kube::Client {
+        kube::Client::new(
+            tower::service_fn(move |request| self.clone().send(request)),
+            "default",
+        )
+    }
+
+    async fn send(mut self, request: Request<Body>) -> Result<Response<ResponseBody>, BoxError> {
+        sleep(Duration::from_millis(rand::random_range(1..20))).await;
+        let is_write = request.method() != Method::GET;
+        let is_connected = self
+            .connected
+            .as_ref()
+            .is_none_or(|connected| *connected.borrow());
+        let server = self.endpoint.borrow_and_update().clone();
+        let server = server.filter(|_| is_connected && (!is_write || self.fuse.admit_write()));
+        let server = server.ok_or("connection refused")?;
+        if is_write && self.hangs(request.uri().path()) {
+            sleep(admission::TIMEOUT).await;
+            let status = json!({"kind": "Status", "status": "Failure", "code": 500, "reason": "InternalError", "message": "failed calling webhook: context deadline exceeded"});
+            let body = http_body_util::Full::from(status.to_string());
+            let response = Response::builder().status(StatusCode::INTERNAL_SERVER_ERROR);
+            return Ok(response.body(body.map_err(BoxError::from).boxed_unsync())?);
+        }
+        // A request that has arrived is carried out, even if its client goes away.
+        let user = Arc::clone(&self.user);
+        let response = tokio::spawn(async move { server.answer_as(user, request).await }).await?;
+        Ok(response.map(|body| {
+            let frames = BodyStream::new(body).map(|frame| frame.map_err(BoxError::from));
+            StreamBody::new(frames.take_until(self.broken())).boxed_unsync()
+        }))
+    }
+
+    fn hangs(&self, path: &str) -> bool {
+        let namespace = path
+            .split_once("/namespaces/")
+            .and_then(|(_, rest)| rest.split_once('/'));
+        (self.webhook.as_ref().zip(namespace)).is_some_and(|(behaviours, (namespace, _))| {
+            admission::hangs(&behaviours.borrow(), namespace)
+        })
+    }
+
+    /// Waits until the server stops or the client is cut off.
+    async fn broken(mut self) {
+        match &mut self.connected {
+            None => drop(self.endpoint.changed().await),
+            Some(connected) => tokio::select! {
+                _ = self.endpoint.changed() => {}
+                _ = connected.wait_for(|connected| !connected) => {}
+            },
+        }
+    }
+}

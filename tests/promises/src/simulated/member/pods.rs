@@ -1,0 +1,121 @@
+//! The life of a pod in the model: admission by quota, scheduling onto nodes of finite size, and the kubelet.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::view::{Stored, View, condition, wall_clock};
+use crate::{
+    history::{Behaviour, manifests::INSTANCE_TYPE_LABEL},
+    kubelet::{self, Phase, Timers, millicpus},
+};
+
+/// Creates a pod from a workload's template. Returns `false` if a ResourceQuota rejects it.
+pub fn create(view: &mut View<'_>, workload: &Stored, name: Option<String>) -> bool {
+    let namespace = workload.key.namespace().unwrap_or_default();
+    let is_local = |stored: &&std::sync::Arc<Stored>| stored.key.namespace() == Some(namespace);
+    let pods = view
+        .all("pods")
+        .iter()
+        .filter(is_local)
+        .filter_map(|stored| stored.pod.as_ref());
+    let used: u32 = pods
+        .filter(|pod| pod.phase != Some(Phase::Succeeded))
+        .map(|pod| pod.millicpus)
+        .sum();
+    let quotas = view.all("resourcequotas").iter().filter(is_local);
+    let limit = quotas
+        .map(|quota| millicpus(&quota.object["spec"]["hard"]["cpu"]))
+        .min();
+    let requested = view.requested.entry(namespace.to_owned()).or_default();
+    let request = workload.pod.as_ref().map_or(0, |pod| pod.millicpus);
+    if limit.is_some_and(|limit| used + *requested + request > limit) {
+        return false;
+    }
+    *requested += request;
+    let mut pod = workload.object["spec"]["template"].clone();
+    pod["metadata"]["labels"]["pod-template-hash"] = workload.hash.as_str().into();
+    // The generic API server deletes a pod at once, so a finalizer stands in for the grace period.
+    pod["metadata"]["finalizers"] = json!(["example.com/kubelet"]);
+    pod["status"] = json!({"phase": "Pending"});
+    let name =
+        name.unwrap_or_else(|| format!("{}-{:08x}", workload.key.name(), rand::random::<u32>()));
+    view.create("pods", &name, pod, workload);
+    true
+}
+
+pub fn delete(view: &mut View<'_>, pod: &Stored) {
+    view.update(pod, |pod| {
+        pod["metadata"]["deletionTimestamp"] = wall_clock().into()
+    });
+}
+
+/// The scheduler, and the kubelets of all nodes.
+#[derive(Default)]
+pub struct Kubelet(BTreeMap<String, Timers>);
+
+impl Kubelet {
+    pub fn reconcile(&mut self, view: &mut View<'_>, behaviours: &BTreeSet<Behaviour>) {
+        let (pods, nodes) = (view.all("pods").to_vec(), view.all("nodes").to_vec());
+        let pods = || {
+            pods.iter()
+                .filter_map(|stored| Some((stored, stored.pod.as_ref()?)))
+        };
+        let mut free: Vec<_> = nodes
+            .iter()
+            .map(|node| {
+                let running = pods()
+                    .filter(|(_, pod)| pod.runs() && pod.node.as_deref() == Some(node.key.name()));
+                let used = running.map(|(_, pod)| pod.millicpus).sum();
+                (
+                    millicpus(&node.object["status"]["allocatable"]["cpu"]).saturating_sub(used),
+                    node,
+                )
+            })
+            .collect();
+        for (stored, pod) in pods() {
+            if pod.node.is_none() && !pod.is_terminating {
+                let wanted = &stored.object["spec"]["nodeSelector"][INSTANCE_TYPE_LABEL];
+                let matches = |node: &Value| {
+                    wanted.is_null() || node["metadata"]["labels"][INSTANCE_TYPE_LABEL] == *wanted
+                };
+                let fitting = free
+                    .iter_mut()
+                    .filter(|(free, node)| *free >= pod.millicpus && matches(&node.object));
+                if let Some((free, node)) = fitting.max_by_key(|(free, _)| *free) {
+                    *free -= pod.millicpus;
+                    view.update(stored, |pod| {
+                        pod["spec"]["nodeName"] = node.key.name().into()
+                    });
+                } else {
+                    let unschedulable = condition(
+                        stored,
+                        "PodScheduled",
+                        false,
+                        "Unschedulable",
+                        "no node fits",
+                    );
+                    view.set_status(
+                        stored,
+                        json!({"phase": "Pending", "conditions": [unschedulable]}),
+                    );
+                }
+                continue;
+            }
+            let timers = self
+                .0
+                .entry(stored.object["metadata"]["uid"].to_string())
+                .or_default();
+            let (phase, due) = timers.advance(pod, behaviours, view.now);
+            view.wake_at = view.wake_at.min(due.unwrap_or(view.wake_at));
+            match phase.filter(|phase| Some(*phase) != pod.phase) {
+                Some(Phase::Gone) => view.remove(stored),
+                Some(phase) => view.set_status(
+                    stored,
+                    kubelet::status(phase, evenkeel_simulate::clock::now()),
+                ),
+                None => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! The simulated driver: the real control plane and the real agents in one process, on one thread and in paused time. Only the
+//! [`member`]s are a model. Left out are TLS, the agents' certificates and the store's files.
+
+mod determinism;
+mod disk;
+mod fuse;
+mod link;
+mod member;
+
+use std::sync::Arc;
+
+use clap::Parser as _;
+use evenkeel_api::auth::MASTERS;
+use evenkeel_control_plane::{cli::Cli, config::Settings, server::ControlPlane};
+use evenkeel_shared::identity::{AGENTS_GROUP, agent_user};
+use evenkeel_simulate::{real::objects::Objects, scratch::Folder};
+use tokio::sync::{mpsc, watch};
+
+use self::{
+    disk::Disk,
+    fuse::Fuse,
+    link::{Endpoint, Link},
+};
+use crate::{
+    fleet::{self, Fleet, Observer},
+    history::{Cluster, Crash, History, Nodes, Setup},
+    member_admin,
+    play::{Outcome, play},
+};
+
+/// Plays a history. A process can do so only once.
+pub fn run(history: &History) -> Result<Outcome, String> {
+    let folder = Folder::new();
+    determinism::seed_randomness(history.seed);
+    let simulate = || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .build();
+        let runtime = runtime.map_err(|error| error.to_string())?;
+        let outcome = runtime.block_on(async {
+            determinism::follow_paused_clock();
+            let fleet = start(&history.setup, &folder).await?;
+            play(history, fleet).await
+        });
+        // Dropping all tasks would take a noticeable share of the time, and the process ends anyway.
+        std::mem::forget(runtime);
+        outcome
+    };
+    // A new thread has not drawn the keys of its hash maps yet.
+    std::thread::scope(|threads| {
+        let thread = std::thread::Builder::new()
+            .stack_size(32 << 20)
+            .spawn_scoped(threads, simulate);
+        let thread = thread.map_err(|error| error.to_string())?;
+        thread
+            .join()
+            .map_err(|_| "the simulation panicked".to_owned())?
+    })
+}
+
+async fn start(setup: &Setup, folder: &Folder) -> Result<Fleet, String> {
+    let (observer, observations) = mpsc::unbounded_channel();
+    let (crashes, crashed) = mpsc::unbounded_channel();
+    let (serving, endpoint) = watch::channel(None);
+    let flags = [
+        "evenkeel-control-plane".to_owned(),
+        format!("--data-dir={}", folder.path().display()),
+    ];
+    let flags = Cli::try_parse_from(flags.into_iter().chain(setup.control_plane_flags()));
+    let settings = Settings::resolve(flags.map_err(|error| error.to_string())?.serve);
+    let settings = settings.map_err(|error| error.to_string())?;
+    tokio::spawn(run_control_plane(
+        settings,
+        Disk::new(None, observer.clone()),
+        serving,
+        crashed,
+    ));
+    let mut members = Vec::new();
+    for (cluster, nodes) in setup.clusters().zip(&setup.clusters) {
+        members.push(start_member(cluster, *nodes, endpoint.clone(), observer.clone()).await?);
+    }
+    Ok(Fleet {
+        control_plane: Objects(Link::new(endpoint, "admin", &[MASTERS]).client()),
+        crashes,
+        members,
+        observations,
+    })
+}
+
+async fn run_control_plane(
+    settings: Settings,
+    disk: Disk,
+    serving: watch::Sender<Option<Arc<evenkeel_api::Server>>>,
+    mut crashes: mpsc::UnboundedReceiver<Crash>,
+) {
+    loop {
+        let fuse = Fuse::default();
+        let started =
+            ControlPlane::start_in_process(settings.clone(), disk.open(fuse.clone()).await).await;
+        let control_plane = started.expect("the control plane starts");
+        serving.send_replace(Some(Arc::clone(control_plane.server())));
+        let downtime = fuse.crash(&mut crashes).await;
+        serving.send_replace(None);
+        // The blown fuse keeps the shutdown from writing anything.
+        drop(control_plane.run_until(std::future::ready(())).await);
+        tokio::time::sleep(downtime).await;
+    }
+}
+
+async fn start_member(
+    cluster: Cluster,
+    nodes: Nodes,
+    control_plane: Endpoint,
+    observer: Observer,
+) -> Result<fleet::Member, String> {
+    let (behaviours, connected) = (watch::Sender::default(), watch::Sender::new(true));
+    let (agent_crashes, mut crashed) = mpsc::unbounded_channel();
+    let endpoint =
+        member::start(Disk::new(Some(cluster), observer), behaviours.subscribe()).await?;
+    let objects = Objects(Link::new(endpoint.clone(), "admin", &[MASTERS]).client());
+    member_admin::prepare(&objects, cluster, nodes)
+        .await
+        .map_err(|error| error.to_string())?;
+
+    // The agent is given its clients, so it uses neither this server nor these files.
+    let unused = [
+        "evenkeel-agent",
+        "--server=https://127.0.0.1:1",
+        "--kubeconfig=unused",
+        "--identity-dir=unused",
+    ];
+    let flags = evenkeel_agent::config::Command::try_parse_from(
+        unused
+            .map(str::to_owned)
+            .into_iter()
+            .chain(fleet::agent_flags(cluster)),
+    );
+    let settings = evenkeel_agent::config::Settings::new(
+        flags.map_err(|error| error.to_string())?.flags,
+        &evenkeel_agent::config::Environment::default(),
+    );
+    let settings = settings.map_err(|error| error.to_string())?;
+    let links = [
+        Link {
+            connected: Some(connected.subscribe()),
+            ..Link::new(
+                control_plane,
+                &agent_user(&cluster.to_string()),
+                &[AGENTS_GROUP],
+            )
+        },
+        Link {
+            webhook: Some(behaviours.subscribe()),
+            ..Link::new(endpoint, member::AGENT, &[MASTERS])
+        },
+    ];
+    tokio::spawn(async move {
+        loop {
+            let fuse = Fuse::default();
+            let [control, member] = links.clone().map(|link| {
+                Link {
+                    fuse: fuse.clone(),
+                    ..link
+                }
+                .client()
+            });
+            let downtime = tokio::select! {
+                downtime = fuse.crash(&mut crashed) => downtime,
+                error = evenkeel_agent::run::run_with_clients(&settings, control, member) => panic!("the agent of {cluster} has ended: {error}"),
+            };
+            tokio::time::sleep(downtime).await;
+        }
+    });
+    Ok(fleet::Member {
+        objects,
+        behaviours,
+        connected,
+        agent_crashes,
+    })
+}

@@ -1,0 +1,56 @@
+//! Plays each simulated history in a process of its own, so that none depends on an earlier one, and a panic or a hang ends only it.
+
+use std::{process::Stdio, time::Duration};
+
+use tokio::{io::AsyncWriteExt as _, process::Command};
+
+use crate::{history::History, play::Outcome, simulated};
+
+/// A history that takes longer is in a loop that never waits.
+const TIMEOUT: Duration = Duration::from_mins(5);
+
+pub fn parallelism() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Plays a history in a child process.
+pub async fn simulate(history: &History) -> Result<Outcome, String> {
+    let run = async {
+        let mut command = Command::new(std::env::current_exe()?);
+        let mut child = command
+            .arg("worker")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()?;
+        if let Some(mut input) = child.stdin.take() {
+            input.write_all(&serde_json::to_vec(history)?).await?;
+        }
+        child.wait_with_output().await
+    };
+    let output = tokio::time::timeout(TIMEOUT, run)
+        .await
+        .map_err(|_| "the simulation does not end".to_owned())?;
+    let output = output.map_err(|error| format!("failed to run the simulation: {error}"))?;
+    serde_json::from_slice(&output.stdout)
+        .unwrap_or_else(|_| Err(format!("the simulation ended with {}", output.status)))
+}
+
+/// Is the child process: reads a history, and prints its outcome.
+pub fn serve() -> Result<(), Box<dyn std::error::Error>> {
+    // tokio would keep the panic of a controller's task to itself.
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        std::process::exit(101);
+    }));
+    if let Ok(filter) = tracing_subscriber::EnvFilter::try_from_default_env() {
+        tracing_subscriber::fmt()
+            .with_env_filter(filter)
+            .with_writer(std::io::stderr)
+            .init();
+    }
+    let history: History = serde_json::from_reader(std::io::stdin())?;
+    println!("{}", serde_json::to_string(&simulated::run(&history))?);
+    Ok(())
+}
