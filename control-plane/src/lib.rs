@@ -14,10 +14,14 @@
 //! - [`controllers`]: one module per controller
 //! - [`cache`]: the in-memory caches of clusters and their topology
 //! - [`clock`]: the wall clock and the monotonic clock
+//! - `admin_route`, `permission`: the routes of administrative commands, and checks of a user's permissions
+//!
+//! No two of these import each other, which a test checks. The library is internal to the program and its tests.
 //!
 //! The served kinds are in [`evenkeel_kinds`], the propagation planner in [`evenkeel_propagation`], and the work queue and
 //! informer in [`evenkeel_runtime`]. docs/architecture.md gives the overview.
 
+mod admin_route;
 pub mod admission;
 pub mod auth;
 pub mod cache;
@@ -25,6 +29,7 @@ pub mod cli;
 pub mod clock;
 pub mod config;
 pub mod controllers;
+mod permission;
 pub mod pki;
 pub mod proxy;
 pub mod server;

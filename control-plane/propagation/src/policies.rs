@@ -8,6 +8,8 @@ use evenkeel_shared::{
     policy::{ActivationPreference, PropagationExtensions, PropagationPolicy, PropagationSpec},
     well_known,
 };
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::{binding, binding::Claim, lazy, overrides, template::TemplateInfo};
@@ -31,6 +33,23 @@ pub struct Policy {
     pub lazy_since: Option<u64>,
 }
 
+/// A policy of either kind as it is stored.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct StoredPolicy {
+    metadata: Option<ObjectMeta>,
+    spec: WholeSpec,
+}
+
+/// All fields of a policy's spec. Karmada's are a released struct, which cannot take Evenkeel's.
+#[derive(Default, Deserialize)]
+struct WholeSpec {
+    #[serde(flatten)]
+    spec: PropagationSpec,
+    #[serde(flatten)]
+    extensions: PropagationExtensions,
+}
+
 /// The kinds to which the wildcards of a policy are limited.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WildcardLimit {
@@ -43,13 +62,14 @@ pub struct WildcardLimit {
 impl Policy {
     /// Decodes a PropagationPolicy or a ClusterPropagationPolicy that is stored at `revision`. Both kinds have one shape.
     pub fn decode(json: &[u8], revision: u64) -> serde_json::Result<Self> {
-        #[derive(Default, serde::Deserialize)]
-        #[serde(default)]
-        struct Extended {
-            spec: PropagationExtensions,
-        }
-        let policy: PropagationPolicy = serde_json::from_slice(json)?;
-        let Extended { spec: extensions } = serde_json::from_slice(json)?;
+        let StoredPolicy {
+            metadata,
+            spec: WholeSpec { spec, extensions },
+        } = serde_json::from_slice(json)?;
+        let policy = PropagationPolicy {
+            metadata: metadata.unwrap_or_default(),
+            spec,
+        };
         let kinds = policy
             .metadata
             .annotations

@@ -1,9 +1,74 @@
 //! The capacity that a binding reserves until its clusters report it as used.
 
-use evenkeel_placement::reservations::{ClusterReplicas, WorkloadPlacement};
-use evenkeel_shared::binding::ResourceBinding;
+use std::{hash::Hash, sync::Arc};
 
-use crate::status;
+use evenkeel_placement::{
+    capacity::ReplicaRequests,
+    reservations::{ClusterReplicas, OtherWorkloads, ReservationTracker, WorkloadPlacement},
+};
+use evenkeel_shared::binding::{ReplicaRequirements, ResourceBinding};
+
+use crate::{
+    binding,
+    plan::{self, Interpreted, Placed, Snapshot},
+    status,
+};
+
+/// The template for which [`place_and_reserve`] reserves. It is internal.
+#[doc(hidden)]
+pub struct ReservationRequest<'a, K> {
+    pub key: &'a K,
+    /// The time on the clock of the reservations.
+    pub moment: i64,
+    /// The running replicas whose capacity counts as free, by cluster.
+    pub released: &'a [(Arc<str>, Option<ReplicaRequirements>, i64)],
+}
+
+/// The binding whose capacity [`place_and_reserve`] reserves. It is internal.
+#[doc(hidden)]
+pub enum Reserve {
+    Placed,
+    Current,
+}
+
+/// Withdraws a template's reservation, places the template beside the reservations of all others, and reserves for the binding that
+/// `choose` names. Also returns the members of its affinity groups that have to be scheduled again.
+///
+/// It is internal: the controller and simulations both use it.
+#[doc(hidden)]
+pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
+    tracker: &mut ReservationTracker<K>,
+    request: &ReservationRequest<'_, K>,
+    snapshot: &mut Snapshot<'a>,
+    template: &Interpreted<'a>,
+    choose: impl FnOnce(&Snapshot<'a>, Option<&Placed>) -> Reserve,
+) -> (Option<Placed>, Vec<K>) {
+    let claimed = template.info().zip(snapshot.claim.as_ref());
+    let groups = claimed.and_then(|(info, claim)| binding::groups(info, &claim.spec.placement));
+    let namespace = template.info().map_or("", |info| &info.namespace);
+    let held = tracker.withdraw(request.key);
+    snapshot.others = tracker.others(&held, namespace, groups.as_ref());
+    for (cluster, requirements, replicas) in request.released {
+        let taken = Arc::make_mut(&mut snapshot.others.taken)
+            .entry(Arc::clone(cluster))
+            .or_default();
+        taken.add(&ReplicaRequests::new(requirements.as_ref()), -replicas);
+    }
+    let placed = plan::place(snapshot, template);
+    let choice = choose(snapshot, placed.as_ref());
+    // The snapshot shares the reservations, which would be copied on the next write.
+    snapshot.others = OtherWorkloads::default();
+    let reserved = match choice {
+        Reserve::Placed => placed.as_ref().map(|placed| &placed.binding),
+        Reserve::Current => snapshot.binding.as_ref(),
+    };
+    let affected = reserved.map(|binding| {
+        with_placement(binding, |placement| {
+            tracker.put(request.key, held, placement, request.moment)
+        })
+    });
+    (placed, affected.unwrap_or_default())
+}
 
 /// Calls `record` with the replicas and requirements for which a binding reserves capacity.
 pub fn with_placement<T>(

@@ -20,8 +20,9 @@ use serde_json::{Value, json};
 
 use super::{
     interpreter::CUSTOMIZATIONS,
-    permission::{Authorizers, Permission, items, text},
+    json::{items, text},
 };
+use crate::permission::{Authorizers, Permission};
 
 const RBAC: &str = "rbac.authorization.k8s.io";
 /// The paths at which an overrider can turn a manifest into another object.

@@ -11,7 +11,7 @@ use evenkeel_shared::hosted::{
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::permission::{items, text};
+use super::json::{items, text};
 use crate::clock;
 
 /// Returns a warning for each choice that matches no conflict.

@@ -13,7 +13,7 @@ use evenkeel_shared::{field::FieldError, policy::ResourceSelector};
 use evenkeel_store::{Key, Store};
 use serde_json::Value;
 
-use super::permission::items;
+use super::json::items;
 use crate::cache::{fleet, rollouts};
 
 /// The paths that a namespaced OverridePolicy may not write. The planner checks the result too, which covers their parents.

@@ -8,8 +8,9 @@ use evenkeel_api::{
 use evenkeel_shared::hosted::{Provider, table::Use};
 use serde_json::Value;
 
-use super::permission::{Authorizers, Permission, text};
+use super::json::text;
 use crate::controllers::hosted::credentials::SecretName;
+use crate::permission::{Authorizers, Permission};
 
 /// The fields of a push-mode Cluster that decide who receives its token.
 const CONNECTION_FIELDS: [&str; 5] = [

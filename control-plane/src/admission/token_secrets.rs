@@ -12,19 +12,13 @@ use evenkeel_api::{
 };
 use serde_json::Value;
 
-use super::permission::{Authorizers, Permission, text};
-
-/// On a token Secret: its author passed the check. Users cannot set it.
-const PERMITTED_ANNOTATION: &str = "authentication.evenkeel.io/token-permitted";
+use super::json::text;
+use crate::controllers::token_secrets::{PERMITTED_ANNOTATION, is_token_permitted};
+use crate::permission::{Authorizers, Permission};
 
 /// Marks the token Secrets that may be filled.
 pub struct TokenSecrets {
     pub authorizers: Authorizers,
-}
-
-/// Returns whether a token Secret may be filled.
-pub fn is_token_permitted(secret: &Value) -> bool {
-    secret["metadata"]["annotations"][PERMITTED_ANNOTATION] == "true"
 }
 
 fn account(secret: &Value) -> &str {

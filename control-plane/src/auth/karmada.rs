@@ -12,10 +12,8 @@ use evenkeel_api::{
 use evenkeel_shared::identity::agent_cluster;
 use http::StatusCode;
 
-/// The group of the certificates that `karmadactl register` gets in place of its RBAC generator's.
-pub const REGISTRARS_GROUP: &str = "system:karmada:registrars";
-/// Their user name.
-pub const REGISTRAR_USER: &str = "system:karmada:registrar";
+use crate::controllers::registration::csr::REGISTRARS_GROUP;
+
 /// A name that no Service can have.
 pub const NO_SERVICE: &str = "-";
 

@@ -22,9 +22,11 @@ mod agent_cluster;
 pub mod binding_views;
 pub mod bootstrap;
 pub mod certificates;
+mod controller_user;
 pub mod defaults;
 pub mod karmada;
 pub mod keys;
+pub(crate) mod names;
 pub mod oidc;
 pub mod redaction;
 pub mod rollouts;
@@ -34,6 +36,7 @@ pub mod signers;
 
 use std::sync::Arc;
 
+pub(crate) use controller_user::controller_user;
 use evenkeel_api::{
     PriorityLevel,
     auth::{Attributes, UserInfo},

@@ -6,7 +6,7 @@ use evenkeel_api::{kind::Conversion, schema::TypeRef, server::RedactionFn};
 use evenkeel_shared::{identity::is_agent, work::Work};
 use serde_json::Value;
 
-use crate::admission::permission::{Authorizers, Permission};
+use crate::permission::{Authorizers, Permission};
 
 /// The fields of a Secret's manifest that are shown. Its annotations are not among them, because tools copy the data there.
 const SHOWN: [&str; 5] = ["apiVersion", "kind", "metadata", "type", "immutable"];

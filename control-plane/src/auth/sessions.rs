@@ -19,7 +19,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::{clock, controllers::registration::ClusterIndex, server::admin_route::internal};
+use crate::{admin_route::internal, clock, controllers::registration::ClusterIndex};
 
 const SESSION_LIFETIME: Duration = Duration::from_hours(8);
 /// The most links and sessions of one user. A new one replaces that which expires first.

@@ -20,8 +20,8 @@ use tokio::{
 };
 
 use super::remote::{AdminClient, AdminClientError, Connection};
+use crate::admin_route::Operation as _;
 use crate::server::{
-    admin_route::Operation as _,
     backup::{Backup, CHECKSUM_HEADER, DOWNLOAD_PATH, checksum},
     lock::{DirLock, LockError},
 };

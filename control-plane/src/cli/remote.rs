@@ -18,7 +18,7 @@ use kube::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::{config::advertise::is_loopback, server::admin_route::Operation};
+use crate::{admin_route::Operation, config::advertise::is_loopback};
 
 /// The timeout of one request to the control plane.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);

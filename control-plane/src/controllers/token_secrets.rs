@@ -18,7 +18,15 @@ use evenkeel_shared::well_known::CONTROL_PLANE_MANAGER;
 use evenkeel_store::{Event, Key, ListQuery, Object, Resource, Scope, Store};
 use serde_json::{Value, json};
 
-use crate::{admission::is_token_permitted, pki::Pki};
+use crate::pki::Pki;
+
+/// On a token Secret: its author passed the check. Users cannot set it.
+pub(crate) const PERMITTED_ANNOTATION: &str = "authentication.evenkeel.io/token-permitted";
+
+/// Returns whether a token Secret may be filled.
+pub(crate) fn is_token_permitted(secret: &Value) -> bool {
+    secret["metadata"]["annotations"][PERMITTED_ANNOTATION] == "true"
+}
 
 pub struct Controller {
     pub client: Client,

@@ -39,7 +39,7 @@ use super::{
     Outcome,
     peers::{self, Peers},
 };
-use crate::server::admin_route::internal;
+use crate::admin_route::internal;
 
 /// How long a request waits for an agent to dial, and how long if the agent has just failed to.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -154,7 +154,7 @@ impl Tunnels {
             .ok_or_else(StatusError::unknown_path)?;
         let call = format!("{}.{}", self.peers.replica, rand::random::<u32>());
         let patch = json!({"metadata": {"annotations": {DIAL_ANNOTATION: call}}});
-        let client = Client::new(Arc::clone(server), crate::server::controller_user());
+        let client = Client::new(Arc::clone(server), crate::auth::controller_user());
         client
             .patch_merge(&kind, None, cluster, None, &patch, CONTROL_PLANE_MANAGER)
             .await

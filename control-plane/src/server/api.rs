@@ -10,9 +10,7 @@ use evenkeel_shared::identity::CA_BUNDLE_PATH;
 use evenkeel_store::{Resource, Store};
 
 use super::{
-    Operations, Readiness,
-    admin_route::{AdminRoute, Operation},
-    audit,
+    Operations, Readiness, audit,
     backup::{self, Backup, BackupDownload},
     ca_rotation::{CaBundleRoute, CaRotation},
     encryption::Encryption,
@@ -21,6 +19,7 @@ use super::{
     user_certificate::UserCertificates,
 };
 use crate::{
+    admin_route::{AdminRoute, Operation},
     admission, auth,
     auth::AuthChains,
     cache::{fleet::Fleet, interpreters::Interpreters, restrictions::RestrictionCache, rollouts},

@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tokio_util::io::ReaderStream;
 
-use super::admin_route::{Operation, internal, require_masters};
+use crate::admin_route::{Operation, internal, require_masters};
 
 pub const DOWNLOAD_PATH: &str = "/evenkeel/backup.redb";
 /// The response header with the [`checksum`] of a download.

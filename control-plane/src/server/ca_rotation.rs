@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::admin_route::{Operation, internal, json_response};
+use crate::admin_route::{Operation, internal, json_response};
 use crate::{
     cache::fleet,
     clock,

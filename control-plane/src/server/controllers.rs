@@ -43,8 +43,9 @@ use crate::{
         hosted::setup::{HostedMetrics as HostedFigures, HostedSetup},
         inventory, policy_metadata,
         propagation::{
-            Controller as Propagation, Standby, eviction_gate::EvictionGate,
-            eviction_metrics::Metrics as FailoverMetrics, metrics::Metrics as PlacementMetrics,
+            Controller as Propagation, Inputs, PlanningSettings, Scheduler, Standby,
+            eviction_gate::EvictionGate, eviction_metrics::Metrics as FailoverMetrics,
+            metrics::Metrics as PlacementMetrics,
         },
         push::prober::{Metrics as PushMetrics, Prober},
         quota,
@@ -183,12 +184,12 @@ impl ControllerContext {
         let relay_timing = RelayTiming::of(&self.settings.cluster_health);
         while !stop.is_cancelled() {
             let standby = stop.child_token();
-            match self.propagation(FailoverMetrics::default(), PlacementMetrics::default()) {
+            match self.scheduler(FailoverMetrics::default(), PlacementMetrics::default()) {
                 Err(error) => tracing::error!(%error, "failed to start placement explanations"),
-                Ok(propagation) => self
+                Ok(scheduler) => self
                     .server
                     .runtime(tasks.clone(), standby.clone())
-                    .spawn(Standby(propagation)),
+                    .spawn(Standby(scheduler)),
             }
             let leadership = tokio::select! {
                 () = stop.cancelled() => return,
@@ -403,9 +404,13 @@ impl ControllerContext {
             history::Controller::new(self.client.clone(), &self.registry.table())
                 .map_err(ServeError::MissingKind)?,
         );
-        let propagation = self.propagation(failover, placement)?;
-        *ready.propagation.lock() = Some(Arc::clone(&propagation));
-        runtime.spawn::<Propagation>(propagation);
+        let scheduler = self.scheduler(failover, placement)?;
+        *ready.propagation.lock() = Some(Arc::clone(&scheduler));
+        runtime.spawn(Propagation::new(
+            scheduler,
+            self.client.clone(),
+            self.kind("", "Event")?,
+        ));
         leads.set(1);
         Ok(())
     }
@@ -441,29 +446,28 @@ impl ControllerContext {
         ));
     }
 
-    /// Builds the propagation controller and registers its placement explanations. A standby uses it only for those and for simulations.
-    fn propagation(
+    /// Builds the scheduler of the propagation controller, and lets it serve placement explanations and simulations.
+    fn scheduler(
         &self,
         failover: FailoverMetrics,
         placement: PlacementMetrics,
-    ) -> Result<Arc<Propagation>, ServeError> {
-        let propagation = Propagation::new(
+    ) -> Result<Arc<Scheduler>, ServeError> {
+        let inputs = Inputs::new(
             self.store.clone(),
-            self.client.clone(),
             Arc::clone(&self.registry),
             Arc::clone(&self.fleet),
             Kinds::of(&self.registry.table()).map_err(ServeError::MissingKind)?,
-            self.kind("", "Event")?,
             EvictionGate::new(self.settings.failover, Arc::clone(&self.fleet), failover),
+            PlanningSettings {
+                defaults: self.settings.spread_defaults.clone(),
+                status_aggregation: self.settings.status_aggregation.clone(),
+                skipped: self.settings.skipped_namespaces.clone(),
+            },
         );
-        let propagation = propagation
-            .with_defaults(self.settings.spread_defaults.clone())
-            .with_status_aggregation(self.settings.status_aggregation.clone())
-            .with_skipped_namespaces(self.settings.skipped_namespaces.clone());
-        let propagation = Arc::new(propagation.with_metrics(placement));
-        self.registry.register(propagation.explanations());
-        self.operations.simulations.use_controller(&propagation);
-        Ok(propagation)
+        let scheduler = Arc::new(Scheduler::new(inputs, placement));
+        self.registry.register(scheduler.explanations());
+        self.operations.simulations.use_scheduler(&scheduler);
+        Ok(scheduler)
     }
 
     fn kind(&self, group: &str, kind: &'static str) -> Result<Arc<Kind>, ServeError> {

@@ -18,10 +18,8 @@ use evenkeel_store::{Fence, Keyring, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{
-    admin_route::{Operation, internal},
-    periodic::repeat,
-};
+use super::periodic::repeat;
+use crate::admin_route::{Operation, internal};
 use crate::{
     controllers::cluster_health::relay,
     pki::{PkiError, files},

@@ -1,6 +1,5 @@
 //! Start-up and graceful shutdown of the control plane: wires the store, the PKI, the API server and the controllers.
 
-pub mod admin_route;
 mod api;
 pub mod audit;
 pub mod backup;
@@ -28,12 +27,7 @@ use std::{
 };
 
 use evenkeel_api::{
-    Server,
-    auth::{MASTERS, UserInfo},
-    crd::CrdRegistrar,
-    kind::Registry,
-    loopback::Client,
-    status::StatusError,
+    Server, crd::CrdRegistrar, kind::Registry, loopback::Client, status::StatusError,
 };
 use evenkeel_cloud::transport::{ProxyError, TrustError};
 use evenkeel_shared::well_known;
@@ -51,7 +45,7 @@ use self::{
 };
 use crate::{
     auth::{
-        AuthChains, keys,
+        AuthChains, controller_user, keys,
         oidc::{self, Oidc, login::Login},
     },
     cache::fleet::Fleet,
@@ -60,7 +54,7 @@ use crate::{
     config::{Settings, audit::Target, storage::Storage},
     controllers::{
         cluster_health::{heartbeats::Heartbeats, isolation::Isolation, relay},
-        propagation::{Controller as Propagation, simulation::Simulations},
+        propagation::{Scheduler, simulation::Simulations},
     },
     pki::{Pki, PkiError, PkiOptions, shared_ca::SharedCaError},
     proxy::peers::{self, Peers},
@@ -506,7 +500,7 @@ struct Operations {
 struct Readiness {
     /// Whether this replica is also ready as a standby, without controllers.
     can_stand_by: AtomicBool,
-    propagation: parking_lot::Mutex<Option<Arc<Propagation>>>,
+    propagation: parking_lot::Mutex<Option<Arc<Scheduler>>>,
 }
 
 impl Readiness {
@@ -536,15 +530,6 @@ impl Readiness {
             Some(_) => Ok(()),
         }
     }
-}
-
-/// Returns the identity of the controllers, as admission and managedFields see it.
-pub(crate) fn controller_user() -> Arc<UserInfo> {
-    Arc::new(UserInfo {
-        name: well_known::CONTROL_PLANE_MANAGER.to_owned(),
-        groups: vec![MASTERS.to_owned()],
-        ..UserInfo::default()
-    })
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use evenkeel_store::Store;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::admin_route::{Operation, internal};
+use crate::admin_route::{Operation, internal};
 use crate::{
     clock,
     controllers::registration::{ClusterIndex, cluster_record::ClusterRecord, removals::Removal},

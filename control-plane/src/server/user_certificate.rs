@@ -2,14 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use evenkeel_api::{
-    auth::{MASTERS, UserInfo},
-    status::StatusError,
-};
+use evenkeel_api::{auth::UserInfo, status::StatusError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::admin_route::{Operation, internal};
+use crate::admin_route::{Operation, internal};
+use crate::auth::names::check_names;
 use crate::{
     clock,
     pki::{self, Pki},
@@ -26,31 +24,6 @@ pub struct CertificateOrder {
     /// The public key in PEM. The private key stays with the command.
     pub public_key: String,
     pub seconds: u64,
-}
-
-/// Rejects a user or a group that no person may be given.
-pub fn check_names(user: &str, groups: &[String]) -> Result<(), StatusError> {
-    let groups = groups
-        .iter()
-        .filter(|group| *group != MASTERS)
-        .map(|group| ("--group", group.as_str()));
-    for (flag, name) in groups.chain([("--user", user)]) {
-        if name.is_empty()
-            || name.trim() != name
-            || name.contains(char::is_control)
-            || name.len() > 256
-        {
-            return Err(StatusError::bad_request(format!(
-                "{flag}: {name:.300?} must have 1 to 256 bytes, without control characters or spaces at its ends"
-            )));
-        }
-        if name.starts_with("system:") || name == pki::kubeconfig::ADMIN {
-            return Err(StatusError::bad_request(format!(
-                "{flag}: {name:?} is reserved for the control plane and its agents"
-            )));
-        }
-    }
-    Ok(())
 }
 
 pub struct UserCertificates(pub Arc<Pki>);

@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::{
+    admin_route::internal,
     clock,
     config::advertise::is_loopback,
     controllers::registration::{
@@ -13,7 +14,6 @@ use crate::{
         cluster_info::ClusterInfo,
         token::{DEFAULT_TTL, JoinConfig, NewToken},
     },
-    server::admin_route::internal,
 };
 
 #[derive(Deserialize)]

@@ -11,10 +11,7 @@ use http::{StatusCode, header, request::Parts};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::{
-    auth::sessions::Sessions,
-    server::{admin_route::require_masters, user_certificate::check_names},
-};
+use crate::{admin_route::require_masters, auth::names::check_names, auth::sessions::Sessions};
 
 pub const PATH: &str = "/ui/api/links";
 const MAX_LIFETIME: Duration = Duration::from_hours(1);

@@ -22,8 +22,8 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use crate::{
+    admin_route::json_response,
     auth::{oidc::login::Login, sessions::Sessions},
-    server::admin_route::json_response,
 };
 
 pub const PATH: &str = "/ui";

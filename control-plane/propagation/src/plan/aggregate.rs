@@ -21,7 +21,7 @@ use crate::{
         eviction::{self, AdjustedDecision},
         graceful_eviction,
     },
-    jobs, quota, rollout,
+    jobs, quota,
     rollout::RolloutPlan,
     status,
     template::{TemplateInfo, group_of},
@@ -61,13 +61,13 @@ pub(super) fn update_binding(
     plan
 }
 
-/// Plans the Work writes of an unchanged binding, and the status updates of the binding and the template.
+/// Joins the writes to the Works and to the rollout of an unchanged binding with the status updates of the binding and the template.
 pub(super) fn aggregate_status(
     snapshot: &Snapshot<'_>,
     (object, info): (&Value, &TemplateInfo),
     current: &ResourceBinding,
     adjusted: AdjustedDecision,
-    works: WorksPlan,
+    (works, mut rollout): (WorksPlan, RolloutPlan),
     now: Timestamp,
 ) -> Plan {
     let (mut plan, decision) = plan_for_decision(adjusted);
@@ -77,13 +77,6 @@ pub(super) fn aggregate_status(
         requeue_after: next,
     } = works;
     let ttl = jobs::time_to_live(object, now);
-    if ttl.is_some_and(|left| left <= 0) {
-        return Plan {
-            expired: true,
-            ..Plan::default()
-        };
-    }
-    let mut rollout = rollout::plan(snapshot, (object, info), current, &delivery, now);
     steps.append(&mut rollout.steps);
     plan.rollout_events = std::mem::take(&mut rollout.events);
     plan.requeue_after = [plan.requeue_after, next, ttl, rollout.requeue_after]

@@ -1,9 +1,11 @@
-//! Plans the next writes for one resource template. [`plan`] is the whole path from a policy to its Works.
+//! Plans the next writes for one resource template. `plan_with` is the whole path from a policy to its Works, which [`plan`] and the
+//! controller both run.
 
 mod action;
 mod aggregate;
 mod evictions;
 pub mod interpret;
+mod keep_or_write;
 mod place;
 pub mod rebalance;
 mod removal;
@@ -12,6 +14,8 @@ pub mod scheduler;
 mod snapshot;
 mod staged;
 mod works;
+
+use std::{borrow::Borrow, convert::Infallible};
 
 use evenkeel_placement::decision::Decision;
 use evenkeel_shared::binding::ResourceBinding;
@@ -29,19 +33,32 @@ use self::{
     aggregate::{aggregate_status, update_binding},
     works::plan_works,
 };
-use crate::{binding, claim_marks, imported, quota, rollout};
+use crate::{binding, claim_marks, imported, jobs, quota, rollout};
 
 /// Returns the next writes for a template, whose policy [`crate::policies::activated`] has matched into the snapshot. Applying
 /// plan after plan leads to a state whose plan is empty.
-///
-/// The controller calls the same stages one by one, because it reserves capacity under a lock while it schedules.
 pub fn plan(snapshot: &Snapshot<'_>, now: Timestamp) -> Plan {
-    let template = interpret(snapshot, now);
-    let placed = place(snapshot, &template);
-    render_and_aggregate(snapshot, template, placed)
+    let Ok(plan) = plan_with(snapshot, now, |snapshot, template| {
+        Ok::<_, Infallible>(place(snapshot, template))
+    });
+    plan
 }
 
-/// Writes the binding if it differs from `placed`. Once it is current, renders its Works and aggregates their status.
+/// Plans like [`plan`]. `place` stands for the stage [`place()`], around which the controller reserves capacity under a lock, and
+/// may decline to plan. It is internal.
+#[doc(hidden)]
+pub fn plan_with<'a, S: Borrow<Snapshot<'a>>, E>(
+    mut snapshot: S,
+    now: Timestamp,
+    place: impl FnOnce(&mut S, &Interpreted<'a>) -> Result<Option<Placed>, E>,
+) -> Result<Plan, E> {
+    let template = interpret(snapshot.borrow(), now);
+    let placed = place(&mut snapshot, &template)?;
+    Ok(render_and_aggregate(snapshot.borrow(), template, placed))
+}
+
+/// Writes the binding if it differs from `placed`. Once it is current, renders its Works, advances its rollout and
+/// aggregates their status.
 pub fn render_and_aggregate(
     snapshot: &Snapshot<'_>,
     template: Interpreted<'_>,
@@ -97,16 +114,29 @@ fn plan_binding(
         plan.steps.extend(marks);
         return plan;
     }
+    if jobs::time_to_live(object, template.now).is_some_and(|left| left <= 0) {
+        return Plan {
+            expired: true,
+            ..Plan::default()
+        };
+    }
     let works = template
         .works
         .filter(|_| placed.hold == Hold::Nothing && !quota::is_held(current))
         .unwrap_or_else(|| plan_works(snapshot, object, &info, current, placed.hold, template.now));
+    let rollout = rollout::plan(
+        snapshot,
+        (object, &info),
+        current,
+        &works.delivery,
+        template.now,
+    );
     aggregate_status(
         snapshot,
         (object, &info),
         current,
         placed.adjusted,
-        works,
+        (works, rollout),
         template.now,
     )
 }

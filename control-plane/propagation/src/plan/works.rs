@@ -2,6 +2,7 @@
 
 use std::{borrow::Cow, collections::BTreeSet};
 
+use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
     names,
@@ -12,21 +13,19 @@ use serde_json::Value;
 
 use super::{
     Action, Hold, PlannedAction, Snapshot, find_cluster,
+    keep_or_write::{Keep, WorkRules},
     removal::{self, RemovalCause},
     staged::StagedRenderer,
     step,
 };
 use crate::{
     failover::{graceful_eviction, handover, handover::Handover, observed::ObservedState},
-    jobs, quota,
-    rollout::{
-        content::digest_in,
-        selection::{Selection, Selector},
-    },
+    jobs,
+    rollout::selection::{Selection, Selector},
     status::Delivery,
     template::{TemplateInfo, group_of},
     work,
-    work::{Renderer, WorkParams},
+    work::{RenderError, Renderer, WorkParams},
 };
 
 /// The planned writes to a binding's Works, and the resulting delivery state.
@@ -85,115 +84,79 @@ pub(super) fn plan_works(
             steps.extend(removal::remove_work(cluster, current, cause, Some(binding)));
         }
     }
-    let resource = &binding.spec.resource;
-    let karmada_name = names::work_name(&resource.kind, &resource.name, &resource.namespace);
-    let group = group_of(&resource.api_version);
-    let unique = names::unique_name(group, &resource.kind, &resource.namespace, &resource.name);
-    let is_karmada_name_valid = names::is_valid(&karmada_name);
-    let waits = graceful_eviction::waits_for_purge(&binding.spec, observed, rules);
-    for &cluster in &targets {
-        let current = snapshot.works.get(cluster);
-        // A Work that is being evicted is not updated. With `purgeMode: Directly`, new Works wait until the old one is gone.
-        if !desired.contains(cluster) || (waits && current.is_none()) {
-            continue;
+    let rules = WorkRules {
+        snapshot,
+        binding,
+        selector: &selector,
+        desired,
+        awaits_purge: graceful_eviction::waits_for_purge(&binding.spec, observed, rules),
+        hold,
+    };
+    let names = WorkNames::of(binding);
+    let render = |selection: Selection<'_>,
+                  view: &ClusterView,
+                  current: Option<&Work>|
+     -> Result<Work, String> {
+        if let Some(error) = &info.error {
+            return Err(RenderError::from(error.clone()).to_string());
         }
-        let Some(view) = find_cluster(snapshot.fleet, cluster) else {
-            continue;
-        };
-        // A terminating Work is recreated once it is gone, and a terminating cluster gets none.
-        if current.is_some_and(|work| work.metadata.deletion_timestamp.is_some())
-            || view.terminating
-        {
-            continue;
-        }
-        let selection = selector.select(view);
-        if matches!(selection, Selection::Earlier(_)) || selector.is_behind(cluster) {
-            staged.insert(cluster.to_owned());
-        }
-        if let Selection::Undecided(content) = selection
-            && current.is_some_and(|current| !content.is_in(current))
-        {
-            continue;
-        }
-        let name = match current {
-            Some(current) => current.name(),
-            None if is_karmada_name_valid && !snapshot.work_name_taken.contains(cluster) => {
-                &karmada_name
-            }
-            None => &unique,
-        };
-        let slot = WorkParams {
-            name,
-            completions: job.completions.get(cluster).copied(),
+        let params = WorkParams {
+            name: current.map_or_else(|| names.for_new_work(snapshot, &view.name), Work::name),
+            completions: job.completions.get(&view.name).copied(),
             generation: None,
             current,
         };
-        let rendered = info.error.clone().map_or_else(
-            || renderer.render(selection, &requested, view, slot),
-            |error| Err(error.into()),
-        );
-        let mut work = match rendered {
-            Ok(work) => work,
-            Err(error) => {
-                // Keep the existing Work, because an outdated manifest is safer than a wrong one.
-                errors.insert(cluster.to_owned(), error.to_string());
-                continue;
-            }
-        };
+        let mut work = renderer
+            .render(selection, &requested, view, params)
+            .map_err(|error| error.to_string())?;
         snapshot.restrictions.limit_conflict_resolution(&mut work);
         if let Some(current) = current {
             jobs::keep_manifest(&mut work, current);
         }
         let since = pending_handover
             .clusters
-            .get(cluster)
+            .get(&view.name)
             .map(|(_, since)| *since);
         handover::annotate(&mut work, since);
-        let cluster = cluster.to_owned();
-        if current.is_none_or(|current| work.spec != current.spec) {
-            if let Some(restriction) = snapshot.restrictions.forbidding(view, &binding.spec) {
-                errors.insert(
-                    cluster,
-                    format!("PlacementRestriction {restriction} does not allow this cluster"),
-                );
-                continue;
-            }
-            // A quota must not keep a failed revision in a cluster, nor one that requests more than the next.
-            let is_exempt = hold != Hold::Nothing
-                && current.is_some_and(|current| {
-                    let usage = |work: &Work| {
-                        work.spec.workload.manifests.first().map(|manifest| {
-                            quota::usage_of_manifest(&snapshot.interpreter, manifest)
-                        })
-                    };
-                    let grows = || {
-                        usage(current)
-                            .zip(usage(&work))
-                            .is_none_or(|(before, after)| quota::grows(&before, &after))
-                    };
-                    digest_in(current) != digest_in(&work)
-                        && (selector.is_rolled_back() || !grows())
-                });
-            if !is_exempt && hold.keeps(current, || work::replicas(&work)) {
-                held.insert(cluster);
-                continue;
-            }
+        Ok(work)
+    };
+    for &name in &targets {
+        let Some(view) = find_cluster(snapshot.fleet, name) else {
+            continue;
+        };
+        let (cluster, current, selection) = (
+            name.to_owned(),
+            snapshot.works.get(name),
+            selector.select(view),
+        );
+        let verdict = rules.keep_or_write(view, selection, || render(selection, view, current));
+        let is_dispatched = !matches!(
+            verdict,
+            Err(Keep::Evicting | Keep::AwaitsPurge | Keep::Terminating)
+        );
+        if is_dispatched && (matches!(selection, Selection::Earlier(_)) || selector.is_behind(name))
+        {
+            staged.insert(cluster.clone());
         }
-        match current {
-            None => steps.push(step(
+        match (verdict, current) {
+            (Ok(work), None) => steps.push(step(
                 Action::CreateWork { cluster, work },
                 "the cluster was chosen",
             )),
-            Some(current) if work.spec != current.spec || work.metadata != current.metadata => {
-                if work.spec != current.spec {
-                    outdated.insert(cluster.clone());
-                }
+            (Ok(work), Some(current)) => {
+                outdated.extend((work.spec != current.spec).then(|| cluster.clone()));
                 steps.push(step(
                     Action::UpdateWork { cluster, work },
                     "the template or a policy changed",
                 ));
             }
-            Some(_) => {}
+            (Err(Keep::Unrenderable(why) | Keep::Restricted(why)), _) => {
+                errors.insert(cluster, why);
+            }
+            (Err(Keep::Held), _) => {
+                held.insert(cluster);
+            }
+            (Err(_), _) => {}
         }
     }
     errors.retain(|cluster, _| targets.contains(cluster.as_str()));
@@ -210,6 +173,33 @@ pub(super) fn plan_works(
         steps,
         delivery,
         requeue_after: pending_handover.requeue_after,
+    }
+}
+
+/// The names that the Works of a binding can have.
+struct WorkNames {
+    /// The name that Karmada would give, if it is valid.
+    karmada: Option<String>,
+    unique: String,
+}
+
+impl WorkNames {
+    fn of(binding: &ResourceBinding) -> Self {
+        let resource = &binding.spec.resource;
+        let karmada = names::work_name(&resource.kind, &resource.name, &resource.namespace);
+        let group = group_of(&resource.api_version);
+        Self {
+            karmada: names::is_valid(&karmada).then_some(karmada),
+            unique: names::unique_name(group, &resource.kind, &resource.namespace, &resource.name),
+        }
+    }
+
+    fn for_new_work(&self, snapshot: &Snapshot<'_>, cluster: &str) -> &str {
+        let free = self
+            .karmada
+            .as_ref()
+            .filter(|_| !snapshot.work_name_taken.contains(cluster));
+        free.unwrap_or(&self.unique)
     }
 }
 

@@ -22,11 +22,10 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 
 use crate::{
-    binding,
     failover::FailoverState,
     jobs,
     plan::{self, Placed, Snapshot, find_cluster},
-    reservation::with_placement,
+    reservation::{ReservationRequest, Reserve, place_and_reserve, with_placement},
     work,
 };
 
@@ -79,30 +78,28 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             ..snapshot
         };
         let template = plan::interpret(&snapshot, self.now);
-        let groups = template
-            .info()
-            .zip(snapshot.claim.as_ref())
-            .and_then(|(info, claim)| binding::groups(info, &claim.spec.placement));
-        let held = self.reservations.withdraw(key);
-        snapshot.others = self.reservations.others(
-            &held,
-            template.info().map_or("", |info| &info.namespace),
-            groups.as_ref(),
-        );
-        for (cluster, requirements, replicas) in self.released.iter().filter(|_| is_retry) {
-            let taken = Arc::make_mut(&mut snapshot.others.taken)
-                .entry(Arc::clone(cluster))
-                .or_default();
-            taken.add(&ReplicaRequests::new(requirements.as_ref()), -replicas);
-        }
-        let placed = plan::place(&snapshot, &template);
-        let others = std::mem::take(&mut snapshot.others);
         let is_finished = snapshot.template.is_some_and(jobs::is_finished);
         let wanted = template
             .info()
             .and_then(|info| info.replicas)
             .filter(|_| snapshot.claim.is_some());
-        let mut effect = self.effect(stored, placed.as_ref(), wanted, is_finished, &others);
+        let request = ReservationRequest {
+            key,
+            moment: self.moment,
+            released: if is_retry { &self.released } else { &[] },
+        };
+        let (mut reservations, mut effect) = (std::mem::take(&mut self.reservations), None);
+        let (placed, affected) = place_and_reserve(
+            &mut reservations,
+            &request,
+            &mut snapshot,
+            &template,
+            |snapshot, placed| {
+                effect = self.effect(stored, placed, wanted, is_finished, &snapshot.others);
+                Reserve::Placed
+            },
+        );
+        self.reservations = reservations;
         // What runs without known replicas counts as one, if it loses all its clusters. A `DaemonSet` serves its own cluster only.
         let has_no_count = template.info().is_some_and(|info| info.replicas.is_none())
             && snapshot.template.is_some_and(|template| {
@@ -118,8 +115,6 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
         {
             effect.unplaced_replicas = 1;
         }
-        // `others` shares the reservations, which would be copied on the next write.
-        drop(others);
         let waits = placed.as_ref().is_some_and(|placed| {
             [reason::UNSCHEDULABLE, crate::quota::QUOTA_EXCEEDED]
                 .contains(&placed.decision().reason)
@@ -138,17 +133,11 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
                 .into_iter()
                 .filter(|(cluster, ..)| !self.lost.contains(&**cluster)),
         );
-        let (reservations, moment) = (&mut self.reservations, self.moment);
-        let affected = binding.as_ref().map(|binding| {
-            with_placement(binding, |placement| {
-                reservations.put(key, held, placement, moment)
-            })
-        });
         Outcome {
             binding,
             effect,
             waits,
-            affected: affected.unwrap_or_default(),
+            affected,
         }
     }
 

@@ -8,7 +8,7 @@ use std::{collections::HashMap, time::Duration};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::index::TemplateKey;
+use super::inputs::index::TemplateKey;
 
 /// The cooldown as a multiple of the planning time.
 const COOLDOWN_FACTOR: u32 = 9;

@@ -8,7 +8,7 @@ use evenkeel_api::{
 };
 use evenkeel_propagation::{
     binding, explain,
-    plan::{Snapshot, dry_run},
+    plan::dry_run,
     quota,
     status::{Delivery, Problems},
     template::TemplateInfo,
@@ -20,27 +20,30 @@ use evenkeel_shared::{
 use evenkeel_store::{Object, Resource};
 use serde_json::{Value, json};
 
-use super::{Controller, decode, index::TemplateKey};
+use super::{Scheduler, decode, inputs::index::TemplateKey};
 use crate::{cache::quotas, clock};
 
-impl Controller {
+impl Scheduler {
     /// Returns the namespaced and the cluster-scoped explanation kind.
-    pub fn explanations(self: &Arc<Self>) -> [Kind; 2] {
+    pub(crate) fn explanations(self: &Arc<Self>) -> [Kind; 2] {
         let of = |bindings: &Kind| {
             Arc::new(Explanations {
-                controller: Arc::downgrade(self),
+                scheduler: Arc::downgrade(self),
                 bindings: bindings.resource(),
                 surroundings: Arc::clone(&self.explanation_changes),
             })
         };
-        evenkeel_kinds::explanations(of(&self.kinds.bindings), of(&self.kinds.cluster_bindings))
+        evenkeel_kinds::explanations(
+            of(&self.inputs.kinds.bindings),
+            of(&self.inputs.kinds.cluster_bindings),
+        )
     }
 
     /// Notifies the watchers of explanations that a template's explanation may have changed.
     pub(super) fn invalidate_explanation(&self, key: &TemplateKey) {
         if self.explanation_changes.is_watched()
-            && let Some(kind) = self.registry.table().find_resource(&key.resource)
-            && let Ok((keys, _)) = self.locate(kind, key)
+            && let Some(kind) = self.inputs.registry.table().find_resource(&key.resource)
+            && let Ok((keys, _)) = self.inputs.locate(kind, key)
         {
             self.explanation_changes.changed(keys.binding);
         }
@@ -48,13 +51,13 @@ impl Controller {
 
     fn explain(&self, object: &Object) -> Result<Option<Value>, StatusError> {
         let current: ResourceBinding = decode(&object.json)?;
-        let table = self.registry.table();
+        let table = self.inputs.registry.table();
         let unscheduled = |message: &str| ExplanationStatus {
             scheduled: Some(false),
             summary: message.to_owned(),
             ..ExplanationStatus::default()
         };
-        let Some(key) = self.index.template_of(object, &table) else {
+        let Some(key) = self.inputs.index.template_of(object, &table) else {
             return Ok(Some(explanation_object(
                 &current,
                 &unscheduled("unknown template kind"),
@@ -63,24 +66,18 @@ impl Controller {
         let Some(kind) = table.find_resource(&key.resource) else {
             return Ok(None);
         };
-        let inputs = self.read_inputs(kind, &key)?;
-        let mut snapshot: Snapshot<'_> = inputs.rest;
-        snapshot.template = inputs.template.as_ref();
-        snapshot.fleet = &inputs.fleet;
-        snapshot.failover = self.eviction_gate.state().0;
+        let subject = self.inputs.subject(kind, &key)?;
+        let (mut snapshot, _) = self.inputs.snapshot(&subject)?;
         snapshot.explain = true;
         let groups = snapshot.claim.as_ref().and_then(|claim| {
             let info = TemplateInfo::of(snapshot.template?);
             binding::groups(&info, &claim.spec.placement)
         });
         let namespace = key.namespace().unwrap_or_default();
-        snapshot.others = self
-            .reservations
-            .lock()
-            .others_of(&key, namespace, groups.as_ref());
+        snapshot.others = self.reservations.others_of(&key, groups.as_ref());
         // A standby has no ledger that follows the leader's decisions, so the usage is read from the bindings.
         if !snapshot.quotas.quotas.is_empty() {
-            for (_, usage) in quotas::usage_by_binding(&self.store, namespace)
+            for (_, usage) in quotas::usage_by_binding(&self.inputs.store, namespace)
                 .filter(|(other, _)| other.key != object.key)
             {
                 quota::add(&mut snapshot.quotas.used_by_others, &usage);
@@ -88,9 +85,10 @@ impl Controller {
         }
         let status = match dry_run(&snapshot, clock::now()) {
             Some((desired, decision)) => {
-                let mut status = explain::status(&current, &desired, &decision, inputs.fleet.len());
+                let mut status =
+                    explain::status(&current, &desired, &decision, snapshot.fleet.len());
                 let cluster = |name: &str| {
-                    inputs
+                    snapshot
                         .fleet
                         .iter()
                         .find(|one| one.name == name)
@@ -121,7 +119,7 @@ fn explanation_object(binding: &ResourceBinding, status: &ExplanationStatus) -> 
 
 /// Derives explanations from ResourceBindings or from ClusterResourceBindings.
 struct Explanations {
-    controller: Weak<Controller>,
+    scheduler: Weak<Scheduler>,
     bindings: Resource,
     surroundings: Arc<ChangeTracker>,
 }
@@ -132,11 +130,11 @@ impl VirtualResource for Explanations {
     }
 
     fn derive(&self, source: &Object) -> Vec<Value> {
-        let controller = self.controller.upgrade();
-        let Some(controller) = controller.filter(|controller| controller.is_synced()) else {
+        let scheduler = self.scheduler.upgrade();
+        let Some(scheduler) = scheduler.filter(|scheduler| scheduler.is_synced()) else {
             return Vec::new();
         };
-        controller
+        scheduler
             .explain(source)
             .unwrap_or_else(|failure| {
                 tracing::warn!(binding = ?source.key, error = %failure.message, "failed to explain a placement");

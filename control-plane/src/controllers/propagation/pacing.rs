@@ -1,24 +1,24 @@
 //! Paces reconciles under load: joins the status changes of a template, and bounds the Works that are held decoded.
 
-use evenkeel_api::{kind::Kind, object::encode};
-use evenkeel_shared::{coalesce::Coalescer, names};
-use evenkeel_store::{Event, EventKind, Key, Object};
+use evenkeel_api::object::encode;
+use evenkeel_shared::coalesce::Coalescer;
+use evenkeel_store::{Event, EventKind, Object};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::watch;
 
-use super::{Controller, index::TemplateKey};
+use super::{Scheduler, inputs::index::TemplateKey};
+use crate::clock::Stopwatch;
 
 /// The rate of status changes in the whole fleet above which those of one template are joined.
 const IMMEDIATE_CHANGES_PER_SECOND: u32 = 50;
 /// No reconcile of a wide template starts while the running ones hold this many decoded Works, of about 25 kB each.
 const MAX_DECODED_WORKS: usize = 1024;
-/// A template is wide if its binding is larger than this, which it is with a hundred clusters, or with the status of twenty.
-const WIDE_BINDING_BYTES: usize = 8 << 10;
 
 pub(super) struct Pacing {
     coalescer: Mutex<Coalescer>,
+    stopwatch: Stopwatch,
     decoded_works: watch::Sender<usize>,
     /// Admits the waiting reconciles in the order of their arrival.
     admission: tokio::sync::Mutex<()>,
@@ -28,6 +28,7 @@ impl Default for Pacing {
     fn default() -> Self {
         Self {
             coalescer: Mutex::new(Coalescer::new(IMMEDIATE_CHANGES_PER_SECOND)),
+            stopwatch: Stopwatch::start(),
             decoded_works: watch::Sender::new(0),
             admission: tokio::sync::Mutex::default(),
         }
@@ -58,35 +59,15 @@ impl Drop for DecodedWorks<'_> {
     }
 }
 
-impl Controller {
-    /// Returns whether a template has many clusters, without decoding anything. Others never wait for admission.
-    pub(super) fn is_wide(&self, kind: &Kind, key: &TemplateKey) -> bool {
-        let bindings = match key.namespace() {
-            Some(_) => &self.kinds.bindings,
-            None => &self.kinds.cluster_bindings,
-        };
-        let names = [
-            names::binding_name(kind.kind, key.name()),
-            names::unique_name(
-                kind.group,
-                kind.kind,
-                key.namespace().unwrap_or_default(),
-                key.name(),
-            ),
-        ];
-        let read = |name: &String| {
-            self.store
-                .get(&Key::new(bindings.resource(), key.namespace(), name))
-        };
-        names
-            .iter()
-            .filter_map(read)
-            .any(|binding| binding.json.len() > WIDE_BINDING_BYTES)
-    }
-
+impl Scheduler {
     /// Enqueues the templates that an event affects. During a burst they wait for further events if `may_wait` says so.
     pub(super) fn enqueue_paced(&self, templates: Vec<TemplateKey>, may_wait: bool) {
-        let delay = may_wait.then(|| self.pacing.coalescer.lock().delay(self.stopwatch.read()));
+        let delay = may_wait.then(|| {
+            self.pacing
+                .coalescer
+                .lock()
+                .delay(self.pacing.stopwatch.read())
+        });
         match delay.flatten() {
             None => self.queue.add_all(templates),
             Some(delay) => {

@@ -6,12 +6,13 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_api::kind::{Kind, KindScope, Storage, Table};
-use evenkeel_placement::{claim::selects_kind, fleet::ClusterView};
+use evenkeel_api::kind::{Kind, Storage, Table};
+use evenkeel_placement::fleet::ClusterView;
 use evenkeel_propagation::{
     affected::{AffectedTemplates, affected_templates},
     failover::GateState,
-    namespaces, overrides,
+    overrides,
+    policies::Policy,
     template::is_template_kind,
 };
 use evenkeel_runtime::{Runtime, WorkQueue};
@@ -19,12 +20,16 @@ use evenkeel_shared::{
     customization::ResourceInterpreterCustomization, policy::ResourceSelector,
     quota::FederatedResourceQuota,
 };
-use evenkeel_store::{Event, EventKind, Key, ListQuery, Object, Resource, Scope};
+use evenkeel_store::{Event, EventKind, Key, Object, Resource};
 use futures::future::join_all;
 
 use super::{
-    Controller, decode, dependents::crds, index::TemplateKey, pacing::is_status_update,
-    policy_cache::CachedPolicy, reservations::RESERVATION_TIMEOUT, snapshot::priority_classes,
+    Scheduler, decode,
+    inputs::{
+        dependents::crds, index::TemplateKey, policy_cache::CachedPolicy,
+        snapshot::priority_classes,
+    },
+    pacing::is_status_update,
 };
 use crate::{
     cache::{interpreters, quotas, restrictions, rollouts},
@@ -33,33 +38,34 @@ use crate::{
 
 /// Changes of the fleet within this time are handled as one batch.
 const FLEET_DEBOUNCE: Duration = Duration::from_millis(200);
-/// The minimum time between two requeues of the templates that wait for capacity.
-const CAPACITY_DEBOUNCE: Duration = Duration::from_secs(1);
 
-type Handler = fn(&Controller, &Event);
+type Handler = fn(&Scheduler, &Event);
 
-impl Controller {
+impl Scheduler {
     /// Starts the informers, and returns the work queue once they are synced.
     pub(super) async fn start_informers(
         self: &Arc<Self>,
         runtime: &Runtime,
     ) -> WorkQueue<TemplateKey> {
-        let mut served = self.registry.changes();
+        let mut served = self.inputs.registry.changes();
         let mut before = Arc::clone(&served.borrow_and_update());
         let templates = self.new_templates(&before);
         // A namespace is not a template, but is reconciled like one.
         let templates = templates
             .into_iter()
-            .chain([self.kinds.namespaces.resource()]);
+            .chain([self.inputs.kinds.namespaces.resource()]);
         let mut handlers: Vec<(Resource, Handler)> = Vec::new();
         for resource in templates {
             handlers.push((resource, Self::template_changed));
         }
-        for kind in [&self.kinds.bindings, &self.kinds.cluster_bindings] {
+        for kind in [
+            &self.inputs.kinds.bindings,
+            &self.inputs.kinds.cluster_bindings,
+        ] {
             handlers.push((kind.resource(), Self::binding_changed));
         }
-        handlers.push((self.kinds.works.resource(), Self::work_changed));
-        for resource in super::Policy::resources() {
+        handlers.push((self.inputs.kinds.works.resource(), Self::work_changed));
+        for resource in Policy::resources() {
             handlers.push((resource, Self::policy_changed));
         }
         for resource in overrides::Policy::resources() {
@@ -84,7 +90,8 @@ impl Controller {
             }
         });
         runtime.spawn_task(Arc::clone(self).watch_fleet());
-        runtime.spawn_task(Arc::clone(self).watch_capacity());
+        let this = Arc::clone(self);
+        runtime.spawn_task(async move { this.reservations.watch_capacity().await });
         let informers = handlers.into_iter();
         join_all(informers.map(|(resource, handler)| self.watch(runtime, resource, handler))).await;
         self.synced
@@ -106,7 +113,7 @@ impl Controller {
     /// Records the served template kinds, and returns the resources that are not watched yet. A kind that is removed stays
     /// watched, because its last objects are deleted with it, and it may be served again.
     fn new_templates(&self, table: &Table) -> Vec<Resource> {
-        let mut known = self.templates.write();
+        let mut known = self.inputs.templates.write();
         let mut new = Vec::new();
         // A resource may be served in several versions. As elsewhere, the first one represents it.
         for kind in table.kinds.iter().rev() {
@@ -140,13 +147,25 @@ impl Controller {
             self.enqueue_bound("");
         }
         // The labels of a Namespace decide which restrictions apply to it.
-        if key.resource == self.kinds.namespaces.resource()
+        if key.resource == self.inputs.kinds.namespaces.resource()
             && event
                 .previous
                 .as_ref()
                 .is_some_and(|before| before.attributes.labels != event.object.attributes.labels)
         {
             self.enqueue_bound(key.name());
+        }
+    }
+
+    /// Enqueues the templates whose label selectors may have begun or ceased to select an object.
+    fn enqueue_selecting_dependents(&self, event: &Event) {
+        let (object, previous) = (&event.object, event.previous.as_ref());
+        if event.kind != EventKind::Modified
+            || previous.is_none_or(|before| before.attributes.labels != object.attributes.labels)
+        {
+            let selector = Key::new(object.key.resource.clone(), object.key.namespace(), "");
+            self.queue
+                .add_all(self.inputs.dependencies.dependents(&selector));
         }
     }
 
@@ -181,7 +200,7 @@ impl Controller {
             .map(|kind| kind.resource())
             .collect();
         if !redefined.is_empty() {
-            let mut bound = self.index.bound();
+            let mut bound = self.inputs.index.bound();
             bound.retain(|key| redefined.contains(&key.resource));
             self.queue.add_background(bound);
         }
@@ -204,81 +223,80 @@ impl Controller {
         // Most changes are updates of the status.
         if before.is_none_or(|before| limits(before) != limits(&event.object)) {
             let namespace = event.object.key.namespace().unwrap_or_default();
-            self.forget_unused_quota_ledger(namespace);
+            self.reservations.forget_unused_quota_ledger(namespace);
             self.enqueue_bound(namespace);
         }
     }
 
     fn policy_changed(&self, event: &Event) {
-        self.policies.apply(event, |namespace, before, after| {
-            for policy in before.into_iter().chain(after) {
-                if policy.undecodable {
-                    // The selectors of an unreadable policy are unknown, so it may hold any template.
-                    self.enqueue_bound(namespace);
+        self.inputs
+            .policies
+            .apply(event, |namespace, before, after| {
+                for policy in before.into_iter().chain(after) {
+                    if policy.undecodable {
+                        // The selectors of an unreadable policy are unknown, so it may hold any template.
+                        self.enqueue_bound(namespace);
+                    }
+                    self.enqueue_selected(namespace, &policy.spec.resource_selectors);
                 }
-                self.enqueue_selected(namespace, &policy.spec.resource_selectors);
-            }
-        });
+            });
     }
 
     fn override_policy_changed(&self, event: &Event) {
-        self.overrides.apply(event, |namespace, before, after| {
-            self.enqueue_waiting();
-            // The policy may select a dependency.
-            self.enqueue_staged(namespace);
-            for policy in before.into_iter().chain(after) {
-                let selectors = &policy.spec.resource_selectors;
-                if selectors.is_empty() {
-                    self.enqueue_bound(namespace);
-                    if namespace.is_empty() {
-                        self.enqueue_namespaces();
+        self.inputs
+            .overrides
+            .apply(event, |namespace, before, after| {
+                self.enqueue_waiting();
+                // The policy may select a dependency.
+                self.enqueue_staged(namespace);
+                for policy in before.into_iter().chain(after) {
+                    let selectors = &policy.spec.resource_selectors;
+                    if selectors.is_empty() {
+                        self.enqueue_bound(namespace);
+                        if namespace.is_empty() {
+                            self.enqueue_namespaces();
+                        }
+                    } else {
+                        self.enqueue_selected(namespace, selectors);
                     }
-                } else {
-                    self.enqueue_selected(namespace, selectors);
                 }
-            }
-        });
+            });
     }
 
     fn binding_changed(&self, event: &Event) {
         let (change, object, key) = (event.kind, &*event.object, &event.object.key);
         let template = if change == EventKind::Deleted {
-            self.index.remove_binding(&key.path)
+            self.inputs.index.remove_binding(&key.path)
         } else {
-            self.index.put_binding(object, &self.registry.table())
+            self.inputs
+                .index
+                .put_binding(object, &self.inputs.registry.table())
         };
         if let Some(template) = template {
             // Bindings that this controller creates or updates got their reservation during planning.
             match change {
-                EventKind::Deleted => self.update_reservation(&template, None),
+                EventKind::Deleted => self.reservations.set(&template, None),
                 EventKind::Added => {
-                    let is_tracked = self.reservations.lock().remembers(&template);
-                    if !is_tracked {
-                        self.update_reservation(&template, decode(&object.json).ok().as_ref());
+                    if !self.reservations.remembers(&template) {
+                        self.reservations
+                            .set(&template, decode(&object.json).ok().as_ref());
                     }
                 }
                 EventKind::Modified => {}
             }
             // The dependencies have to follow the binding's clusters.
-            let mut affected = Vec::from_iter(self.dependencies.dependencies_of(&template));
-            affected.extend(self.staged_dependencies(&template));
-            affected.extend(self.rollouts.dependents(&template));
+            let mut affected = Vec::from_iter(self.inputs.dependencies.dependencies_of(&template));
+            affected.extend(self.inputs.staged_dependencies(&template));
+            affected.extend(self.inputs.rollouts.dependents(&template));
             affected.push(template);
             self.enqueue_paced(affected, is_status_update(event));
         }
         // Other placement changes are written by this controller, which enqueues the Namespace itself.
         if change == EventKind::Deleted
-            || (change == EventKind::Added && !self.has_namespace_works(object))
+            || (change == EventKind::Added && !self.inputs.has_namespace_works(object))
         {
-            self.enqueue_namespace(key.namespace());
-        }
-    }
-
-    pub(super) fn enqueue_namespace(&self, namespace: Option<&str>) {
-        if let Some(name) = namespace.filter(|name| namespaces::is_propagated(name, &self.skipped))
-        {
-            let key = Key::new(self.kinds.namespaces.resource(), None, name);
-            self.queue.add(key);
+            self.queue
+                .add_all(self.inputs.namespace_key(key.namespace()));
         }
     }
 
@@ -295,14 +313,17 @@ impl Controller {
     fn work_changed(&self, event: &Event) {
         let (change, object, key) = (event.kind, &*event.object, &event.object.key);
         let template = if change == EventKind::Deleted {
-            self.index.remove_work(key)
+            self.inputs.index.remove_work(key)
         } else {
-            self.index
-                .put_bound_work(object, &self.registry.table(), |key| self.store.get(key))
+            self.inputs
+                .index
+                .put_bound_work(object, &self.inputs.registry.table(), |key| {
+                    self.inputs.store.get(key)
+                })
         };
         let Some(template) = template else { return };
         if change == EventKind::Deleted {
-            self.track_left_behind(&template, object);
+            self.left_behind.track(&template, object);
         }
         if change != EventKind::Modified {
             // A CRD stays in the clusters that have custom resources of its kind.
@@ -312,12 +333,12 @@ impl Controller {
                 template.resource.group()
             );
             let crd = Key::new(crds(), None, &name);
-            if self.store.get(&crd).is_some() {
+            if self.inputs.store.get(&crd).is_some() {
                 self.queue.add(crd);
             }
         }
-        let mut affected = Vec::from_iter(self.rollouts.dependents(&template));
-        affected.extend(self.staged_dependents(&template));
+        let mut affected = Vec::from_iter(self.inputs.rollouts.dependents(&template));
+        affected.extend(self.inputs.staged_dependents(&template));
         affected.push(template);
         // At the start, the keys have to be in the queue when the informers have synced.
         let is_new = change == EventKind::Added && self.is_synced();
@@ -326,60 +347,25 @@ impl Controller {
 
     /// Enqueues every template that has a binding in a namespace, or in all namespaces if `namespace` is empty.
     pub(super) fn enqueue_bound(&self, namespace: &str) {
-        let mut bound = self.index.bound();
+        let mut bound = self.inputs.index.bound();
         bound.retain(|key| namespace.is_empty() || key.namespace() == Some(namespace));
         self.queue.add_background(bound);
     }
 
     fn enqueue_waiting(&self) {
-        self.queue.add_all(self.waiting.lock().all());
+        self.queue.add_all(self.reservations.waiting());
     }
 
     /// Enqueues the templates that a policy's selectors may match. `namespace` is the policy's namespace.
     pub(super) fn enqueue_selected(&self, namespace: &str, selectors: &[ResourceSelector]) {
-        self.queue.add_all(self.selected_by(namespace, selectors));
-    }
-
-    /// Returns the templates that a policy's selectors may match, whatever their labels.
-    pub(super) fn selected_by(
-        &self,
-        namespace: &str,
-        selectors: &[ResourceSelector],
-    ) -> Vec<TemplateKey> {
-        let mut keys = Vec::new();
-        let table = self.registry.table();
-        let selected = selectors.iter().flat_map(|selector| {
-            let kinds = table
-                .kinds
-                .iter()
-                .filter(|kind| selects_kind(selector, kind.group, kind.kind));
-            kinds.map(move |kind| (selector, kind))
-        });
-        for (selector, kind) in selected {
-            let namespace = [namespace, selector.namespace.as_str()]
-                .into_iter()
-                .find(|namespace| !namespace.is_empty())
-                .filter(|_| kind.scope == KindScope::Namespaced);
-            let scope = match namespace {
-                Some(namespace) => Scope::namespace(kind.resource(), namespace),
-                None => Scope::all(kind.resource()),
-            };
-            let named = |object: &Object| {
-                (selector.name.is_empty() || object.key.name() == selector.name)
-                    && !history::is_record(object)
-            };
-            let Ok(listing) = self.store.list(&scope, &ListQuery::default(), &named) else {
-                continue;
-            };
-            keys.extend(listing.objects.iter().map(|object| object.key.clone()));
-        }
-        keys
+        self.queue
+            .add_all(self.inputs.selected_by(namespace, selectors));
     }
 
     /// Watches the fleet. A change enqueues either all bound templates or only those in the changed cluster. A burst of changes
     /// is handled as one batch.
     async fn watch_fleet(self: Arc<Self>) {
-        let changed = self.fleet.subscribe();
+        let changed = self.inputs.fleet.subscribe();
         let mut known = HashMap::<Arc<str>, Arc<ClusterView>>::new();
         let mut fleet_unhealthy = self.is_fleet_unhealthy();
         loop {
@@ -396,6 +382,7 @@ impl Controller {
             let mut affects_all = before != fleet_unhealthy;
             for name in names {
                 let view = self
+                    .inputs
                     .fleet
                     .get(&name)
                     .map(|summary| Arc::clone(&summary.view));
@@ -406,14 +393,18 @@ impl Controller {
                 match affected_templates(before.as_deref(), view.as_deref()) {
                     AffectedTemplates::All => affects_all = true,
                     AffectedTemplates::PlacedInCluster => {
-                        self.queue.add_all(self.index.templates_in_cluster(&name));
+                        self.queue
+                            .add_all(self.inputs.index.templates_in_cluster(&name));
                     }
                 }
             }
             if affects_all {
-                self.queue.add_background(self.index.bound());
-                if self.overrides.any(overrides::Policy::is_for_namespaces)
-                    || self.policies.any(super::Policy::is_for_namespaces)
+                self.queue.add_background(self.inputs.index.bound());
+                if self
+                    .inputs
+                    .overrides
+                    .any(overrides::Policy::is_for_namespaces)
+                    || self.inputs.policies.any(Policy::is_for_namespaces)
                 {
                     self.enqueue_namespaces();
                 }
@@ -425,22 +416,6 @@ impl Controller {
     }
 
     fn is_fleet_unhealthy(&self) -> bool {
-        self.eviction_gate.state().0.gate == GateState::FleetUnhealthy
-    }
-
-    /// Enqueues the waiting templates when capacity is freed or first reported. They are enqueued together, so that the highest
-    /// priority is reconciled first.
-    async fn watch_capacity(self: Arc<Self>) {
-        let mut changed = self.fleet.capacity_changes();
-        loop {
-            tokio::select! {
-                change = changed.changed() => if change.is_err() { return },
-                () = self.yielded.notified() => {}
-                () = tokio::time::sleep(RESERVATION_TIMEOUT) => if !self.reserved.load(Ordering::Acquire) { continue },
-            }
-            self.reserved.store(false, Ordering::Release);
-            self.enqueue_waiting();
-            tokio::time::sleep(CAPACITY_DEBOUNCE).await;
-        }
+        self.inputs.eviction_gate.state().0.gate == GateState::FleetUnhealthy
     }
 }

@@ -12,7 +12,10 @@ use x509_parser::{
     prelude::FromDer as _,
 };
 
-use crate::auth::karmada::{REGISTRAR_USER, REGISTRARS_GROUP};
+/// The group of the certificates that `karmadactl register` gets in place of its RBAC generator's.
+pub const REGISTRARS_GROUP: &str = "system:karmada:registrars";
+/// Their user name.
+pub const REGISTRAR_USER: &str = "system:karmada:registrar";
 
 /// The fields of a CertificateSigningRequest that approval and signing use.
 #[derive(Clone, Debug, Default, Deserialize)]

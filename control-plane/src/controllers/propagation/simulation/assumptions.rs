@@ -1,9 +1,6 @@
 //! The objects and the fleet that a simulation assumes, and the templates that they can affect.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_api::{kind::Kind, status::StatusError};
 use evenkeel_placement::fleet::ClusterView;
@@ -25,9 +22,12 @@ use serde_json::Value;
 use crate::{
     cache::{fleet, interpreters, topology},
     controllers::propagation::{
-        Controller, decode,
-        index::TemplateKey,
-        policy_cache::{CachedPolicy, PolicyCache},
+        Scheduler, decode,
+        inputs::{
+            index::TemplateKey,
+            overlay::Overlay,
+            policy_cache::{CachedPolicy, PolicyCache},
+        },
     },
 };
 
@@ -36,12 +36,8 @@ const POLICY_VERSION: u64 = u64::MAX - 1;
 
 /// What differs from the stored state in one simulation.
 #[derive(Default)]
-pub(in crate::controllers::propagation) struct Assumptions {
-    pub templates: HashMap<TemplateKey, Value>,
-    /// All propagation policies, if any is assumed.
-    pub policies: Option<PolicyCache<Policy>>,
-    /// All override policies, if any is assumed.
-    pub overrides: Option<PolicyCache<overrides::Policy>>,
+pub(super) struct Assumptions {
+    pub(super) overlay: Overlay,
     /// The fleet, sorted by name.
     pub(super) fleet: Vec<Arc<ClusterView>>,
     /// The clusters that are lost, wholly or in part.
@@ -61,9 +57,9 @@ pub(super) fn is_supported(kind: &Kind) -> bool {
 }
 
 impl Assumptions {
-    pub(super) fn new(controller: &Controller) -> Self {
+    pub(super) fn new(scheduler: &Scheduler) -> Self {
         Self {
-            fleet: controller.fleet.views().0.to_vec(),
+            fleet: scheduler.inputs.fleet.views().0.to_vec(),
             ..Self::default()
         }
     }
@@ -71,7 +67,7 @@ impl Assumptions {
     /// Assumes an object of a supported kind, as a dry run has returned it.
     pub(super) fn assume(
         &mut self,
-        controller: &Controller,
+        scheduler: &Scheduler,
         kind: &Kind,
         mut object: Value,
     ) -> Result<(), StatusError> {
@@ -90,25 +86,30 @@ impl Assumptions {
                     .map_err(|error| StatusError::internal(error.to_string()))?,
             );
             let policies = self
+                .overlay
                 .policies
-                .get_or_insert_with(|| controller.policies.clone());
+                .get_or_insert_with(|| PolicyCache::clone(&scheduler.inputs.policies));
             for policy in policies
                 .insert(namespace, key.name(), Arc::clone(&policy))
                 .iter()
                 .chain([&policy])
             {
-                self.affected
-                    .extend(controller.selected_by(namespace, &policy.spec.resource_selectors));
+                self.affected.extend(
+                    scheduler
+                        .inputs
+                        .selected_by(namespace, &policy.spec.resource_selectors),
+                );
             }
         } else if overrides::Policy::resources().contains(&key.resource) {
             let policy = Arc::new(overrides::Policy::decode(namespace, key.name(), &json()));
-            self.overrides
-                .get_or_insert_with(|| controller.overrides.clone())
+            self.overlay
+                .overrides
+                .get_or_insert_with(|| PolicyCache::clone(&scheduler.inputs.overrides))
                 .insert(namespace, key.name(), policy);
             // Overrides bear on placements only through quotas and `dependentOverrides`.
-            self.affected.extend(controller.waiting.lock().all());
-            let mut bound = controller.index.bound();
-            let limited: BTreeSet<_> = crate::cache::quotas::namespaces(&controller.store);
+            self.affected.extend(scheduler.reservations.waiting());
+            let mut bound = scheduler.inputs.index.bound();
+            let limited: BTreeSet<_> = crate::cache::quotas::namespaces(&scheduler.inputs.store);
             bound.retain(|key| {
                 key.namespace().is_some_and(|own| {
                     limited.contains(own) && (namespace.is_empty() || own == namespace)
@@ -116,16 +117,16 @@ impl Assumptions {
             });
             self.affected.extend(bound);
         } else if key.resource == fleet::resource() {
-            self.assume_cluster(controller, &decode(&json())?);
+            self.assume_cluster(scheduler, &decode(&json())?);
         } else if is_template_kind(kind.group, kind.kind) {
             object["metadata"]["resourceVersion"] = (POLICY_VERSION + 1).to_string().into();
             self.affected.insert(key.clone());
-            self.templates.insert(key, object);
+            self.overlay.templates.insert(key, object);
         }
         Ok(())
     }
 
-    fn assume_cluster(&mut self, controller: &Controller, cluster: &Cluster) {
+    fn assume_cluster(&mut self, scheduler: &Scheduler, cluster: &Cluster) {
         // A cluster that has not joined is not Ready, and gets nothing.
         let Ok(index) = self
             .fleet
@@ -143,9 +144,9 @@ impl Assumptions {
         }
         self.affected
             .extend(match affected_templates(Some(before), Some(&after)) {
-                AffectedTemplates::All => controller.index.bound(),
+                AffectedTemplates::All => scheduler.inputs.index.bound(),
                 AffectedTemplates::PlacedInCluster => {
-                    controller.index.templates_in_cluster(cluster.name())
+                    scheduler.inputs.index.templates_in_cluster(cluster.name())
                 }
             });
         if after.taints != before.taints {
@@ -155,9 +156,9 @@ impl Assumptions {
     }
 
     /// Assumes the loss of clusters and domains, all of which exist.
-    pub(super) fn lose(&mut self, controller: &Controller, lost: &Losses) {
+    pub(super) fn lose(&mut self, scheduler: &Scheduler, lost: &Losses) {
         let nodes = |name: &str| {
-            let read = |resource| controller.store.get(&Key::new(resource, None, name));
+            let read = |resource| scheduler.inputs.store.get(&Key::new(resource, None, name));
             let cluster =
                 read(fleet::resource()).and_then(|object| decode::<Cluster>(&object.json).ok());
             let topology = read(topology::resource())
@@ -176,6 +177,6 @@ impl Assumptions {
             .map(|cluster| cluster.name.as_str())
             .collect();
         self.affected
-            .extend(controller.index.templates_in_any(&names));
+            .extend(scheduler.inputs.index.templates_in_any(&names));
     }
 }

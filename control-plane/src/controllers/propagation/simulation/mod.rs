@@ -34,12 +34,12 @@ use serde::Deserialize as _;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
-pub(super) use self::assumptions::Assumptions;
+use self::assumptions::Assumptions;
 use self::run::{Failure, Limits};
-use super::{Controller, decode, encode, index::TemplateKey};
+use super::{Scheduler, decode, encode, inputs::index::TemplateKey};
 use crate::{
-    admission::permission::{Authorizers, Permission},
     cache::fleet,
+    permission::{Authorizers, Permission},
 };
 
 const SIMULATION: Limits = Limits {
@@ -56,13 +56,13 @@ const MAX_PENDING: usize = 16;
 /// How long a simulation waits for a permit.
 const MAX_WAIT: Duration = Duration::from_secs(20);
 
-/// Serves simulations with the propagation controller of the present term, or of the standby.
+/// Serves simulations with the scheduler of the present term, or of the standby.
 #[derive(Clone)]
 pub struct Simulations(Arc<Shared>);
 
 struct Shared {
     authorizers: Authorizers,
-    controller: RwLock<Weak<Controller>>,
+    scheduler: RwLock<Weak<Scheduler>>,
     /// One permit for each simulation that may run. They get half of the processors.
     running: Arc<Semaphore>,
     /// One permit for each preview that may run.
@@ -88,24 +88,24 @@ impl Simulations {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self(Arc::new(Shared {
             authorizers,
-            controller: RwLock::default(),
+            scheduler: RwLock::default(),
             running: Arc::new(Semaphore::new((processors / 2).max(1))),
             previews: Semaphore::new(processors),
             pending: Mutex::default(),
         }))
     }
 
-    /// Sets the controller whose caches simulations read.
-    pub fn use_controller(&self, controller: &Arc<Controller>) {
-        *self.0.controller.write() = Arc::downgrade(controller);
+    /// Sets the scheduler whose caches simulations read.
+    pub(crate) fn use_scheduler(&self, scheduler: &Arc<Scheduler>) {
+        *self.0.scheduler.write() = Arc::downgrade(scheduler);
     }
 
-    fn controller(&self) -> Option<Arc<Controller>> {
+    fn scheduler(&self) -> Option<Arc<Scheduler>> {
         self.0
-            .controller
+            .scheduler
             .read()
             .upgrade()
-            .filter(|controller| controller.is_synced())
+            .filter(|scheduler| scheduler.is_synced())
     }
 
     fn admit_user(&self, user: &UserInfo) -> Result<Ticket, StatusError> {
@@ -141,15 +141,15 @@ impl Simulations {
     /// Returns the effects on those templates that the user may read, with their bindings.
     fn visible(
         &self,
-        controller: &Controller,
+        scheduler: &Scheduler,
         user: &UserInfo,
         effects: Vec<(TemplateKey, SimulatedWorkload)>,
     ) -> Vec<SimulatedWorkload> {
         let is_visible = |key: &TemplateKey| {
             let bindings = if key.namespace().is_some() {
-                &controller.kinds.bindings
+                &scheduler.inputs.kinds.bindings
             } else {
-                &controller.kinds.cluster_bindings
+                &scheduler.inputs.kinds.cluster_bindings
             };
             self.may_get(user, &key.resource, key.namespace(), key.name())
                 && self.may_get(user, &bindings.resource(), key.namespace(), "")
@@ -162,11 +162,14 @@ impl Simulations {
     }
 
     /// Returns whether a user may not read some cluster, some binding, or a workload that falls short (`hidden`).
-    fn is_partial(&self, controller: &Controller, user: &UserInfo, hidden: bool) -> bool {
+    fn is_partial(&self, scheduler: &Scheduler, user: &UserInfo, hidden: bool) -> bool {
         hidden
-            || [fleet::resource(), controller.kinds.bindings.resource()]
-                .iter()
-                .any(|resource| !self.may_get(user, resource, None, ""))
+            || [
+                fleet::resource(),
+                scheduler.inputs.kinds.bindings.resource(),
+            ]
+            .iter()
+            .any(|resource| !self.may_get(user, resource, None, ""))
     }
 
     /// Returns an object of `spec.apply` as the server would store it, with its kind.
@@ -288,21 +291,21 @@ impl Simulations {
             tokio::time::timeout(MAX_WAIT, Arc::clone(&self.0.running).acquire_owned()).await;
         let permit = permit
             .map_err(|_| StatusError::busy("other simulations are running; try again later"))?;
-        let controller = self
-            .controller()
+        let scheduler = self
+            .scheduler()
             .ok_or_else(|| StatusError::busy("the scheduler is starting; try again later"))?;
         let status = tokio::task::spawn_blocking(move || {
             let _held = (ticket, permit);
-            let mut assumed = Assumptions::new(&controller);
+            let mut assumed = Assumptions::new(&scheduler);
             for (kind, object) in objects {
-                assumed.assume(&controller, &kind, object)?;
+                assumed.assume(&scheduler, &kind, object)?;
             }
             let unknown = losses::unknown(&assumed.fleet, &spec.without);
             if !unknown.is_empty() {
                 return Err(invalid(&unknown));
             }
-            assumed.lose(&controller, &spec.without);
-            encode(&self.status(&controller, &user, assumed)?)
+            assumed.lose(&scheduler, &spec.without);
+            encode(&self.status(&scheduler, &user, assumed)?)
         });
         body["status"] = status
             .await
@@ -312,27 +315,29 @@ impl Simulations {
 
     fn status(
         &self,
-        controller: &Controller,
+        scheduler: &Scheduler,
         user: &UserInfo,
         mut assumed: Assumptions,
     ) -> Result<PlacementSimulationStatus, StatusError> {
         let effects =
-            run::simulate(controller, &assumed, SIMULATION).map_err(|failure| match failure {
-                Failure::TooLarge(why) => invalid(&[FieldError::forbidden(
-                    "spec",
-                    &format!("the simulation is too large: {why}"),
-                )]),
-                Failure::Error(error) => error,
-            })?;
+            run::simulate(scheduler, &mut assumed, SIMULATION).map_err(
+                |failure| match failure {
+                    Failure::TooLarge(why) => invalid(&[FieldError::forbidden(
+                        "spec",
+                        &format!("the simulation is too large: {why}"),
+                    )]),
+                    Failure::Error(error) => error,
+                },
+            )?;
         let short = |effect: &SimulatedWorkload| effect.unplaced_replicas > 0;
         let all_short = effects.iter().filter(|(_, effect)| short(effect)).count();
-        let workloads = self.visible(controller, user, effects);
+        let workloads = self.visible(scheduler, user, effects);
         assumed
             .losses
             .retain(|cluster| self.may_get(user, &fleet::resource(), None, &cluster.name));
         Ok(PlacementSimulationStatus {
             partial: self.is_partial(
-                controller,
+                scheduler,
                 user,
                 workloads.iter().filter(|effect| short(effect)).count() < all_short,
             ),
@@ -348,10 +353,11 @@ impl Simulations {
         attributes: &Attributes,
         object: &Value,
     ) -> Option<Vec<String>> {
-        let controller = self
-            .controller()
+        let scheduler = self
+            .scheduler()
             .filter(|_| attributes.subresource.is_empty())?;
-        let kind = controller
+        let kind = scheduler
+            .inputs
             .registry
             .table()
             .find(&attributes.group, &attributes.version, &attributes.resource)
@@ -363,7 +369,8 @@ impl Simulations {
             object["metadata"]["namespace"].as_str(),
             object["metadata"]["name"].as_str()?,
         );
-        let stored = controller
+        let stored = scheduler
+            .inputs
             .store
             .get(&key)
             .and_then(|stored| decode::<Value>(&stored.json).ok());
@@ -379,12 +386,12 @@ impl Simulations {
                     .to_owned(),
             ]);
         };
-        let mut assumed = Assumptions::new(&controller);
+        let mut assumed = Assumptions::new(&scheduler);
         let outcome = assumed
-            .assume(&controller, &kind, object.clone())
+            .assume(&scheduler, &kind, object.clone())
             .map_err(Failure::Error);
-        Some(match outcome.and_then(|()| run::simulate(&controller, &assumed, PREVIEW)) {
-            Ok(effects) => summary::warnings(&self.visible(&controller, user, effects)),
+        Some(match outcome.and_then(|()| run::simulate(&scheduler, &mut assumed, PREVIEW)) {
+            Ok(effects) => summary::warnings(&self.visible(&scheduler, user, effects)),
             Err(Failure::TooLarge(_)) => vec!["the change concerns too many templates for a preview; a PlacementSimulation shows its effect".to_owned()],
             Err(Failure::Error(error)) => vec![format!("failed to preview the placements: {}", error.message)],
         })

@@ -7,23 +7,17 @@ use std::{
 };
 
 use evenkeel_api::status::StatusError;
-use evenkeel_interpreter::builtin;
 use evenkeel_propagation::{
-    binding::Claim,
     failover::{FailoverRules, FailoverState, GateState, limiter::is_fleet_unhealthy},
-    plan::Snapshot,
     quota,
     simulation::Simulator,
+    template::is_template_kind,
 };
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding},
     cluster::ResourceList,
-    placement::Placement,
     simulation::SimulatedWorkload,
-    work::{CellPods, Work, WorkStatus},
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::Assumptions;
@@ -32,9 +26,8 @@ use crate::{
     clock,
     clock::Stopwatch,
     controllers::propagation::{
-        Controller, decode,
-        index::TemplateKey,
-        keys::{BindingKeys, TemplateWorks},
+        Scheduler, decode,
+        inputs::{Inputs, index::TemplateKey},
     },
 };
 
@@ -69,9 +62,9 @@ struct Simulated {
     rounds: usize,
 }
 
-struct Run<'a> {
-    controller: &'a Controller,
-    assumed: &'a Assumptions,
+struct Run {
+    /// The inputs with the simulation's overlay.
+    inputs: Inputs,
     simulator: Simulator<TemplateKey>,
     limits: Limits,
     stopwatch: Stopwatch,
@@ -86,31 +79,33 @@ struct Run<'a> {
 
 /// Returns the effect on each template that has one.
 pub(super) fn simulate(
-    controller: &Controller,
-    assumed: &Assumptions,
+    scheduler: &Scheduler,
+    assumed: &mut Assumptions,
     limits: Limits,
 ) -> Result<Vec<(TemplateKey, SimulatedWorkload)>, Failure> {
     if assumed.affected.is_empty() {
         return Ok(Vec::new());
     }
+    let has_class = assumed
+        .overlay
+        .templates
+        .keys()
+        .any(|key| key.resource.plural() == "priorityclasses");
     let mut run = Run {
-        controller,
-        assumed,
-        simulator: simulator(controller, assumed),
+        inputs: scheduler
+            .inputs
+            .assuming(std::mem::take(&mut assumed.overlay)),
+        simulator: simulator(scheduler, assumed),
         limits,
         stopwatch: Stopwatch::start(),
         simulated: BTreeMap::new(),
-        waiting: controller.waiting.lock().all().into_iter().collect(),
+        waiting: scheduler.reservations.waiting().into_iter().collect(),
         required_by: BTreeMap::new(),
         usage: HashMap::new(),
     };
     let freed = run.simulator.reservations.freed();
     run.schedule_all(assumed.affected.iter().cloned().collect(), false)?;
     // Released capacity, released quota or a new PriorityClass may let a waiting template in.
-    let has_class = assumed
-        .templates
-        .keys()
-        .any(|key| key.resource.plural() == "priorityclasses");
     if !run.simulator.released.is_empty()
         || run.simulator.reservations.freed() != freed
         || has_class
@@ -126,12 +121,13 @@ pub(super) fn simulate(
         .collect())
 }
 
-fn simulator(controller: &Controller, assumed: &Assumptions) -> Simulator<TemplateKey> {
+fn simulator(scheduler: &Scheduler, assumed: &Assumptions) -> Simulator<TemplateKey> {
     let lost = assumed.losses.iter().filter(|cluster| cluster.lost);
     let lost: BTreeSet<_> = lost.map(|cluster| cluster.name.clone()).collect();
-    let (ready, all) = controller.fleet.ready_counts();
+    let (ready, all) = scheduler.inputs.fleet.ready_counts();
     let was_ready = |name: &&String| {
-        controller
+        scheduler
+            .inputs
             .fleet
             .get(name)
             .is_some_and(|summary| summary.view.ready && !summary.terminating)
@@ -140,7 +136,7 @@ fn simulator(controller: &Controller, assumed: &Assumptions) -> Simulator<Templa
         ready.saturating_sub(lost.iter().filter(was_ready).count()),
         all,
     );
-    let (reservations, moment) = controller.copy_reservations();
+    let (reservations, moment) = scheduler.reservations.copy();
     Simulator {
         fleet: assumed.fleet.clone(),
         lost,
@@ -148,7 +144,7 @@ fn simulator(controller: &Controller, assumed: &Assumptions) -> Simulator<Templa
         failover: FailoverState {
             rules: FailoverRules {
                 rebalance: None,
-                ..controller.eviction_gate.state().0.rules
+                ..scheduler.inputs.eviction_gate.state().0.rules
             },
             gate: if is_unhealthy {
                 GateState::FleetUnhealthy
@@ -163,7 +159,7 @@ fn simulator(controller: &Controller, assumed: &Assumptions) -> Simulator<Templa
     }
 }
 
-impl Run<'_> {
+impl Run {
     fn schedule_all(&mut self, mut keys: Vec<TemplateKey>, is_retry: bool) -> Result<(), Failure> {
         let Limits { templates, time } = self.limits;
         let count = self.simulated.len()
@@ -176,9 +172,7 @@ impl Run<'_> {
                 "it concerns {count} templates, and the limit is {templates}"
             )));
         }
-        keys.sort_by_cached_key(|key| {
-            Reverse(self.controller.queue_priority(key, Some(self.assumed)))
-        });
+        keys.sort_by_cached_key(|key| Reverse(self.inputs.queue_priority(key)));
         let mut queue = VecDeque::from(keys);
         while let Some(key) = queue.pop_front() {
             if self.stopwatch.read() > time {
@@ -207,26 +201,15 @@ impl Run<'_> {
         key: &TemplateKey,
         is_retry: bool,
     ) -> Result<Vec<TemplateKey>, StatusError> {
-        let controller = self.controller;
-        let Some(kind) = controller
-            .registry
-            .table()
-            .find_resource(&key.resource)
-            .cloned()
-        else {
+        let inputs = &self.inputs;
+        let served = inputs.served(&key.resource).ok();
+        let Some(kind) = served.filter(|kind| is_template_kind(kind.group, kind.kind)) else {
             return Ok(Vec::new());
         };
-        let inputs = controller.read_inputs_assuming(&kind, key, Some(self.assumed))?;
-        let Some(template) = inputs
-            .template
-            .as_ref()
-            .filter(|_| evenkeel_propagation::template::is_template_kind(kind.group, kind.kind))
-        else {
+        let subject = inputs.subject(&kind, key)?;
+        let (mut snapshot, context) = inputs.snapshot(&subject)?;
+        let Some(template) = snapshot.template else {
             return Ok(Vec::new());
-        };
-        let mut snapshot = Snapshot {
-            template: Some(template),
-            ..inputs.rest
         };
         let stored = snapshot.binding.clone();
         let known = self.simulated.remove(key).unwrap_or_default();
@@ -239,11 +222,11 @@ impl Run<'_> {
         }
         let (namespace, binding_name) = (
             key.namespace().unwrap_or_default(),
-            inputs.keys.binding.name(),
+            context.keys.binding.name(),
         );
         if !snapshot.quotas.quotas.is_empty() {
             let stored = || {
-                quotas::usage_by_binding(&controller.store, namespace)
+                quotas::usage_by_binding(&inputs.store, namespace)
                     .map(|(binding, usage)| (binding.key.name().to_owned(), usage))
                     .collect()
             };
@@ -257,7 +240,7 @@ impl Run<'_> {
         }
         // The dependencies that the template had may lose their last dependent.
         let mut dependencies = BTreeMap::new();
-        let had = controller.store.get(key).filter(|_| {
+        let had = inputs.store.get(key).filter(|_| {
             stored
                 .as_ref()
                 .is_some_and(|stored| stored.spec.propagate_deps)
@@ -272,8 +255,8 @@ impl Run<'_> {
                 true,
             ),
         ] {
-            let references = object
-                .and_then(|object| controller.references_of(&snapshot.interpreter, object).ok());
+            let references =
+                object.and_then(|object| inputs.references_of(&snapshot.interpreter, object).ok());
             dependencies.extend(
                 references
                     .unwrap_or_default()
@@ -287,7 +270,7 @@ impl Run<'_> {
             .simulator
             .place(key, snapshot, stored.as_ref(), is_retry);
 
-        let is_changed = outcome.effect.is_some() || self.assumed.templates.contains_key(key);
+        let is_changed = outcome.effect.is_some() || inputs.assumed_template(key).is_some();
         for (dependency, is_needed) in dependencies.into_iter().filter(|(_, is_needed)| {
             is_changed
                 || !is_needed
@@ -332,64 +315,5 @@ impl Run<'_> {
             },
         );
         Ok(outcome.affected)
-    }
-}
-
-/// The parts of a Work that topology spreading reads.
-#[derive(Deserialize)]
-struct WorkCells {
-    metadata: WorkAnnotations,
-    #[serde(default)]
-    status: StatusCells,
-}
-
-#[derive(Deserialize)]
-struct WorkAnnotations {
-    annotations: Option<BTreeMap<String, String>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct StatusCells {
-    cells: Vec<CellPods>,
-}
-
-impl Controller {
-    /// Reads as much of a template's Works as the choice of its clusters depends on. Decoding all would cost more than scheduling.
-    pub(in crate::controllers::propagation) fn works_for_simulation(
-        &self,
-        keys: &BindingKeys,
-        template: &Value,
-        binding: &ResourceBinding,
-        claim: Option<&Claim>,
-    ) -> Result<TemplateWorks, StatusError> {
-        let has_failover = binding.spec.failover.is_some()
-            || claim.is_some_and(|claim| claim.spec.failover.is_some());
-        let is_plain = builtin::kind(template)
-            .is_some_and(|kind| !["Job", "CustomResourceDefinition"].contains(&kind));
-        if has_failover || !is_plain || !binding.spec.graceful_eviction_tasks.is_empty() {
-            return self.works(keys);
-        }
-        let spreads = |placement: &Placement| {
-            !placement.topology_spread_constraints.is_empty()
-                || placement.inherit_topology_spread_constraints
-        };
-        if !binding.spec.placement.as_ref().is_some_and(spreads) {
-            return Ok(TemplateWorks::default());
-        }
-        self.works_with(keys, |json| {
-            let WorkCells { metadata, status } = decode(json)?;
-            Ok(Work {
-                metadata: ObjectMeta {
-                    annotations: metadata.annotations,
-                    ..ObjectMeta::default()
-                },
-                status: Some(WorkStatus {
-                    cells: status.cells,
-                    ..WorkStatus::default()
-                }),
-                ..Work::default()
-            })
-        })
     }
 }

@@ -4,36 +4,24 @@ use std::{collections::BTreeMap, time::Duration};
 
 use evenkeel_api::status::StatusError;
 use evenkeel_interpreter::{Interpreter, builtin};
-use evenkeel_propagation::{
-    events::TemplateEvent, plan::Snapshot, rollout::RolloutEvent, skipped, template::is_volume,
-};
+use evenkeel_propagation::{events::TemplateEvent, plan::Snapshot, rollout::RolloutEvent, skipped};
 use evenkeel_shared::{
-    condition, names,
+    names,
     rollout::{ClusterStagedRollout, StagedRollout},
-    well_known,
-    work::Work,
 };
-use evenkeel_store::{Key, Object};
+use evenkeel_store::Key;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::{Controller, decode, dependents::crds, index::TemplateKey};
+use super::{TemplateKey, Writer};
 use crate::{
     clock,
-    controllers::{event, event::EventRecord},
+    controllers::{event, event::EventRecord, propagation::left_behind::LeftBehind},
 };
 
 /// The ages in seconds between which a workload without a policy gets an event. A chart creates its policy a moment later, and
 /// a restart of the control plane should not record an event for every old template.
 const UNSELECTED_AGE: std::ops::Range<i64> = 10..3600;
-
-/// An object that stays in a member after its Work is gone.
-pub(super) struct LeftBehind {
-    /// The template's `apiVersion`, `kind` and `metadata`.
-    template: Value,
-    cluster: String,
-    why: String,
-}
 
 /// Returns whether a retry of a rejected write is unlikely to help.
 pub(super) fn is_permanent(failure: &StatusError) -> bool {
@@ -55,7 +43,7 @@ fn note<'a>(object: &'a Value, notice: &'a TemplateEvent, key: &'a str) -> Event
     }
 }
 
-impl Controller {
+impl Writer {
     /// Records an event on an object. Events with the same `key` are counted as one.
     async fn record(&self, object: &Value, notice: &TemplateEvent, key: &str) {
         let (note, namespace) = (
@@ -76,8 +64,8 @@ impl Controller {
     ) {
         let binding = snapshot.binding.as_ref().map(|binding| {
             let kind = match binding.namespace() {
-                "" => &self.kinds.cluster_bindings,
-                _ => &self.kinds.bindings,
+                "" => &self.inputs.kinds.cluster_bindings,
+                _ => &self.inputs.kinds.bindings,
             };
             serde_json::json!({"apiVersion": "work.karmada.io/v1alpha2", "kind": kind.kind, "metadata": binding.metadata})
         });
@@ -115,7 +103,7 @@ impl Controller {
             return;
         }
         let Some(message) = rejected.values().next() else {
-            self.rejected.lock().remove(key);
+            self.inputs.rejected.lock().remove(key);
             self.queue.add(key.clone());
             return;
         };
@@ -124,11 +112,11 @@ impl Controller {
             &TemplateEvent::warning("PropagationFailed", message),
         )
         .await;
-        self.rejected.lock().insert(key.clone(), rejected);
+        self.inputs.rejected.lock().insert(key.clone(), rejected);
     }
 
     /// Records once why a template has no binding. Returns when to check again.
-    pub(super) async fn report_unpropagated(
+    pub(crate) async fn report_unpropagated(
         &self,
         snapshot: &Snapshot<'_>,
         deferred: Option<&str>,
@@ -137,7 +125,7 @@ impl Controller {
         let template = snapshot.template.filter(|_| snapshot.binding.is_none())?;
         let metadata = &template["metadata"];
         let namespace = metadata["namespace"].as_str();
-        let is_skipped = namespace.filter(|name| self.skipped.contains(name));
+        let is_skipped = namespace.filter(|name| self.inputs.skipped.contains(name));
         let notice = match (is_skipped, &snapshot.claim, deferred) {
             _ if !metadata["deletionTimestamp"].is_null() => return None,
             // A cluster-wide policy for a kind is not meant for the fleet's own Secrets and ConfigMaps.
@@ -183,35 +171,19 @@ impl Controller {
             namespace.or(Some(event::NAMESPACE)),
             &name,
         );
-        if self.store.get(&event).is_none() {
+        if self.inputs.store.get(&event).is_none() {
             self.record(template, &notice, notice.reason).await;
         }
         None
     }
 
-    /// Remembers a deleted Work if its volume or CRD stays in the member.
-    pub(super) fn track_left_behind(&self, template: &TemplateKey, work: &Object) {
-        let plural = template.resource.plural();
-        if template.resource != crds() && !plural.starts_with("persistentvolume") {
-            return;
-        }
-        if let Some(left) = decode(&work.json).ok().as_ref().and_then(left_behind) {
-            self.left_behind
-                .lock()
-                .entry(template.clone())
-                .or_default()
-                .push(left);
-        }
-    }
-
     /// Records an event for each object of a template that was left behind.
-    pub(super) async fn report_left_behind(&self, key: &TemplateKey) {
-        let left = self.left_behind.lock().remove(key);
+    pub(crate) async fn report_left_behind(&self, key: &TemplateKey, left: Vec<LeftBehind>) {
         for LeftBehind {
             template,
             cluster,
             why,
-        } in left.into_iter().flatten()
+        } in left
         {
             let kind = template["kind"].as_str().unwrap_or_default();
             let message = format!(
@@ -236,27 +208,4 @@ fn is_hook(template: &Value) -> bool {
     ["helm.sh/hook", "argocd.argoproj.io/hook"]
         .iter()
         .any(|key| template["metadata"]["annotations"][key].is_string())
-}
-
-fn left_behind(work: &Work) -> Option<LeftBehind> {
-    let manifest = work.spec.workload.manifests.first()?;
-    let conditions = &work.status.as_ref()?.conditions;
-    let (api_version, kind) = (manifest["apiVersion"].as_str()?, manifest["kind"].as_str()?);
-    let why = match condition::find(conditions, well_known::RELEASED) {
-        Some(released) => released.message.clone(),
-        None if is_volume(api_version, kind) && work.spec.preserve_resources_on_deletion => {
-            // A Work that never applied its volume leaves none behind.
-            work.status.as_ref()?.manifest_statuses.first()?;
-            "it may hold data".to_owned()
-        }
-        None => return None,
-    };
-    let metadata = &manifest["metadata"];
-    Some(LeftBehind {
-        template: serde_json::json!({"apiVersion": api_version, "kind": kind, "metadata": {
-            "name": metadata["name"], "namespace": metadata["namespace"],
-            "uid": metadata["annotations"][well_known::TEMPLATE_UID_ANNOTATION]}}),
-        cluster: names::cluster_of_namespace(work.namespace())?.to_owned(),
-        why,
-    })
 }

@@ -6,12 +6,12 @@ use evenkeel_propagation::{binding::runs_pods, jobs};
 use evenkeel_shared::{binding::ResourceBinding, well_known::TAINT_DRAIN};
 use serde_json::Value;
 
-use super::{Controller, decode, index::TemplateKey};
+use super::{Inputs, decode, index::TemplateKey};
 
-impl Controller {
+impl Inputs {
     /// Returns the draining clusters that a template without pods is leaving, and that still run a workload of its namespace. A
     /// cluster-scoped template waits for all workloads.
-    pub(super) fn needed_in(
+    pub(crate) fn needed_in(
         &self,
         key: &TemplateKey,
         binding: Option<&ResourceBinding>,

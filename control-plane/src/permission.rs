@@ -3,7 +3,6 @@
 use std::{fmt::Write as _, sync::Arc};
 
 use evenkeel_api::auth::{Attributes, Authorizer, UserInfo, chain};
-use serde_json::Value;
 
 /// The control plane's chain of authorizers.
 pub type Authorizers = Arc<[Arc<dyn Authorizer>]>;
@@ -67,13 +66,4 @@ impl<'a> Permission<'a> {
         }
         Err(clause)
     }
-}
-
-/// Returns the items of a JSON list with their indexes.
-pub(super) fn items(list: &Value) -> impl Iterator<Item = (usize, &Value)> {
-    list.as_array().into_iter().flatten().enumerate()
-}
-
-pub(super) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }

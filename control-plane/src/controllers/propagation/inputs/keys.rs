@@ -9,14 +9,17 @@ use std::{
 };
 
 use evenkeel_api::{kind::Kind, status::StatusError};
-use evenkeel_propagation::{binding::binding_annotations, template::group_of};
+use evenkeel_propagation::{binding::binding_annotations, namespaces, template::group_of};
 use evenkeel_shared::{binding::ResourceBinding, names, work::Work};
 use evenkeel_store::Key;
 
-use super::{Controller, decode, index::TemplateKey};
+use super::{Inputs, decode, index::TemplateKey};
+
+/// A template is wide if its binding is larger than this, which it is with a hundred clusters, or with the status of twenty.
+const WIDE_BINDING_BYTES: usize = 8 << 10;
 
 /// The kind and key of a template's binding, and the possible names of its Works.
-pub(super) struct BindingKeys {
+pub(crate) struct BindingKeys {
     pub kind: Arc<Kind>,
     pub binding: Key,
     /// The name that Karmada would give to the Works.
@@ -26,15 +29,15 @@ pub(super) struct BindingKeys {
 
 /// The Works of a template.
 #[derive(Default)]
-pub(super) struct TemplateWorks {
+pub(crate) struct TemplateWorks {
     pub own: BTreeMap<String, Work>,
     /// The clusters in which another template's Work has Karmada's name.
     pub name_taken: BTreeSet<String>,
 }
 
-impl Controller {
+impl Inputs {
     /// Returns where the binding of a template is or would be, and the binding if it exists.
-    pub(super) fn locate(
+    pub(crate) fn locate(
         &self,
         template: &Kind,
         key: &TemplateKey,
@@ -72,18 +75,54 @@ impl Controller {
         Ok((keys, binding))
     }
 
-    pub(super) fn binding(&self, key: &Key) -> Result<Option<ResourceBinding>, StatusError> {
+    /// Returns whether a template has many clusters, without decoding anything. Others never wait for admission.
+    pub(crate) fn is_wide(&self, kind: &Kind, key: &TemplateKey) -> bool {
+        let bindings = match key.namespace() {
+            Some(_) => &self.kinds.bindings,
+            None => &self.kinds.cluster_bindings,
+        };
+        let names = [
+            names::binding_name(kind.kind, key.name()),
+            names::unique_name(
+                kind.group,
+                kind.kind,
+                key.namespace().unwrap_or_default(),
+                key.name(),
+            ),
+        ];
+        let read = |name: &String| {
+            self.store
+                .get(&Key::new(bindings.resource(), key.namespace(), name))
+        };
+        names
+            .iter()
+            .filter_map(read)
+            .any(|binding| binding.json.len() > WIDE_BINDING_BYTES)
+    }
+
+    pub(crate) fn work_key(&self, cluster: &str, name: &str) -> Key {
+        let namespace = names::execution_namespace(cluster);
+        Key::new(self.kinds.works.resource(), Some(&namespace), name)
+    }
+
+    /// Returns the key under which a namespace is reconciled, if it is propagated.
+    pub(crate) fn namespace_key(&self, namespace: Option<&str>) -> Option<TemplateKey> {
+        let name = namespace.filter(|name| namespaces::is_propagated(name, &self.skipped))?;
+        Some(Key::new(self.kinds.namespaces.resource(), None, name))
+    }
+
+    pub(crate) fn binding(&self, key: &Key) -> Result<Option<ResourceBinding>, StatusError> {
         let object = self.store.get(key);
         object.map(|object| decode(&object.json)).transpose()
     }
 
     /// Returns the Works of a binding.
-    pub(super) fn works(&self, keys: &BindingKeys) -> Result<TemplateWorks, StatusError> {
+    pub(crate) fn works(&self, keys: &BindingKeys) -> Result<TemplateWorks, StatusError> {
         self.works_with(keys, decode)
     }
 
     /// Returns the Works of a binding as `read` decodes them. It has to keep their annotations.
-    pub(super) fn works_with(
+    pub(crate) fn works_with(
         &self,
         keys: &BindingKeys,
         read: impl Fn(&[u8]) -> Result<Work, StatusError>,

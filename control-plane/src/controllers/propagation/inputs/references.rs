@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use evenkeel_api::kind::KindScope;
+use evenkeel_api::{kind::KindScope, status::StatusError};
 use evenkeel_interpreter::{Interpreter, builtin::dependencies::Dependency, script::ScriptError};
 use evenkeel_placement::selector;
 use evenkeel_propagation::{
@@ -10,60 +10,50 @@ use evenkeel_propagation::{
     rollout,
     template::{group_of, is_template_kind},
 };
-use evenkeel_store::{Event, EventKind, Key, ListQuery, Object, Scope};
+use evenkeel_runtime::WorkQueue;
+use evenkeel_store::{Key, ListQuery, Object, Scope};
 use serde_json::Value;
 
-use super::{Controller, index::TemplateKey};
+use super::{Inputs, index::TemplateKey};
 
 /// The resolved dependencies of one object.
 #[derive(Default)]
-pub(super) struct References {
+pub(crate) struct References {
     /// The templates that it needs. A key without a name stands for a label selector on that kind and namespace.
     pub keys: BTreeSet<TemplateKey>,
     /// The dependencies that are not propagated, each with the reason.
     ignored: Vec<String>,
 }
 
-impl Controller {
-    /// Records a template's dependencies, and enqueues those that changed. Returns the ignored ones. While a script fails, the
-    /// last dependencies stay.
-    pub(super) fn track_dependencies(
+impl Inputs {
+    /// Records what a template references, if it propagates that or has a rollout, and enqueues the references that changed. Then
+    /// reads them into the snapshot, so that no change of one is missed. While a script fails, the last references stay.
+    pub(crate) fn follow_dependencies(
         &self,
         key: &TemplateKey,
-        template: Option<&Value>,
-        snapshot: &Snapshot<'_>,
-    ) -> Vec<String> {
+        snapshot: &mut Snapshot<'_>,
+        queue: &WorkQueue<TemplateKey>,
+    ) -> Result<(), StatusError> {
         let is_staged = snapshot
             .binding
             .as_ref()
             .and_then(rollout::strategy_name)
             .is_some();
-        let template = template.filter(|_| is_staged || snapshot.propagates_dependencies());
+        let template = snapshot
+            .template
+            .filter(|_| is_staged || snapshot.propagates_dependencies());
         let references = template.map(|object| self.references_of(&snapshot.interpreter, object));
-        let Ok(references) = references.unwrap_or_else(|| Ok(References::default())) else {
-            return Vec::new();
-        };
-        self.queue
-            .add_all(self.dependencies.set(key, &references.keys));
-        if snapshot.propagates_dependencies() {
-            references.ignored
-        } else {
-            Vec::new()
+        if let Ok(references) = references.unwrap_or_else(|| Ok(References::default())) {
+            queue.add_all(self.dependencies.set(key, &references.keys));
+            if snapshot.propagates_dependencies() {
+                snapshot.ignored_dependencies = references.ignored;
+            }
         }
+        snapshot.rollout.dependencies = self.read_rollout_dependencies(key, snapshot)?;
+        Ok(())
     }
 
-    /// Enqueues the templates whose label selectors may have begun or ceased to select an object.
-    pub(super) fn enqueue_selecting_dependents(&self, event: &Event) {
-        let (object, previous) = (&event.object, event.previous.as_ref());
-        if event.kind != EventKind::Modified
-            || previous.is_none_or(|before| before.attributes.labels != object.attributes.labels)
-        {
-            let selector = Key::new(object.key.resource.clone(), object.key.namespace(), "");
-            self.queue.add_all(self.dependencies.dependents(&selector));
-        }
-    }
-
-    pub(super) fn references_of(
+    pub(crate) fn references_of(
         &self,
         interpreter: &Interpreter,
         object: &Value,

@@ -15,7 +15,7 @@ use evenkeel_shared::{
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture};
 use serde_json::{Value, json};
 
-use super::{Controller, encode, keys::BindingKeys};
+use super::{BindingKeys, Writer, encode};
 
 /// The number of concurrent writes for one template. They share the store's group commits.
 const MAX_CONCURRENT_WRITES: usize = 256;
@@ -25,7 +25,7 @@ const MAX_CONCURRENT_BYTES: usize = 16 << 20;
 const WRITES_PER_POLL: usize = 8;
 const BYTES_PER_POLL: usize = 64 << 10;
 
-impl Controller {
+impl Writer {
     /// Applies one action. Most actions create a Work, and that future is far smaller than one for any action.
     pub(super) fn apply_action<'a>(
         &'a self,
@@ -62,7 +62,7 @@ impl Controller {
                 let binding = encode(&binding)?;
                 self.client.replace(&keys.kind, namespace, binding).await?;
                 if has_moved {
-                    self.enqueue_namespace(namespace);
+                    self.queue.add_all(self.inputs.namespace_key(namespace));
                 }
                 Ok(())
             }
@@ -141,7 +141,7 @@ impl Controller {
     async fn create_work(&self, cluster: String, mut work: Work) -> Result<(), StatusError> {
         const MANIFESTS: &[&str] = &["spec", "workload", "manifests"];
         let namespace = &names::execution_namespace(&cluster);
-        let (works, manifests) = (&self.kinds.works, &mut work.spec.workload.manifests);
+        let (works, manifests) = (&self.inputs.kinds.works, &mut work.spec.workload.manifests);
         let is_within_limits = |manifest: &Value| {
             let extent = Extent::of(manifest);
             extent.depth + MANIFESTS.len() <= MAX_DEPTH && !extent.has_reserved
@@ -170,7 +170,7 @@ impl Controller {
         action: Action,
         current: &BTreeMap<String, Work>,
     ) -> Result<(), StatusError> {
-        let works = &self.kinds.works;
+        let works = &self.inputs.kinds.works;
         match action {
             Action::CreateWork { cluster, work } => self.create_work(cluster, work).await,
             Action::UpdateWork { cluster, work } => {

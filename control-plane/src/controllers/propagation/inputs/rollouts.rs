@@ -1,21 +1,18 @@
-//! Reads and writes the staged rollouts that concern a template, and enqueues the templates that a rollout affects.
+//! Reads the staged rollouts that concern a template.
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use evenkeel_api::{kind::Kind, loopback::Preconditions, status::StatusError};
+use evenkeel_api::{kind::Kind, status::StatusError};
 use evenkeel_propagation::{
-    plan::{Action, Snapshot},
+    plan::Snapshot,
     rollout::{self, Dependency, Dependent, Rollout, content::Content},
     template::TemplateInfo,
 };
-use evenkeel_shared::{
-    binding::ResourceBinding,
-    rollout::{RevisionObject, StagedRollout},
-};
-use evenkeel_store::{Event, EventKind, Key, Object, Resource};
+use evenkeel_shared::{binding::ResourceBinding, rollout::RevisionObject};
+use evenkeel_store::{Key, Resource};
 use serde_json::Value;
 
-use super::{Controller, decode, dependents::clusters_of, encode, index::TemplateKey};
+use super::{Inputs, decode, dependents::clusters_of, index::TemplateKey};
 use crate::cache::rollouts::{self, TemplateId};
 
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to map_err")]
@@ -23,7 +20,7 @@ fn undecodable(error: serde_json::Error) -> StatusError {
     StatusError::internal(format!("failed to decode the state of a rollout: {error}"))
 }
 
-pub(super) fn id_of(kind: &Kind, key: &TemplateKey) -> TemplateId {
+pub(crate) fn id_of(kind: &Kind, key: &TemplateKey) -> TemplateId {
     TemplateId::new(
         kind.group,
         kind.kind,
@@ -32,9 +29,9 @@ pub(super) fn id_of(kind: &Kind, key: &TemplateKey) -> TemplateId {
     )
 }
 
-impl Controller {
+impl Inputs {
     /// Reads a template's rollout. `binding` names its strategy.
-    pub(super) fn read_rollout(
+    pub(crate) fn read_rollout(
         &self,
         id: &TemplateId,
         binding: Option<&ResourceBinding>,
@@ -79,7 +76,7 @@ impl Controller {
     }
 
     /// Reads the rollouts that include a template as a dependency. `deleted` is its key, if it is gone or terminating.
-    pub(super) fn read_rollouts_of_dependents(
+    pub(crate) fn read_rollouts_of_dependents(
         &self,
         id: &TemplateId,
         deleted: Option<&TemplateKey>,
@@ -120,7 +117,7 @@ impl Controller {
             let workload = self
                 .served(&key.resource)
                 .ok()
-                .zip(self.read_template(key, None).ok().flatten());
+                .zip(self.read_template(key).ok().flatten());
             workload.is_some_and(|(kind, workload)| {
                 !self.may_reference(&self.interpreter(&kind, &workload).1, &workload, dependency)
             })
@@ -128,7 +125,7 @@ impl Controller {
     }
 
     /// Reads the objects that a template references, for its rollout. They count whether or not the policy has `propagateDeps`.
-    pub(super) fn read_rollout_dependencies(
+    pub(crate) fn read_rollout_dependencies(
         &self,
         key: &TemplateKey,
         snapshot: &Snapshot<'_>,
@@ -186,78 +183,13 @@ impl Controller {
         Ok(dependencies)
     }
 
-    fn served(&self, resource: &Resource) -> Result<Arc<Kind>, StatusError> {
+    pub(crate) fn served(&self, resource: &Resource) -> Result<Arc<Kind>, StatusError> {
         let kind = self.registry.table().find_resource(resource).cloned();
         kind.ok_or_else(|| StatusError::internal(format!("{} is not served", resource.plural())))
     }
 
-    /// Writes or deletes a StagedRollout or a RolloutSnapshot.
-    pub(super) async fn apply_rollout_action(
-        &self,
-        action: Action,
-        current: Option<&StagedRollout>,
-    ) -> Result<(), StatusError> {
-        let snapshot_kind = self.served(&rollouts::snapshots())?;
-        let kind_of = |rollout: &StagedRollout| {
-            self.served(&rollouts::rollouts(rollout.metadata.namespace.is_some()))
-        };
-        match (action, current) {
-            (Action::WriteRollout { rollout, snapshots }, _) => {
-                for mut snapshot in snapshots {
-                    // An interrupted attempt may have left a snapshot of this name, to which no rollout refers.
-                    let left =
-                        self.store
-                            .get(&Key::new(rollouts::snapshots(), None, snapshot.name()));
-                    snapshot.metadata.resource_version =
-                        left.map(|left| left.revision.0.to_string());
-                    self.put(&snapshot_kind, None, encode(&snapshot)?).await?;
-                }
-                self.put(
-                    &kind_of(&rollout)?,
-                    rollout.metadata.namespace.as_deref(),
-                    encode(&rollout)?,
-                )
-                .await
-            }
-            (Action::DeleteRollout, Some(rollout)) => {
-                let same = Preconditions {
-                    uid: rollout.metadata.uid.clone(),
-                    ..Preconditions::default()
-                };
-                self.client
-                    .delete(
-                        &kind_of(rollout)?,
-                        rollout.metadata.namespace.as_deref(),
-                        rollout.name(),
-                        &same,
-                    )
-                    .await
-            }
-            (Action::DeleteSnapshot(name), _) => {
-                self.client
-                    .delete(&snapshot_kind, None, &name, &Preconditions::default())
-                    .await
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Creates an object, or updates it if it has a resourceVersion.
-    async fn put(
-        &self,
-        kind: &Arc<Kind>,
-        namespace: Option<&str>,
-        object: Value,
-    ) -> Result<(), StatusError> {
-        if object["metadata"]["resourceVersion"].is_null() {
-            self.client.add(kind, namespace, object).await
-        } else {
-            self.client.replace(kind, namespace, object).await
-        }
-    }
-
     /// Returns the keys of those templates whose kind is served.
-    pub(super) fn keys_of(&self, ids: impl IntoIterator<Item = TemplateId>) -> Vec<TemplateKey> {
+    pub(crate) fn keys_of(&self, ids: impl IntoIterator<Item = TemplateId>) -> Vec<TemplateKey> {
         let table = self.registry.table();
         let key = |id: TemplateId| {
             Some(Key::new(
@@ -281,65 +213,16 @@ impl Controller {
     }
 
     /// Returns the templates whose rollouts include a template as a dependency.
-    pub(super) fn staged_dependents(&self, key: &TemplateKey) -> Vec<TemplateKey> {
+    pub(crate) fn staged_dependents(&self, key: &TemplateKey) -> Vec<TemplateKey> {
         self.staged_id(key)
             .map(|id| self.keys_of(self.rollout_index.dependents_of(&id)))
             .unwrap_or_default()
     }
 
     /// Returns the dependencies that a template's rollout includes.
-    pub(super) fn staged_dependencies(&self, key: &TemplateKey) -> Vec<TemplateKey> {
+    pub(crate) fn staged_dependencies(&self, key: &TemplateKey) -> Vec<TemplateKey> {
         self.staged_id(key)
             .map(|id| self.keys_of(self.rollout_index.dependencies_of(&id)))
             .unwrap_or_default()
-    }
-
-    /// Enqueues the templates whose rollouts may have to take up a change of another template.
-    pub(super) fn enqueue_staged_dependents(&self, event: &Event) {
-        let key = &event.object.key;
-        self.queue.add_all(self.staged_dependents(key));
-        if event.kind == EventKind::Added && !self.rollout_index.is_empty() {
-            self.queue.add_all(self.dependencies.dependents(key));
-        }
-    }
-
-    /// Enqueues the templates that have a rollout in a namespace, or in all namespaces if `namespace` is empty.
-    pub(super) fn enqueue_staged(&self, namespace: &str) {
-        let owners = self.rollout_index.owners().into_iter();
-        self.queue.add_all(
-            self.keys_of(
-                owners.filter(|owner| namespace.is_empty() || owner.namespace == namespace),
-            ),
-        );
-    }
-
-    pub(super) fn strategy_changed(&self, _: &Event) {
-        self.enqueue_staged("");
-    }
-
-    pub(super) fn snapshot_changed(&self, event: &Event) {
-        self.queue
-            .add_all(self.keys_of(self.rollout_index.apply(event).into_iter().flatten()));
-    }
-
-    pub(super) fn rollout_changed(&self, event: &Event) {
-        let read = |object: &Object| decode::<StagedRollout>(&object.json).ok();
-        let Some(rollout) = read(&event.object) else {
-            return;
-        };
-        let phase = rollout
-            .status
-            .and_then(|status| status.phase)
-            .filter(|_| event.kind != EventKind::Deleted);
-        self.metrics.rollouts.set_phase(&event.object.key, phase);
-        let owner = TemplateId::of(&rollout.spec.resource);
-        self.queue.add_all(
-            self.keys_of(
-                self.rollout_index
-                    .dependencies_of(&owner)
-                    .into_iter()
-                    .chain([owner]),
-            ),
-        );
     }
 }

@@ -11,10 +11,13 @@ use evenkeel_shared::binding::ResourceBinding;
 use evenkeel_store::Key;
 use serde_json::Value;
 
-use super::{Controller, decode, eviction_gate::InvolvedObject, index::TemplateKey};
-use crate::{clock, controllers::event::EventRecord};
+use super::{TemplateKey, Writer, decode};
+use crate::{
+    clock,
+    controllers::{event::EventRecord, propagation::eviction_gate::InvolvedObject},
+};
 
-impl Controller {
+impl Writer {
     pub(super) async fn record_events(
         &self,
         key: &TemplateKey,
@@ -29,9 +32,9 @@ impl Controller {
         let of_binding = InvolvedObject {
             api_version: "work.karmada.io/v1alpha2",
             kind: if key.namespace().is_some() {
-                self.kinds.bindings.kind
+                self.inputs.kinds.bindings.kind
             } else {
-                self.kinds.cluster_bindings.kind
+                self.inputs.kinds.cluster_bindings.kind
             },
             namespace: key.namespace(),
             name: binding.name(),
@@ -46,7 +49,8 @@ impl Controller {
             uid: &info.uid,
         });
         let about: Vec<_> = [of_binding].into_iter().chain(of_template).collect();
-        self.eviction_gate
+        self.inputs
+            .eviction_gate
             .record_events(&self.client, &self.events, evictions, &about)
             .await;
         let Some(scheduling_event) = scheduling_event else {
@@ -89,10 +93,13 @@ impl Controller {
             if !self.mark_reported(name) {
                 continue;
             }
-            let table = self.registry.table();
+            let table = self.inputs.registry.table();
             let kind = table.find_kind("policy.karmada.io", "ClusterOverridePolicy");
             let Some(kind) = kind.cloned() else { return };
-            let policy = self.store.get(&Key::new(kind.resource(), None, name));
+            let policy = self
+                .inputs
+                .store
+                .get(&Key::new(kind.resource(), None, name));
             let Some(policy) = policy.and_then(|policy| decode::<Value>(&policy.json).ok()) else {
                 continue;
             };
@@ -126,7 +133,7 @@ impl Controller {
 
     /// Marks the current version of a ClusterOverridePolicy as reported. Returns whether it was not marked before.
     fn mark_reported(&self, name: &str) -> bool {
-        let policies = self.overrides.in_namespace("");
+        let policies = self.inputs.overrides.in_namespace("");
         let Some(policy) = policies.iter().find(|policy| policy.name == name) else {
             return false;
         };

@@ -19,7 +19,7 @@ use crate::cache::rollouts::TemplateId;
 type Links = HashMap<TemplateId, BTreeMap<Arc<str>, TemplateId>>;
 
 #[derive(Default)]
-pub(super) struct RolloutIndex {
+pub(crate) struct RolloutIndex {
     /// The links from the owners of snapshots to the copied objects, and back.
     links: RwLock<[Links; 2]>,
 }

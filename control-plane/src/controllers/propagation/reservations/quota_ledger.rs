@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use evenkeel_propagation::quota;
 use evenkeel_shared::{binding::ResourceBinding, cluster::ResourceList};
 
-use super::{Controller, index::TemplateKey};
+use super::{Reservations, TemplateKey};
 use crate::cache::quotas;
 
 /// The usage of the namespaces that have a quota.
@@ -35,15 +35,15 @@ impl NamespaceUsage {
     }
 }
 
-impl Controller {
+impl Reservations {
     /// Returns what the other templates of a namespace use. The first call for a namespace reads its bindings.
     pub(super) fn quota_used_by_others(&self, key: &TemplateKey) -> ResourceList {
         let namespace = key.namespace().unwrap_or_default();
         let mut ledger = self.quota_ledger.lock();
         let usage = ledger.0.entry(namespace.to_owned()).or_insert_with(|| {
-            let (mut usage, table) = (NamespaceUsage::default(), self.registry.table());
-            for (binding, used) in quotas::usage_by_binding(&self.store, namespace) {
-                if let Some(template) = self.index.template_of(&binding, &table) {
+            let (mut usage, table) = (NamespaceUsage::default(), self.inputs.registry.table());
+            for (binding, used) in quotas::usage_by_binding(&self.inputs.store, namespace) {
+                if let Some(template) = self.inputs.index.template_of(&binding, &table) {
                     usage.set(&template, used);
                 }
             }
@@ -82,8 +82,8 @@ impl Controller {
     }
 
     /// Stops tracking a namespace if it has no quota left.
-    pub(super) fn forget_unused_quota_ledger(&self, namespace: &str) {
-        if quotas::of_namespace(&self.store, namespace).is_empty() {
+    pub(crate) fn forget_unused_quota_ledger(&self, namespace: &str) {
+        if quotas::of_namespace(&self.inputs.store, namespace).is_empty() {
             self.quota_ledger.lock().0.remove(namespace);
         }
     }

@@ -16,11 +16,11 @@ use evenkeel_shared::{
 use evenkeel_store::{Key, Resource};
 use serde_json::Value;
 
-use super::{Controller, decode, index::TemplateKey};
+use super::{Inputs, decode, index::TemplateKey};
 
 /// The workloads that depend on a template, and the settings that it inherits from them.
 #[derive(Default)]
-pub(super) struct Dependents {
+pub(crate) struct Dependents {
     pub required_by: Vec<BindingSnapshot>,
     pub inherited: InheritedSettings,
     /// The clusters of dependents that have been deleted.
@@ -30,14 +30,14 @@ pub(super) struct Dependents {
 }
 
 /// Returns the store's resource for CRDs.
-pub(super) fn crds() -> Resource {
+pub(crate) fn crds() -> Resource {
     Resource::new("apiextensions.k8s.io", "customresourcedefinitions")
 }
 
-impl Controller {
+impl Inputs {
     /// Returns the dependents of a template. Those that its binding `current` lists are read too: after a start the index of
     /// dependencies is incomplete, and a former dependent may still have old pods.
-    pub(super) fn dependents(
+    pub(crate) fn dependents(
         &self,
         key: &TemplateKey,
         template: Option<&Value>,
@@ -125,7 +125,7 @@ impl Controller {
     }
 
     /// Returns whether an object references a former or current dependency. While a script fails, it counts as doing so.
-    pub(super) fn may_reference(
+    pub(crate) fn may_reference(
         &self,
         interpreter: &Interpreter,
         object: &Value,
@@ -191,7 +191,7 @@ fn target(cluster: &str) -> TargetCluster {
 }
 
 /// Returns the clusters of a binding, with those that it is leaving and that still have its Work.
-pub(super) fn clusters_of(binding: &ResourceBinding) -> Vec<TargetCluster> {
+pub(crate) fn clusters_of(binding: &ResourceBinding) -> Vec<TargetCluster> {
     let reports = binding
         .status
         .iter()

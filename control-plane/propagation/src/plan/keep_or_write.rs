@@ -1,0 +1,115 @@
+//! Decides whether a cluster's Work is written or stays as it is.
+
+use std::collections::BTreeSet;
+
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_shared::{binding::ResourceBinding, work::Work};
+
+use super::{Hold, Snapshot};
+use crate::{
+    quota,
+    rollout::{
+        content::digest_in,
+        selection::{Selection, Selector},
+    },
+    work,
+};
+
+/// Why a cluster keeps its Work, or gets none. The first reason that applies counts.
+pub(super) enum Keep {
+    /// 1. The workload is being evicted from the cluster.
+    Evicting,
+    /// 2. With `purgeMode: Directly`, a new Work waits until the old one is gone.
+    AwaitsPurge,
+    /// 3. A terminating Work is recreated once it is gone, and a terminating cluster gets none.
+    Terminating,
+    /// 4. The rollout that says which revision the cluster gets is not stored yet.
+    RolloutUndecided,
+    /// 5. The manifest cannot be rendered, and an outdated one is safer than a wrong one.
+    Unrenderable(String),
+    /// 6. The Work is as it should be.
+    Current,
+    /// 7. A PlacementRestriction forbids the cluster.
+    Restricted(String),
+    /// 8. A quota or a failing script holds the change.
+    Held,
+}
+
+/// What decides on the Works of one binding.
+pub(super) struct WorkRules<'a> {
+    pub snapshot: &'a Snapshot<'a>,
+    pub binding: &'a ResourceBinding,
+    pub selector: &'a Selector<'a>,
+    /// The clusters that are to have the workload, without those that it is leaving.
+    pub desired: BTreeSet<&'a str>,
+    pub awaits_purge: bool,
+    pub hold: Hold,
+}
+
+impl WorkRules<'_> {
+    /// Returns the Work to write, or the reason against it. The last two reasons apply only if the spec changes.
+    pub fn keep_or_write(
+        &self,
+        cluster: &ClusterView,
+        selection: Selection<'_>,
+        render: impl FnOnce() -> Result<Work, String>,
+    ) -> Result<Work, Keep> {
+        let current = self.snapshot.works.get(&cluster.name);
+        if !self.desired.contains(cluster.name.as_str()) {
+            return Err(Keep::Evicting);
+        }
+        if self.awaits_purge && current.is_none() {
+            return Err(Keep::AwaitsPurge);
+        }
+        if cluster.terminating
+            || current.is_some_and(|work| work.metadata.deletion_timestamp.is_some())
+        {
+            return Err(Keep::Terminating);
+        }
+        if let Selection::Undecided(content) = selection
+            && current.is_some_and(|current| !content.is_in(current))
+        {
+            return Err(Keep::RolloutUndecided);
+        }
+        let work = render().map_err(Keep::Unrenderable)?;
+        if let Some(current) = current.filter(|current| current.spec == work.spec) {
+            return if current.metadata == work.metadata {
+                Err(Keep::Current)
+            } else {
+                Ok(work)
+            };
+        }
+        if let Some(name) = self
+            .snapshot
+            .restrictions
+            .forbidding(cluster, &self.binding.spec)
+        {
+            return Err(Keep::Restricted(format!(
+                "PlacementRestriction {name} does not allow this cluster"
+            )));
+        }
+        if self.hold.keeps(current, || work::replicas(&work))
+            && !current.is_some_and(|current| self.is_relief(current, &work))
+        {
+            return Err(Keep::Held);
+        }
+        Ok(work)
+    }
+
+    /// Returns whether a Work gets another revision that a quota must not keep away: that of a rollback, or one that requests no more.
+    fn is_relief(&self, current: &Work, next: &Work) -> bool {
+        let usage = |work: &Work| {
+            let manifest = work.spec.workload.manifests.first()?;
+            Some(quota::usage_of_manifest(
+                &self.snapshot.interpreter,
+                manifest,
+            ))
+        };
+        let grows = || {
+            usage(current)
+                .zip(usage(next))
+                .is_none_or(|(before, after)| quota::grows(&before, &after))
+        };
+        digest_in(current) != digest_in(next) && (self.selector.is_rolled_back() || !grows())
+    }
+}

@@ -1,0 +1,116 @@
+//! Lays a simulation's objects over the stored ones. What has no bearing on the choice of clusters is then not read.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+use evenkeel_api::status::StatusError;
+use evenkeel_interpreter::builtin;
+use evenkeel_propagation::{binding::Claim, overrides, policies::Policy};
+use evenkeel_shared::{
+    binding::ResourceBinding,
+    placement::Placement,
+    work::{CellPods, Work, WorkStatus},
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{
+    Inputs, decode,
+    index::TemplateKey,
+    keys::{BindingKeys, TemplateWorks},
+    policy_cache::PolicyCache,
+};
+
+/// The objects that replace stored ones.
+#[derive(Default)]
+pub(crate) struct Overlay {
+    pub templates: HashMap<TemplateKey, Value>,
+    /// All propagation policies, if any is replaced.
+    pub policies: Option<PolicyCache<Policy>>,
+    /// All override policies, if any is replaced.
+    pub overrides: Option<PolicyCache<overrides::Policy>>,
+}
+
+/// The parts of a Work that topology spreading reads.
+#[derive(Deserialize)]
+struct WorkCells {
+    metadata: WorkAnnotations,
+    #[serde(default)]
+    status: StatusCells,
+}
+
+#[derive(Deserialize)]
+struct WorkAnnotations {
+    annotations: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct StatusCells {
+    cells: Vec<CellPods>,
+}
+
+impl Inputs {
+    /// Returns the inputs as they would be with the objects of an overlay.
+    pub(crate) fn assuming(&self, overlay: Overlay) -> Self {
+        Self {
+            assumed: Some(Arc::new(overlay.templates)),
+            policies: overlay
+                .policies
+                .map_or_else(|| Arc::clone(&self.policies), Arc::new),
+            overrides: overlay
+                .overrides
+                .map_or_else(|| Arc::clone(&self.overrides), Arc::new),
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn is_simulated(&self) -> bool {
+        self.assumed.is_some()
+    }
+
+    pub(crate) fn assumed_template(&self, key: &TemplateKey) -> Option<&Value> {
+        self.assumed.as_ref()?.get(key)
+    }
+
+    /// Reads as much of a template's Works as the choice of its clusters depends on. Decoding all would cost more than scheduling.
+    pub(super) fn works_for_simulation(
+        &self,
+        keys: &BindingKeys,
+        template: &Value,
+        binding: &ResourceBinding,
+        claim: Option<&Claim>,
+    ) -> Result<TemplateWorks, StatusError> {
+        let has_failover = binding.spec.failover.is_some()
+            || claim.is_some_and(|claim| claim.spec.failover.is_some());
+        let is_plain = builtin::kind(template)
+            .is_some_and(|kind| !["Job", "CustomResourceDefinition"].contains(&kind));
+        if has_failover || !is_plain || !binding.spec.graceful_eviction_tasks.is_empty() {
+            return self.works(keys);
+        }
+        let spreads = |placement: &Placement| {
+            !placement.topology_spread_constraints.is_empty()
+                || placement.inherit_topology_spread_constraints
+        };
+        if !binding.spec.placement.as_ref().is_some_and(spreads) {
+            return Ok(TemplateWorks::default());
+        }
+        self.works_with(keys, |json| {
+            let WorkCells { metadata, status } = decode(json)?;
+            Ok(Work {
+                metadata: ObjectMeta {
+                    annotations: metadata.annotations,
+                    ..ObjectMeta::default()
+                },
+                status: Some(WorkStatus {
+                    cells: status.cells,
+                    ..WorkStatus::default()
+                }),
+                ..Work::default()
+            })
+        })
+    }
+}

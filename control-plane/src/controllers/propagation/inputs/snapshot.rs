@@ -1,0 +1,238 @@
+//! Reads the planner's snapshot of one template from the store and the caches.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use evenkeel_api::{kind::Kind, status::StatusError};
+use evenkeel_interpreter::Interpreter;
+use evenkeel_placement::reservations::OtherWorkloads;
+use evenkeel_propagation::{
+    binding::Claim,
+    plan::{Priority, Snapshot},
+    policies::ClaimState,
+    quota::Quotas,
+    rollout::RolloutInputs,
+    template::TemplateInfo,
+};
+use evenkeel_store::{Key, Resource};
+use serde_json::Value;
+
+use super::{Inputs, decode, index::TemplateKey, keys::BindingKeys, rollouts::id_of};
+use crate::{
+    cache::{fleet::Views, interpreters::stored_kind, quotas},
+    controllers::history,
+};
+
+/// A template and the fleet at one moment. A [`Snapshot`] borrows from it.
+pub(crate) struct Subject<'a> {
+    pub key: &'a TemplateKey,
+    /// The template's kind, in the version in which it is stored.
+    pub kind: Arc<Kind>,
+    template: Option<Value>,
+    interpreter: Interpreter,
+    /// The fleet and its change counter. They are read after all else, so that they are as fresh as can be.
+    fleet: OnceLock<(Views, u64)>,
+}
+
+impl Subject<'_> {
+    /// Returns the fleet's change counter at the time of the snapshot.
+    pub(crate) fn fleet_changes(&self) -> u64 {
+        self.fleet.get().map_or(0, |(_, changes)| *changes)
+    }
+}
+
+/// What was read along with a snapshot, and is not for the planner.
+pub(crate) struct Context {
+    pub keys: BindingKeys,
+    /// The `Lazy` policy that waits for an edit of the template.
+    pub deferred: Option<String>,
+    /// The workloads whose old pods still need the template.
+    pub former_dependents: BTreeSet<TemplateKey>,
+    /// The time until evictions may start, after a start of the control plane.
+    pub warm_up_left: Option<Duration>,
+}
+
+impl Inputs {
+    pub(crate) fn subject<'a>(
+        &self,
+        kind: &Arc<Kind>,
+        key: &'a TemplateKey,
+    ) -> Result<Subject<'a>, StatusError> {
+        let template = self.read_template(key)?;
+        let (kind, interpreter) = match &template {
+            Some(template) => self.interpreter(kind, template),
+            None => (Arc::clone(kind), Interpreter::default()),
+        };
+        Ok(Subject {
+            key,
+            kind,
+            template,
+            interpreter,
+            fleet: OnceLock::new(),
+        })
+    }
+
+    /// Reads a snapshot, without side effects. A reconcile adds its [dependencies](Self::follow_dependencies) and, under a lock,
+    /// what other workloads have reserved.
+    pub(crate) fn snapshot<'a>(
+        &self,
+        subject: &'a Subject<'_>,
+    ) -> Result<(Snapshot<'a>, Context), StatusError> {
+        let (key, template) = (subject.key, subject.template.as_ref());
+        let namespace = key.namespace().unwrap_or_default();
+        let info = template.map(TemplateInfo::of);
+        let (keys, binding) = self.locate(&subject.kind, key)?;
+        let claimed = info
+            .as_ref()
+            .map(|info| self.policies.activated(template, info, binding.as_ref()));
+        let (claim, undecodable_policy, deferred) = match claimed {
+            Some(Ok(ClaimState::By(claim))) => (Some(*claim), None, None),
+            Some(Ok(ClaimState::Undecodable(policy))) => (None, Some(policy), None),
+            Some(Err(policy)) => (None, None, Some(policy)),
+            Some(Ok(ClaimState::Unclaimed)) | None => (None, None, None),
+        };
+        let quotas = key
+            .namespace()
+            .map(|namespace| quotas::of_namespace(&self.store, namespace))
+            .unwrap_or_default();
+        let works = match template.zip(binding.as_ref()) {
+            Some((template, binding)) if self.is_simulated() && quotas.is_empty() => {
+                self.works_for_simulation(&keys, template, binding, claim.as_ref())?
+            }
+            _ => self.works(&keys)?,
+        };
+        let (id, mut rollout) = (id_of(&subject.kind, key), RolloutInputs::default());
+        // A simulation shows where an assumed template runs once it is rolled out.
+        if self.assumed_template(key).is_none() {
+            rollout.own = self.read_rollout(&id, binding.as_ref())?;
+        }
+        let dependents = self.dependents(key, template, binding.as_ref(), &works.own)?;
+        if !self.is_simulated() {
+            let deleted = info
+                .as_ref()
+                .is_none_or(|info| info.terminating)
+                .then_some(key);
+            rollout.dependents = self.read_rollouts_of_dependents(&id, deleted)?;
+        }
+        let (failover, warm_up_left) = self.eviction_gate.state();
+        let snapshot = Snapshot {
+            template,
+            interpreter: subject.interpreter.clone(),
+            status_aggregation: Some(self.status_aggregation.clone()),
+            undecodable_policy,
+            missing_overrides: claim
+                .as_ref()
+                .map(|claim| self.overrides.missing(claim))
+                .unwrap_or_default(),
+            priority: claim
+                .as_ref()
+                .map(|claim| self.priority(claim))
+                .unwrap_or_default(),
+            selected_by_service: template
+                .zip(claim.as_ref())
+                .is_some_and(|(template, claim)| self.is_selected_by_service(template, claim)),
+            claim,
+            overrides: info
+                .as_ref()
+                .map(|info| self.overrides.selecting(info))
+                .unwrap_or_default(),
+            rollout,
+            restrictions: self.restrictions.of_namespace(&self.store, namespace),
+            quotas: Quotas {
+                quotas,
+                ..Quotas::default()
+            },
+            required_by: dependents.required_by,
+            inherited: dependents.inherited,
+            dependents_deleted_in: dependents.deleted_in,
+            skipped: self.skipped.clone(),
+            binding_name: Some(keys.binding.name().to_owned()),
+            // Only the clusters with a Work have health reports for this template.
+            recently_ready: self.eviction_gate.recently_ready(works.own.keys()),
+            works: works.own,
+            work_name_taken: works.name_taken,
+            rejected: self.rejected.lock().get(key).cloned().unwrap_or_default(),
+            needed_in: self.needed_in(key, binding.as_ref()),
+            binding,
+            failover,
+            defaults: Arc::clone(&self.defaults),
+            ignored_dependencies: Vec::new(),
+            others: OtherWorkloads::default(),
+            explain: false,
+            fleet: &subject.fleet.get_or_init(|| self.fleet.views()).0,
+        };
+        let context = Context {
+            keys,
+            deferred,
+            former_dependents: dependents.rollouts,
+            warm_up_left,
+        };
+        Ok((snapshot, context))
+    }
+
+    /// Returns a template, or `None` if it does not exist. The records of a workload's history are no templates.
+    pub(crate) fn read_template(&self, key: &TemplateKey) -> Result<Option<Value>, StatusError> {
+        if let Some(template) = self.assumed_template(key) {
+            return Ok(Some(template.clone()));
+        }
+        let stored = self
+            .store
+            .get(key)
+            .filter(|object| !history::is_record(object));
+        stored.map(|object| decode(&object.json)).transpose()
+    }
+
+    /// Returns a template's kind in the version in which it is stored, and its interpreter.
+    pub(crate) fn interpreter(
+        &self,
+        kind: &Arc<Kind>,
+        template: &Value,
+    ) -> (Arc<Kind>, Interpreter) {
+        let kind = stored_kind(&self.registry.table(), kind, template);
+        let interpreter = self.interpreters.of(
+            &self.store,
+            &kind,
+            template["apiVersion"].as_str().unwrap_or_default(),
+        );
+        (kind, interpreter)
+    }
+
+    /// Returns a template's priority in the work queue. Higher priorities are reconciled first.
+    pub(crate) fn queue_priority(&self, key: &TemplateKey) -> i32 {
+        if !self
+            .policies
+            .any(|policy| policy.spec.schedule_priority.is_some())
+        {
+            return 0;
+        }
+        let template = self.read_template(key).ok().flatten();
+        let claim =
+            template.and_then(|template| self.policies.best_match(&TemplateInfo::of(&template)));
+        claim.map_or(0, |claim| self.priority(&claim).value())
+    }
+
+    /// Looks up the PriorityClass that a policy names.
+    fn priority(&self, claim: &Claim) -> Priority {
+        let Some(schedule_priority) = &claim.spec.schedule_priority else {
+            return Priority::Unset;
+        };
+        let name = schedule_priority.priority_class_name.as_str();
+        match self.read_template(&Key::new(priority_classes(), None, name)) {
+            Ok(Some(class)) => Priority::Value(
+                class["value"]
+                    .as_i64()
+                    .and_then(|value| value.try_into().ok())
+                    .unwrap_or(0),
+            ),
+            Ok(None) | Err(_) => Priority::MissingClass(name.to_owned()),
+        }
+    }
+}
+
+/// Returns the store's resource for PriorityClasses.
+pub(crate) fn priority_classes() -> Resource {
+    Resource::new("scheduling.k8s.io", "priorityclasses")
+}

@@ -1,0 +1,70 @@
+//! Remembers the volumes and CRDs that stay in a member after their Work is gone, until an event has named them.
+
+use std::collections::HashMap;
+
+use evenkeel_propagation::template::is_volume;
+use evenkeel_shared::{condition, names, well_known, work::Work};
+use evenkeel_store::Object;
+use parking_lot::Mutex;
+use serde_json::Value;
+
+use super::{
+    decode,
+    inputs::{dependents::crds, index::TemplateKey},
+};
+
+/// An object that stays in a member.
+pub(crate) struct LeftBehind {
+    /// The template's `apiVersion`, `kind` and `metadata`.
+    pub template: Value,
+    pub cluster: String,
+    pub why: String,
+}
+
+#[derive(Default)]
+pub(super) struct LeftBehindTracker(Mutex<HashMap<TemplateKey, Vec<LeftBehind>>>);
+
+impl LeftBehindTracker {
+    /// Remembers a deleted Work if its object stays in the member.
+    pub fn track(&self, template: &TemplateKey, work: &Object) {
+        if template.resource != crds()
+            && !template.resource.plural().starts_with("persistentvolume")
+        {
+            return;
+        }
+        if let Some(left) = decode(&work.json).ok().as_ref().and_then(left_behind) {
+            self.0
+                .lock()
+                .entry(template.clone())
+                .or_default()
+                .push(left);
+        }
+    }
+
+    pub fn take(&self, template: &TemplateKey) -> Vec<LeftBehind> {
+        self.0.lock().remove(template).unwrap_or_default()
+    }
+}
+
+fn left_behind(work: &Work) -> Option<LeftBehind> {
+    let manifest = work.spec.workload.manifests.first()?;
+    let conditions = &work.status.as_ref()?.conditions;
+    let (api_version, kind) = (manifest["apiVersion"].as_str()?, manifest["kind"].as_str()?);
+    let why = match condition::find(conditions, well_known::RELEASED) {
+        Some(released) => released.message.clone(),
+        None if is_volume(api_version, kind) && work.spec.preserve_resources_on_deletion => {
+            // A Work that never applied its volume leaves none behind.
+            work.status.as_ref()?.manifest_statuses.first()?;
+            "it may hold data".to_owned()
+        }
+        None => return None,
+    };
+    let metadata = &manifest["metadata"];
+    Some(LeftBehind {
+        template: serde_json::json!({"apiVersion": api_version, "kind": kind, "metadata": {
+            "name": metadata["name"], "namespace": metadata["namespace"],
+            "uid": metadata["annotations"][well_known::TEMPLATE_UID_ANNOTATION]}}),
+        cluster: names::cluster_of_namespace(work.namespace())?.to_owned(),
+        why,
+    })
+}

@@ -1,0 +1,152 @@
+//! Carries out a plan: its writes, and the events that tell of them. Only the leader has a [`Writer`].
+
+mod apply;
+mod events;
+mod namespace;
+mod notices;
+mod rollouts;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use evenkeel_api::{kind::Kind, loopback::Client, status::StatusError};
+use evenkeel_propagation::{
+    overrides,
+    plan::{Action, Plan, PlannedAction, Snapshot},
+};
+use evenkeel_runtime::WorkQueue;
+use parking_lot::Mutex;
+
+use self::apply::apply_all;
+use super::{
+    decode, encode,
+    inputs::{Inputs, index::TemplateKey, keys::BindingKeys, snapshot::Subject},
+    metrics::Metrics,
+};
+
+pub(super) struct Writer {
+    client: Client,
+    events: Arc<Kind>,
+    inputs: Inputs,
+    queue: WorkQueue<TemplateKey>,
+    metrics: Metrics,
+    /// The ClusterOverridePolicies whose failure on a Namespace was reported, by name, in the version that was reported.
+    reported_override_failures: Mutex<HashMap<String, Weak<overrides::Policy>>>,
+}
+
+/// What became of the writes of a plan.
+pub(super) struct Written {
+    pub result: Result<(), StatusError>,
+    /// Why writes were rejected for good: by cluster, and under the empty name for all that are not of a Work.
+    rejected: BTreeMap<String, String>,
+    has_rollout: bool,
+}
+
+impl Writer {
+    pub fn new(
+        client: Client,
+        events: Arc<Kind>,
+        inputs: Inputs,
+        queue: WorkQueue<TemplateKey>,
+        metrics: Metrics,
+    ) -> Self {
+        Self {
+            client,
+            events,
+            inputs,
+            queue,
+            metrics,
+            reported_override_failures: Mutex::default(),
+        }
+    }
+
+    /// Makes the writes of a plan, which it takes out of it.
+    pub async fn write(
+        &self,
+        subject: &Subject<'_>,
+        keys: &BindingKeys,
+        snapshot: &Snapshot<'_>,
+        plan: &mut Plan,
+    ) -> Result<Written, StatusError> {
+        let (key, steps) = (subject.key, std::mem::take(&mut plan.steps));
+        let template_bytes = self
+            .inputs
+            .store
+            .get(key)
+            .map_or(0, |object| object.json.len());
+        if let Some(template) = snapshot.template.filter(|_| plan.expired) {
+            self.delete_template(&subject.kind, template).await?;
+        }
+        // Deliver the Namespace first, so that no agent has to wait for it.
+        Box::pin(self.ensure_namespace(key.namespace().unwrap_or_default(), &steps)).await?;
+        let (rejected, has_rollout) = (Mutex::new(BTreeMap::new()), AtomicBool::new(false));
+        let result = apply_all(steps, template_bytes, |step: PlannedAction| {
+            let action = step.action.name();
+            tracing::debug!(template = ?key, action, reason = step.reason, "applying action");
+            self.metrics.writes(action);
+            let cluster = match &step.action {
+                Action::CreateWork { cluster, .. } | Action::UpdateWork { cluster, .. } => {
+                    cluster.clone()
+                }
+                _ => String::new(),
+            };
+            let is_rollout = matches!(step.action, Action::WriteRollout { .. });
+            let (rejected, has_rollout) = (&rejected, &has_rollout);
+            let written = self.apply_action(&subject.kind, keys, snapshot, step.action);
+            async move {
+                let written = written.await;
+                has_rollout.fetch_or(is_rollout && written.is_ok(), Ordering::Relaxed);
+                written.inspect_err(|failure| {
+                    if notices::is_permanent(failure) {
+                        rejected
+                            .lock()
+                            .insert(cluster, format!("failed to {action}: {}", failure.message));
+                    }
+                })
+            }
+        })
+        .await;
+        Ok(Written {
+            result,
+            rejected: rejected.into_inner(),
+            has_rollout: has_rollout.into_inner(),
+        })
+    }
+
+    /// Records the events of a plan, as far as its writes have succeeded. Returns the error of a write that has not.
+    pub async fn record_plan(
+        &self,
+        key: &TemplateKey,
+        snapshot: &Snapshot<'_>,
+        plan: &Plan,
+        written: Written,
+    ) -> Result<(), StatusError> {
+        self.report_rejections(key, snapshot, written.rejected)
+            .await;
+        // A problem is new only once, so its Event must not be lost when the status is written and another write fails.
+        for event in &plan.problem_events {
+            self.record_template_event(snapshot, event).await;
+        }
+        if written.has_rollout {
+            self.record_rollout_events(snapshot, &plan.rollout_events)
+                .await;
+        }
+        written.result?;
+        if let Some(binding) = &snapshot.binding {
+            self.record_events(
+                key,
+                binding,
+                snapshot.template,
+                &plan.evictions,
+                plan.scheduling_event.as_ref(),
+            )
+            .await;
+        }
+        Ok(())
+    }
+}
