@@ -160,7 +160,7 @@ pub fn print(history: &History, outcome: &Outcome) {
         "\nSeed {}, with failover {}, on {}",
         history.seed,
         if setup.failover { "on" } else { "off" },
-        Vec::from_iter(nodes).join(", ")
+        nodes.collect::<Vec<_>>().join(", ")
     );
     for line in &outcome.log {
         println!("{line}");

@@ -13,6 +13,9 @@ pub struct Known {
     /// The circumstances that a violation of the rule has to have.
     #[serde(default)]
     pub with: BTreeSet<String>,
+    /// Words that its message has to have.
+    #[serde(default)]
+    pub says: String,
     /// A seed that shows it.
     pub seed: u64,
     pub cause: String,
@@ -20,7 +23,9 @@ pub struct Known {
 
 impl Known {
     pub fn matches(&self, violation: &Violation) -> bool {
-        self.rule == violation.rule && self.with.is_subset(&violation.circumstances)
+        self.rule == violation.rule
+            && self.with.is_subset(&violation.circumstances)
+            && violation.message.contains(&self.says)
     }
 }
 

@@ -30,14 +30,16 @@ use crate::{
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// The seeds that CI plays, besides those of the known violations.
-const FIXED_SEEDS: std::ops::Range<u64> = 0..30;
+/// The seeds that CI plays. They are few, because its build is not optimized, and were chosen to catch the most faults.
+const FIXED_SEEDS: [u64; 2] = [1, 2];
 
 /// Checks the promises of delivery over random histories.
 #[derive(Parser)]
 enum Command {
-    /// Simulate the fixed seeds, as CI does. Fails on a new violation, and on a known one that they do not show
+    /// Simulate the fixed seeds, as CI does, and one of them twice. Fails on a new violation
     Check,
+    /// Simulate the seeds of the known violations. Fails on a new violation, and on a known one that does not occur
+    Known,
     /// Simulate one seed after the other. Fails on a new violation
     Run {
         /// How long to run, such as 10m or 2h
@@ -71,7 +73,9 @@ enum Command {
         /// The circumstances that the violation has to keep
         with: Vec<String>,
     },
-    #[command(hide = true)]
+    /// Print the history of a seed as JSON
+    Generate { seed: u64 },
+    /// Simulate the history on standard input, and print its outcome as JSON
     Worker,
 }
 
@@ -101,6 +105,7 @@ async fn run(command: Command) -> Result<(), String> {
     let mut campaign = Campaign::new()?;
     match command {
         Command::Check => check(&mut campaign).await,
+        Command::Known => check_known(&mut campaign).await,
         Command::Run { duration, from } => {
             campaign.simulate(seeds_from(from), duration).await;
             for (known, seeds) in campaign.known.iter().zip(&campaign.seen) {
@@ -142,12 +147,19 @@ async fn run(command: Command) -> Result<(), String> {
             })
             .await
         }
+        Command::Generate { seed } => {
+            println!(
+                "{:#}",
+                serde_json::json!(generate::history(seed, Driver::Simulated))
+            );
+            Ok(())
+        }
         Command::Worker => unreachable!("a worker has no runtime"),
     }
 }
 
 async fn check(campaign: &mut Campaign) -> Result<(), String> {
-    let history = generate::history(FIXED_SEEDS.start, Driver::Simulated);
+    let history = generate::history(FIXED_SEEDS[0], Driver::Simulated);
     let (first, second) = tokio::try_join!(worker::simulate(&history), worker::simulate(&history))?;
     if (first.digest, &first.log) != (second.digest, &second.log) {
         return Err(format!(
@@ -155,9 +167,16 @@ async fn check(campaign: &mut Campaign) -> Result<(), String> {
             history.seed
         ));
     }
-    let seeds: BTreeSet<_> = FIXED_SEEDS
-        .chain(campaign.known.iter().map(|known| known.seed))
-        .collect();
+    campaign.record(history.seed, Ok(&first));
+    campaign
+        .simulate(FIXED_SEEDS.into_iter().skip(1), Duration::MAX)
+        .await;
+    let concluded = campaign.conclude();
+    campaign.explain().await.and(concluded)
+}
+
+async fn check_known(campaign: &mut Campaign) -> Result<(), String> {
+    let seeds: BTreeSet<_> = campaign.known.iter().map(|known| known.seed).collect();
     campaign.simulate(seeds.into_iter(), Duration::MAX).await;
     let concluded = campaign.conclude();
     campaign.explain().await.and(concluded)?;
@@ -183,8 +202,13 @@ async fn play_for_real(campaign: &mut Campaign, seed: u64) {
     let history = generate::history(seed, Driver::Real);
     let outcome = real::run(&history).await.map_err(|error| error.to_string());
     if let (Ok(real), Ok(simulated)) = (&outcome, worker::simulate(&history).await) {
-        let [in_real, in_model] = [real, &simulated]
-            .map(|outcome| BTreeSet::from_iter(outcome.violations.iter().map(|one| one.rule)));
+        let [in_real, in_model] = [real, &simulated].map(|outcome| {
+            outcome
+                .violations
+                .iter()
+                .map(|one| one.rule)
+                .collect::<BTreeSet<_>>()
+        });
         println!(
             "Seed {seed} took {} s. It breaks {in_real:?} on real members, and {in_model:?} in the simulation.",
             real.seconds

@@ -1,7 +1,7 @@
 //! Plays a history on a fleet of either driver, and feeds the checker.
 //!
 //! After its steps, a history is judged up to four times, each time once the fleet has settled: with its faults still in force,
-//! after they have ended, after a restart of all programs, and after the loss of a cluster that was simulated beforehand.
+//! after they have ended, after a restart of all programs, and after a last step that was simulated beforehand.
 
 use std::time::Duration;
 
@@ -59,19 +59,19 @@ pub async fn play(history: &History, fleet: Fleet) -> Result<Outcome, String> {
         player.wait(step.wait.into()).await;
         player.take(&step.action).await?;
     }
-    player.settle().await;
+    player.settle().await?;
     let mut has_recovered = false;
     for action in player.intent.recovery() {
         has_recovered |= player.take(&action).await?;
     }
     if has_recovered {
-        player.settle().await;
+        player.settle().await?;
     }
     if setup.restart {
         player.restart_all().await?;
     }
-    if let Some(cluster) = setup.rehearsal {
-        player.rehearse(cluster).await?;
+    if let Some(action) = &setup.rehearsal {
+        player.rehearse(action).await?;
     }
     Ok(player.checker.finish())
 }
@@ -187,7 +187,7 @@ impl Player<'_> {
             Action::Approve(name) => self.approve(name).await?,
             Action::Rebalance(name) => self.rebalance(name).await?,
             Action::Drain(cluster) | Action::Uncordon(cluster) => {
-                self.update_taints(*cluster).await?
+                self.update_taints(*cluster).await?;
             }
             Action::CutOff(cluster) | Action::Reconnect(cluster) => {
                 let is_connected = !self.intent.cut_off.contains(cluster);
@@ -279,12 +279,18 @@ impl Player<'_> {
         .await
     }
 
-    async fn settle(&mut self) {
+    async fn settle(&mut self) -> Result<(), String> {
         let deadline = self.now() + PROGRESS_BOUND * self.setup.quiet_period();
         while self.now() < deadline && !self.checker.has_settled() {
             self.wait(1).await;
         }
         self.checker.check_settled();
+        let path = "/apis/placement.evenkeel.io/v1alpha1/placementexplanations";
+        let explanations = self
+            .request(async |fleet| fleet.control_plane.list(path).await)
+            .await?;
+        self.checker.check_explanations(&explanations);
+        Ok(())
     }
 
     async fn restart_all(&mut self) -> Result<(), String> {
@@ -304,23 +310,32 @@ impl Player<'_> {
         self.wait(60).await;
         self.checker.expect_no_change(false);
         if self.checker.last_change() > self.now() - 58 {
-            self.settle().await;
+            self.settle().await?;
         }
         Ok(())
     }
 
-    async fn rehearse(&mut self, cluster: Cluster) -> Result<(), String> {
+    async fn rehearse(&mut self, action: &Action) -> Result<(), String> {
+        let mut intent = self.intent.clone();
+        let assumptions = match action {
+            _ if !intent.apply(action) => return Ok(()),
+            Action::CutOff(cluster) => json!({"without": {"clusters": [cluster.to_string()]}}),
+            Action::Edit(name, _) => {
+                json!({"apply": [manifests::workload(&intent.apps[name].app)]})
+            }
+            _ => return Err(format!("this step cannot be simulated: {action}")),
+        };
         let simulation = json!({
             "apiVersion": "placement.evenkeel.io/v1alpha1", "kind": "PlacementSimulation", "metadata": {"name": "rehearsal"},
-            "spec": {"without": {"clusters": [cluster.to_string()]}},
+            "spec": assumptions,
         });
         let path = "/apis/placement.evenkeel.io/v1alpha1/placementsimulations";
         let predicted = self
             .request(async |fleet| fleet.control_plane.create(path, &simulation).await)
             .await?;
-        let predicted = self.checker.predict(cluster, &predicted);
-        self.take(&Action::CutOff(cluster)).await?;
-        self.settle().await;
+        let predicted = self.checker.predict(&predicted);
+        self.take(action).await?;
+        self.settle().await?;
         self.checker.check_prediction(&predicted);
         Ok(())
     }

@@ -3,6 +3,8 @@
 //! A change may carry out a decision from as long ago as the member's [horizon](Checker::horizon). It is therefore excused by
 //! whatever would have justified it at any time since.
 
+use serde_json::Value;
+
 use super::{
     Checker, DELIVERY, Rule,
     world::{Binding, Copy, Eviction},
@@ -12,6 +14,7 @@ use crate::history::{
     app::{Edit, Kind, Mode, Strategy},
     intent::{Intent, Written},
 };
+use crate::kubelet::Pod;
 
 /// How long the control plane may take to notice what a user wrote, or what it reported itself.
 const REACTION: Time = 5;
@@ -276,11 +279,48 @@ impl Checker {
             self.add_circumstance(rule, app, "NewCopy");
         }
         if self
-            .held(Cluster::CANARY)
-            .live(app)
-            .is_none_or(|canary| canary.replicas == 0)
+            .binding(written)
+            .is_none_or(|binding| binding.share(Cluster::CANARY) == 0)
         {
             self.add_circumstance(rule, app, "EmptyCanary");
+        }
+    }
+
+    /// Promise 7: an edit of a workload's ConfigMap reaches a cluster after the canary only once it is approved.
+    pub(super) fn check_config_change(&mut self, cluster: Cluster, app: &str, config: &Value) {
+        let has_setting = |intent: &Intent| {
+            intent.apps.get(app).is_some_and(|written| {
+                config["data"]["setting"] == written.app.setting.to_string().as_str()
+            })
+        };
+        let Some((edited, copy)) = self
+            .intent
+            .first(has_setting)
+            .zip(self.held(cluster).live(app))
+        else {
+            return;
+        };
+        let start = edited - DELIVERY;
+        let is_gated =
+            |_: &Intent, written: &Written| written.active.strategy == Some(Strategy::Approval);
+        // Only an edit is staged, and not the return to an earlier revision.
+        let is_latest = has_setting(self.intent.now());
+        if cluster != Cluster::CANARY
+            && is_latest
+            && copy.created < start
+            && self.has_always(app, start, is_gated)
+            && !self.has_step(
+                edited,
+                |step| matches!(step, Action::Approve(name) if name == app),
+            )
+        {
+            let is_used = Pod::of(&copy.object["spec"]["template"])
+                .is_some_and(|pod| config["metadata"]["name"] == pod.config.as_str());
+            let message = format!(
+                "gets an edit of its {} ConfigMap in {cluster} without an approval",
+                if is_used { "current" } else { "next" }
+            );
+            self.report(Rule::DependencyUnapproved, app, None, message);
         }
     }
 
@@ -303,10 +343,7 @@ impl Checker {
                     .written(app)
                     .and_then(|written| self.binding(written))
                     .is_some_and(|binding| !binding.clusters.contains_key(&eviction.cluster))
-                && self
-                    .held(eviction.cluster)
-                    .pods_of(app)
-                    .any(crate::kubelet::Pod::runs)
+                && self.held(eviction.cluster).pods_of(app).any(Pod::runs)
         };
         if let Some(source) = self
             .reported

@@ -251,7 +251,7 @@ impl Checker {
         );
         let before = held.pods.remove(&uid);
         let has_started =
-            !is_deleted && pod.runs() && !before.is_some_and(|before| before.node.is_some());
+            !is_deleted && pod.runs() && before.is_none_or(|before| before.node.is_none());
         if pod.serves() {
             held.proven.insert((app.clone(), pod.image.version));
         }
@@ -301,6 +301,9 @@ impl Checker {
                     &key.1,
                     writes.first().copied().unwrap_or(self.now),
                 );
+            }
+            if resource == "configmaps" && !before.is_null() && before["data"] != object["data"] {
+                self.check_config_change(cluster, app, object);
             }
             let is_fought_over = resource == "serviceaccounts"
                 && self.intent.ever(0, |intent| {
@@ -374,12 +377,11 @@ impl Checker {
             self.note(format!("the binding of {app} says {complaint}"));
         }
         if (&before.clusters, &before.evictions) != (&after.clusters, &after.evictions) {
-            let evictions = Vec::from_iter(
-                after
-                    .evictions
-                    .iter()
-                    .map(|(cluster, (why, _))| format!(", leaving {cluster} ({why})")),
-            );
+            let evictions: Vec<_> = after
+                .evictions
+                .iter()
+                .map(|(cluster, (why, _))| format!(", leaving {cluster} ({why})"))
+                .collect();
             self.note(format!(
                 "the binding of {app} has {:?}{}",
                 after.clusters,

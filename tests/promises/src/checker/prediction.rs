@@ -1,4 +1,4 @@
-//! Promise 13: the simulated loss of a cluster says what its real loss then does.
+//! Promise 13: a simulation says what then happens, and an explanation accounts for every cluster.
 
 use std::collections::BTreeSet;
 
@@ -8,23 +8,27 @@ use super::{
     Checker, Rule,
     world::{items, text},
 };
-use crate::{history::Cluster, kubelet::Pod};
+use crate::{
+    history::{Cluster, intent::Written},
+    kubelet::Pod,
+};
 
 /// What a PlacementSimulation says of one application.
 pub struct Prediction {
     app: String,
     clusters: BTreeSet<Cluster>,
     has_unplaced_replicas: bool,
+    waits_for_quota: bool,
 }
 
 impl Checker {
-    /// Reads a simulation, for the applications that rest and have all their pods.
-    pub fn predict(&mut self, lost: Cluster, simulation: &Value) -> Vec<Prediction> {
-        self.note(format!("* A user simulates the loss of {lost}"));
-        let predict = |(name, written): (&String, &crate::history::intent::Written)| {
-            let binding = self
-                .binding(written)
-                .filter(|binding| binding.is_green() && binding.evictions.is_empty())?;
+    /// Reads a simulation, for the applications that rest, and either have all their pods or wait for a quota.
+    pub fn predict(&mut self, simulation: &Value) -> Vec<Prediction> {
+        self.note("* A user simulates the next step");
+        let predict = |(name, written): (&String, &Written)| {
+            let binding = self.binding(written).filter(|binding| {
+                (binding.is_green() || binding.waits_for_quota) && binding.evictions.is_empty()
+            })?;
             let is_settled =
                 self.is_at_rest(name) && binding.healthy.len() == binding.clusters.len();
             let is_own = |workload: &&Value| {
@@ -39,6 +43,7 @@ impl Checker {
             });
             (is_settled && written.app.kind.serves()).then(|| Prediction {
                 app: name.clone(),
+                waits_for_quota: binding.waits_for_quota,
                 clusters: after.unwrap_or_else(|| binding.clusters.keys().copied().collect()),
                 has_unplaced_replicas: workload
                     .is_some_and(|workload| workload["unplacedReplicas"].as_i64() > Some(0)),
@@ -52,6 +57,7 @@ impl Checker {
             app,
             clusters,
             has_unplaced_replicas,
+            waits_for_quota,
         } in predictions
         {
             let Some(binding) = self.written(app).and_then(|written| self.binding(written)) else {
@@ -73,6 +79,47 @@ impl Checker {
                 _ => continue,
             };
             self.report(Rule::SimulationWrong, app, None, message);
+            if *waits_for_quota {
+                self.add_circumstance(Rule::SimulationWrong, app, "WaitedForQuota");
+            }
+        }
+    }
+
+    pub fn check_explanations(&mut self, explanations: &[Value]) {
+        for explanation in explanations {
+            let (app, status) = (
+                text(&explanation["spec"]["resource"]["name"]),
+                &explanation["status"],
+            );
+            let is_workload = self.intent.now().apps.get(app).is_some_and(|written| {
+                written.app.binding_name() == text(&explanation["metadata"]["name"])
+            });
+            let groups = items(&status["others"])
+                .chain(items(&status["tried"]).flat_map(|term| items(&term["clusters"])));
+            let names = groups
+                .flat_map(|group| items(&group["names"]))
+                .chain(items(&status["clusters"]).map(|cluster| &cluster["name"]));
+            let named: BTreeSet<_> = names
+                .filter_map(|name| Cluster::named(text(name)))
+                .collect();
+            // A group names only the first of its clusters.
+            let is_abridged = items(&status["others"])
+                .any(|group| group["count"] != items(&group["names"]).count());
+            if let Some(omitted) = self
+                .setup
+                .clusters()
+                .find(|cluster| is_workload && !is_abridged && !named.contains(cluster))
+            {
+                self.report(
+                    Rule::ExplanationIncomplete,
+                    app,
+                    None,
+                    format!(
+                        "has an explanation without {omitted}: {}",
+                        status["summary"]
+                    ),
+                );
+            }
         }
     }
 }

@@ -37,12 +37,13 @@ impl<'a> Search<'a> {
 
     pub fn is_usable(&self, cluster: Cluster) -> bool {
         let intent = self.checker.intent.now();
+        let serves_kind = self.written.app.kind != Kind::Database
+            || !intent.behaves(cluster, Behaviour::DropsVersion);
         intent.allows(self.written, cluster)
             && !intent.cut_off.contains(&cluster)
             && !intent.draining.contains(&cluster)
             && !self.excluded.contains(&cluster)
-            && !(self.written.app.kind == Kind::Database
-                && intent.behaves(cluster, Behaviour::DropsVersion))
+            && serves_kind
     }
 
     /// Returns the zone of each node of a cluster, and the replicas that fit onto it beside the pods of other applications.

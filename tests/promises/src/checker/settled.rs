@@ -7,7 +7,7 @@ use super::{
 };
 use crate::history::{
     Action, Behaviour, Cluster, Team,
-    app::{Kind, Start, Strategy},
+    app::{Kind, Mode, Start, Strategy},
     intent::{Intent, Written},
     manifests::OVERRIDDEN_REGISTRY,
 };
@@ -215,6 +215,7 @@ impl Settled<'_> {
         self.check_departures();
         if self.is_within_quota() {
             self.check_placement();
+            self.check_policy();
             self.check_content();
         }
     }
@@ -343,7 +344,8 @@ impl Settled<'_> {
                 } else {
                     is_draining
                 };
-                if is_lost && copy.replicas > 0 && as_it_runs.best(total) == Some(total) {
+                let has_replicas = self.binding.share(cluster) > 0 || copy.kind == Kind::Database;
+                if is_lost && has_replicas && as_it_runs.best(total) == Some(total) {
                     let state = if is_dead { "dead" } else { "draining" };
                     self.found.push((
                         Rule::StaysInLostCluster,
@@ -354,6 +356,7 @@ impl Settled<'_> {
                     ));
                 }
             } else if !is_dead
+                && !self.is_needed_by_others(cluster)
                 && (are_targets_serving
                     || (is_draining
                         && copy.kind.serves()
@@ -369,6 +372,17 @@ impl Settled<'_> {
                 ));
             }
         }
+    }
+
+    /// Returns whether an object without pods has to stay in a cluster, because a workload of its namespace does.
+    fn is_needed_by_others(&self, cluster: Cluster) -> bool {
+        let namespace = self.written.app.team().to_string();
+        let mut copies = self.checker.held(cluster).copies.values();
+        self.written.app.kind == Kind::Database
+            && copies.any(|copy| {
+                copy.kind != Kind::Database
+                    && copy.object["metadata"]["namespace"] == namespace.as_str()
+            })
     }
 
     fn check_placement(&mut self) {
@@ -490,6 +504,7 @@ impl Settled<'_> {
             .find(|cluster| self.binding.share(*cluster) > 0);
         if let Some(cluster) =
             stays_in.filter(|_| policy.application_failover && self.can_fail_over())
+            && (policy.mode.is_divided() || policy.spread.is_some())
             && self.written.app.image.start == Start::Fast
             && elsewhere.best(wanted) == Some(wanted)
         {
@@ -500,6 +515,88 @@ impl Settled<'_> {
                     self.binding.complaints
                 ),
             ));
+        }
+    }
+
+    /// The clusters of the placement are those that the policy asks for, if that can be had.
+    fn check_policy(&mut self) {
+        let (policy, search, targets) = (
+            &self.written.active,
+            Search {
+                must_fit: true,
+                ..self.search()
+            },
+            &self.binding.clusters,
+        );
+        if self.wanted() == 0
+            || targets.is_empty()
+            || search.best(self.wanted()) != Some(self.wanted())
+        {
+            return;
+        }
+        let allowed: Vec<_> = self
+            .checker
+            .setup
+            .clusters()
+            .filter(|cluster| self.intent.allows(self.written, *cluster))
+            .collect();
+        let is_fixed =
+            policy.spread.is_none() && policy.terms.len() <= 1 && !policy.application_failover;
+        let is_unfair = |weights: &[u32], cluster: &&Cluster| {
+            let total: u32 = allowed.iter().map(|other| weights[other.0]).sum();
+            (self.binding.share(**cluster) * total).abs_diff(self.wanted() * weights[cluster.0])
+                >= 2 * total
+        };
+        let is_peer =
+            |other: &&Written| other.active.grouped && other.app.team == self.written.app.team;
+        let is_apart = |other: &&Written| {
+            self.checker.binding(other).is_some_and(|binding| {
+                binding
+                    .clusters
+                    .keys()
+                    .any(|cluster| !targets.contains_key(cluster))
+            })
+        };
+        let problems = [
+            (
+                "Forbidden",
+                targets.keys().any(|cluster| !allowed.contains(cluster)),
+            ),
+            (
+                "MaxGroups",
+                policy.spread.is_some_and(|(_, most)| targets.len() > most),
+            ),
+            (
+                "Apart",
+                policy.grouped
+                    && self
+                        .intent
+                        .apps
+                        .values()
+                        .filter(is_peer)
+                        .any(|other| is_apart(&other)),
+            ),
+            (
+                "Missing",
+                is_fixed
+                    && !policy.mode.is_divided()
+                    && allowed.iter().any(|cluster| {
+                        search.is_usable(*cluster) && !targets.contains_key(cluster)
+                    }),
+            ),
+            (
+                "Weights",
+                is_fixed
+                    && allowed.iter().all(|cluster| search.is_usable(*cluster))
+                    && matches!(&policy.mode, Mode::Weighted(weights) if allowed.iter().any(|cluster| is_unfair(weights, &cluster))),
+            ),
+        ];
+        if let Some((problem, _)) = problems.into_iter().find(|(_, holds)| *holds) {
+            let message = format!(
+                "is placed in {targets:?} against its policy ({problem}): {:?}",
+                self.binding.complaints
+            );
+            self.found.push((Rule::PolicyUnsatisfied, message));
         }
     }
 

@@ -19,6 +19,7 @@ pub enum Rule {
     DeadClusterGains,
     LiveClusterShrinksFirst,
     EvictedAfterPartition,
+    PolicyUnsatisfied,
     ReplicasUnplaced,
     FewerRunThanFit,
     ReplicasPending,
@@ -32,6 +33,7 @@ pub enum Rule {
     GoodRevisionRolledBack,
     ApprovalSkipped,
     CanarySkipped,
+    DependencyUnapproved,
     RestrictionBroken,
     QuotaExceeded,
     CapacityOverbooked,
@@ -48,6 +50,7 @@ pub enum Rule {
     DeliveryStarved,
     HeartbeatLost,
     SimulationWrong,
+    ExplanationIncomplete,
 }
 
 impl Rule {
@@ -63,7 +66,8 @@ impl Rule {
             DeadClusterGains | LiveClusterShrinksFirst | EvictedAfterPartition => {
                 (5, "A dead cluster costs only itself")
             }
-            ReplicasUnplaced
+            PolicyUnsatisfied
+            | ReplicasUnplaced
             | FewerRunThanFit
             | ReplicasPending
             | StaysInLostCluster
@@ -74,7 +78,7 @@ impl Rule {
             | DeletionUnfinished
             | RolloutUnfinished
             | GoodRevisionRolledBack => (6, "Progress"),
-            ApprovalSkipped | CanarySkipped => (7, "Gates hold"),
+            ApprovalSkipped | CanarySkipped | DependencyUnapproved => (7, "Gates hold"),
             RestrictionBroken | QuotaExceeded | CapacityOverbooked => (8, "Limits hold"),
             DifferenceUnreported
             | FrozenCopyUnreported
@@ -86,7 +90,7 @@ impl Rule {
             MemberFieldOverwritten => (10, "Only what was written"),
             NeverSettles | RestartChangesMember => (11, "Quiet"),
             DeliveryStarved | HeartbeatLost => (12, "Fair"),
-            SimulationWrong => (13, "The plan is the deed"),
+            SimulationWrong | ExplanationIncomplete => (13, "The plan is the deed"),
         }
     }
 }
@@ -114,8 +118,12 @@ impl fmt::Display for Violation {
                 ..
             },
         ) = (self.rule.promise(), self);
-        let circumstances =
-            Vec::from_iter(self.circumstances.iter().map(String::as_str)).join(", ");
+        let circumstances = self
+            .circumstances
+            .iter()
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+            .join(", ");
         write!(
             formatter,
             "Promise {number} ({name}), {rule:?} at {at} s: {subject} {message}. Circumstances: [{circumstances}]"

@@ -149,6 +149,7 @@ pub struct Binding {
     /// The conditions that are not as they are when all is well.
     pub complaints: Vec<String>,
     pub healthy: BTreeSet<Cluster>,
+    pub waits_for_quota: bool,
 }
 
 impl Binding {
@@ -177,6 +178,8 @@ impl Binding {
             complaints: complaints
                 .map(|one| format!("{}: {}", text(&one["type"]), text(&one["message"])))
                 .collect(),
+            waits_for_quota: items(&status["conditions"])
+                .any(|one| one["reason"] == "QuotaExceeded"),
             healthy: healthy
                 .filter_map(|item| cluster(&item["clusterName"]))
                 .collect(),

@@ -72,47 +72,56 @@ const FEATURES: [(Feature, u32); 41] = {
     [
         (Services, 35),
         (Overrides, 20),
-        (Lazy, 15),
+        (Lazy, 18),
         (Strategies, 35),
         (Priorities, 20),
-        (Terms, 40),
+        (Terms, 45),
         (Spread, 35),
-        (Groups, 10),
+        (Groups, 12),
         (SelectedDependencies, 15),
-        (ApplicationFailover, 20),
-        (Directly, 15),
+        (ApplicationFailover, 25),
+        (Directly, 20),
         (SlowImages, 30),
-        (BrokenImages, 30),
-        (LargePods, 20),
+        (BrokenImages, 35),
+        (LargePods, 25),
         (Storage, 8),
         (Scaling, 60),
         (Releases, 60),
         (SmallEdits, 40),
         (Resizing, 15),
-        (NodeSelectors, 10),
+        (NodeSelectors, 15),
         (PolicyEdits, 40),
         (Recreation, 15),
         (Deletion, 30),
         (Rebalancing, 10),
-        (Quotas, 20),
+        (Quotas, 25),
         (Restrictions, 15),
-        (Drains, 35),
-        (Outages, 50),
+        (Drains, 45),
+        (Outages, 55),
         (Partitions, 12),
         (Crashes, 40),
-        (Autoscalers, 18),
-        (BrokenPods, 20),
+        (Autoscalers, 25),
+        (BrokenPods, 25),
         (SlowTermination, 15),
-        (NodeLoss, 12),
+        (NodeLoss, 15),
         (Mutation, 8),
-        (Rejection, 10),
+        (Rejection, 12),
         (HangingWebhooks, 7),
-        (Finalizers, 7),
+        (Finalizers, 10),
         (PullSecrets, 5),
         (Versions, 10),
-        (MemberEdits, 20),
+        (MemberEdits, 25),
     ]
 };
+
+/// The features whose steps are drawn twice as often.
+const FREQUENT: [Feature; 5] = [
+    Feature::Scaling,
+    Feature::Releases,
+    Feature::PolicyEdits,
+    Feature::Autoscalers,
+    Feature::HangingWebhooks,
+];
 
 struct Generator {
     random: StdRng,
@@ -120,6 +129,8 @@ struct Generator {
     kinds: Vec<Kind>,
     modes: Vec<u32>,
     clusters: usize,
+    /// The cluster in which more steps happen than in others, so that they meet.
+    focus: Cluster,
     intent: Intent,
     steps: Vec<Step>,
 }
@@ -144,11 +155,16 @@ pub fn history(seed: u64, driver: Driver) -> History {
         kinds: vec![Kind::Deployment; 2],
         modes: Vec::new(),
         clusters: 0,
+        focus: Cluster::CANARY,
         intent: Intent::default(),
         steps: Vec::new(),
     };
-    let setup = generator.setup(driver);
+    let mut setup = generator.setup(driver);
     generator.steps();
+    if setup.rehearsal.is_none() && generator.uses(Feature::Scaling, 60) {
+        let first = generator.intent.apps.keys().next().cloned();
+        setup.rehearsal = first.and_then(|name| generator.action(Feature::Scaling, name));
+    }
     History {
         seed,
         setup,
@@ -175,7 +191,8 @@ impl Generator {
     }
 
     fn cluster(&mut self) -> Cluster {
-        Cluster(self.random.random_range(0..self.clusters))
+        let any = Cluster(self.random.random_range(0..self.clusters));
+        self.one_of(&[any, any, self.focus])
     }
 
     fn shuffled_clusters(&mut self) -> Vec<Cluster> {
@@ -186,9 +203,10 @@ impl Generator {
 
     fn setup(&mut self, driver: Driver) -> Setup {
         self.clusters = match driver {
-            Driver::Simulated => self.one_of(&[3, 3, 3, 3, 3, 4, 4, 5, 6, 7]),
+            Driver::Simulated => self.one_of(&[3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 6, 7]),
             Driver::Real => 3,
         };
+        self.focus = self.shuffled_clusters()[0];
         for kind in [Kind::StatefulSet, Kind::Job, Kind::Database] {
             if self.chance(25) || (kind == Kind::Database && self.has(Feature::Versions)) {
                 self.kinds.push(kind);
@@ -203,9 +221,9 @@ impl Generator {
         });
         Setup {
             clusters: clusters.collect(),
-            failover: self.chance(88) || driver == Driver::Real,
+            failover: self.chance(92) || driver == Driver::Real,
             restart: self.chance(40),
-            rehearsal: self.chance(25).then(|| self.cluster()),
+            rehearsal: self.chance(40).then(|| Action::CutOff(self.cluster())),
         }
     }
 
@@ -226,11 +244,21 @@ impl Generator {
                 self.push(0, Action::Begin(cluster, behaviour));
             }
         }
-        for _ in 0..self.random.random_range(2..=4) {
+        if self.uses(Feature::Quotas, 60) {
+            let quota = self.quota();
+            self.push(0, Action::Quota(Team(0), Some(quota)));
+        }
+        for _ in 0..self.random.random_range(3..=5) {
             let create = self.create();
             self.push(0, create);
         }
-        let (length, mut wait) = (self.steps.len() + self.random.random_range(8..=18), 50);
+        let is_frequent = |feature: &Feature| FREQUENT.contains(feature);
+        let features = [
+            features.clone(),
+            features.into_iter().filter(is_frequent).collect(),
+        ]
+        .concat();
+        let (length, mut wait) = (self.steps.len() + self.random.random_range(12..=24), 50);
         for _ in 0..200 {
             let names: Vec<_> = self.intent.apps.keys().cloned().collect();
             if self.steps.len() >= length || names.is_empty() || features.is_empty() {
@@ -252,7 +280,11 @@ impl Generator {
                 self.push(wait, action);
             }
             if self.steps.len() > before {
-                wait = self.one_of(&[0, 1, 3, 10, 10, 25, 25, 60, 100]);
+                // The control plane needs most of a minute to notice an outage.
+                wait = match self.steps.last().map(|step| &step.action) {
+                    Some(Action::CutOff(_)) => self.one_of(&[10, 55, 55, 75, 100]),
+                    _ => self.one_of(&[0, 1, 3, 3, 10, 10, 25, 25, 70]),
+                };
             }
         }
     }
@@ -342,7 +374,7 @@ impl Generator {
                 cluster,
                 self.one_of(&[None, Some(1), Some(1), Some(6)]),
             ),
-            Feature::MemberEdits if self.chance(30) => Action::DeleteInMember(name, cluster),
+            Feature::MemberEdits if self.chance(40) => Action::DeleteInMember(name, cluster),
             Feature::MemberEdits => {
                 Action::SetInMember(name, cluster, self.one_of(&MemberField::ALL))
             }

@@ -95,8 +95,8 @@ pub struct Setup {
     pub clusters: Vec<Nodes>,
     /// Whether all programs restart once the history has settled.
     pub restart: bool,
-    /// The cluster whose loss is first simulated and then caused, at the very end.
-    pub rehearsal: Option<Cluster>,
+    /// The last step, which is simulated before it is taken: the loss of a cluster, or an edit.
+    pub rehearsal: Option<Action>,
 }
 
 impl Setup {

@@ -46,7 +46,7 @@ pub fn create(view: &mut View<'_>, workload: &Stored, name: Option<String>) -> b
 
 pub fn delete(view: &mut View<'_>, pod: &Stored) {
     view.update(pod, |pod| {
-        pod["metadata"]["deletionTimestamp"] = wall_clock().into()
+        pod["metadata"]["deletionTimestamp"] = wall_clock().into();
     });
 }
 
@@ -85,7 +85,7 @@ impl Kubelet {
                 if let Some((free, node)) = fitting.max_by_key(|(free, _)| *free) {
                     *free -= pod.millicpus;
                     view.update(stored, |pod| {
-                        pod["spec"]["nodeName"] = node.key.name().into()
+                        pod["spec"]["nodeName"] = node.key.name().into();
                     });
                 } else {
                     let unschedulable = condition(
