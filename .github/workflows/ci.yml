@@ -20,7 +20,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The upgrade and semver checks need the commit of 0.1.0.
+          # The upgrade and semver checks need the commits of the releases.
           fetch-depth: 0
       # The tests take Kubernetes and Helm from conda-forge.
       - uses: mamba-org/setup-micromamba@v2

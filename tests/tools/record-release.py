@@ -3,7 +3,7 @@
 
 Usage: record-release.py BINARIES OUTPUT
 
-BINARIES is a folder with evenkeel-control-plane, evenkeel-agent and simulate of that release.
+BINARIES is a folder with evenkeel-control-plane, evenkeel-agent and simulate of that release, which is 0.2.0 or later.
 The script also needs etcd, etcdctl and libfaketime. All servers listen on the loopback interface.
 """
 
@@ -43,6 +43,8 @@ DEPLOYMENTS = "/apis/apps/v1/namespaces/shop/deployments"
 HOSTED = "/apis/hosted.evenkeel.io/v1alpha1/hostedclusters"
 RBAC = "/apis/rbac.authorization.k8s.io/v1/namespaces/shop"
 CORE = "/api/v1/namespaces/shop"
+ROLLOUTS = "/apis/rollout.evenkeel.io/v1alpha1"
+KEY_FILE = "--encryption-key-file=encryption.key"
 
 BINARIES, OUTPUT = (pathlib.Path(argument).resolve() for argument in sys.argv[1:3])
 processes = []
@@ -135,7 +137,7 @@ class Client:
 
 
 def start_control_plane(data, *flags):
-    arguments = ["--data-dir", data, "--bind", free_address(), "--failover", "--failover-interval=10ms"]
+    arguments = ["--data-dir", data, "--bind", free_address(), "--failover", "--failover-interval=10ms", KEY_FILE]
     process = start(BINARIES / "evenkeel-control-plane", *arguments, "--cluster-monitor-period=1s", *flags)
     wait("the control plane is ready", lambda: Client.from_kubeconfig(f"{data}/admin.kubeconfig").get("/readyz"))
     return process, Client.from_kubeconfig(f"{data}/admin.kubeconfig")
@@ -241,6 +243,30 @@ def start_evictions(api, alpha):
     wait("the timer runs", lambda: "Unhealthy" in api.get(f"{BINDINGS}/unhealthy-deployment")["metadata"]["annotations"][timers])
 
 
+def start_rollout(api):
+    """Leaves a revision that has passed its stage in alpha, and waits for an approval before it reaches beta."""
+    api.send("PATCH", f"{CLUSTERS}/alpha", {"metadata": {"labels": {"ring": "canary"}}})
+    stages = [
+        {"name": "canary", "labelSelector": {"matchLabels": {"ring": "canary"}}},
+        {"name": "production", "labelSelector": {}, "requireApproval": True},
+    ]
+    api.create(f"{ROLLOUTS}/rolloutstrategies", "RolloutStrategy", "approved", spec={"stages": stages})
+    deploy(api, "staged", 2, placement=weighted(alpha=1, beta=1), rolloutStrategyName="approved", propagateDeps=True)
+    rollout = f"{ROLLOUTS}/namespaces/shop/stagedrollouts/staged-deployment"
+    wait("the first revision is stable", lambda: api.get(rollout)["status"]["phase"] == "Succeeded")
+    # The Secret makes a Work and a RolloutSnapshot that are stored encrypted.
+    container = {"name": "staged", "image": "example.com/app:2", "envFrom": [{"secretRef": {"name": "database"}}]}
+    api.send("PATCH", f"{DEPLOYMENTS}/staged", {"spec": {"template": {"spec": {"containers": [container]}}}})
+    wait("the rollout waits", lambda: "Waiting for the approval" in api.get(rollout)["status"]["message"])
+
+
+def start_drain(api):
+    """Leaves a drain of gamma that waits for alpha."""
+    drain = start(BINARIES / "evenkeel-control-plane", "drain", "gamma", "--data-dir=data")
+    wait("the drain has started", lambda: api.get(f"{BINDINGS}/drained-deployment")["spec"]["gracefulEvictionTasks"])
+    stop(drain)
+
+
 def start_hosted_operation(api, cloud):
     """Leaves an AKS cluster with a disputed node pool and a running update."""
     keys = {"AZURE_SUBSCRIPTION_ID": "s", "AZURE_CLIENT_ID": "test-cloud", "AZURE_CLIENT_SECRET": "test-cloud-secret"}
@@ -308,7 +334,7 @@ def dump_etcd():
     wait("etcd serves", lambda: Client(f"http://{client}").get("/health"))
     shutil.copytree("data", "migrated")
     store = f"--store=etcd://{client}/fleet"
-    run("evenkeel-control-plane", "migrate", "to-etcd", "--data-dir=migrated", store)
+    run("evenkeel-control-plane", "migrate", "to-etcd", "--data-dir=migrated", store, KEY_FILE)
     stop(start_control_plane("replica", store)[0])
     dump = json.loads(subprocess.check_output(["etcdctl", f"--endpoints={client}", "get", "--prefix", "", "-w", "json"]))
     pairs = sorted(dump["kvs"], key=lambda pair: pair["mod_revision"])
@@ -322,16 +348,20 @@ def record():
     variables.update(line.split("=", 1) for line in run("simulate", "cloud", "--console", cloud.url, "variables").split())
     control_plane, api = start_control_plane("data")
     create_plain_objects(api)
-    members = {name: Member(api, name) for name in ("alpha", "beta", "leaving", "removed")}
+    members = {name: Member(api, name) for name in ("alpha", "beta", "gamma", "leaving", "removed")}
 
     api.send("DELETE", f"{CLUSTERS}/removed")
-    wait("the cluster is removed", lambda: len(api.get(CLUSTERS)["items"]) == 3)
+    wait("the cluster is removed", lambda: len(api.get(CLUSTERS)["items"]) == 4)
     stop(members.pop("removed").agent)
     start_hosted_operation(api, cloud)
     deploy(api, "retired", 1, placement=only("leaving"))
     failover = {"application": {"decisionConditions": {"tolerationSeconds": 3600}}}
     deploy(api, "unhealthy", 1, placement=only("alpha"), failover=failover, propagateDeps=True)
+    start_rollout(api)
+    affinities = [{"affinityName": name, "clusterNames": [name]} for name in ("gamma", "alpha")]
+    deploy(api, "drained", 1, placement={"clusterAffinities": affinities})
     start_evictions(api, members["alpha"])
+    start_drain(api)
 
     # Without its agent, the cluster that is deleted keeps waiting for the finalizers of its Works.
     time.sleep(2)
@@ -339,6 +369,8 @@ def record():
         stop(member.agent)
     api.send("DELETE", f"{CLUSTERS}/leaving")
     wait("the removal has started", lambda: api.get(WORKS.format("leaving"))["items"][0]["metadata"]["deletionTimestamp"])
+    # No agent runs, so all keep their certificates of the old CA.
+    run("evenkeel-control-plane", "ca", "rotate", "--data-dir=data")
     request = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}}
     token = api.send("POST", f"{CORE}/serviceaccounts/reader/token", request)["status"]["token"]
     time.sleep(2)
@@ -360,7 +392,7 @@ def record():
         return entry.replace(uid=0, gid=0, uname="", gname="", mtime=int(EPOCH), deep=False)
 
     with tarfile.open(OUTPUT / "state.tar.gz", "w:gz") as archive:
-        for name in ("data", "backup", "etcd.json", "identities", "expected.json"):
+        for name in ("data", "backup", "etcd.json", "identities", "encryption.key", "expected.json"):
             archive.add(name, filter=anonymize)
 
 

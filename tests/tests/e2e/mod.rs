@@ -23,6 +23,7 @@ mod fields;
 mod fleet;
 mod hosted;
 mod hosted_examples;
+mod imports;
 mod in_cluster;
 mod introspection;
 mod isolation;

@@ -1,4 +1,4 @@
-//! The state that release 0.1.0 left behind, and the member clusters and agents that belong to it.
+//! The state that a release left behind, and the member clusters and agents that belong to it.
 
 use std::{
     collections::BTreeMap,
@@ -22,8 +22,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
+    Release,
     cloud::{CloudWrite, send_plain},
-    fixture_path,
 };
 use crate::e2e::ARRIVES;
 
@@ -39,6 +39,8 @@ pub type Objects = BTreeMap<String, Value>;
 pub struct Fixture {
     #[serde(skip)]
     folder: PathBuf,
+    #[serde(skip)]
+    pub release: Release,
     /// When the released control plane stopped, in seconds since the Unix epoch.
     stopped_at: i64,
     /// The objects as the released control plane served them.
@@ -52,18 +54,18 @@ pub struct Fixture {
 impl Fixture {
     /// Runs the calling test again in a child process whose wall clock continues where the recording stopped, so that
     /// no certificate, token or timer has expired. Returns the fixture in the child, and `None` once the child passed.
-    pub fn at_recorded_time(module: &str, test: &str) -> Option<Self> {
+    pub fn at_recorded_time(release: Release, module: &str, test: &str) -> Option<Self> {
         if let Some(folder) = std::env::var_os(UNPACKED) {
-            return Some(Self::read(Path::new(&folder)));
+            return Some(Self::read(release, Path::new(&folder)));
         }
         let folder = Folder::new();
         let mut tar = Command::new("tar");
-        tar.arg("-xzf").arg(fixture_path("state.tar.gz"));
+        tar.arg("-xzf").arg(release.fixture_path("state.tar.gz"));
         let status = tar.current_dir(folder.path()).status().unwrap();
         assert!(status.success(), "failed to unpack the fixture");
 
         let clock = FakeTime::new(folder.path().join("clock"));
-        let offset = Self::read(folder.path()).stopped_at + 1 - now().as_second();
+        let offset = Self::read(release, folder.path()).stopped_at + 1 - now().as_second();
         clock.set(&format!("{offset:+}"));
         let (_crate, module) = module.split_once("::").unwrap();
         let output = Command::new(std::env::current_exe().unwrap())
@@ -80,10 +82,11 @@ impl Fixture {
         None
     }
 
-    fn read(folder: &Path) -> Self {
+    fn read(release: Release, folder: &Path) -> Self {
         let json = fs::read(folder.join("expected.json")).unwrap();
         Self {
             folder: folder.into(),
+            release,
             ..serde_json::from_slice(&json).unwrap()
         }
     }

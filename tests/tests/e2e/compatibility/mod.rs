@@ -1,10 +1,11 @@
-//! What a user of release 0.1.0 relies on after an upgrade: its stored state and its public names.
+//! What a user of a release relies on after an upgrade: its stored state and its public names.
 //!
-//! The released programs wrote the fixtures in `tests/data/release-0.1.0`. A failure here is a breaking change, so the
+//! The released programs wrote the fixtures in `tests/data/release-*`. A failure here is a breaking change, so the
 //! fix belongs in the product and not in a fixture.
 
 mod cloud;
 mod fixture;
+mod in_progress;
 mod public_names;
 mod stored_json;
 mod upgrade;
@@ -13,6 +14,23 @@ use std::path::PathBuf;
 
 use crate::e2e::introspection::repository;
 
-fn fixture_path(name: &str) -> PathBuf {
-    repository().join("tests/data/release-0.1.0").join(name)
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Release {
+    /// Commit f42eb7a, with a store of format 1.
+    #[default]
+    V0_1,
+    /// Commit 11c21bb, with an encrypted store of format 2.
+    V0_2,
+}
+
+impl Release {
+    const ALL: [Self; 2] = [Self::V0_1, Self::V0_2];
+
+    fn fixture_path(self, name: &str) -> PathBuf {
+        let folder = match self {
+            Self::V0_1 => "tests/data/release-0.1.0",
+            Self::V0_2 => "tests/data/release-0.2.0",
+        };
+        repository().join(folder).join(name)
+    }
 }

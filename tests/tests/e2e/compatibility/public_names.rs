@@ -1,4 +1,4 @@
-//! Every flag, variable, config key, route, kind, field, metric and reason of release 0.1.0 is still there.
+//! Every flag, variable, config key, route, kind, field, metric and reason of a release is still there.
 //!
 //! A fixture has lines of the form `name: property property`. Each recorded name must still have all its recorded
 //! properties. New names and new properties are compatible.
@@ -14,7 +14,7 @@ use evenkeel_tests::harness::{Agent, ControlPlane, Folder, Target, Timings};
 use http::Method;
 use serde_json::Value;
 
-use super::fixture_path;
+use super::Release;
 use crate::e2e::{
     JOINS,
     introspection::{api, flags, metrics, product_source},
@@ -25,9 +25,13 @@ const RECORD: &str = "EVENKEEL_RECORD_NAMES";
 
 type Names = BTreeMap<String, BTreeSet<String>>;
 
-/// Returns the lines of a fixture, without comments.
+/// Returns the lines of a fixture in all releases that have it, without comments.
 fn recorded_lines(file: &str) -> Vec<String> {
-    let text = fs::read_to_string(fixture_path(file)).unwrap();
+    let paths = Release::ALL.map(|release| release.fixture_path(file));
+    let existing = paths.iter().filter(|path| path.exists());
+    let text: String = existing
+        .map(|path| fs::read_to_string(path).unwrap())
+        .collect();
     let lines = text
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'));

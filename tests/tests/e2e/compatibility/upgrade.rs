@@ -1,4 +1,4 @@
-//! This build opens a data directory, a backup and an etcd prefix of release 0.1.0, and finishes what was in progress.
+//! This build opens a data directory, a backup and an etcd prefix of each release, and finishes what was in progress.
 
 use std::{fs, time::Duration};
 
@@ -13,8 +13,9 @@ use kube::Api;
 use serde_json::{Value, json};
 
 use super::{
-    cloud,
+    Release, cloud,
     fixture::{Fixture, copy_folder},
+    in_progress,
 };
 use crate::e2e::ARRIVES;
 
@@ -30,43 +31,51 @@ const TIMINGS: Timings = Timings {
     ..Timings::SHORT
 };
 
-#[tokio::test(flavor = "multi_thread")]
-async fn from_a_data_directory() {
-    let Some(fixture) = Fixture::at_recorded_time(module_path!(), "from_a_data_directory") else {
-        return;
-    };
-    let (mut control_plane, cloud) = prepare(&fixture).await;
-    copy_folder(&fixture.path("data"), &control_plane.data_dir());
-    control_plane.restart().await;
-    verify(&fixture, &mut control_plane, &cloud).await;
+macro_rules! upgrades {
+    ($($test:ident: $release:ident, $open:ident;)*) => {$(
+        #[tokio::test(flavor = "multi_thread")]
+        async fn $test() {
+            if let Some(fixture) = Fixture::at_recorded_time(Release::$release, module_path!(), stringify!($test)) {
+                $open(&fixture).await;
+            }
+        }
+    )*};
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn from_a_backup() {
-    let Some(fixture) = Fixture::at_recorded_time(module_path!(), "from_a_backup") else {
-        return;
-    };
-    let (mut control_plane, cloud) = prepare(&fixture).await;
+upgrades! {
+    from_a_data_directory_of_0_1: V0_1, open_data_directory;
+    from_a_backup_of_0_1: V0_1, open_backup;
+    from_an_etcd_prefix_of_0_1: V0_1, open_etcd_prefix;
+    from_a_data_directory_of_0_2: V0_2, open_data_directory;
+    from_a_backup_of_0_2: V0_2, open_backup;
+    from_an_etcd_prefix_of_0_2: V0_2, open_etcd_prefix;
+}
+
+async fn open_data_directory(fixture: &Fixture) {
+    let (mut control_plane, cloud) = prepare(fixture).await;
+    copy_folder(&fixture.path("data"), &control_plane.data_dir());
+    control_plane.restart().await;
+    verify(fixture, &mut control_plane, &cloud).await;
+}
+
+async fn open_backup(fixture: &Fixture) {
+    let (mut control_plane, cloud) = prepare(fixture).await;
     let backup = fixture.path("backup");
     control_plane.command(&["restore", "--from", backup.to_str().unwrap()]);
     // A backup holds only the store, so the operator restores the CA separately.
     let pki = control_plane.data_dir().join("pki");
     copy_folder(&fixture.path("data/pki"), &pki);
     control_plane.restart().await;
-    verify(&fixture, &mut control_plane, &cloud).await;
+    verify(fixture, &mut control_plane, &cloud).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn from_an_etcd_prefix() {
-    let Some(fixture) = Fixture::at_recorded_time(module_path!(), "from_an_etcd_prefix") else {
-        return;
-    };
+async fn open_etcd_prefix(fixture: &Fixture) {
     let etcd = fixture.start_etcd().await;
     // The data directory stays empty, so the CA has to come from etcd.
-    let (mut control_plane, cloud) = prepare(&fixture).await;
+    let (mut control_plane, cloud) = prepare(fixture).await;
     let store = format!("{}/fleet", etcd.flag());
     control_plane.restart_with(&store).await;
-    verify(&fixture, &mut control_plane, &cloud).await;
+    verify(fixture, &mut control_plane, &cloud).await;
 }
 
 /// Returns a stopped control plane with an empty data directory, and the cloud that it is configured to use.
@@ -74,7 +83,12 @@ async fn prepare(fixture: &Fixture) -> (ControlPlane, Cloud) {
     let operation = &fixture.objects[HOSTED_CLUSTER]["status"]["operation"];
     let id = operation["id"].as_str().unwrap();
     let (cloud, address) = cloud::replay(&fixture.cloud_writes, id).await;
-    let flags = ["--failover", "--hosted-refresh-interval=1s"];
+    let key_file = format!(
+        "--encryption-key-file={}",
+        fixture.path("encryption.key").display()
+    );
+    let mut flags = vec!["--failover", "--hosted-refresh-interval=1s"];
+    flags.extend((fixture.release == Release::V0_2).then_some(key_file.as_str()));
     let mut control_plane = ControlPlane::start_with_env(variables(address), TIMINGS, &flags).await;
     control_plane.kill();
     fs::remove_dir_all(control_plane.data_dir()).unwrap();
@@ -180,7 +194,12 @@ async fn assert_credentials_keep_their_access(fixture: &Fixture, control_plane: 
     }
 }
 
-async fn wait_for(control_plane: &ControlPlane, path: &str, what: &str, test: fn(&Value) -> bool) {
+pub(super) async fn wait_for(
+    control_plane: &ControlPlane,
+    path: &str,
+    what: &str,
+    test: fn(&Value) -> bool,
+) {
     eventually(what, ARRIVES, async || {
         let object = control_plane.object(path).await?;
         test(&object).then_some(()).ok_or(object.to_string())
@@ -257,13 +276,25 @@ async fn assert_eviction_and_removal_complete(fixture: &Fixture, control_plane: 
     let _agents =
         [&alpha, &beta, &leaving].map(|member| fixture.start_agent(control_plane, member));
 
-    let on_alpha = [("divided", 3), ("evicted", 2), ("unhealthy", 2)];
+    let mut on_alpha = vec![("divided", 3), ("evicted", 2), ("unhealthy", 2)];
+    let mut on_beta = vec![("divided", 1)];
+    let mut gamma = None;
+    if fixture.release == Release::V0_2 {
+        in_progress::assert_ca_rotation_waits(control_plane);
+        on_alpha.extend([("drained", 1), ("staged", 1)]);
+        on_alpha.sort_unstable();
+        on_beta.push(("staged", 1));
+        let member = fixture.start_member("gamma").await;
+        gamma = Some((fixture.start_agent(control_plane, &member), member));
+    }
     wait_for_deployments(fixture, &alpha, &on_alpha).await;
     wait_for_deployments(fixture, &leaving, &[]).await;
     wait_for(control_plane, CLUSTERS, "the removal ends", |list| {
         let clusters = list["items"].as_array().into_iter().flatten();
         let names = clusters.map(|cluster| &cluster["metadata"]["name"]);
-        names.eq(&[json!("alpha"), json!("beta")])
+        names
+            .filter(|name| *name != "gamma")
+            .eq(&[json!("alpha"), json!("beta")])
     })
     .await;
 
@@ -271,12 +302,18 @@ async fn assert_eviction_and_removal_complete(fixture: &Fixture, control_plane: 
     let grace = "--cluster-monitor-grace-period";
     control_plane.restart_without(&format!("{grace}=2m")).await;
     control_plane.restart_with(&format!("{grace}=4s")).await;
-    wait_for_deployments(fixture, &beta, &[("divided", 1)]).await;
+    wait_for_deployments(fixture, &beta, &on_beta).await;
     let binding = format!("{BINDINGS}/evicted-deployment");
     wait_for(control_plane, &binding, "the eviction ends", |binding| {
         binding["spec"]["gracefulEvictionTasks"][0].is_null()
     })
     .await;
+    if let Some((_agent, gamma)) = &gamma {
+        // The drain ends.
+        wait_for_deployments(fixture, gamma, &[]).await;
+        in_progress::assert_rollout_completes(control_plane, &beta).await;
+        in_progress::assert_ca_rotation_completes(control_plane).await;
+    }
 }
 
 /// Waits until a member runs exactly these Deployments with these replicas. None of them may have been recreated.
