@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Runs the checks and installs what they need. Ends with the time of each stage and the count of tests.
 #
-#   ./tests/run.sh            format, lints, licences, unit, property and end-to-end tests, and the demo; CI runs this
-#   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, semver, the demo on real members, installs and the upgrade
-#   ./tests/run.sh STAGE…     some stages: format licences build clients scripts test models demo lint; moto fuzz schedules semver real-demo install upgrade
+#   ./tests/run.sh            format, lints, licences, unit, property and end-to-end tests, the promises and the demo; CI runs this
+#   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, the promises on more seeds and on real members, semver, the demo on real members, installs and upgrades
+#   ./tests/run.sh STAGE…     some stages: format licences build clients scripts test models promises demo lint;
+#                             moto fuzz schedules known-violations real-promises semver real-demo install upgrade
 #   ./tests/run.sh benchmarks the scale benchmarks beside 0.1.0, in release builds
 #
 # A test that cannot run on this machine is listed as skipped. With CI=true a missing program fails the run.
@@ -101,7 +102,7 @@ licences() {
 }
 
 # Programs and tests are built together. Separately they enable different features, and the dependencies are built twice.
-build() { cargo build --locked --bins --tests; }
+build() { cargo build --locked --bins --tests --examples; }
 
 # Installs pinned Kubernetes clients below the target directory, where the end-to-end tests find them.
 clients() {
@@ -207,7 +208,8 @@ counted() {
 }
 
 # The stage "schedules" runs these tests, and the stage "test" does not.
-long=(hosted::crash::every_step_of_every_operation hosted::load::two_thousand)
+long=(hosted::crash::every_step_of_every_operation hosted::load::two_thousand failover::schedules::invariants_hold
+    rollout::schedules:: failover::spread::the_spread_is_restored_after_random_faults)
 
 run_tests() {
     local name skip=()
@@ -256,37 +258,76 @@ schedules() {
     counted cargo test --locked --test integration -- "${long[@]}"
 }
 
-# The library crates keep the public API of 0.1.0.
+promises() {
+    # While the linter runs, everything is built, and cargo would wait for its lock.
+    [ -n "$linter" ] || build
+    "$target/debug/examples/promises" check
+}
+
+known_violations() {
+    cargo run --locked --quiet --profile simulation --package evenkeel-promises --example promises -- known
+}
+
+real_promises() {
+    command -v kube-apiserver >/dev/null || { skip_stage kube-apiserver; return; }
+    build
+    "$target/debug/examples/promises" real "${EVENKEEL_PROMISES_FOR:-1h}"
+}
+
+# The commits that count as released.
+declare -A releases=([0.1.0]=f42eb7a [0.2.0]=11c21bb)
+
+# check_out VERSION FOLDER: unpacks a release from the history, or lists the stage as skipped if the clone lacks it.
+check_out() {
+    local commit=${releases[$1]}
+    git cat-file -e "$commit" 2>/dev/null || { skipped+=("the stage $current: the clone lacks the commit $commit"); return 1; }
+    mkdir -p "$2"
+    git archive "$commit" | tar -x -C "$2"
+}
+
+# The library crates keep the public API of each release that had them.
 semver() {
-    local crate release=f42eb7a crates=(shared member store api placement hosted cloud) folder
+    local crate version folder all=(shared member store api placement hosted cloud interpreter program runtime kinds propagation)
     folder=$(realpath -m "$target/semver")
     tool semver-checks || { skip_stage cargo-semver-checks; return; }
-    git cat-file -e "$release" 2>/dev/null || { skipped+=("the stage semver: the clone lacks the commit $release"); return; }
-    if ! [ -d "$folder/release" ]; then
-        mkdir -p "$folder/source"
-        git archive "$release" | tar -x -C "$folder/source"
-        (cd "$folder/source" && rustdoc_json "$folder/target" "${crates[@]}")
-        cp -r "$folder/target/doc" "$folder/release"
-    fi
     # In the usual target directory, RUSTC_BOOTSTRAP would make the next build start over.
-    rustdoc_json "$folder/current" "${crates[@]}"
-    for crate in "${crates[@]}"; do
-        cargo semver-checks --release-type minor --baseline-rustdoc "$folder/release/evenkeel_$crate.json" \
-            --current-rustdoc "$folder/current/doc/evenkeel_$crate.json" >"$work/semver.log" && continue
-        # The checker cannot follow an alias into another crate. control-plane/api/tests/compat.rs uses those aliases instead.
-        local findings moved='control-plane/api/src/(object/parse|object/bounds|show/jsonpath)\.rs'
-        findings=$(sed -n '/^Failed in:/,/^$/s/^  //p' "$work/semver.log")
-        if [ -z "$findings" ] || grep -qvE "$moved" <<<"$findings"; then
-            cat "$work/semver.log"
-            return 1
+    rustdoc_json "$folder/target" "${all[@]}"
+    rm -rf "$folder/current"
+    cp -r "$folder/target/doc" "$folder/current"
+    for version in "${!releases[@]}"; do
+        local crates=("${all[@]}")
+        [ "$version" != 0.1.0 ] || crates=("${all[@]:0:7}")
+        if ! [ -d "$folder/$version" ]; then
+            check_out "$version" "$work/$version" || continue
+            # Cargo would take the files of a release for older than what it has built.
+            find "$work/$version" -name '*.rs' -exec touch {} +
+            (cd "$work/$version" && rustdoc_json "$folder/target" "${crates[@]}")
+            cp -r "$folder/target/doc" "$folder/$version"
         fi
-        echo "Every finding in evenkeel-$crate is an alias into evenkeel-shared."
+        for crate in "${crates[@]}"; do
+            check_api "$folder/$version/evenkeel_$crate.json" "$folder/current/evenkeel_$crate.json"
+        done
     done
+}
+
+# check_api BASELINE CURRENT: compares two descriptions of a crate.
+check_api() {
+    cargo semver-checks --release-type minor --baseline-rustdoc "$1" --current-rustdoc "$2" >"$work/semver.log" && return
+    # The checker cannot follow an alias into another crate. control-plane/api/tests/compat.rs uses those aliases instead.
+    local findings moved='control-plane/api/src/(object/parse|object/bounds|show/jsonpath)\.rs'
+    findings=$(sed -n '/^Failed in:/,/^$/s/^  //p' "$work/semver.log")
+    if [ -z "$findings" ] || grep -qvE "$moved" <<<"$findings"; then
+        cat "$work/semver.log"
+        return 1
+    fi
+    echo "Every finding in $1 is an alias into evenkeel-shared."
 }
 
 # rustdoc_json TARGET CRATE…: describes the crates' APIs in TARGET/doc.
 rustdoc_json() {
     local crates=("${@:2}")
+    # All versions share the built dependencies, so the descriptions of another version may be there.
+    rm -rf "$1/doc"
     RUSTC_BOOTSTRAP=1 CARGO_TARGET_DIR=$1 \
         RUSTDOCFLAGS="-Zunstable-options --output-format json --document-private-items --document-hidden-items --cap-lints allow" \
         cargo doc --quiet --locked --no-deps --lib "${crates[@]/#/--package=evenkeel-}"
@@ -353,19 +394,16 @@ real_demo() {
     demo --real-members
 }
 
-# build_previous PROFILE SUBFOLDER: builds the programs of 0.1.0 from the history, and sets "previous" to their folder. Leaves it
-# empty if the clone lacks that commit.
+# build_previous VERSION PROFILE SUBFOLDER: builds the programs of a release from the history, and sets "previous" to their folder.
+# Leaves it empty if the clone lacks that commit.
 build_previous() {
-    local release=f42eb7a folder
-    folder=$(realpath -m "$target/release-0.1.0")
-    previous=
-    git cat-file -e "$release" 2>/dev/null || { skipped+=("the stage $current: the clone lacks the commit $release"); return; }
-    previous=$folder/$2
+    local folder
+    folder=$(realpath -m "$target/release-$1")
+    previous=$folder/$3
     if ! [ -x "$previous/evenkeel-agent" ] || ! [ -x "$previous/evenkeel-control-plane" ]; then
-        mkdir -p "$work/release"
-        git archive "$release" | tar -x -C "$work/release"
-        (cd "$work/release" && CARGO_TARGET_DIR=$folder CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
-            cargo build --locked --profile "$1" --bin evenkeel-control-plane --bin evenkeel-agent)
+        check_out "$1" "$work/$1" || { previous=; return 0; }
+        (cd "$work/$1" && CARGO_TARGET_DIR=$folder CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
+            cargo build --locked --profile "$2" --bin evenkeel-control-plane --bin evenkeel-agent)
     fi
 }
 
@@ -373,7 +411,7 @@ build_previous() {
 benchmarks() {
     local scenarios
     read -ra scenarios <<<"${EVENKEEL_SCENARIOS:-}"
-    build_previous release release
+    build_previous 0.1.0 release release
     [ -n "$previous" ] || return 0
     cargo build --locked --release --workspace --bin evenkeel-control-plane --bin evenkeel-agent \
         --bin place-load --bin fleet-load --bin scale-report
@@ -381,13 +419,16 @@ benchmarks() {
     "$target/release/scale-report" --baseline "$previous" "${scenarios[@]}"
 }
 
-# Upgrades a running fleet from 0.1.0.
+# Upgrades a running fleet from each release.
 upgrade() {
-    build_previous dev debug
-    [ -n "$previous" ] || return 0
+    local version
     build
-    EVENKEEL_PREVIOUS_BIN_DIR=$previous counted cargo test --locked --test integration -- --include-ignored --test-threads=1 \
-        e2e::operations::upgrade:: e2e::rolling::
+    for version in "${!releases[@]}"; do
+        build_previous "$version" dev debug
+        [ -n "$previous" ] || continue
+        EVENKEEL_PREVIOUS_BIN_DIR=$previous counted cargo test --locked --test integration -- --include-ignored --test-threads=1 \
+            e2e::operations::upgrade:: e2e::rolling::
+    done
 }
 
 stage() {
@@ -400,8 +441,8 @@ stage() {
     times+=($((SECONDS - start)))
 }
 
-default=(format licences build clients scripts test models demo lint)
-all=("${default[@]}" real-demo install upgrade moto schedules semver fuzz)
+default=(format licences build clients scripts test models promises demo lint)
+all=("${default[@]}" real-demo install upgrade moto schedules known-violations real-promises semver fuzz)
 case $* in
     "") chosen=("${default[@]}") ;;
     --full) chosen=("${all[@]}") ;;

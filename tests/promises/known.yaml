@@ -2,6 +2,9 @@
 #
 # An entry covers the violations of its `rule` that have all circumstances in `with`, and the words of `says` in their message. Keep
 # it as narrow as its cause. `promises shrink SEED RULE` prints its history. Delete an entry together with its cause.
+#
+# One fault has no entry, because its history does not end. With seed 517, the controller reconciles without a pause and without
+# writing, so paused time stands still. The history has a quota, a rollout and a drain. The cause is not traced.
 
 # 1. Data stays
 - rule: ClaimDeleted
@@ -22,6 +25,10 @@
   with: [ApplicationFailover]
   seed: 40
   cause: The timer of application failover runs on rollout health, so a slow or stalled update counts as an outage.
+- rule: ServingReplicasRemoved
+  with: [Autoscaler, Removal]
+  seed: 248
+  cause: A replacement counts as enough once it is healthy, although a member's autoscaler ran more in the old cluster.
 
 # 3. One writer
 - rule: TwoWriters
@@ -84,6 +91,47 @@
   says: where it serves 0
   seed: 52
   cause: Without one healthy target an eviction never ends, even if its source serves nothing.
+- rule: ScaleDownIgnored
+  says: The previous placement is kept
+  seed: 25
+  cause: A placement that cannot be satisfied is kept with its replicas, even if the template has fewer.
+- rule: ReplicasUnplaced
+  with: [ByCapacity, AffinityTerms]
+  says: The previous placement is kept
+  seed: 235
+  cause: Not traced. After an edit to dynamic weights over new affinity terms, idle clusters hold "only 0" replicas.
+- rule: FewerRunThanFit
+  with: [ByCapacity]
+  says: insufficient capacity
+  seed: 386
+  cause: Scheduling by capacity places all replicas or none.
+- rule: ReplicasPending
+  with: [NodeSelector]
+  seed: 863
+  cause: An unchanged total keeps its division, and nothing moves replicas that stay unschedulable.
+- rule: StaysInLostCluster
+  with: [AffinityTerms]
+  says: did not match the placement cluster affinity
+  seed: 227
+  cause: The terms before the one in use are never tried again.
+- rule: MoveUnfinished
+  with: [Autoscaler]
+  seed: 260
+  cause: A replacement has to have the manifest's replicas available, even if its autoscaler wants fewer.
+- rule: GoodRevisionRolledBack
+  with: [Autoscaler]
+  seed: 371
+  cause: A revision has to have the manifest's replicas available, even if its autoscaler wants fewer.
+- rule: EditUndelivered
+  with: [SelectedDependencies, Drain]
+  says: ConfigMap
+  seed: 198
+  cause: A Work that is being evicted is not updated, even while pods that cannot leave still use it.
+- rule: PolicyUnsatisfied
+  with: [AffinityGroup]
+  says: (Apart)
+  seed: 339
+  cause: Not traced. A placed workload that joins an affinity group stays where it is, and so does the group.
 
 # 7. Gates hold
 - rule: ApprovalSkipped
@@ -98,15 +146,23 @@
   with: [EmptyCanary]
   seed: 27
   cause: A stage that holds no replica is left out without a warning.
+- rule: CanarySkipped
+  with: [ScaledToZero, NewCopy]
+  seed: 139
+  cause: A revision passes all stages while no cluster has a replica, and scaling up then delivers it everywhere.
+- rule: DependencyUnapproved
+  says: its next ConfigMap
+  seed: 146
+  cause: A ConfigMap that only the next revision names is delivered to all clusters of the workload, with its edits.
 
 # 9. Status is true
 - rule: RemainingCopyUnreported
   with: [RejectsDeletion]
-  seed: 0
+  seed: 143
   cause: The agent reports no status for a deletion that fails, and the binding's status skips terminating Works.
 - rule: RemainingCopyUnreported
   with: [Hangs]
-  seed: 96
+  seed: 908
   cause: The agent reports no status for a deletion that fails, and the binding's status skips terminating Works.
 - rule: RemainingCopyUnreported
   with: [HoldsFinalizer]
@@ -124,15 +180,14 @@
   with: [StatefulSet]
   seed: 51
   cause: Nothing is watched after a rollback, and Kubernetes does not replace a StatefulSet's pod that is not Ready.
+- rule: FrozenCopyUnreported
+  seed: 336
+  cause: The copy that serves during a stalled move gets no edits, and no condition says so.
 
 # 10. Only what was written
 - rule: MemberFieldOverwritten
   with: [HistoryLimit]
   seed: 9
-  cause: A Work has the control plane's defaults, and the agent applies them by force.
-- rule: MemberFieldOverwritten
-  with: [Suspend]
-  seed: 86
   cause: A Work has the control plane's defaults, and the agent applies them by force.
 
 # 11. Quiet
@@ -142,12 +197,23 @@
   cause: An eviction's end forgets the failure, so the replicas return to the cluster in which they failed, and are evicted again.
 - rule: RestartChangesMember
   with: [MutatesOnCreate]
-  seed: 1
+  seed: 355
   cause: The agent knows only in memory what it has applied, so a restart applies everything again and undoes what webhooks did.
 
 # 13. The plan is the deed
-- rule: SimulationWrong
-  with: [ByCapacity]
-  says: predicted to be in
-  seed: 58
-  cause: A simulation evicts in a fixed order against one report of capacity, and the controller in another order against later reports.
+- rule: ExplanationIncomplete
+  with: [CutOff]
+  seed: 8
+  cause: A cluster whose NoExecute taint is not tolerated is taken out of the fleet before scheduling, so no reason is recorded for it.
+- rule: ExplanationIncomplete
+  with: [Drain]
+  seed: 5
+  cause: A cluster whose NoExecute taint is not tolerated is taken out of the fleet before scheduling, so no reason is recorded for it.
+- rule: ExplanationIncomplete
+  says: The Job has finished
+  seed: 22
+  cause: A finished Job is not scheduled, so its explanation has only the clusters that it ran in.
+- rule: ExplanationIncomplete
+  says: is held back until it fits
+  seed: 63
+  cause: A change that a quota holds is not scheduled, so its explanation has only the clusters that it runs in.

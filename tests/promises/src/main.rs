@@ -31,7 +31,7 @@ use crate::{
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The seeds that CI plays. They are few, because its build is not optimized, and were chosen to catch the most faults.
-const FIXED_SEEDS: [u64; 2] = [1, 2];
+const FIXED_SEEDS: [u64; 8] = [9, 0, 2, 19, 28, 29, 57, 81];
 
 /// Checks the promises of delivery over random histories.
 #[derive(Parser)]

@@ -7,7 +7,7 @@ use tokio::{io::AsyncWriteExt as _, process::Command};
 use crate::{history::History, play::Outcome, simulated};
 
 /// A history that takes longer is in a loop that never waits.
-const TIMEOUT: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 pub fn parallelism() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)

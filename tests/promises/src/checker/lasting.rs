@@ -7,7 +7,7 @@ use super::{
     world::{Binding, text},
 };
 use crate::{
-    history::{Behaviour, Cluster, Time, app::Start, intent::Written},
+    history::{Behaviour, Cluster, Team, Time, app::Start, intent::Written},
     kubelet::Pod,
 };
 
@@ -45,6 +45,12 @@ impl Checker {
                         .map(|(rule, message)| ((rule, app.clone(), cluster), message)),
                 );
             }
+        }
+        for (app, message) in Team::ALL
+            .into_iter()
+            .filter_map(|team| self.exceeded_quota(team))
+        {
+            found.insert((Rule::QuotaExceeded, app, Cluster::CANARY), message);
         }
         self.differences.retain(|key, _| found.contains_key(key));
         for (key, message) in found {

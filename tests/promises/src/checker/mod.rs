@@ -4,12 +4,15 @@
 //! - [`changes`]: what a single change in a member or a binding must not do
 //! - [`lasting`]: differences that may not last
 //! - [`settled`]: what holds once the fleet has settled, judged with a [`search`] for a placement
-//! - [`prediction`]: a simulation against what then happens
+//! - [`prediction`]: simulations and explanations
+//! - [`quota`]: what a team requests
 
 mod changes;
 mod circumstances;
 mod lasting;
+mod observe;
 mod prediction;
+mod quota;
 mod search;
 mod series;
 mod settled;
@@ -18,24 +21,19 @@ pub mod world;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    hash::{DefaultHasher, Hash as _, Hasher as _},
+    hash::{DefaultHasher, Hasher as _},
 };
-
-use serde_json::Value;
 
 pub use self::violation::{Rule, Violation};
 use self::{
     series::Series,
-    world::{Binding, Copy, Held, Reported, Warning, items, text},
+    world::{Binding, Held, Reported},
 };
 use crate::{
-    fleet::Observation,
     history::{
         Action, Behaviour, Cluster, Program, Setup, Time,
-        app::Kind,
         intent::{Intent, Written},
     },
-    kubelet::Pod,
     play::Outcome,
 };
 
@@ -162,255 +160,6 @@ impl Checker {
             message,
             circumstances: self.circumstances(subject, cluster),
         });
-    }
-
-    pub fn observe(&mut self, observation: &Observation) {
-        let Observation {
-            cluster,
-            resource,
-            object,
-            is_deleted,
-        } = observation;
-        let metadata = &object["metadata"];
-        (
-            self.now,
-            cluster.map(|cluster| cluster.0),
-            &metadata["uid"],
-            &metadata["resourceVersion"],
-        )
-            .hash(&mut self.digest);
-        let (name, current) = (
-            text(&metadata["name"]),
-            Some(object).filter(|_| !is_deleted),
-        );
-        let kind = Kind::ALL
-            .into_iter()
-            .find(|kind| kind.plural() == *resource);
-        match (*cluster, *resource, kind) {
-            (Some(cluster), _, Some(kind)) => self.observe_copy(cluster, kind, name, current),
-            (Some(cluster), "pods", _) => self.observe_pod(cluster, object, *is_deleted),
-            (Some(cluster), ..) => self.observe_object(cluster, resource, object, *is_deleted),
-            (None, "clusters", _) => self.observe_cluster(name, object),
-            (None, "resourcebindings", _) => self.observe_binding(name, object, *is_deleted),
-            (None, "stagedrollouts", _) => self.observe_rollout(name, object, *is_deleted),
-            (None, ..) if object["type"] == "Warning" && !is_deleted => {
-                let (about, message) = (
-                    text(&object["involvedObject"]["name"]),
-                    text(&object["message"]),
-                );
-                self.reported.warnings.push(Warning {
-                    at: self.now,
-                    object: about.to_owned(),
-                    message: message.to_owned(),
-                });
-            }
-            (None, ..) => {}
-        }
-    }
-
-    fn observe_copy(&mut self, cluster: Cluster, kind: Kind, app: &str, object: Option<&Value>) {
-        let before = self.members[cluster.0].copies.remove(app);
-        let after = object.map(|object| {
-            let same = before
-                .as_ref()
-                .filter(|before| *before.uid() == object["metadata"]["uid"]);
-            Copy::of(kind, object, same.map_or(self.now, |same| same.created))
-        });
-        self.members[cluster.0]
-            .copies
-            .extend(after.clone().map(|after| (app.to_owned(), after)));
-        let [before, after] = [before, after].map(|copy| copy.filter(|copy| !copy.is_terminating));
-        let essence = |copy: &Option<Copy>| {
-            copy.as_ref().map(|Copy { object, .. }| {
-                let metadata = &object["metadata"];
-                [
-                    &metadata["uid"],
-                    &metadata["labels"],
-                    &metadata["annotations"]["note"],
-                    &object["spec"],
-                ]
-                .map(Value::clone)
-            })
-        };
-        if essence(&before) != essence(&after) {
-            self.changed.insert(app.to_owned(), self.now);
-            self.note(match &after {
-                Some(copy) => format!("{cluster} has {app}: {} of {}", copy.replicas, copy.image),
-                None => format!("{cluster} deletes {app}"),
-            });
-            self.check_copy_change(cluster, app, before.as_ref(), after.as_ref());
-        }
-    }
-
-    fn observe_pod(&mut self, cluster: Cluster, object: &Value, is_deleted: bool) {
-        let Some(pod) = Pod::of(object) else { return };
-        let (held, uid, app) = (
-            &mut self.members[cluster.0],
-            object["metadata"]["uid"].to_string(),
-            pod.app.clone(),
-        );
-        let before = held.pods.remove(&uid);
-        let has_started =
-            !is_deleted && pod.runs() && before.is_none_or(|before| before.node.is_none());
-        if pod.serves() {
-            held.proven.insert((app.clone(), pod.image.version));
-        }
-        held.pods.extend((!is_deleted).then_some((uid, pod)));
-        let (before, serving) = (held.serving(&app), held.count_pods(&app, Pod::serves));
-        held.serving
-            .entry(app.clone())
-            .or_default()
-            .set(self.now, serving);
-        self.changed.insert(app.clone(), self.now);
-        if before != serving {
-            // Pods come and go in bursts, of which the end is enough.
-            let line = format!("{cluster} serves {app} with ");
-            let earlier = format!("{:>5} s  {line}", self.now);
-            self.log.retain(|other| !other.starts_with(&earlier));
-            self.note(format!("{line}{serving}"));
-        }
-        if has_started {
-            self.check_pod_start(cluster, &app);
-        }
-    }
-
-    fn observe_object(
-        &mut self,
-        cluster: Cluster,
-        resource: &'static str,
-        object: &Value,
-        is_deleted: bool,
-    ) {
-        let key = (resource, text(&object["metadata"]["name"]).to_owned());
-        let (before, mut writes) = self.members[cluster.0]
-            .objects
-            .remove(&key)
-            .unwrap_or_default();
-        if let Some(app) = object["metadata"]["labels"]["app"].as_str() {
-            if before.is_null() || is_deleted {
-                if is_deleted {
-                    self.note(format!("{cluster} deletes {resource}/{}", key.1));
-                }
-                self.changed.insert(app.to_owned(), self.now);
-            }
-            let is_going = is_deleted || !object["metadata"]["deletionTimestamp"].is_null();
-            if resource == "persistentvolumeclaims" && is_going {
-                self.check_claim_deletion(
-                    cluster,
-                    app,
-                    &key.1,
-                    writes.first().copied().unwrap_or(self.now),
-                );
-            }
-            if resource == "configmaps" && !before.is_null() && before["data"] != object["data"] {
-                self.check_config_change(cluster, app, object);
-            }
-            let is_fought_over = resource == "serviceaccounts"
-                && self.intent.ever(0, |intent| {
-                    intent.behaves(cluster, Behaviour::AddsPullSecret)
-                });
-            if self.is_restarting && !is_fought_over {
-                self.report(
-                    Rule::RestartChangesMember,
-                    app,
-                    Some(cluster),
-                    format!("has {resource}/{} written in {cluster}", key.1),
-                );
-            }
-        }
-        writes.push(self.now);
-        if !is_deleted {
-            self.members[cluster.0]
-                .objects
-                .insert(key, (object.clone(), writes));
-        }
-    }
-
-    fn observe_cluster(&mut self, name: &str, object: &Value) {
-        let Some(cluster) = Cluster::named(name) else {
-            return;
-        };
-        let is_ready = items(&object["status"]["conditions"])
-            .any(|one| one["type"] == "Ready" && one["status"] == "True");
-        let mut ready: BTreeSet<_> = self.reported.ready.now().clone();
-        if if is_ready {
-            ready.insert(cluster)
-        } else {
-            ready.remove(&cluster)
-        } {
-            self.note(format!(
-                "{cluster} is {}Ready",
-                if is_ready { "" } else { "not " }
-            ));
-            self.reported.ready.push(self.now, ready);
-            self.disturbed = self.now;
-        }
-    }
-
-    fn observe_binding(&mut self, name: &str, object: &Value, is_deleted: bool) {
-        let before = self.reported.bindings.remove(name).unwrap_or_default();
-        let after = if is_deleted {
-            Binding::default()
-        } else {
-            Binding::of(object)
-        };
-        self.reported
-            .bindings
-            .extend((!is_deleted).then(|| (name.to_owned(), after.clone())));
-        let app = text(&object["spec"]["resource"]["name"]);
-        if self
-            .written(app)
-            .is_none_or(|written| written.app.binding_name() != name)
-        {
-            return;
-        }
-        let is_routine = |complaint: &str| {
-            ["Work not created", "the agent"]
-                .iter()
-                .any(|text| complaint.contains(text))
-        };
-        for complaint in after
-            .complaints
-            .iter()
-            .filter(|one| !before.complaints.contains(one) && !is_routine(one))
-        {
-            self.note(format!("the binding of {app} says {complaint}"));
-        }
-        if (&before.clusters, &before.evictions) != (&after.clusters, &after.evictions) {
-            let evictions: Vec<_> = after
-                .evictions
-                .iter()
-                .map(|(cluster, (why, _))| format!(", leaving {cluster} ({why})"))
-                .collect();
-            self.note(format!(
-                "the binding of {app} has {:?}{}",
-                after.clusters,
-                evictions.concat()
-            ));
-            self.changed.insert(app.to_owned(), self.now);
-            self.moves.entry(app.to_owned()).or_default().push(self.now);
-            self.check_binding_change(app, &before, &after);
-        }
-    }
-
-    fn observe_rollout(&mut self, name: &str, object: &Value, is_deleted: bool) {
-        let (app, status) = (text(&object["spec"]["resource"]["name"]), &object["status"]);
-        let before = self.reported.rollouts.remove(name).unwrap_or_default();
-        self.reported
-            .rollouts
-            .extend((!is_deleted).then(|| (name.to_owned(), status.clone())));
-        if ["phase", "revision", "stage", "message"]
-            .iter()
-            .any(|field| before[field] != status[field])
-        {
-            self.note(format!(
-                "revision {} of {app} is {}: {}",
-                status["revision"],
-                text(&status["phase"]),
-                text(&status["message"])
-            ));
-            self.changed.insert(app.to_owned(), self.now);
-        }
     }
 
     /// Returns an application as it is written, or as it was before its deletion.

@@ -13,115 +13,9 @@ use super::{
     Action, Behaviour, Cluster, Crash, History, MemberField, Nodes, Program, Quota, Setup, Step,
     Team,
     app::{App, Edit, Kind, Mode, Policy, Start, Strategy},
+    features::{FEATURES, FREQUENT, Feature},
     intent::Intent,
 };
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Feature {
-    // Applications and policies.
-    Services,
-    Overrides,
-    Lazy,
-    Strategies,
-    Priorities,
-    Terms,
-    Spread,
-    Groups,
-    SelectedDependencies,
-    ApplicationFailover,
-    Directly,
-    SlowImages,
-    BrokenImages,
-    LargePods,
-    Storage,
-    // What users do.
-    Scaling,
-    Releases,
-    SmallEdits,
-    Resizing,
-    NodeSelectors,
-    PolicyEdits,
-    Recreation,
-    Deletion,
-    Rebalancing,
-    Quotas,
-    Restrictions,
-    Drains,
-    // Faults.
-    Outages,
-    Partitions,
-    Crashes,
-    // What members do.
-    Autoscalers,
-    BrokenPods,
-    SlowTermination,
-    NodeLoss,
-    Mutation,
-    Rejection,
-    HangingWebhooks,
-    Finalizers,
-    PullSecrets,
-    Versions,
-    MemberEdits,
-}
-
-/// Each feature, with the percentage of the seeds that have it.
-const FEATURES: [(Feature, u32); 41] = {
-    #[expect(clippy::enum_glob_use, reason = "the table lists every variant")]
-    use Feature::*;
-    [
-        (Services, 35),
-        (Overrides, 20),
-        (Lazy, 18),
-        (Strategies, 35),
-        (Priorities, 20),
-        (Terms, 45),
-        (Spread, 35),
-        (Groups, 12),
-        (SelectedDependencies, 15),
-        (ApplicationFailover, 25),
-        (Directly, 20),
-        (SlowImages, 30),
-        (BrokenImages, 35),
-        (LargePods, 25),
-        (Storage, 8),
-        (Scaling, 60),
-        (Releases, 60),
-        (SmallEdits, 40),
-        (Resizing, 15),
-        (NodeSelectors, 15),
-        (PolicyEdits, 40),
-        (Recreation, 15),
-        (Deletion, 30),
-        (Rebalancing, 10),
-        (Quotas, 25),
-        (Restrictions, 15),
-        (Drains, 45),
-        (Outages, 55),
-        (Partitions, 12),
-        (Crashes, 40),
-        (Autoscalers, 25),
-        (BrokenPods, 25),
-        (SlowTermination, 15),
-        (NodeLoss, 15),
-        (Mutation, 8),
-        (Rejection, 12),
-        (HangingWebhooks, 7),
-        (Finalizers, 10),
-        (PullSecrets, 5),
-        (Versions, 10),
-        (MemberEdits, 25),
-    ]
-};
-
-/// The features whose steps are drawn twice as often.
-const FREQUENT: [Feature; 5] = [
-    Feature::Scaling,
-    Feature::Releases,
-    Feature::PolicyEdits,
-    Feature::Autoscalers,
-    Feature::HangingWebhooks,
-];
 
 struct Generator {
     random: StdRng,
@@ -277,7 +171,8 @@ impl Generator {
                     let crash = self.crash();
                     self.push(std::mem::take(&mut wait), crash);
                 }
-                self.push(wait, action);
+                self.push(wait, action.clone());
+                self.follow_up(&action);
             }
             if self.steps.len() > before {
                 // The control plane needs most of a minute to notice an outage.
@@ -286,6 +181,21 @@ impl Generator {
                     _ => self.one_of(&[0, 1, 3, 3, 10, 10, 25, 25, 70]),
                 };
             }
+        }
+    }
+
+    /// Adds the steps that usually come with a step. An autoscaler is mostly in all clusters, and a team's objects are many.
+    fn follow_up(&mut self, action: &Action) {
+        match action {
+            Action::Autoscale(name, _, replicas) if self.chance(60) => {
+                for cluster in self.shuffled_clusters() {
+                    self.push(0, Action::Autoscale(name.clone(), cluster, *replicas));
+                }
+            }
+            Action::Begin(_, Behaviour::Hangs(team)) if self.chance(60) => {
+                self.push(0, Action::Bulk(*team));
+            }
+            _ => {}
         }
     }
 

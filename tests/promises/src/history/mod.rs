@@ -6,6 +6,7 @@
 //! - [`generate`]: a random history from a seed
 
 pub mod app;
+mod features;
 pub mod generate;
 pub mod intent;
 pub mod manifests;

@@ -1,15 +1,16 @@
-//! What holds once the fleet has settled: progress, limits, and that it has settled at all.
+//! What holds once the fleet has settled: progress, and that it has settled at all.
+
+mod content;
 
 use super::{
-    Checker, DELIVERY, Rule, is_obstructing,
+    Checker, Rule, is_obstructing,
     search::Search,
-    world::{Binding, text},
+    world::{Binding, Copy},
 };
 use crate::history::{
-    Action, Behaviour, Cluster, Team,
-    app::{Kind, Mode, Start, Strategy},
+    Behaviour, Cluster,
+    app::{Kind, Mode, Start},
     intent::{Intent, Written},
-    manifests::OVERRIDDEN_REGISTRY,
 };
 
 /// One application in a settled fleet.
@@ -59,124 +60,9 @@ impl Checker {
                     .map(|(rule, message)| (rule, name.clone(), message)),
             );
         }
-        if self.has_settled() && !is_obstructed {
-            found.extend(
-                Team::ALL
-                    .into_iter()
-                    .filter_map(|team| self.exceeded_quota(team)),
-            );
-        }
         for (rule, subject, message) in found {
             self.report(rule, &subject, None, message);
         }
-    }
-
-    /// Returns what the copies of a team's other applications request, or what their templates could request if that is more.
-    fn requested_by_others(&self, team: Team, except: &str) -> u32 {
-        let others = self
-            .intent
-            .now()
-            .apps
-            .values()
-            .filter(|other| other.app.team() == team && other.app.name != except);
-        others.map(|other| self.requests_at_most(other)).sum()
-    }
-
-    /// Returns the most that an application can count against a quota.
-    fn requests_at_most(&self, written: &Written) -> u32 {
-        let name = &written.app.name;
-        let versions = || {
-            self.intent
-                .since(0)
-                .filter_map(|intent| intent.apps.get(name))
-        };
-        let millicpus = versions()
-            .map(|version| version.app.millicpus)
-            .max()
-            .unwrap_or(0);
-        let clusters = if written.active.mode.is_divided() {
-            1
-        } else {
-            self.members.len()
-        };
-        let written = written.app.replicas.max(1) * u32::try_from(clusters).unwrap_or(u32::MAX);
-        let held: u32 = self
-            .members
-            .iter()
-            .filter_map(|held| held.copies.get(name))
-            .map(|copy| copy.replicas)
-            .sum();
-        written.max(held) * millicpus
-    }
-
-    /// Promise 8: a team stays within its quota, unless its workloads could have exceeded the quota when it was set.
-    fn exceeded_quota(&self, team: Team) -> Option<(Rule, String, String)> {
-        let limit = self.intent.now().quotas.get(&team)?.overall;
-        let (set, ..) = self
-            .steps
-            .iter()
-            .rfind(|(.., step)| matches!(step, Action::Quota(own, _) if *own == team))?;
-        let clusters = u32::try_from(self.members.len()).ok()?;
-        let asked = |intent: &Intent| -> u32 {
-            let own = intent
-                .apps
-                .values()
-                .filter(|written| written.app.team() == team);
-            own.map(|Written { app, active, .. }| {
-                app.replicas.max(1)
-                    * app.millicpus
-                    * if active.mode.is_divided() {
-                        1
-                    } else {
-                        clusters
-                    }
-            })
-            .sum()
-        };
-        if self
-            .intent
-            .first(|intent| asked(intent) > limit)
-            .is_some_and(|at| at <= *set)
-        {
-            return None;
-        }
-        let usage = |written: &Written| -> Option<(u32, String)> {
-            let targets = self
-                .binding(written)?
-                .clusters
-                .keys()
-                .filter(|cluster| !self.intent.now().cut_off.contains(cluster));
-            let copies = targets.filter_map(|cluster| self.held(*cluster).live(&written.app.name));
-            Some((
-                copies.map(|copy| copy.replicas * copy.millicpus).sum(),
-                written.app.name.clone(),
-            ))
-        };
-        let own = self
-            .intent
-            .now()
-            .apps
-            .values()
-            .filter(|written| written.app.team() == team && written.app.kind.serves());
-        let usages: Vec<_> = own.filter_map(usage).collect();
-        let total: u32 = usages.iter().map(|(usage, _)| usage).sum();
-        let is_autoscaled = |name: &String| {
-            self.intent
-                .now()
-                .autoscalers
-                .keys()
-                .any(|(app, _)| app == name)
-        };
-        let (_, suspect) = usages
-            .into_iter()
-            .max_by_key(|(usage, name)| (is_autoscaled(name), *usage))?;
-        (total > limit).then(|| {
-            (
-                Rule::QuotaExceeded,
-                suspect,
-                format!("and the rest of {team} request {total}m, with a quota of {limit}m"),
-            )
-        })
     }
 }
 
@@ -247,7 +133,7 @@ impl Settled<'_> {
 
     fn serves_fully(&self, cluster: Cluster) -> bool {
         let (held, is_live) = (self.checker.held(cluster), self.live.contains(&cluster));
-        let is_complete = |copy: &super::Copy| {
+        let is_complete = |copy: &Copy| {
             copy.kind == Kind::Database
                 || held.count_pods(self.name, |pod| pod.serves() && pod.image == copy.image)
                     >= copy.replicas
@@ -291,7 +177,11 @@ impl Settled<'_> {
         if most > self.wanted() {
             self.found.push((
                 Rule::ScaleDownIgnored,
-                format!("has {most} replicas, and its template {}", self.wanted()),
+                format!(
+                    "has {most} replicas, and its template {}: {:?}",
+                    self.wanted(),
+                    self.binding.complaints
+                ),
             ));
         }
     }
@@ -598,106 +488,5 @@ impl Settled<'_> {
             );
             self.found.push((Rule::PolicyUnsatisfied, message));
         }
-    }
-
-    /// Every cluster of the placement has what was last written, unless a rollout has a reason to keep it away.
-    fn check_content(&mut self) {
-        let app = &self.written.app;
-        if let Some(status) = self.checker.reported.rollouts.get(&app.binding_name()) {
-            if !self.must_roll_out() {
-                return;
-            }
-            let rule = match text(&status["phase"]) {
-                "Succeeded" => None,
-                "RolledBack" => Some(Rule::GoodRevisionRolledBack),
-                _ => Some(Rule::RolloutUnfinished),
-            };
-            if let Some(rule) = rule {
-                return self.found.push((
-                    rule,
-                    format!(
-                        "does not get the sound {}: {}",
-                        app.image, status["message"]
-                    ),
-                ));
-            }
-        }
-        let targets = self.live.iter().filter(|cluster| {
-            self.binding.clusters.contains_key(cluster)
-                && !self.intent.forbids(app.team(), **cluster)
-        });
-        for cluster in targets {
-            let held = self.checker.held(*cluster);
-            let Some(copy) = held.live(self.name) else {
-                continue;
-            };
-            let config = held.get("configmaps", &app.config_name(app.config));
-            let lacking = [
-                (copy.image != app.image, "image"),
-                (
-                    copy.object["metadata"]["labels"]["label"] != app.label.to_string().as_str(),
-                    "label",
-                ),
-                (
-                    app.kind.serves() && copy.millicpus != app.millicpus,
-                    "requests",
-                ),
-                (
-                    app.kind.serves()
-                        && copy.reference.contains(OVERRIDDEN_REGISTRY)
-                            != (app.override_in == Some(*cluster)),
-                    "override",
-                ),
-                (
-                    config.is_some_and(|config| {
-                        config["data"]["setting"] != app.setting.to_string().as_str()
-                    }),
-                    "ConfigMap",
-                ),
-            ];
-            if let Some((_, what)) = lacking.into_iter().find(|(lacks, _)| *lacks) {
-                self.found.push((
-                    Rule::EditUndelivered,
-                    format!(
-                        "lacks its latest {what} in {cluster}: {:?}",
-                        self.binding.complaints
-                    ),
-                ));
-            }
-        }
-    }
-
-    /// Returns whether nothing has ever been wrong with an application, and nothing that its rollout waits for is missing.
-    fn must_roll_out(&self) -> bool {
-        let (checker, name) = (self.checker, self.name);
-        let is_sound = |intent: &Intent, written: &Written| {
-            written.app.image.start == Start::Fast
-                && intent.quotas.is_empty()
-                && intent
-                    .apps
-                    .values()
-                    .all(|other| other.app.millicpus < 1000 && other.app.instance_type.is_none())
-                && intent.behaviours.iter().all(|(_, behaviour)| {
-                    matches!(
-                        behaviour,
-                        Behaviour::MutatesOnCreate | Behaviour::AddsPullSecret
-                    )
-                })
-        };
-        let last_edit = checker.steps.iter().rposition(|(.., step)| matches!(step, Action::Edit(own, _) | Action::Recreate(own, _) if own == name));
-        let edited = last_edit.map_or(0, |index| checker.steps[index].1);
-        let is_approved = checker.has_step(
-            edited + DELIVERY,
-            |step| matches!(step, Action::Approve(own) if own == name),
-        );
-        let is_needed = |cluster: &Cluster| self.intent.allows(self.written, *cluster);
-        checker.has_always(name, 0, is_sound)
-            && (is_approved || self.written.active.strategy == Some(Strategy::Soak))
-            && !self
-                .intent
-                .cut_off
-                .iter()
-                .chain(&self.intent.draining)
-                .any(is_needed)
     }
 }

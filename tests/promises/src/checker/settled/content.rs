@@ -1,0 +1,115 @@
+//! In a settled fleet, edits and rollouts have arrived.
+
+use super::Settled;
+use crate::{
+    checker::{DELIVERY, Rule, world::text},
+    history::{
+        Action, Behaviour, Cluster,
+        app::{Start, Strategy},
+        intent::{Intent, Written},
+        manifests::OVERRIDDEN_REGISTRY,
+    },
+};
+
+impl Settled<'_> {
+    /// Every cluster of the placement has what was last written, unless a rollout has a reason to keep it away.
+    pub(super) fn check_content(&mut self) {
+        let app = &self.written.app;
+        if let Some(status) = self.checker.reported.rollouts.get(&app.binding_name()) {
+            if !self.must_roll_out() {
+                return;
+            }
+            let rule = match text(&status["phase"]) {
+                "Succeeded" => None,
+                "RolledBack" => Some(Rule::GoodRevisionRolledBack),
+                _ => Some(Rule::RolloutUnfinished),
+            };
+            if let Some(rule) = rule {
+                return self.found.push((
+                    rule,
+                    format!(
+                        "does not get the sound {}: {}",
+                        app.image, status["message"]
+                    ),
+                ));
+            }
+        }
+        let targets = self.live.iter().filter(|cluster| {
+            self.binding.clusters.contains_key(cluster)
+                && !self.intent.forbids(app.team(), **cluster)
+        });
+        for cluster in targets {
+            let held = self.checker.held(*cluster);
+            let Some(copy) = held.live(self.name) else {
+                continue;
+            };
+            let config = held.get("configmaps", &app.config_name(app.config));
+            let lacking = [
+                (copy.image != app.image, "image"),
+                (
+                    copy.object["metadata"]["labels"]["label"] != app.label.to_string().as_str(),
+                    "label",
+                ),
+                (
+                    app.kind.serves() && copy.millicpus != app.millicpus,
+                    "requests",
+                ),
+                (
+                    app.kind.serves()
+                        && copy.reference.contains(OVERRIDDEN_REGISTRY)
+                            != (app.override_in == Some(*cluster)),
+                    "override",
+                ),
+                (
+                    config.is_some_and(|config| {
+                        config["data"]["setting"] != app.setting.to_string().as_str()
+                    }),
+                    "ConfigMap",
+                ),
+            ];
+            if let Some((_, what)) = lacking.into_iter().find(|(lacks, _)| *lacks) {
+                self.found.push((
+                    Rule::EditUndelivered,
+                    format!(
+                        "lacks its latest {what} in {cluster}: {:?}",
+                        self.binding.complaints
+                    ),
+                ));
+            }
+        }
+    }
+
+    /// Returns whether nothing has ever been wrong with an application, and nothing that its rollout waits for is missing.
+    fn must_roll_out(&self) -> bool {
+        let (checker, name) = (self.checker, self.name);
+        let is_sound = |intent: &Intent, written: &Written| {
+            written.app.image.start == Start::Fast
+                && intent.quotas.is_empty()
+                && intent
+                    .apps
+                    .values()
+                    .all(|other| other.app.millicpus < 1000 && other.app.instance_type.is_none())
+                && intent.behaviours.iter().all(|(_, behaviour)| {
+                    matches!(
+                        behaviour,
+                        Behaviour::MutatesOnCreate | Behaviour::AddsPullSecret
+                    )
+                })
+        };
+        let last_edit = checker.steps.iter().rposition(|(.., step)| matches!(step, Action::Edit(own, _) | Action::Recreate(own, _) if own == name));
+        let edited = last_edit.map_or(0, |index| checker.steps[index].1);
+        let is_approved = checker.has_step(
+            edited + DELIVERY,
+            |step| matches!(step, Action::Approve(own) if own == name),
+        );
+        let is_needed = |cluster: &Cluster| self.intent.allows(self.written, *cluster);
+        checker.has_always(name, 0, is_sound)
+            && (is_approved || self.written.active.strategy == Some(Strategy::Soak))
+            && !self
+                .intent
+                .cut_off
+                .iter()
+                .chain(&self.intent.draining)
+                .any(is_needed)
+    }
+}

@@ -1,0 +1,108 @@
+//! The features from which a seed picks its subset.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Feature {
+    // Applications and policies.
+    Services,
+    Overrides,
+    Lazy,
+    Strategies,
+    Priorities,
+    Terms,
+    Spread,
+    Groups,
+    SelectedDependencies,
+    ApplicationFailover,
+    Directly,
+    SlowImages,
+    BrokenImages,
+    LargePods,
+    Storage,
+    // What users do.
+    Scaling,
+    Releases,
+    SmallEdits,
+    Resizing,
+    NodeSelectors,
+    PolicyEdits,
+    Recreation,
+    Deletion,
+    Rebalancing,
+    Quotas,
+    Restrictions,
+    Drains,
+    // Faults.
+    Outages,
+    Partitions,
+    Crashes,
+    // What members do.
+    Autoscalers,
+    BrokenPods,
+    SlowTermination,
+    NodeLoss,
+    Mutation,
+    Rejection,
+    HangingWebhooks,
+    Finalizers,
+    PullSecrets,
+    Versions,
+    MemberEdits,
+}
+
+/// Each feature, with the percentage of the seeds that have it.
+pub const FEATURES: [(Feature, u32); 41] = {
+    #[expect(clippy::enum_glob_use, reason = "the table lists every variant")]
+    use Feature::*;
+    [
+        (Services, 35),
+        (Overrides, 20),
+        (Lazy, 18),
+        (Strategies, 35),
+        (Priorities, 20),
+        (Terms, 45),
+        (Spread, 35),
+        (Groups, 12),
+        (SelectedDependencies, 15),
+        (ApplicationFailover, 25),
+        (Directly, 20),
+        (SlowImages, 30),
+        (BrokenImages, 35),
+        (LargePods, 25),
+        (Storage, 8),
+        (Scaling, 60),
+        (Releases, 60),
+        (SmallEdits, 40),
+        (Resizing, 15),
+        (NodeSelectors, 15),
+        (PolicyEdits, 40),
+        (Recreation, 15),
+        (Deletion, 30),
+        (Rebalancing, 10),
+        (Quotas, 25),
+        (Restrictions, 15),
+        (Drains, 45),
+        (Outages, 55),
+        (Partitions, 12),
+        (Crashes, 40),
+        (Autoscalers, 25),
+        (BrokenPods, 25),
+        (SlowTermination, 15),
+        (NodeLoss, 15),
+        (Mutation, 8),
+        (Rejection, 12),
+        (HangingWebhooks, 7),
+        (Finalizers, 10),
+        (PullSecrets, 5),
+        (Versions, 10),
+        (MemberEdits, 25),
+    ]
+};
+
+/// The features whose steps are drawn twice as often.
+pub const FREQUENT: [Feature; 5] = [
+    Feature::Scaling,
+    Feature::Releases,
+    Feature::PolicyEdits,
+    Feature::Autoscalers,
+    Feature::HangingWebhooks,
+];
