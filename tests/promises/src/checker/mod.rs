@@ -37,7 +37,7 @@ use crate::{
     play::Outcome,
 };
 
-/// How long a decision may take to reach a member that is well. It covers an agent's longest backoff.
+/// How long a decision may take to reach a healthy member. It covers an agent's longest backoff.
 const DELIVERY: Time = 40;
 
 pub struct Checker {

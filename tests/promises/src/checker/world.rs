@@ -146,7 +146,7 @@ pub struct Binding {
     pub clusters: BTreeMap<Cluster, u32>,
     /// The reason of the eviction from each cluster, and whether it is `Directly`.
     pub evictions: BTreeMap<Cluster, (String, bool)>,
-    /// The conditions that are not as they are when all is well.
+    /// The conditions that report a problem.
     pub complaints: Vec<String>,
     pub healthy: BTreeSet<Cluster>,
     pub waits_for_quota: bool,
