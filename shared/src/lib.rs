@@ -28,6 +28,8 @@ pub mod hosted;
 pub mod identity;
 pub mod job;
 pub mod json;
+#[doc(hidden)]
+pub mod moves;
 pub mod names;
 pub mod openapi;
 pub mod overrides;

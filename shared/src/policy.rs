@@ -115,8 +115,9 @@ wire! {
 
     /// The fields that Evenkeel adds to the spec of a propagation policy. They are decoded from the same JSON as the spec.
     pub struct PropagationExtensions {
-        /// How a duplicated workload's replicas show in its template's status: `Sum` over all clusters, or those of the `Worst`
-        /// cluster, which Helm and Flux need to wait for it. Defaults to the control plane's `--status-aggregation`.
+        /// How a workload's replicas show in its template's status: `Sum` over all clusters, or those of the `Worst`
+        /// cluster, which Helm and Flux need to wait for it. `WorstReady` leaves out clusters that are not Ready. Defaults to the
+        /// control plane's `--status-aggregation`.
         pub status_aggregation: Option<StatusAggregation>,
         /// The RolloutStrategy whose stages a change of the selected templates passes. If unset, all clusters get it at once.
         pub rollout_strategy_name: String,

@@ -151,7 +151,7 @@ wire! {
         pub phase: Option<RolloutPhase>,
         /// The number of the latest revision.
         pub revision: i64,
-        /// The number of the last revision that passed all stages. A rollback returns to it.
+        /// The number of the last revision that passed all stages, or 0 if none has. A rollback returns to it.
         pub stable_revision: i64,
         /// The stage that the latest revision is in, waits for, or failed in.
         pub stage: String,
@@ -193,7 +193,7 @@ wire! {
         pub name: String,
         /// The stage that the cluster belongs to.
         pub stage: String,
-        /// The revision that the cluster is to run.
+        /// The revision that the cluster is to run, or 0 while it may run none.
         pub revision: i64,
         /// The revision that the workload keeps until the dependencies of `revision` are applied in the cluster.
         pub previous_revision: Option<i64>,
@@ -207,7 +207,7 @@ wire! {
         pub healthy_seconds: Option<i64>,
         /// The time before `since` that counts towards the progress deadline.
         pub unhealthy_seconds: Option<i64>,
-        /// The generation of the Work when the cluster was last healthy.
+        /// The generations of the Work and of the member's object, added up, when the cluster was last healthy.
         pub healthy_generation: Option<i64>,
     }
 

@@ -35,7 +35,8 @@ pub struct OtherWorkloads {
     pub taken: Arc<ByCluster<ReservedCapacity>>,
     /// This workload's replicas that agents have observed but that are not in a resource summary yet, by cluster.
     pub unreported: BTreeMap<Arc<str>, i64>,
-    /// The clusters that run every other scheduled workload of its affinity group; `None` if there is no such workload.
+    /// The clusters that run every other scheduled workload of its affinity group; `None` if there is no such workload. While
+    /// the group moves, they are the clusters of the member that moved last.
     pub near: Option<BTreeSet<Arc<str>>>,
     /// The clusters that run another workload of its anti-affinity group.
     pub away: BTreeSet<Arc<str>>,
@@ -120,6 +121,8 @@ pub struct WorkloadReservations {
     groups: Vec<AffinityGroup>,
     /// The workload's target clusters; tracked only if it belongs to a group.
     clusters: BTreeSet<Arc<str>>,
+    /// The value of [`ReservationTracker::moves`] when the workload last left a cluster, or 0.
+    moved_at: u64,
 }
 
 /// The reservations of all workloads, by key. The state is derived from bindings, their status and resource summaries.
@@ -131,6 +134,8 @@ pub struct ReservationTracker<K> {
     members: HashMap<AffinityGroup, BTreeSet<K>>,
     last_release: i64,
     freed: u64,
+    /// How often a member of a group has left a cluster.
+    moves: u64,
 }
 
 impl<K> Default for ReservationTracker<K> {
@@ -141,6 +146,7 @@ impl<K> Default for ReservationTracker<K> {
             members: HashMap::new(),
             last_release: i64::MIN,
             freed: 0,
+            moves: 0,
         }
     }
 }
@@ -201,6 +207,7 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
                 others.unreported.insert(Arc::clone(cluster), unreported);
             }
         }
+        let mut leader = held;
         for group in groups(namespace, affinity_groups) {
             for member in self.members.get(&group).into_iter().flatten() {
                 let Some(member) = self.workloads.get(member) else {
@@ -214,8 +221,19 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
                         Some(near) => near.intersection(&member.clusters).cloned().collect(),
                     };
                     others.near = Some(near);
+                    if member.moved_at > leader.moved_at {
+                        leader = member;
+                    }
                 }
             }
+        }
+        if let Some(near) = others
+            .near
+            .as_mut()
+            .filter(|_| leader.moved_at > 0 && !held.clusters.is_empty())
+            && (leader.moved_at > held.moved_at || near.is_disjoint(&held.clusters))
+        {
+            near.clone_from(&leader.clusters);
         }
         others
     }
@@ -255,6 +273,7 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
             mut reservations,
             clusters: was,
             groups: had,
+            moved_at,
             ..
         } = before;
         let mut held = WorkloadReservations {
@@ -297,6 +316,9 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
         }
         // Any remaining reservations are in clusters that the workload has left.
         self.freed += u64::from(scaled_down || !reservations.is_empty());
+        let has_left = !held.groups.is_empty() && !was.is_subset(&held.clusters);
+        self.moves += u64::from(has_left);
+        held.moved_at = if has_left { self.moves } else { moved_at };
         let moved = held.clusters != was || held.groups != had;
         let mut affected = BTreeSet::new();
         for group in held.groups.iter().filter(|_| moved) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use evenkeel_shared::{
     binding::{
-        BindingSuspension, ObjectReference, ResourceBinding, ResourceBindingSpec,
+        BindingSuspension, ObjectReference, ResourceBinding, ResourceBindingSpec, TargetCluster,
         WorkloadAffinityGroups,
     },
     placement::{Placement, ReplicaSchedulingType, WorkloadAffinityTerm},
@@ -12,6 +12,7 @@ use evenkeel_shared::{
     well_known,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     claim_marks, lazy,
@@ -241,6 +242,19 @@ pub fn divides(placement: &Placement) -> bool {
     }) || !placement.topology_spread_constraints.is_empty()
 }
 
+/// Returns whether a binding has replicas that its placement divides.
+pub(crate) fn is_divided(spec: &ResourceBindingSpec) -> bool {
+    spec.replicas > 0 && spec.components.len() <= 1 && spec.placement.as_ref().is_some_and(divides)
+}
+
+/// Returns the replicas of some clusters together.
+pub(crate) fn total(clusters: &[TargetCluster]) -> i64 {
+    clusters
+        .iter()
+        .map(|target| i64::from(target.replicas))
+        .sum()
+}
+
 /// Returns whether a binding's template runs pods, as opposed to a Service, a ConfigMap or another object that pods may need.
 pub fn runs_pods(spec: &ResourceBindingSpec) -> bool {
     const KINDS: [&str; 8] = [
@@ -435,6 +449,31 @@ pub fn annotate(binding: &mut ResourceBinding, key: &str, value: Option<String>)
     };
     // The store drops an empty map, and the binding must equal what is read back.
     binding.metadata.annotations = (!annotations.is_empty()).then_some(annotations);
+}
+
+/// Reads a map by cluster from an annotation. A missing or malformed one is empty.
+pub(crate) fn read_json<T: DeserializeOwned>(
+    binding: &ResourceBinding,
+    key: &str,
+) -> BTreeMap<String, T> {
+    annotation(binding, key)
+        .and_then(|text| serde_json::from_str(text).ok())
+        .unwrap_or_default()
+}
+
+/// Stores a map by cluster in an annotation, or removes that if the map is empty.
+pub(crate) fn write_json<T: Serialize>(
+    binding: &mut ResourceBinding,
+    key: &str,
+    map: &BTreeMap<String, T>,
+) {
+    annotate(
+        binding,
+        key,
+        (!map.is_empty())
+            .then(|| serde_json::to_string(map).ok())
+            .flatten(),
+    );
 }
 
 /// Returns whether `rescheduleTriggeredAt` requests a rescheduling that has not happened yet.

@@ -15,10 +15,13 @@ use evenkeel_shared::{
         ClusterExplanation, ClusterGroup, DomainExplanation, ExplanationSpec, ExplanationStatus,
         Skew, SpreadExplanation, TermExplanation,
     },
+    well_known,
 };
+use jiff::Timestamp;
 
 use super::{
     binding::{claiming_policy, full_name},
+    failover::{backoff, taint_eviction},
     plan::Snapshot,
     status,
     work::targets,
@@ -215,6 +218,59 @@ pub fn add_restrictions(
     if !status.summary.contains(&restricted) {
         status.summary += &restricted;
     }
+}
+
+/// Adds to an explanation all clusters that it does not account for yet, because the scheduler was not asked about them. It is internal.
+#[doc(hidden)]
+pub fn add_unconsidered(
+    status: &mut ExplanationStatus,
+    snapshot: &Snapshot<'_>,
+    binding: &ResourceBinding,
+    now: Timestamp,
+) {
+    if status
+        .others
+        .iter()
+        .any(|group| group.count > count(group.names.len()))
+    {
+        return;
+    }
+    let listed = status
+        .others
+        .iter()
+        .flat_map(|group| &group.names)
+        .chain(status.clusters.iter().map(|one| &one.name));
+    let (listed, avoided): (BTreeSet<_>, _) = (listed.collect(), backoff::avoided(binding, now));
+    let mut groups = BTreeMap::<String, Vec<String>>::new();
+    for cluster in snapshot
+        .fleet
+        .iter()
+        .filter(|cluster| !listed.contains(&cluster.name))
+    {
+        let evicting = cluster
+            .taints
+            .iter()
+            .find(|taint| taint.effect == well_known::NO_EXECUTE);
+        let reason = match (avoided.get(&cluster.name), evicting) {
+            (Some(until), _) => {
+                format!("is avoided until {until}, because the workload failed there")
+            }
+            (None, Some(taint)) => format!("has the taint {}", taint_eviction::format_taint(taint)),
+            (None, None) => "was not considered".to_owned(),
+        };
+        groups.entry(reason).or_default().push(cluster.name.clone());
+    }
+    status
+        .others
+        .extend(groups.into_iter().map(|(reason, mut names)| {
+            let count = count(names.len());
+            names.truncate(MAX_NAMED_CLUSTERS);
+            ClusterGroup {
+                reason,
+                count,
+                names,
+            }
+        }));
 }
 
 /// Adds to an explanation why pods do not run in the chosen clusters.

@@ -48,7 +48,8 @@ pub fn is_lazy(claim: &Claim) -> bool {
     claim.spec.activation_preference == Some(ActivationPreference::Lazy)
 }
 
-/// Replaces the settings of a `Lazy` policy with those of the current binding, unless the template has changed.
+/// Replaces the settings of a `Lazy` policy with those of the current binding, unless the template has changed. Its rollout
+/// strategy takes effect at once, because it is to guard that change.
 pub fn defer(
     claim: &mut Claim,
     object: Option<&Value>,
@@ -70,7 +71,6 @@ pub fn defer(
         return;
     }
     claim.status_aggregation = super::binding::status_aggregation(current);
-    claim.rollout_strategy = super::binding::rollout_strategy(current).map(str::to_owned);
     let applied = &current.spec;
     let spec = &mut claim.spec;
     spec.placement = applied.placement.clone().unwrap_or_default();

@@ -8,6 +8,7 @@ use evenkeel_shared::{
     binding::{AggregatedStatusItem, ResourceBinding, ResourceBindingStatus},
     condition,
     json::limits::Extent,
+    moves::MOVING,
     well_known,
     work::{Health, Work},
 };
@@ -26,6 +27,7 @@ pub const OUTDATED: &str = "the agent has not applied the latest change yet";
 pub const SUSPENDED: &str = "dispatching is suspended, so the latest change is not applied";
 /// The maximum number of clusters that a condition names.
 const MAX_NAMED_CLUSTERS: usize = 5;
+const MAX_MOVING_SENTENCES: usize = 20;
 
 /// A binding holds the reports of all its clusters, so one cluster must not make it too large to store. A larger status is left
 /// out, and a longer message is cut.
@@ -319,6 +321,22 @@ pub fn render(
     status
 }
 
+/// Sets the condition that says what each copy that is to go or to shrink waits for, or removes it if there is none.
+pub(crate) fn set_moving(
+    status: &mut ResourceBindingStatus,
+    mut sentences: Vec<String>,
+    now: Timestamp,
+) {
+    if sentences.is_empty() {
+        return status.conditions.retain(|one| one.type_ != MOVING);
+    }
+    sentences.truncate(MAX_MOVING_SENTENCES);
+    condition::set(
+        &mut status.conditions,
+        condition::new(MOVING, "True", "CopiesRemain", &sentences.join(" "), now),
+    );
+}
+
 /// Returns the message of `FullyApplied=False`, which names the first few clusters that lack the manifest, with the cause.
 fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
     let Delivery {
@@ -344,6 +362,9 @@ fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
                 _ if errors.contains_key(target) => Some(format!("{target} ({})", errors[target])),
                 _ if delivery.held.contains(target) => {
                     Some(format!("{target} (a quota holds the latest change back)"))
+                }
+                None if delivery.staged.contains(target) => {
+                    Some(format!("{target} (a staged rollout has not reached it)"))
                 }
                 None => Some(format!("{target} (Work not created)")),
                 Some(item) if item.applied && delivery.staged.contains(target) => Some(format!(

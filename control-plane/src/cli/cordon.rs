@@ -3,7 +3,10 @@
 use std::error::Error;
 
 use clap::Args;
-use evenkeel_shared::well_known::{NO_EXECUTE, NO_SCHEDULE, TAINT_DRAIN, TAINT_UNSCHEDULABLE};
+use evenkeel_shared::{
+    moves::DRAIN_FORCE,
+    well_known::{NO_EXECUTE, NO_SCHEDULE, TAINT_DRAIN, TAINT_UNSCHEDULABLE},
+};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -11,10 +14,11 @@ use super::remote::{
     AdminClient, AdminClientError, CLUSTERS, Connection, REQUEST_TIMEOUT, cluster_name,
 };
 
-/// The key and the effect of a taint.
-type Taint = (&'static str, &'static str);
-pub(super) const CORDON: Taint = (TAINT_UNSCHEDULABLE, NO_SCHEDULE);
-pub(super) const DRAIN: Taint = (TAINT_DRAIN, NO_EXECUTE);
+/// The key, the effect and the value of a taint.
+pub(super) type Taint = (&'static str, &'static str, Option<&'static str>);
+pub(super) const CORDON: Taint = (TAINT_UNSCHEDULABLE, NO_SCHEDULE, None);
+pub(super) const DRAIN: Taint = (TAINT_DRAIN, NO_EXECUTE, None);
+pub(super) const FORCED_DRAIN: Taint = (TAINT_DRAIN, NO_EXECUTE, Some(DRAIN_FORCE));
 const MAX_CONFLICTS: usize = 20;
 
 #[derive(Debug, Args)]
@@ -26,6 +30,27 @@ pub struct ClusterFlags {
     pub data: Connection,
 }
 
+/// Returns the taints of a Cluster after a change. A taint that it has already keeps its time.
+pub(super) fn changed_taints(cluster: &Value, add: &[Taint], remove: &[Taint]) -> Vec<Value> {
+    let is = |taint: &Value, (key, effect, _): &Taint| {
+        taint["key"] == *key && taint["effect"] == *effect
+    };
+    let mut taints = cluster["spec"]["taints"]
+        .as_array()
+        .cloned()
+        .unwrap_or_default();
+    taints.retain(|taint| !remove.iter().any(|removed| is(taint, removed)));
+    for added @ (key, effect, value) in add {
+        if !taints.iter().any(|taint| is(taint, added)) {
+            taints.push(json!({"key": key, "effect": effect}));
+        }
+        if let Some((taint, value)) = taints.iter_mut().find(|taint| is(taint, added)).zip(*value) {
+            taint["value"] = value.into();
+        }
+    }
+    taints
+}
+
 /// Adds and removes taints, keeps all others, and returns whether the Cluster changed.
 pub(super) async fn change_taints(
     client: &AdminClient,
@@ -34,24 +59,10 @@ pub(super) async fn change_taints(
     remove: &[Taint],
 ) -> Result<bool, AdminClientError> {
     let (path, mut conflicts) = (format!("{CLUSTERS}/{cluster}"), 0);
-    let is = |taint: &Value, (key, effect): Taint| taint["key"] == key && taint["effect"] == effect;
     loop {
         let object = client.get(&path).await?;
-        let before = object["spec"]["taints"]
-            .as_array()
-            .cloned()
-            .unwrap_or_default();
-        let kept = before
-            .iter()
-            .filter(|taint| !remove.iter().any(|removed| is(taint, *removed)))
-            .cloned();
-        let added = add
-            .iter()
-            .filter(|added| !before.iter().any(|taint| is(taint, **added)));
-        let after: Vec<_> = kept
-            .chain(added.map(|(key, effect)| json!({"key": key, "effect": effect})))
-            .collect();
-        if after == before {
+        let after = changed_taints(&object, add, remove);
+        if after == changed_taints(&object, &[], &[]) {
             return Ok(false);
         }
         let patch = json!({"metadata": {"resourceVersion": object["metadata"]["resourceVersion"]}, "spec": {"taints": after}});

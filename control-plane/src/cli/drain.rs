@@ -1,24 +1,28 @@
 //! The `drain` command. It taints the cluster, and watches the control plane move the workloads.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    error::Error,
-    time::Duration,
-};
+use std::{collections::BTreeMap, error::Error, time::Duration};
 
 use clap::Args;
-use evenkeel_propagation::binding::{full_name, runs_pods};
-use evenkeel_shared::{binding::ResourceBindingSpec, names, taint, well_known};
-use k8s_openapi::api::core::v1::{Taint, Toleration};
-use serde::Deserialize as _;
-use serde_json::Value;
+use evenkeel_propagation::binding::full_name;
+use evenkeel_shared::{
+    binding::TargetCluster,
+    names,
+    simulation::{PlacementSimulationStatus, SimulatedWorkload},
+    well_known,
+};
+use http::Method;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::{
-    cordon::{CORDON, ClusterFlags, DRAIN, change_taints},
-    remote::{AdminClient, AdminClientError, CLUSTERS, condition, text},
+    cordon::{CORDON, ClusterFlags, DRAIN, FORCED_DRAIN, Taint, change_taints, changed_taints},
+    remote::{AdminClient, AdminClientError, CLUSTERS, condition},
+    survivability::{SIMULATIONS, TIMEOUT},
 };
-use crate::config::value::Span;
+use crate::{
+    config::value::Span,
+    controllers::drain::progress::{self, Progress},
+};
 
 const WORK_API: &str = "/apis/work.karmada.io/v1alpha2";
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -35,87 +39,21 @@ pub struct DrainFlags {
         default_value = "15m"
     )]
     pub timeout: Span,
+    /// List what would move, what would be deleted without a replacement and what would block the drain, and change nothing
+    #[arg(long, env = "EVENKEEL_DRAIN_DRY_RUN")]
+    pub dry_run: bool,
+    /// Delete the workloads in the cluster at once, even those whose replacement does not serve or that no other cluster can take
+    #[arg(long, env = "EVENKEEL_DRAIN_FORCE")]
+    pub force: bool,
 }
-
-/// What a workload in the cluster is doing.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Progress {
-    Stays(&'static str),
-    /// The object runs no pods, and leaves after the workloads of its namespace.
-    Follows,
-    Leaving(String),
-}
-
-const TOLERATED: &str = "its policy tolerates the drain";
-const NEEDED: &str = "a workload that stays may need it";
 
 fn binding_path(work: &Value) -> Option<String> {
-    let annotation = |key: &str| work["metadata"]["annotations"][key].as_str();
-    match annotation(well_known::BINDING_NAMESPACE_ANNOTATION)
-        .zip(annotation(well_known::BINDING_NAME_ANNOTATION))
-    {
-        Some((namespace, name)) => Some(format!(
-            "{WORK_API}/namespaces/{namespace}/resourcebindings/{name}"
-        )),
-        None => Some(format!(
-            "{WORK_API}/clusterresourcebindings/{}",
-            annotation(well_known::CLUSTER_BINDING_NAME_ANNOTATION)?
-        )),
-    }
-}
-
-/// Returns the progress of a binding that has a Work in the cluster, or `None` for a dependency, which follows its workloads.
-fn progress(binding: &Value, cluster: &str) -> Option<Progress> {
-    let spec = &binding["spec"];
-    spec["placement"].as_object()?;
-    let entries = |field: &str| spec[field].as_array().into_iter().flatten();
-    let targets: Vec<_> = entries("clusters")
-        .map(|target| text(target, "/name"))
-        .collect();
-    let tolerations = Vec::<Toleration>::deserialize(&spec["placement"]["clusterTolerations"])
-        .unwrap_or_default();
-    let drain = Taint {
-        key: DRAIN.0.to_owned(),
-        effect: DRAIN.1.to_owned(),
-        ..Taint::default()
-    };
-    let tolerated = tolerations
-        .iter()
-        .find(|toleration| taint::tolerates(toleration, &drain));
-    let scheduled = text(condition(binding, well_known::SCHEDULED), "/message");
-    let task = entries("gracefulEvictionTasks").find(|task| task["fromCluster"] == cluster);
-    Some(
-        match (
-            task,
-            tolerated.map(|toleration| toleration.toleration_seconds),
-        ) {
-            (Some(task), _) if task["suppressDeletion"] == true => Progress::Leaving(
-                "waiting for you to set suppressDeletion: false in its binding".to_owned(),
-            ),
-            (Some(_), _) if !is_workload(binding) => Progress::Follows,
-            (Some(_), _) => Progress::Leaving(format!(
-                "waiting until it is healthy in {}",
-                targets.join(", ")
-            )),
-            _ if !targets.contains(&cluster) => {
-                Progress::Leaving("waiting for the agent to delete it".to_owned())
-            }
-            _ if scheduled.contains("has finished") => Progress::Stays("it has finished"),
-            (None, Some(None)) => Progress::Stays(TOLERATED),
-            _ if ["is on hold", "placement is kept"]
-                .iter()
-                .any(|cause| scheduled.contains(cause)) =>
-            {
-                Progress::Leaving(format!("cannot move: {scheduled}"))
-            }
-            (None, Some(Some(seconds))) => Progress::Leaving(format!("{TOLERATED} for {seconds}s")),
-            (None, None) => Progress::Leaving("waiting for eviction".to_owned()),
-        },
-    )
-}
-
-fn is_workload(binding: &Value) -> bool {
-    ResourceBindingSpec::deserialize(&binding["spec"]).is_ok_and(|spec| runs_pods(&spec))
+    Some(match progress::binding_of(&work["metadata"])? {
+        (Some(namespace), name) => {
+            format!("{WORK_API}/namespaces/{namespace}/resourcebindings/{name}")
+        }
+        (None, name) => format!("{WORK_API}/clusterresourcebindings/{name}"),
+    })
 }
 
 /// Returns the progress of each object that is still in the cluster, by its description.
@@ -127,35 +65,121 @@ async fn workloads(
         "/apis/work.karmada.io/v1alpha1/namespaces/{}/works",
         names::execution_namespace(cluster)
     );
-    let (mut found, mut occupied) = (Vec::new(), BTreeSet::new());
+    let mut bindings = Vec::new();
     for path in client.list(&works, binding_path).await? {
-        let binding = client.find(&path).await?.unwrap_or_default();
-        let [kind, namespace, name] =
-            ["/kind", "/namespace", "/name"].map(|field| text(&binding["spec"]["resource"], field));
-        if let Some(progress) = progress(&binding, cluster) {
-            if progress == Progress::Stays(TOLERATED) && is_workload(&binding) {
-                occupied.extend([namespace.to_owned(), String::new()]);
-            }
-            found.push((
-                format!("{kind} {}", full_name((namespace, name))),
-                namespace.to_owned(),
-                progress,
-            ));
+        bindings.extend(
+            client
+                .find(&path)
+                .await?
+                .and_then(|binding| serde_json::from_value(binding).ok()),
+        );
+    }
+    Ok(progress::of_cluster(cluster, bindings))
+}
+
+/// Says what a drain would do to one object that is in the cluster.
+fn describe(effect: &SimulatedWorkload, cluster: &str) -> String {
+    let SimulatedWorkload {
+        before,
+        after,
+        message,
+        ..
+    } = effect;
+    if after.iter().any(|target| target.name == cluster) {
+        return format!("would block the drain: {message}");
+    }
+    let gains = |target: &&TargetCluster| {
+        before
+            .iter()
+            .all(|had| had.name != target.name || had.replicas < target.replicas)
+    };
+    let gaining: Vec<_> = after
+        .iter()
+        .filter(gains)
+        .map(|target| target.name.as_str())
+        .collect();
+    match (gaining.join(", "), effect.unplaced_replicas) {
+        (none, _) if none.is_empty() => format!(
+            "would be deleted without a replacement, and stay in {} other cluster(s)",
+            after.len()
+        ),
+        (gaining, 0) => format!("would move to {gaining}"),
+        (gaining, unplaced) => {
+            format!("would move to {gaining}, where {unplaced} replica(s) do not fit")
         }
     }
-    let settle = |(description, namespace, progress)| match progress {
-        Progress::Follows if occupied.contains(&namespace) => {
-            (description, Progress::Stays(NEEDED))
+}
+
+/// Simulates the drain, and prints what would become of each object.
+async fn dry_run(
+    client: &AdminClient,
+    cluster: &str,
+    taints: &[Taint],
+) -> Result<String, Box<dyn Error>> {
+    let mut object = client.get(&format!("{CLUSTERS}/{cluster}")).await?;
+    object["spec"]["taints"] = changed_taints(&object, taints, &[]).into();
+    object["metadata"]["resourceVersion"].take();
+    let request = json!({"apiVersion": "placement.evenkeel.io/v1alpha1", "kind": "PlacementSimulation", "spec": {"apply": [object]}});
+    let mut response = client
+        .call(Method::POST, SIMULATIONS, Some(&request), TIMEOUT)
+        .await?;
+    let simulated: PlacementSimulationStatus = serde_json::from_value(response["status"].take())?;
+    let unchanged = |(name, progress)| match progress {
+        Progress::Stays(why) => (name, format!("would stay, because {why}")),
+        Progress::Follows => (
+            name,
+            "would leave after the workloads that may need it".to_owned(),
+        ),
+        Progress::Leaving(state)
+            if state.starts_with("waiting for") && state != "waiting for eviction" =>
+        {
+            (name, format!("is leaving already: {state}"))
         }
-        progress => (description, progress),
+        Progress::Leaving(state) => (
+            name,
+            format!(
+                "would block the drain: {}",
+                state.replace("waiting for eviction", "it cannot be scheduled again")
+            ),
+        ),
     };
-    Ok(found.into_iter().map(settle).collect())
+    let mut lines: BTreeMap<_, _> = workloads(client, cluster)
+        .await?
+        .into_iter()
+        .map(unchanged)
+        .collect();
+    for effect in simulated
+        .workloads
+        .iter()
+        .filter(|effect| effect.before.iter().any(|target| target.name == cluster))
+    {
+        let resource = &effect.resource;
+        lines.insert(
+            format!(
+                "{} {}",
+                resource.kind,
+                full_name((&resource.namespace, &resource.name))
+            ),
+            describe(effect, cluster),
+        );
+    }
+    for (name, line) in lines {
+        println!("{name}: {line}");
+    }
+    if simulated.partial {
+        println!("You may not read all workloads, so this list may be incomplete.");
+    }
+    Ok(format!("cluster/{cluster} is unchanged (dry run)"))
 }
 
 /// Prints each change, and returns the last line.
 pub async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
     let (client, cluster) = (flags.target.data.open().await?, &flags.target.cluster);
-    change_taints(&client, cluster, &[CORDON, DRAIN], &[]).await?;
+    let taints = [CORDON, if flags.force { FORCED_DRAIN } else { DRAIN }];
+    if flags.dry_run {
+        return dry_run(&client, cluster, &taints).await;
+    }
+    change_taints(&client, cluster, &taints, &[]).await?;
     println!("cluster/{cluster} cordoned");
     let (deadline, mut known) = (Instant::now() + flags.timeout.0, BTreeMap::new());
     loop {
@@ -199,7 +223,7 @@ pub async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
             } else {
                 ", which is not Ready and cannot delete them"
             };
-            return Err(format!("{left} workload(s) are still in {cluster} after {}{cause}. The drain goes on; `uncordon {cluster}` ends it", flags.timeout).into());
+            return Err(format!("{left} workload(s) are still in {cluster} after {}{cause}. The drain goes on; `uncordon {cluster}` ends it, and --force deletes them", flags.timeout).into());
         }
         // A cluster with many workloads is polled less often.
         tokio::time::sleep_until(

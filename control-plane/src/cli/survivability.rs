@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 
 use super::remote::{AdminClient, AdminClientError, CLUSTERS, Connection, text};
 
-const SIMULATIONS: &str = "/apis/placement.evenkeel.io/v1alpha1/placementsimulations";
+pub(super) const SIMULATIONS: &str = "/apis/placement.evenkeel.io/v1alpha1/placementsimulations";
 const TOPOLOGIES: &str = "/apis/topology.evenkeel.io/v1alpha1/clustertopologies";
-const TIMEOUT: Duration = Duration::from_mins(1);
+pub(super) const TIMEOUT: Duration = Duration::from_mins(1);
 /// How often a simulation is tried again, a second later, while the control plane is busy with others.
 const MAX_RETRIES: usize = 30;
 /// The most causes that are printed for one loss.

@@ -357,6 +357,16 @@ pub struct ServeFlags {
     )]
     pub failover_interval: Option<Span>,
 
+    /// With fewer Ready clusters than this percentage, nothing is evicted from those that are not Ready. 0 never holds evictions.
+    /// Requires --failover [default: 55]
+    #[arg(
+        long,
+        env = "EVENKEEL_FAILOVER_MIN_READY_PERCENT",
+        value_name = "PERCENT",
+        help_heading = "Failover"
+    )]
+    pub failover_min_ready_percent: Option<usize>,
+
     /// Move replicas between clusters when running pods violate their policy's topology spread constraints [default: true]
     #[arg(
         long,
@@ -399,7 +409,7 @@ pub struct ServeFlags {
     pub skipped_propagating_namespaces: Option<String>,
 
     /// The statusAggregation of policies that set none: Sum adds up the replicas of a duplicated workload, and Worst shows those of
-    /// its worst cluster, which Helm and Flux need to wait for it [default: Sum]
+    /// its worst cluster, which Helm and Flux need to wait for it. WorstReady leaves out clusters that are not Ready [default: Sum]
     #[arg(
         long,
         env = "EVENKEEL_STATUS_AGGREGATION",
@@ -616,7 +626,7 @@ impl ServeFlags {
             etcd_password_file etcd_compaction cluster_monitor_period cluster_monitor_grace_period
             cluster_startup_grace_period cluster_status_update_frequency probe_timeout
             cluster_success_threshold cluster_failure_threshold failover failover_toleration
-            graceful_eviction_timeout failover_interval rebalance rebalance_after topology_spread_defaults
+            graceful_eviction_timeout failover_interval failover_min_ready_percent rebalance rebalance_after topology_spread_defaults
             skipped_propagating_namespaces hosted_refresh_interval hosted_ca agent_image max_connections max_requests_in_flight
             max_requests_in_flight_per_identity max_request_rate_per_identity max_watches max_request_body
             request_timeout shutdown_timeout log_format log_level audit_log audit_level audit_max_size

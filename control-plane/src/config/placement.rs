@@ -4,8 +4,8 @@ use std::{path::Path, time::Duration};
 
 use evenkeel_placement::topology_spread::{config::DefaultConstraints, defaults::Defaults};
 use evenkeel_program::{text, yaml};
-use evenkeel_propagation::skipped::SkippedNamespaces;
-use evenkeel_shared::{decode, policy::StatusAggregation};
+use evenkeel_propagation::{failover::limiter::MIN_READY_PERCENT, skipped::SkippedNamespaces};
+use evenkeel_shared::{decode, moves::STATUS_AGGREGATIONS, policy::StatusAggregation};
 use serde_json::{Map, Value};
 
 use super::{
@@ -45,17 +45,28 @@ pub fn skipped_namespaces(flags: &ServeFlags) -> Result<SkippedNamespaces, Setti
     }
 }
 
+/// Returns the percentage of Ready clusters below which evictions are held.
+pub fn min_ready_percent(flags: &ServeFlags) -> Result<usize, SettingsError> {
+    const FLAG: &str = "failover-min-ready-percent";
+    match flags.failover_min_ready_percent {
+        None => Ok(MIN_READY_PERCENT),
+        Some(_) if flags.failover != Some(true) => invalid_flag(FLAG, "needs --failover"),
+        Some(percent @ 0..=100) => Ok(percent),
+        Some(percent) => invalid_flag(FLAG, format!("{percent} is not between 0 and 100")),
+    }
+}
+
 /// Returns the `statusAggregation` of policies that set none.
 pub fn status_aggregation(flags: &ServeFlags) -> Result<StatusAggregation, SettingsError> {
     let given = flags.status_aggregation.as_deref().unwrap_or("Sum");
-    match StatusAggregation::KNOWN
+    match STATUS_AGGREGATIONS
         .iter()
         .find(|known| known.eq_ignore_ascii_case(given))
     {
         Some(known) => Ok(StatusAggregation::from(*known)),
         None => invalid_flag(
             "status-aggregation",
-            format!("{given:?} is neither Sum nor Worst"),
+            format!("{given:?} is not Sum, Worst or WorstReady"),
         ),
     }
 }

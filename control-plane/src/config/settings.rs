@@ -89,6 +89,7 @@ pub struct Settings {
     pub cluster_removal_timeout: Duration,
     pub push: push::ProbeConfig,
     pub failover: failover::FailoverConfig,
+    pub failover_min_ready_percent: usize,
     /// The topology spread constraints of workloads that have none.
     pub spread_defaults: Defaults,
     /// The namespaces whose objects are not propagated.
@@ -146,6 +147,7 @@ impl Settings {
                 .unwrap_or(crate::proxy::DEFAULT_STREAMS_PER_IDENTITY),
             storage: Storage::resolve(&flags)?,
             failover: failover(&flags, liveness)?,
+            failover_min_ready_percent: placement::min_ready_percent(&flags)?,
             spread_defaults: placement::defaults(&flags)?,
             skipped_namespaces: placement::skipped_namespaces(&flags)?,
             status_aggregation: placement::status_aggregation(&flags)?,

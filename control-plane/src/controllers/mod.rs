@@ -2,6 +2,7 @@
 
 pub mod cluster;
 pub mod cluster_health;
+pub mod drain;
 pub mod event;
 pub mod event_ttl;
 pub mod history;

@@ -39,7 +39,7 @@ use crate::{
             heartbeats::Heartbeats, isolation::Isolation, metrics::Metrics as LivenessMetrics,
             monitor::Monitor, relay, relay::RelayTiming,
         },
-        event_ttl, history,
+        drain, event_ttl, history,
         hosted::setup::{HostedMetrics as HostedFigures, HostedSetup},
         inventory, policy_metadata,
         propagation::{
@@ -378,6 +378,13 @@ impl ControllerContext {
             policies: parking_lot::RwLock::default(),
         };
         runtime.spawn(clusters);
+        runtime.spawn(drain::Controller {
+            store: self.store.clone(),
+            client: self.client.clone(),
+            fleet: Arc::clone(&self.fleet),
+            kinds: kinds.clone(),
+            events: self.kind("", "Event")?,
+        });
 
         let rebalancer = Rebalancer::new(
             self.store.clone(),
@@ -457,7 +464,12 @@ impl ControllerContext {
             Arc::clone(&self.registry),
             Arc::clone(&self.fleet),
             Kinds::of(&self.registry.table()).map_err(ServeError::MissingKind)?,
-            EvictionGate::new(self.settings.failover, Arc::clone(&self.fleet), failover),
+            EvictionGate::new(
+                self.settings.failover,
+                self.settings.failover_min_ready_percent,
+                Arc::clone(&self.fleet),
+                failover,
+            ),
             PlanningSettings {
                 defaults: self.settings.spread_defaults.clone(),
                 status_aggregation: self.settings.status_aggregation.clone(),

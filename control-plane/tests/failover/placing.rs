@@ -90,7 +90,10 @@ fn a_share_shrinks_only_as_far_as_replicas_run_elsewhere() {
         } else {
             world.run(RULES.timeout.unsigned_abs());
         }
-        let placed: Vec<i64> = placed.into_iter().map(i64::from).collect();
+        let mut placed: Vec<i64> = placed.into_iter().map(i64::from).collect();
+        if !heals {
+            placed[..2].fill(5);
+        }
         assert_eq!(requested(&world), placed, "heals: {heals}");
     }
 }

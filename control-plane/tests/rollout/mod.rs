@@ -1,5 +1,6 @@
 //! Staged rollouts in simulated time.
 
+mod approvals;
 mod cases;
 mod schedules;
 mod world;

@@ -43,7 +43,8 @@ export function readiness(cluster) {
   if (!ready) return { tone: "warn", text: "Joining", reason: "The cluster has reported no status yet." };
   if (ready.status !== "True") return { tone: "bad", text: ready.status === "False" ? "Not ready" : "Unknown", reason };
   const { totalNum = 0, readyNum = 0 } = cluster.status?.nodeSummary ?? {};
-  const text = hasTaint(cluster, DRAIN) ? "Ready, draining" : hasTaint(cluster, CORDON) ? "Ready, cordoned" : "Ready";
+  const drain = cluster.metadata.annotations?.["cluster.evenkeel.io/maintenance"] === "Drained" ? "Ready, drained" : "Ready, draining";
+  const text = hasTaint(cluster, DRAIN) ? drain : hasTaint(cluster, CORDON) ? "Ready, cordoned" : "Ready";
   if (readyNum < totalNum) return { tone: "warn", text, reason: `${totalNum - readyNum} of ${totalNum} nodes are not ready.` };
   return { tone: text === "Ready" ? "good" : "warn", text, reason: "" };
 }

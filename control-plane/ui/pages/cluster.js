@@ -86,7 +86,7 @@ export function clusterPage(page, name) {
   /** @param {Cluster} cluster */
   function drainQuestion(cluster) {
     return notice("warn", [
-      h("p", `Draining moves the workloads of ${name} to other clusters. Each leaves once its replacement is healthy.`),
+      h("p", `Draining moves the workloads of ${name} to other clusters. Each leaves once its replacement serves. A duplicated workload that no further cluster can take is deleted here without a replacement.`),
       h(
         "div.actions",
         button(page, `Drain ${name}`, () => setTaints(cluster, [CORDON, DRAIN], `Cluster ${name} is being drained.`), { style: "primary" }),

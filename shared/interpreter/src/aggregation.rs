@@ -39,7 +39,7 @@ pub struct Report {
 pub struct Aggregation {
     /// Whether the clusters together run more replicas than the template has.
     pub is_duplicated: bool,
-    /// The template's replicas, if each cluster runs all of them and the counters are to be those of the worst cluster.
+    /// The template's replicas, if the counters are to show how far the clusters are from their own numbers of replicas.
     pub worst_of: Option<i64>,
     /// Whether a quota or a staged rollout keeps the template's latest change from being complete.
     pub is_held: bool,
@@ -69,7 +69,7 @@ impl Interpreter {
         }
         let counters = self.counters(&reports);
         if let Some(replicas) = how.worst_of {
-            keep_worst(&mut reports, &counters, replicas);
+            keep_worst(&mut reports, &counters, replicas, how.is_duplicated);
         }
         let items: Vec<_> = reports.into_iter().map(|report| report.item).collect();
         let status = if has_script {
@@ -185,7 +185,13 @@ fn prepare(
 ///
 /// A cluster may be meant to run another number than the template's `replicas`, through an override or its own autoscaler. It
 /// counts by how far it is from that number. Surplus pods are worse than missing ones, because they show an unfinished rollout.
-fn keep_worst(reports: &mut [Report], counters: &BTreeSet<String>, replicas: i64) {
+/// The clusters of a divided workload count together, and a surplus in one does not make up for a shortage in another.
+fn keep_worst(
+    reports: &mut [Report],
+    counters: &BTreeSet<String>,
+    replicas: i64,
+    is_duplicated: bool,
+) {
     let number =
         |report: &Report, pointer: &str| report.item.status.as_ref()?.pointer(pointer)?.as_i64();
     let targets: Vec<i64> = reports
@@ -216,7 +222,25 @@ fn keep_worst(reports: &mut [Report], counters: &BTreeSet<String>, replicas: i64
                 }
             })
         };
+        let total = |counts: &mut dyn Iterator<Item = i64>| counts.fold(0, i64::saturating_add);
+        let distances = || {
+            reported()
+                .zip(&targets)
+                .map(|(count, target)| count.saturating_sub(*target))
+        };
+        let (sum, surplus, shortage) = (
+            total(&mut reported()),
+            total(&mut distances().filter(|distance| *distance > 0)),
+            total(&mut distances().filter(|distance| *distance < 0)),
+        );
         let mut worst = match pointer.as_str() {
+            "/unavailableReplicas" | "/terminatingReplicas" if !is_duplicated => Some(sum),
+            counter
+                if !is_duplicated && (shortage == 0 || (counter == "/replicas" && surplus > 0)) =>
+            {
+                Some(replicas.saturating_add(surplus))
+            }
+            _ if !is_duplicated => Some(replicas.saturating_add(shortage).min(sum).max(0)),
             "/unavailableReplicas" | "/terminatingReplicas" => reported().max(),
             "/replicas" => relative()
                 .max()

@@ -157,9 +157,10 @@ pub fn print(history: &History, outcome: &Outcome) {
         .zip(&setup.clusters)
         .map(|(cluster, nodes)| format!("{cluster} ({} × {} CPUs)", nodes.count, nodes.cpus));
     println!(
-        "\nSeed {}, with failover {}, on {}",
+        "\nSeed {}, with failover {} and {:?}, on {}",
         history.seed,
         if setup.failover { "on" } else { "off" },
+        setup.settings,
         nodes.collect::<Vec<_>>().join(", ")
     );
     for line in &outcome.log {

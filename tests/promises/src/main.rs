@@ -32,13 +32,18 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The seeds that CI plays. They are few, because its build is not optimized, and were chosen to catch the most faults.
 const FIXED_SEEDS: [u64; 8] = [9, 0, 2, 19, 28, 29, 57, 81];
+/// The seeds that have shown a violation whose cause is fixed.
+const REGRESSION_SEEDS: [u64; 34] = [
+    0, 4, 5, 6, 8, 10, 22, 25, 27, 38, 40, 51, 52, 55, 57, 63, 66, 71, 94, 111, 139, 146, 198, 227,
+    235, 248, 260, 336, 339, 371, 517, 1002, 1017, 1040,
+];
 
 /// Checks the promises of delivery over random histories.
 #[derive(Parser)]
 enum Command {
     /// Simulate the fixed seeds, as CI does, and one of them twice. Fails on a new violation
     Check,
-    /// Simulate the seeds of the known violations. Fails on a new violation, and on a known one that does not occur
+    /// Simulate the seeds of the known and of the fixed violations. Fails on a new violation, and on a known one that does not occur
     Known,
     /// Simulate one seed after the other. Fails on a new violation
     Run {
@@ -176,7 +181,12 @@ async fn check(campaign: &mut Campaign) -> Result<(), String> {
 }
 
 async fn check_known(campaign: &mut Campaign) -> Result<(), String> {
-    let seeds: BTreeSet<_> = campaign.known.iter().map(|known| known.seed).collect();
+    let seeds: BTreeSet<_> = campaign
+        .known
+        .iter()
+        .map(|known| known.seed)
+        .chain(REGRESSION_SEEDS)
+        .collect();
     campaign.simulate(seeds.into_iter(), Duration::MAX).await;
     let concluded = campaign.conclude();
     campaign.explain().await.and(concluded)?;

@@ -13,7 +13,9 @@ use tokio::time::{Instant, sleep};
 use crate::{
     checker::{Checker, Violation},
     fleet::Fleet,
-    history::{Action, Cluster, Crash, History, Program, Setup, Time, intent::Intent, manifests},
+    history::{
+        Action, Cluster, Crash, History, Program, Setting, Setup, Time, intent::Intent, manifests,
+    },
     member_admin,
 };
 
@@ -186,11 +188,14 @@ impl Player<'_> {
             }
             Action::Approve(name) => self.approve(name).await?,
             Action::Rebalance(name) => self.rebalance(name).await?,
-            Action::Drain(cluster) | Action::Uncordon(cluster) => {
+            Action::Drain(cluster) | Action::Uncordon(cluster) | Action::OutOfService(cluster) => {
                 self.update_taints(*cluster).await?;
             }
             Action::CutOff(cluster) | Action::Reconnect(cluster) => {
                 let is_connected = !self.intent.cut_off.contains(cluster);
+                if is_connected && self.setup.has(Setting::OutOfService) {
+                    self.update_taints(*cluster).await?;
+                }
                 self.fleet.members[cluster.0]
                     .connected
                     .send_replace(is_connected);
@@ -260,19 +265,32 @@ impl Player<'_> {
         .await
     }
 
-    /// Sets the taints of `drain`, or removes them as `uncordon` does.
+    /// Sets or removes the taints that an administrator gives to a cluster.
     async fn update_taints(&mut self, cluster: Cluster) -> Result<(), String> {
+        let (is_draining, force) = (
+            self.intent.draining.contains(&cluster),
+            self.setup.has(Setting::ForcedDrains).then_some("force"),
+        );
         let own = [
-            json!({"key": "cluster.karmada.io/unschedulable", "effect": "NoSchedule"}),
-            json!({"key": "cluster.evenkeel.io/drain", "effect": "NoExecute"}),
+            (
+                is_draining,
+                json!({"key": "cluster.karmada.io/unschedulable", "effect": "NoSchedule"}),
+            ),
+            (
+                is_draining,
+                json!({"key": "cluster.evenkeel.io/drain", "effect": "NoExecute", "value": force}),
+            ),
+            (
+                self.intent.out_of_service.contains(&cluster),
+                json!({"key": "cluster.evenkeel.io/out-of-service", "effect": "NoExecute"}),
+            ),
         ];
         let path = format!("/apis/cluster.karmada.io/v1alpha1/clusters/{cluster}");
-        let is_draining = self.intent.draining.contains(&cluster);
         self.request(async |fleet| {
             let object = fleet.control_plane.get(&path).await?.unwrap_or_default();
             let mut taints = object["spec"]["taints"].as_array().cloned().unwrap_or_default();
-            taints.retain(|taint| own.iter().all(|own| own["key"] != taint["key"]));
-            taints.extend(own.iter().filter(|_| is_draining).cloned());
+            taints.retain(|taint| own.iter().all(|(_, own)| own["key"] != taint["key"]));
+            taints.extend(own.iter().filter(|(is_set, _)| *is_set).map(|(_, taint)| taint.clone()));
             let patch = json!({"metadata": {"resourceVersion": object["metadata"]["resourceVersion"]}, "spec": {"taints": taints}});
             fleet.control_plane.merge(&path, &patch).await.map(drop)
         })

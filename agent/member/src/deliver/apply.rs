@@ -2,6 +2,7 @@
 
 use evenkeel_interpreter::builtin::retention;
 use evenkeel_shared::{
+    moves,
     well_known::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION},
     work::Work,
 };
@@ -185,7 +186,7 @@ impl Reconciler {
                 sent["metadata"]["resourceVersion"] =
                     inherited["metadata"]["resourceVersion"].clone();
             }
-            self.retain(key, &mut sent, &inherited).await?;
+            self.retain(work, key, &mut sent, &inherited).await?;
             live = Some(inherited);
         }
         let mut stored = self
@@ -212,20 +213,27 @@ impl Reconciler {
     /// Adjusts a manifest so that applying it preserves the fields that the member controls.
     async fn retain(
         &self,
+        work: &Work,
         key: &ObjectKey,
         sent: &mut Value,
         live: &Value,
     ) -> Result<(), RequestError> {
         retention::retain_job_selector(sent, live);
         let replicas = |object: &Value| object["spec"]["replicas"].as_i64();
+        let was_autoscaled = retention::was_autoscaled(sent, live);
+        let raise_to = moves::raise_to(work).unwrap_or(0);
+        // An autoscaler that is content with the count has never written it, as when a replacement starts at the size that was serving.
         if let Some((template, current)) = replicas(sent).zip(replicas(live))
-            && retention::was_autoscaled(sent, live)
+            && (was_autoscaled
+                || (template < current.max(raise_to) && retention::has_own_replicas(sent, live)))
         {
             let overridden = match autoscaler::find(&self.member, key).await {
-                Ok(Some(autoscaler)) => autoscaler.replica_override(template, current),
+                Ok(Some(autoscaler)) => autoscaler
+                    .replica_override(template, current, raise_to)
+                    .or((!was_autoscaled).then_some(current.max(template))),
                 Ok(None) => Some(template),
                 Err(failure) if failure.is_passing() => return Err(failure),
-                // An agent that may not list autoscalers assumes that one exists.
+                // An agent that may not list autoscalers assumes that the one that wrote the count exists.
                 Err(_) => None,
             };
             if let Some(replicas) = overridden {

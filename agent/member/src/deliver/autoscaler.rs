@@ -68,15 +68,17 @@ impl Autoscaler {
     /// 1. An autoscaler neither scales a workload up from zero nor stops it, so the template decides both.
     /// 2. An autoscaler without metrics only enforces its bounds. The template may then raise the count within them. It never
     ///    lowers the count, because a short outage of the metrics would shrink a busy workload.
-    pub fn replica_override(&self, template: i64, live: i64) -> Option<i64> {
+    /// 3. A move raises the count to `raise_to` within the bounds, because the load arrives only after the old copy is gone.
+    pub fn replica_override(&self, template: i64, live: i64, raise_to: i64) -> Option<i64> {
         if template == 0 || (live == 0 && self.spec.min_replicas != Some(0)) {
             return Some(template);
         }
         let mut conditions = self.status.conditions.iter().flatten();
         let lacks_metrics =
             conditions.any(|one| one.r#type == "ScalingActive" && one.status == "False");
-        let raised = template.min(self.spec.max_replicas);
-        (lacks_metrics && raised > live).then_some(raised)
+        let floor = if lacks_metrics { template } else { 0 };
+        let raised = floor.max(raise_to).min(self.spec.max_replicas);
+        (raised > live).then_some(raised)
     }
 }
 
@@ -153,18 +155,27 @@ mod tests {
 
     #[test]
     fn the_template_decides_where_the_autoscaler_cannot_act() {
-        for (name, active, template, live, expected) in [
-            ("the autoscaler is active", "True", 9, 3, None),
-            ("the template stops the workload", "True", 0, 3, Some(0)),
-            ("the workload was stopped", "False", 2, 0, Some(2)),
-            ("no metrics, fewer in the template", "False", 1, 3, None),
-            ("no metrics, more in the template", "False", 9, 3, Some(5)),
+        for (name, active, template, live, raise_to, expected) in [
+            ("the autoscaler is active", "True", 9, 3, 0, None),
+            ("the template stops the workload", "True", 0, 3, 0, Some(0)),
+            ("the workload was stopped", "False", 2, 0, 0, Some(2)),
+            ("no metrics, fewer in the template", "False", 1, 3, 0, None),
+            (
+                "no metrics, more in the template",
+                "False",
+                9,
+                3,
+                0,
+                Some(5),
+            ),
+            ("a move adds replicas", "True", 2, 3, 4, Some(4)),
+            ("a move exceeds the bounds", "True", 2, 3, 9, Some(5)),
         ] {
             let autoscaler: Autoscaler = serde_json::from_value(json!({"spec": {"maxReplicas": 5},
                 "status": {"conditions": [{"type": "ScalingActive", "status": active}]}}))
             .unwrap();
             assert_eq!(
-                autoscaler.replica_override(template, live),
+                autoscaler.replica_override(template, live, raise_to),
                 expected,
                 "{name}"
             );

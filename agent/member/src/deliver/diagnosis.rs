@@ -54,10 +54,12 @@ pub fn needs_diagnosis(key: &ObjectKey, applied: &AppliedObject) -> bool {
 }
 
 /// Queries the member for the reason why an object's pods are not running. Returns `None` if the member reports none.
+/// If a staged rollout manages the object (`is_staged`), a [stuck pod](is_stuck) is deleted.
 pub async fn diagnose(
     member: &ApiClient,
     key: &ObjectKey,
     applied: &AppliedObject,
+    is_staged: bool,
 ) -> Result<Option<Cause>, RequestError> {
     let Some(live) = member::read(member, &applied.mapping, key).await? else {
         return Ok(None);
@@ -76,6 +78,21 @@ pub async fn diagnose(
                 escape(&selector)
             );
             let pods: Value = member.get(&path).await?;
+            if let Some(pod) = items(&pods["items"]).find(|pod| is_staged && is_stuck(pod, &live)) {
+                let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+                let deleted = member::delete(
+                    member,
+                    &format!("{namespace}/pods/{}", escape(name)),
+                    pod,
+                    false,
+                )
+                .await;
+                tracing::info!(object = %key, pod = name, error = deleted.as_ref().err().map(ToString::to_string), "deleting a pod of an abandoned revision");
+                return Ok(deleted.err().filter(|failure| failure.code() == Some(403)).map(|_| Cause {
+                    reason: "StuckPod".to_owned(),
+                    message: format!("delete the pod {name}, which has an abandoned revision; the agent's role does not allow that"),
+                }));
+            }
             if let Some(cause) = items(&pods["items"]).find_map(diagnose_pod) {
                 return Ok(Some(cause));
             }
@@ -91,6 +108,27 @@ pub async fn diagnose(
     let events: Value = member.get(&path).await?;
     let latest = items(&events["items"]).max_by_key(|event| event["lastTimestamp"].as_str());
     Ok(latest.map(|event| Cause::of(event, "")))
+}
+
+/// Returns whether a StatefulSet waits for an outdated pod that is not Ready, and whose revision is abandoned or cannot start. Kubernetes
+/// never replaces that pod (<https://github.com/kubernetes/kubernetes/issues/67250>), so a rollback would not end.
+fn is_stuck(pod: &Value, workload: &Value) -> bool {
+    let (status, revision) = (
+        &workload["status"],
+        &pod["metadata"]["labels"]["controller-revision-hash"],
+    );
+    // With a partition, or without this field, the controller would create the pod with its old revision again.
+    let gets_update = workload["spec"]["updateStrategy"]["rollingUpdate"]["partition"] == 0;
+    workload["kind"] == "StatefulSet"
+        && workload["spec"]["updateStrategy"]["type"] != "OnDelete"
+        && status["observedGeneration"] == workload["metadata"]["generation"]
+        && items(&pod["metadata"]["ownerReferences"])
+            .any(|owner| owner["uid"] == workload["metadata"]["uid"])
+        && pod["metadata"]["deletionTimestamp"].is_null()
+        && condition(pod, "Ready", "True").is_none()
+        && revision.is_string()
+        && *revision != status["updateRevision"]
+        && (*revision != status["currentRevision"] || (gets_update && diagnose_pod(pod).is_some()))
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use evenkeel_interpreter::{Interpreter, RULES_ANNOTATION, builtin::reflect::ReflectError};
-use evenkeel_shared::work::{Health, Work};
+use evenkeel_shared::{
+    moves::DESIRED_REPLICAS_FIELD,
+    work::{Health, Work},
+};
 use serde_json::Value;
 
 use crate::clock;
@@ -58,6 +61,13 @@ impl Rules {
             Ok(())
         };
         let error = attempt().err();
+        let counts = live["apiVersion"] == "apps/v1" && live["spec"]["replicas"].is_i64();
+        if let Some(Value::Object(status)) = result.status.as_mut().filter(|_| counts) {
+            status.insert(
+                DESIRED_REPLICAS_FIELD.to_owned(),
+                live["spec"]["replicas"].clone(),
+            );
+        }
         Interpretation { error, ..result }
     }
 

@@ -123,20 +123,20 @@ pub async fn read(
     }
 }
 
-/// Deletes an object with a uid precondition and background propagation.
+/// Deletes an object with a uid precondition. In the `foreground`, the object stays until its dependents are gone.
 pub async fn delete(
     member: &ApiClient,
-    mapping: &RestMapping,
-    key: &ObjectKey,
+    path: &str,
     live: &Value,
+    foreground: bool,
 ) -> Result<(), RequestError> {
     let options = json!({
         "apiVersion": "v1",
         "kind": "DeleteOptions",
-        "propagationPolicy": "Background",
+        "propagationPolicy": if foreground { "Foreground" } else { "Background" },
         "preconditions": { "uid": live["metadata"]["uid"] },
     });
-    member.delete(&mapping.path(key), &options).await
+    member.delete(path, &options).await
 }
 
 /// Creates the namespace that an applied object needs. A policy selects workloads rather than their namespace, so the member may

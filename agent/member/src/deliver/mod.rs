@@ -9,6 +9,7 @@
 //! | Object and field ownership | [`ownership`], [`conflict`], [`managed_fields`] |
 //! | Fields that the member controls | [`interpreter`], [`autoscaler`] |
 //! | Manifests that server-side apply rejects | [`duplicate_keys`] |
+//! | Keeping the volumes of a workload that moves | [`claims`] |
 //! | Running a Job only once | [`job`] |
 //! | Keeping many and large Works | [`cached_work`], [`abridged`], [`census`] |
 //! | Drift detection | [`projection`] |
@@ -19,6 +20,7 @@ mod apply;
 mod autoscaler;
 mod cached_work;
 mod census;
+mod claims;
 mod conflict;
 mod diagnosis;
 mod duplicate_keys;

@@ -2,8 +2,11 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use evenkeel_interpreter::builtin::retention::{drift_checked_fields, was_autoscaled};
+use evenkeel_interpreter::builtin::retention::{
+    drift_checked_fields, has_own_replicas, was_autoscaled,
+};
 use evenkeel_shared::{
+    rollout::DIGEST_ANNOTATION,
     well_known::EXECUTION_FINALIZER,
     work::{Health, Work, WorkStatus},
 };
@@ -45,7 +48,7 @@ pub struct AppliedObject {
     pub rules: Rules,
     /// Whether the object is a pre-existing Namespace. It lacks the managed label, so the watch does not see it.
     pub shared: bool,
-    /// Whether a HorizontalPodAutoscaler was the last to set the replicas.
+    /// Whether the replicas are left to a HorizontalPodAutoscaler.
     pub autoscaled: bool,
     /// Whether the watch delivered the object's deletion, so that `status` is its final status.
     pub deletion_observed: bool,
@@ -59,6 +62,10 @@ impl AppliedObject {
             health,
             error,
         } = rules.interpret(live);
+        let replicas = |object: &Value| object["spec"]["replicas"].as_i64();
+        let is_larger = replicas(desired)
+            .zip(replicas(live))
+            .is_some_and(|(desired, live)| desired < live);
         Self {
             mapping: served,
             manifest_hash: digest(desired),
@@ -69,7 +76,8 @@ impl AppliedObject {
             script_error: error,
             rules,
             shared: false,
-            autoscaled: was_autoscaled(desired, live),
+            autoscaled: was_autoscaled(desired, live)
+                || (is_larger && has_own_replicas(desired, live)),
             deletion_observed: false,
         }
     }
@@ -218,14 +226,14 @@ impl Reconciler {
                 reconciled.fail(why.as_str());
             }
         }
-        let pods = self.check_pods(&mut reconciled).await;
+        let pods = self.check_pods(&work, &mut reconciled).await;
         let status = status::after_apply(&work, &results, &pods, clock::now());
         self.write_status(&work, &status, &mut reconciled).await;
         reconciled
     }
 
     /// Finds the first workload for which the member reports why its pods are not running.
-    async fn check_pods(&self, reconciled: &mut ReconcileOutcome) -> PodDiagnosis {
+    async fn check_pods(&self, work: &Work, reconciled: &mut ReconcileOutcome) -> PodDiagnosis {
         let suspects = reconciled.objects.iter();
         let mut suspects: Vec<_> = suspects
             .filter(|(key, applied)| diagnosis::needs_diagnosis(key, applied))
@@ -235,8 +243,13 @@ impl Reconciler {
         if reconciled.needs_diagnosis && !self.diagnose {
             return PodDiagnosis::Skipped;
         }
+        let is_staged = work
+            .metadata
+            .annotations
+            .as_ref()
+            .is_some_and(|all| all.contains_key(DIGEST_ANNOTATION));
         for (key, applied) in suspects {
-            match diagnosis::diagnose(&self.member, key, applied).await {
+            match diagnosis::diagnose(&self.member, key, applied, is_staged).await {
                 Ok(Some(cause)) => return PodDiagnosis::Stalled(key.clone(), cause),
                 Err(failure) if failure.is_passing() => return PodDiagnosis::Skipped,
                 Err(failure) => {

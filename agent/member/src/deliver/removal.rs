@@ -1,14 +1,20 @@
-//! Removes objects from the member. [`decide`] is the only function that allows a deletion.
+//! Removes objects from the member. [`decide`] is the only function that allows the deletion of a Work's object.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use evenkeel_shared::{
-    well_known::{EXECUTION_FINALIZER, TEMPLATE_UID_ANNOTATION, WORK_NAMESPACE_ANNOTATION},
+    condition,
+    moves::{CLAIMS_DETACHED, DELETION_ANNOTATION, Deletion},
+    well_known::{
+        BINDING_NAME_ANNOTATION, EXECUTION_FINALIZER, RELEASED, TEMPLATE_UID_ANNOTATION,
+        WORK_NAMESPACE_ANNOTATION,
+    },
     work::Work,
 };
 use serde_json::Value;
 
 use super::{
+    claims::OwnedClaims,
     manifest::ObjectKey,
     member,
     member::{RestMapping, with_effective_namespace},
@@ -23,6 +29,7 @@ const CUSTOM_RESOURCE_SAMPLE_SIZE: usize = 20;
 /// The seconds for which the deleted Work of a CRD waits for the deletion of the Works of its custom resources. Then the CRD
 /// is released, because its next Work cannot be created before this one is gone.
 const CRD_WAIT_SECONDS: i64 = 30;
+const PODS_END: &str = "its pods to end";
 const VOLUME_KINDS: [&str; 2] = ["PersistentVolumeClaim", "PersistentVolume"];
 
 /// The reason for which an object is to be removed.
@@ -37,6 +44,25 @@ enum RemovalCause<'a> {
 }
 
 impl RemovalCause<'_> {
+    fn annotation(self, key: &str) -> Option<String> {
+        let (Self::WorkDeleted(work) | Self::ManifestDropped(work)) = self else {
+            return None;
+        };
+        work.metadata.annotations.as_ref()?.get(key).cloned()
+    }
+
+    fn asks_for(self, deletion: &Deletion) -> bool {
+        matches!(self, Self::WorkDeleted(_))
+            && self.annotation(DELETION_ANNOTATION).as_deref() == Some(deletion.as_str())
+    }
+
+    /// Returns whether the object's claims have to outlive it. They do not if a user has deleted the template, or a Work of their own.
+    fn keeps_claims(self) -> bool {
+        let is_bound =
+            matches!(self, Self::Restored(_)) || self.annotation(BINDING_NAME_ANNOTATION).is_some();
+        is_bound && !self.asks_for(&Deletion::WithClaims)
+    }
+
     fn is_overdue(self) -> bool {
         let Self::WorkDeleted(work) = self else {
             return false;
@@ -63,8 +89,8 @@ enum Removal {
     Skip,
     /// The object stays and loses its tracking labels and annotations.
     Release,
-    /// The object stays until the managed custom resources are deleted.
-    Wait,
+    /// The removal is tried again, because it waits for this.
+    Wait(&'static str),
     Delete,
 }
 
@@ -72,7 +98,7 @@ enum Removal {
 ///
 /// 1. The Work does not own the object.
 /// 2. The Work is older than the object, as after a restore of the control plane ([`tombstone`]).
-/// 3. The object is already being deleted.
+/// 3. The object is already being deleted. If a replacement waits for its pods to end, so does the Work.
 /// 4. The Work has `preserveResourcesOnDeletion`. The control plane sets it as the policy asks, on every Namespace, and on
 ///    every PersistentVolumeClaim and PersistentVolume until its template is deleted.
 /// 5. The object is a CRD with custom resources, which Kubernetes would delete with it.
@@ -83,7 +109,11 @@ fn decide(cause: RemovalCause<'_>, live: &Value, instances: Instances) -> Remova
         }
         RemovalCause::Restored(uid) => live["metadata"]["uid"] == uid,
     };
-    if !is_covered || !live["metadata"]["deletionTimestamp"].is_null() {
+    let is_terminating = !live["metadata"]["deletionTimestamp"].is_null();
+    if is_covered && is_terminating && cause.asks_for(&Deletion::Foreground) {
+        return Removal::Wait(PODS_END);
+    }
+    if !is_covered || is_terminating {
         return Removal::Skip;
     }
     match (cause, instances) {
@@ -97,7 +127,7 @@ fn decide(cause: RemovalCause<'_>, live: &Value, instances: Instances) -> Remova
             Removal::Release
         }
         (_, Instances::Unmanaged) => Removal::Release,
-        (_, Instances::Managed) => Removal::Wait,
+        (_, Instances::Managed) => Removal::Wait("its custom resources to be deleted"),
         (_, Instances::None) => Removal::Delete,
     }
 }
@@ -167,7 +197,7 @@ impl Reconciler {
             .await;
         if released.iter().any(is_crd) && !work.spec.preserve_resources_on_deletion {
             let message = "the member cluster still has custom resources of this kind";
-            let status = status::released(work, message, clock::now());
+            let status = status::released(work, ("DataProtected", message), clock::now());
             self.write_status(work, &status, &mut reconciled).await;
         }
         if reconciled.error.is_some() {
@@ -224,11 +254,7 @@ impl Reconciler {
         let mut released = Vec::new();
         for key in keys {
             match self.remove(cause, &key, reconciled).await {
-                Ok(Removal::Wait) => {
-                    reconciled.fail(format!(
-                        "waiting for the custom resources of {key} to be deleted"
-                    ));
-                }
+                Ok(Removal::Wait(what)) => reconciled.fail(format!("{key} waits for {what}")),
                 Ok(removal) => {
                     reconciled.objects.remove(&key);
                     released.extend((removal == Removal::Release).then_some(key));
@@ -264,19 +290,52 @@ impl Reconciler {
         tracing::debug!(object = %key, ?removal, "removal decided");
         let metadata = &live["metadata"];
         match removal {
-            Removal::Skip | Removal::Wait => {}
+            Removal::Skip | Removal::Wait(_) => {}
             Removal::Release => {
                 let template = metadata["annotations"][TEMPLATE_UID_ANNOTATION].as_str();
                 let template = template.filter(|_| holds_data(&key));
                 member::release(&self.member, &mapping, &key, template).await?;
             }
             Removal::Delete => {
-                member::delete(&self.member, &mapping, &key, &live).await?;
+                let (path, foreground) =
+                    (mapping.path(&key), cause.asks_for(&Deletion::Foreground));
+                if cause.keeps_claims() {
+                    let claims = OwnedClaims::find(&self.member, &key, &path, &live).await?;
+                    self.report_claims(cause, &claims.names(), reconciled).await;
+                    if !claims.detach(&self.member, &key.namespace).await? {
+                        return Ok(Removal::Wait("its claims to be detached"));
+                    }
+                }
+                member::delete(&self.member, &path, &live, foreground).await?;
                 let uid = metadata["uid"].as_str().unwrap_or_default();
                 reconciled.deleted.push((mapping, uid.to_owned()));
+                if foreground {
+                    return Ok(Removal::Wait(PODS_END));
+                }
             }
         }
         Ok(removal)
+    }
+
+    /// Names the claims that stay in the Work's status, from which the control plane records an event.
+    async fn report_claims(
+        &self,
+        cause: RemovalCause<'_>,
+        claims: &[&str],
+        reconciled: &mut ReconcileOutcome,
+    ) {
+        let RemovalCause::WorkDeleted(work) = cause else {
+            return;
+        };
+        let is_reported = work
+            .status
+            .as_ref()
+            .is_some_and(|status| condition::find(&status.conditions, RELEASED).is_some());
+        if !claims.is_empty() && !is_reported {
+            let status =
+                status::released(work, (CLAIMS_DETACHED, &claims.join(", ")), clock::now());
+            self.write_status(work, &status, reconciled).await;
+        }
     }
 
     /// Determines who owns a CRD's custom resources. Once the removal `is_overdue`, those of live Works count as unmanaged.

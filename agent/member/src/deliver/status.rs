@@ -113,9 +113,9 @@ pub fn empty(work: &Work, now: Timestamp) -> WorkStatus {
 }
 
 /// Returns the final status of a Work that left objects in the member. The control plane records it as an event.
-pub fn released(work: &Work, message: &str, now: Timestamp) -> WorkStatus {
+pub fn released(work: &Work, (reason, message): (&str, &str), now: Timestamp) -> WorkStatus {
     let mut status = work.status.clone().unwrap_or_default();
-    let released = observed(work, (RELEASED, "True", "DataProtected"), message, now);
+    let released = observed(work, (RELEASED, "True", reason), message, now);
     condition::set(&mut status.conditions, released);
     status
 }

@@ -10,6 +10,7 @@ use evenkeel_api::{
 use evenkeel_shared::{
     condition,
     field::FieldError,
+    moves::UNAPPROVED_ANNOTATION,
     rollout::{
         ClusterRolloutApproval, ClusterStagedRollout, GROUP, RolloutApproval, RolloutApprovalSpec,
         RolloutStrategy, StageApproval, StagedRollout,
@@ -125,7 +126,16 @@ impl Approver {
                 )
                 .await?,
         )?;
+        let unapproved = rollout
+            .metadata
+            .annotations
+            .as_ref()
+            .and_then(|all| all.get(UNAPPROVED_ANNOTATION));
+        let was_left_out =
+            unapproved.is_some_and(|stages| stages.split(',').any(|stage| stage == spec.stage));
         let status = rollout.status.get_or_insert_default();
+        let is_open =
+            status.is_running() || (was_left_out && status.revision == status.stable_revision);
         let gated = strategy
             .spec
             .stages
@@ -144,7 +154,7 @@ impl Approver {
             ))
         } else if is_approved {
             return Ok(());
-        } else if !status.is_running() {
+        } else if !is_open {
             let phase = status
                 .phase
                 .as_ref()

@@ -14,7 +14,7 @@ use evenkeel_shared::{
     hosted::{HOSTED_PHASE, HOSTED_PROVIDER, HOSTED_VERSION},
     identity::AGENT_VERSION_ANNOTATION,
     json::parse::Path,
-    validate, well_known,
+    moves, validate, well_known,
 };
 use jiff::Timestamp;
 use serde::Deserialize as _;
@@ -164,7 +164,11 @@ fn lifecycle(cluster: &Value) -> &'static str {
     if !at(cluster, "/metadata/deletionTimestamp").is_null() {
         "Terminating"
     } else if has_taint(well_known::TAINT_DRAIN) {
-        "Draining"
+        if annotation(cluster, moves::MAINTENANCE_ANNOTATION) == moves::DRAINED {
+            moves::DRAINED
+        } else {
+            "Draining"
+        }
     } else if has_taint(well_known::TAINT_UNSCHEDULABLE) {
         "Cordoned"
     } else {

@@ -3,6 +3,7 @@
 mod approval;
 mod cluster;
 pub(crate) mod explanation;
+mod extension;
 mod hosted;
 pub(crate) mod inventory;
 mod policy;
@@ -80,8 +81,10 @@ fn shape(kind: &str) -> Option<Value> {
         Work::KIND => Work::shape(),
         ResourceBinding::KIND => ResourceBinding::shape(),
         ClusterResourceBinding::KIND => ClusterResourceBinding::shape(),
-        PropagationPolicy::KIND => policy::shape::<PropagationPolicy>(),
-        ClusterPropagationPolicy::KIND => policy::shape::<ClusterPropagationPolicy>(),
+        PropagationPolicy::KIND => extension::shape::<PropagationPolicy>(&policy::EXTENSIONS),
+        ClusterPropagationPolicy::KIND => {
+            extension::shape::<ClusterPropagationPolicy>(&policy::EXTENSIONS)
+        }
         ResourceInterpreterCustomization::KIND => ResourceInterpreterCustomization::shape(),
         OverridePolicy::KIND => OverridePolicy::shape(),
         ClusterOverridePolicy::KIND => ClusterOverridePolicy::shape(),
@@ -90,7 +93,7 @@ fn shape(kind: &str) -> Option<Value> {
         WorkloadRebalancer::KIND => WorkloadRebalancer::shape(),
         PlacementRestriction::KIND => PlacementRestriction::shape(),
         FederatedResourceQuota::KIND => FederatedResourceQuota::shape(),
-        RolloutStrategy::KIND => RolloutStrategy::shape(),
+        RolloutStrategy::KIND => extension::shape::<RolloutStrategy>(&rollout::EXTENSIONS),
         StagedRollout::KIND => StagedRollout::shape(),
         ClusterStagedRollout::KIND => ClusterStagedRollout::shape(),
         RolloutSnapshot::KIND => RolloutSnapshot::shape(),

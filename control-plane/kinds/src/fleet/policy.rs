@@ -6,29 +6,32 @@ use evenkeel_api::{
 };
 use evenkeel_shared::{
     field::FieldError,
+    moves::{ClusterFailoverExtensions, Fencing, STATUS_AGGREGATIONS},
     openapi::Shape,
-    policy::{PropagationExtensions, StatusAggregation},
+    policy::PropagationExtensions,
     validate::names::subdomain,
     well_known,
 };
 use serde_json::Value;
 
-use super::typed::PROPAGATION;
+use super::{
+    extension::{self, Extension},
+    typed::PROPAGATION,
+};
 
-const STATUS_AGGREGATION: &str = "statusAggregation";
 const ROLLOUT_STRATEGY: &str = "rolloutStrategyName";
-/// The fields of [`PropagationExtensions`].
-const EXTENSIONS: [&str; 2] = [STATUS_AGGREGATION, ROLLOUT_STRATEGY];
-
-/// Returns the schema of a policy kind, with the fields of [`PropagationExtensions`] in its spec.
-pub fn shape<T: Shape>() -> Value {
-    let mut shape = T::shape();
-    let mut extensions = PropagationExtensions::shape();
-    for field in EXTENSIONS {
-        shape["properties"]["spec"]["properties"][field] = extensions["properties"][field].take();
-    }
-    shape
-}
+pub const EXTENSIONS: [Extension; 2] = [
+    Extension {
+        path: &["spec"],
+        shape: PropagationExtensions::shape,
+        fields: &["statusAggregation", ROLLOUT_STRATEGY],
+    },
+    Extension {
+        path: &["spec", "failover", "cluster"],
+        shape: ClusterFailoverExtensions::shape,
+        fields: &["fencing"],
+    },
+];
 
 /// Labels a policy with its permanent ID, by which Karmada's tools find its bindings and templates.
 fn set_permanent_id(context: &RequestContext, policy: &mut Value, old: &Value) {
@@ -52,21 +55,7 @@ pub struct PolicyStrategy;
 
 impl Strategy for PolicyStrategy {
     fn prune(&self, object: &mut Value) -> Vec<String> {
-        let extensions = EXTENSIONS.map(|field| {
-            Some((
-                field,
-                object.get_mut("spec")?.as_object_mut()?.remove(field)?,
-            ))
-        });
-        let dropped = PROPAGATION.prune(object);
-        for (field, value) in extensions
-            .into_iter()
-            .flatten()
-            .filter(|(_, value)| !value.is_null())
-        {
-            object["spec"][field] = value;
-        }
-        dropped
+        extension::prune(&EXTENSIONS, object, |object| PROPAGATION.prune(object))
     }
 
     fn default(&self, object: &mut Value) {
@@ -94,14 +83,16 @@ impl Strategy for PolicyStrategy {
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
         let mut errors = PROPAGATION.validate(object);
-        let mode = &object["spec"][STATUS_AGGREGATION];
-        if !mode.is_null() && !StatusAggregation::KNOWN.iter().any(|known| mode == known) {
-            errors.push(FieldError::not_supported(
-                format!("spec.{STATUS_AGGREGATION}"),
-                mode,
-                StatusAggregation::KNOWN,
-            ));
-        }
+        errors.extend(extension::one_of(
+            object,
+            "spec.statusAggregation",
+            &STATUS_AGGREGATIONS,
+        ));
+        errors.extend(extension::one_of(
+            object,
+            "spec.failover.cluster.fencing",
+            Fencing::KNOWN,
+        ));
         let (strategy, path) = (
             &object["spec"][ROLLOUT_STRATEGY],
             format!("spec.{ROLLOUT_STRATEGY}"),
@@ -124,6 +115,16 @@ impl Strategy for PolicyStrategy {
     }
 
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
-        PROPAGATION.warnings(new, old)
+        let (mut warnings, failover) = (PROPAGATION.warnings(new, old), &new["spec"]["failover"]);
+        let is_direct = ["cluster", "application"]
+            .iter()
+            .any(|cause| failover[cause]["purgeMode"] == "Directly");
+        if failover["cluster"]["fencing"] == Fencing::Required.as_str() && !is_direct {
+            warnings.push(
+                "spec.failover.cluster.fencing has no effect without purgeMode: Directly"
+                    .to_owned(),
+            );
+        }
+        warnings
     }
 }

@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
-use evenkeel_api::kind::{Kind, KindScope};
+use evenkeel_api::kind::{Kind, KindScope, Strategy};
 use evenkeel_shared::{
+    field::FieldError,
+    moves::RolloutStrategyExtensions,
+    openapi::Shape,
     rollout::{
         ClusterStagedRollout, DEFAULT_PROGRESS_DEADLINE, GROUP, RolloutSnapshot, RolloutStrategy,
         RolloutStrategySpec, StagedRollout,
@@ -12,7 +15,11 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::{age_column, typed::Typed};
+use super::{
+    age_column,
+    extension::{self, Extension},
+    typed::Typed,
+};
 use crate::{
     column::{Print, shown, wide},
     json::{fill, items, text},
@@ -28,6 +35,45 @@ const STRATEGY: Typed<RolloutStrategySpec> = Typed {
     warn: Some(unreachable_stages),
     status: None,
 };
+
+const STAGE_FIRST_REVISION: &str = "stageFirstRevision";
+pub const EXTENSIONS: [Extension; 1] = [Extension {
+    path: &["spec"],
+    shape: RolloutStrategyExtensions::shape,
+    fields: &[STAGE_FIRST_REVISION],
+}];
+
+/// The strategy of the kind RolloutStrategy.
+struct WithExtensions;
+
+impl Strategy for WithExtensions {
+    fn prune(&self, object: &mut Value) -> Vec<String> {
+        extension::prune(&EXTENSIONS, object, |object| STRATEGY.prune(object))
+    }
+
+    fn default(&self, object: &mut Value) {
+        Strategy::default(&STRATEGY, object);
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        let (mut errors, value) = (
+            STRATEGY.validate(object),
+            &object["spec"][STAGE_FIRST_REVISION],
+        );
+        if !value.is_null() && !value.is_boolean() {
+            errors.push(FieldError::type_invalid(
+                format!("spec.{STAGE_FIRST_REVISION}"),
+                value,
+                "must be of type boolean",
+            ));
+        }
+        errors
+    }
+
+    fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
+        STRATEGY.warnings(new, old)
+    }
+}
 
 fn unreachable_stages(spec: &RolloutStrategySpec) -> Vec<String> {
     let selects_all = spec.stages.iter().position(|stage| {
@@ -130,7 +176,7 @@ pub fn kinds() -> [Kind; 4] {
                 ),
                 age_column(),
             ],
-            strategy: Arc::new(STRATEGY),
+            strategy: Arc::new(WithExtensions),
             ..Kind::new(
                 GROUP,
                 "v1alpha1",

@@ -93,8 +93,8 @@ impl<'a> SchedulingRequest<'a> {
 /// Schedules a binding.
 ///
 /// 1. If scheduling is postponed or suspended, or the binding names another scheduler, the current clusters are kept.
-/// 2. Affinity terms are tried in order, starting with the one in use (or the first, when rescheduling from scratch). The
-///    first term wins whose eligible clusters satisfy the `spreadConstraints` and have capacity for the replicas.
+/// 2. Affinity terms are tried in order, starting with the one in use (or the first, when rescheduling from scratch) and
+///    wrapping round. The first term wins whose eligible clusters satisfy the `spreadConstraints` and have capacity for the replicas.
 /// 3. Replicas are duplicated, divided or spread ([`choice`]).
 /// 4. If no term succeeds, the current clusters are kept, so that a running workload is never left without a cluster.
 /// 5. In every case, a cluster that is deleted or being deleted is dropped.
@@ -314,7 +314,7 @@ struct AffinityTerm<'a> {
     tiers: Vec<Option<&'a ClusterAffinity>>,
 }
 
-/// Returns the affinity terms to try: from the one in use onward, or all if that one is unknown or `fresh` is set.
+/// Returns the affinity terms to try: from the one in use round to the one before it, or from the first if `fresh` is set.
 fn terms_to_try<'a>(placement: &'a Placement, in_use: &str, fresh: bool) -> Vec<AffinityTerm<'a>> {
     if placement.cluster_affinities.is_empty() {
         return vec![AffinityTerm {
@@ -324,8 +324,10 @@ fn terms_to_try<'a>(placement: &'a Placement, in_use: &str, fresh: bool) -> Vec<
     }
     let in_use = |term: &ClusterAffinityTerm| !fresh && term.affinity_name == in_use;
     let from = placement.cluster_affinities.iter().position(in_use);
-    placement.cluster_affinities[from.unwrap_or_default()..]
-        .iter()
+    let (earlier, later) = placement
+        .cluster_affinities
+        .split_at(from.unwrap_or_default());
+    (later.iter().chain(earlier))
         .map(|term| AffinityTerm {
             name: &term.affinity_name,
             tiers: std::iter::once(&term.affinity)

@@ -2,7 +2,8 @@
 //!
 //! The timers are stored on the binding, so a restart of the control plane neither resets nor advances them. A timer runs while
 //! the workload is Unhealthy, pauses while its health is Unknown, and is reset only after the workload has stayed Healthy for a
-//! while. An application that comes up briefly between two crashes has not recovered.
+//! while. An application that comes up briefly between two crashes has not recovered. One that is available counts as Healthy,
+//! however long its update takes.
 
 use std::collections::BTreeMap;
 
@@ -64,33 +65,12 @@ pub type Timers = BTreeMap<String, Timer>;
 
 /// Reads the timers from a binding. A missing or malformed annotation yields none.
 pub fn read(binding: &ResourceBinding) -> Timers {
-    let annotations = binding.metadata.annotations.as_ref();
-    annotations
-        .and_then(|annotations| annotations.get(TIMERS_ANNOTATION))
-        .and_then(|text| serde_json::from_str(text).ok())
-        .unwrap_or_default()
+    crate::binding::read_json(binding, TIMERS_ANNOTATION)
 }
 
 /// Stores the timers on a binding.
 pub fn write(binding: &mut ResourceBinding, timers: &Timers) {
-    let text = serde_json::to_string(timers).ok();
-    let text = text.filter(|_| !timers.is_empty());
-    let annotations = &mut binding.metadata.annotations;
-    match text {
-        Some(text) => {
-            let annotations = annotations.get_or_insert_default();
-            annotations.insert(TIMERS_ANNOTATION.to_owned(), text);
-        }
-        None => {
-            if let Some(all) = annotations {
-                all.remove(TIMERS_ANNOTATION);
-                // The store drops an empty map, and the binding must equal what is read back.
-                if all.is_empty() {
-                    *annotations = None;
-                }
-            }
-        }
-    }
+    crate::binding::write_json(binding, TIMERS_ANNOTATION, timers);
 }
 
 /// Returns the timers, updated with the health that each cluster reports.
@@ -108,7 +88,7 @@ pub fn observe(timers: &Timers, spec: &ResourceBindingSpec, observed: ObservedSt
         .map(|task| &task.from_cluster);
     let chosen = spec.clusters.iter().map(|target| &target.name);
     for name in chosen.chain(leaving) {
-        let Some(health) = observed.health(name) else {
+        let Some(health) = observed.availability(name) else {
             continue;
         };
         let existing = timers.get(name).cloned().map(|timer| Timer {

@@ -1,6 +1,6 @@
 //! The lifecycle of a binding's evictions: they start, end, are cancelled, or are held because they cannot start.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_placement::decision::Decision;
 use evenkeel_shared::{
@@ -9,10 +9,13 @@ use evenkeel_shared::{
 };
 
 use super::{
-    FailoverRules, PLACEMENT_PRODUCER, PLACEMENT_REASON, application, graceful_eviction,
+    FailoverRules, PLACEMENT_PRODUCER, PLACEMENT_REASON, application,
+    exit::Moves,
+    graceful_eviction,
     graceful_eviction::EndReason,
     observed::ObservedState,
-    taint_eviction::{DueEviction, purge_mode},
+    surplus,
+    taint_eviction::{DueEviction, is_out_of_service, purge_mode},
 };
 
 /// A change in the state of an eviction or of a rebalancing move.
@@ -112,9 +115,21 @@ pub fn finish(
     observed: ObservedState<'_>,
     rules: FailoverRules,
 ) -> AdjustedDecision {
+    finish_unless_needed(binding, decision, observed, rules, &BTreeSet::new())
+}
+
+/// Like [`finish`], but the evictions from the clusters in `needed_in` go on.
+pub(crate) fn finish_unless_needed(
+    binding: &mut ResourceBinding,
+    decision: Decision,
+    observed: ObservedState<'_>,
+    rules: FailoverRules,
+    needed_in: &BTreeSet<String>,
+) -> AdjustedDecision {
     application::write(binding, &application::Timers::new());
     let mut adjusted = AdjustedDecision::unadjusted(decision);
-    adjusted.events = remove_ended_tasks(binding, observed, rules);
+    adjusted.events = remove_ended_tasks(binding, observed, rules, needed_in);
+    surplus::record(binding, observed);
     adjusted.requeue_after = next_check(&binding.spec, observed, rules);
     adjusted
 }
@@ -124,15 +139,33 @@ pub(crate) fn remove_ended_tasks(
     binding: &mut ResourceBinding,
     observed: ObservedState<'_>,
     rules: FailoverRules,
+    needed_in: &BTreeSet<String>,
 ) -> Vec<EvictionEvent> {
-    let finished = graceful_eviction::remove_ended(&mut binding.spec, observed, rules).into_iter();
-    finished
-        .map(|(task, end)| EvictionEvent {
+    let moves = Moves::of(binding, observed, rules, needed_in);
+    let ends = moves
+        .spec
+        .graceful_eviction_tasks
+        .iter()
+        .map(|task| moves.exit(task).ok())
+        .collect();
+    let event = |(mut task, end): (GracefulEvictionTask, EndReason)| {
+        let is_unfenced = observed.works.contains_key(&task.from_cluster)
+            && !observed
+                .cluster(&task.from_cluster)
+                .is_some_and(is_out_of_service);
+        if end == EndReason::Purged && is_unfenced {
+            task.message += "; the cluster is unreachable, so the old copy may still run";
+        }
+        EvictionEvent {
             cluster: task.from_cluster,
             transition: Transition::Ended(end),
             reason: task.reason,
             message: task.message,
-        })
+        }
+    };
+    graceful_eviction::remove(&mut binding.spec, ends, observed)
+        .into_iter()
+        .map(event)
         .collect()
 }
 
@@ -177,7 +210,7 @@ impl AdjustedDecision {
     }
 
     /// Starts a graceful eviction from each cluster that the decision drops after a fleet or policy change. If no cluster
-    /// gains replicas and the workload is healthy in a remaining one, the dropped clusters get no task and lose it at once.
+    /// gains replicas and the workload serves in a remaining one, only the clusters in `needed_in` get a task, and the others lose it at once.
     ///
     /// The health of the old member object is ignored: its report may be out of date, and it may be the last healthy one.
     ///
@@ -186,6 +219,7 @@ impl AdjustedDecision {
         &mut self,
         binding: &mut ResourceBinding,
         observed: ObservedState<'_>,
+        needed_in: &BTreeSet<String>,
     ) {
         let before = &binding.spec.clusters;
         let clusters = &self.decision.clusters;
@@ -199,15 +233,21 @@ impl AdjustedDecision {
             .peekable();
         let purge = purge_mode(&binding.spec);
         let directly = purge == PurgeMode::Directly;
-        let names = clusters.iter().map(|target| target.name.as_str());
-        if gaining.peek().is_none() && (directly || observed.any_rolled_out(names)) {
-            return;
-        }
+        let is_replaced = gaining.peek().is_some();
+        let is_spare = || {
+            !is_replaced
+                && (directly
+                    || clusters
+                        .iter()
+                        .any(|target| observed.serves_fully(&target.name)))
+        };
         let dropped: Vec<String> = before
             .iter()
             .map(|target| &target.name)
             .filter(|name| !chosen(name))
-            .filter(|name| observed.has_live_work(name))
+            .filter(|name| {
+                observed.has_live_work(name) && (needed_in.contains(*name) || !is_spare())
+            })
             .cloned()
             .collect();
         for cluster in dropped {

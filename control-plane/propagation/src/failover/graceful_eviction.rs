@@ -1,5 +1,6 @@
 //! Starts, ends and cancels the `gracefulEvictionTasks` of a binding.
 
+use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     binding::{GracefulEvictionTask, ResourceBindingSpec, TargetCluster},
     condition,
@@ -9,8 +10,8 @@ use evenkeel_shared::{
 use k8s_openapi::{api::core::v1::Toleration, apimachinery::pkg::apis::meta::v1::Time};
 
 use super::{
-    APPLICATION_PRODUCER, FailoverRules, TAINT_PRODUCER, application::Timers,
-    observed::ObservedState, taint_eviction::DueEviction,
+    FailoverRules, TAINT_PRODUCER, application::Timers, exit::Moves, observed::ObservedState,
+    taint_eviction::DueEviction,
 };
 
 /// The maximum length of a task's message.
@@ -19,13 +20,13 @@ const MAX_MESSAGE_CHARS: usize = 1024;
 /// The reason for which an eviction task ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EndReason {
-    /// The workload is healthy and up to date in every target cluster.
+    /// The replacements serve fully.
     Replaced,
-    /// The grace period expired, and the workload is healthy in at least one target cluster.
+    /// The grace period expired, and the old copy is unreachable or serves no more than its replacements.
     TimedOut,
-    /// With `purgeMode: Directly`, the old Work is gone or the grace period expired.
+    /// With `purgeMode: Directly`, the old pods have ended, or their unreachable cluster was given up.
     Purged,
-    /// A user set `suppressDeletion` to false.
+    /// A user set `suppressDeletion` to false, or forced a drain.
     Released,
     /// The cluster was deleted or is terminating.
     ClusterGone,
@@ -58,7 +59,7 @@ pub fn start(spec: &mut ResourceBindingSpec, due: &DueEviction, observed: Observ
 }
 
 /// Returns the seconds that remain of a task's grace period. The result is not positive once it has expired.
-fn remaining_seconds(
+pub(super) fn remaining_seconds(
     task: &GracefulEvictionTask,
     observed: ObservedState<'_>,
     rules: FailoverRules,
@@ -74,56 +75,6 @@ fn remaining_seconds(
     grace_period.saturating_sub(elapsed.max(0))
 }
 
-fn target_names(spec: &ResourceBindingSpec) -> impl Iterator<Item = &str> {
-    spec.clusters.iter().map(|target| target.name.as_str())
-}
-
-/// Returns why a task has ended, or `None` if it has not.
-fn end_reason(
-    task: &GracefulEvictionTask,
-    spec: &ResourceBindingSpec,
-    observed: ObservedState<'_>,
-    rules: FailoverRules,
-) -> Option<EndReason> {
-    let from = task.from_cluster.as_str();
-    if observed
-        .cluster(from)
-        .is_none_or(|cluster| cluster.terminating)
-    {
-        return Some(EndReason::ClusterGone);
-    }
-    if task.suppress_deletion == Some(true) || task.creation_timestamp.is_none() {
-        return None;
-    }
-    // A user wrote the task, and the scheduler has not replaced the cluster yet.
-    if target_names(spec).any(|name| name == from) {
-        return None;
-    }
-    let in_time = remaining_seconds(task, observed, rules) > 0;
-    if task.purge_mode == Some(PurgeMode::Directly) {
-        let gone = !observed.works.contains_key(from);
-        let is_over = if task.preserved_label_state.is_empty() {
-            gone || !in_time
-        } else {
-            // The task supplies the preserved state labels, so it has to last until the replacement is healthy.
-            !spec.clusters.is_empty() && target_names(spec).all(|name| observed.is_rolled_out(name))
-        };
-        return is_over.then_some(EndReason::Purged);
-    }
-    if !spec.clusters.is_empty() && target_names(spec).all(|name| observed.is_rolled_out(name)) {
-        return Some(EndReason::Replaced);
-    }
-    if !observed.any_rolled_out(target_names(spec))
-        && !target_names(spec).any(|to| observed.never_reports(from, to))
-    {
-        return None;
-    }
-    if task.suppress_deletion == Some(false) {
-        return Some(EndReason::Released);
-    }
-    (!in_time).then_some(EndReason::TimedOut)
-}
-
 /// Removes the tasks that have ended, and returns each with its reason. A remaining task gets the current time if its
 /// `creationTimestamp` is missing, or is in the future because the clock was set back.
 pub fn remove_ended(
@@ -131,9 +82,27 @@ pub fn remove_ended(
     observed: ObservedState<'_>,
     rules: FailoverRules,
 ) -> Vec<(GracefulEvictionTask, EndReason)> {
+    let moves = Moves::of_spec(spec, observed, rules);
+    let ends = spec
+        .graceful_eviction_tasks
+        .iter()
+        .map(|task| moves.exit(task).ok())
+        .collect();
+    remove(spec, ends, observed)
+}
+
+/// Does the work of [`remove_ended`]. `ends` has the exit of each task.
+pub(super) fn remove(
+    spec: &mut ResourceBindingSpec,
+    ends: Vec<Option<EndReason>>,
+    observed: ObservedState<'_>,
+) -> Vec<(GracefulEvictionTask, EndReason)> {
     let mut finished = Vec::new();
-    for mut task in std::mem::take(&mut spec.graceful_eviction_tasks) {
-        if let Some(end) = end_reason(&task, spec, observed, rules) {
+    for (mut task, end) in std::mem::take(&mut spec.graceful_eviction_tasks)
+        .into_iter()
+        .zip(ends)
+    {
+        if let Some(end) = end {
             finished.push((task, end));
             continue;
         }
@@ -155,25 +124,16 @@ pub fn cancellable_clusters(
     timers: &Timers,
     rules: FailoverRules,
 ) -> Vec<String> {
+    let moves = Moves::of_spec(spec, observed, rules);
     let is_over = |task: &&GracefulEvictionTask| {
-        let Some(cluster) = observed.cluster(&task.from_cluster) else {
-            return false;
+        let is_tolerated = |view: &ClusterView| {
+            taint::eviction(&view.taints, tolerations, observed.now) != Eviction::Now
         };
-        let cause_is_gone = match task.producer.as_str() {
-            TAINT_PRODUCER => {
-                taint::eviction(&cluster.taints, tolerations, observed.now) != Eviction::Now
-            }
-            APPLICATION_PRODUCER => !timers.contains_key(&task.from_cluster),
-            _ => false,
-        };
-        let is_irrevocable = matches!(
-            task.purge_mode,
-            Some(PurgeMode::Directly | PurgeMode::Never)
-        );
-        let has_work = observed.works.contains_key(&task.from_cluster);
-        let should_stay = observed.is_healthy(&task.from_cluster)
-            || remaining_seconds(task, observed, rules) <= 0;
-        cause_is_gone && !is_irrevocable && has_work && cluster.ready && should_stay
+        moves.may_cancel(task, timers.contains_key(&task.from_cluster))
+            && (task.producer != TAINT_PRODUCER
+                || observed
+                    .cluster(&task.from_cluster)
+                    .is_some_and(is_tolerated))
     };
     let tasks = spec.graceful_eviction_tasks.iter().filter(is_over);
     tasks.map(|task| task.from_cluster.clone()).collect()
@@ -222,17 +182,13 @@ pub fn clusters_keeping_work(spec: &ResourceBindingSpec) -> impl Iterator<Item =
         .map(|task| task.from_cluster.as_str())
 }
 
-/// Returns whether new Works have to wait until a directly purged Work is gone or its grace period expires.
+/// Returns whether new Works have to wait until a directly purged Work is gone.
 pub fn waits_for_purge(
     spec: &ResourceBindingSpec,
     observed: ObservedState<'_>,
     rules: FailoverRules,
 ) -> bool {
-    spec.graceful_eviction_tasks.iter().any(|task| {
-        task.purge_mode == Some(PurgeMode::Directly)
-            && observed.works.contains_key(&task.from_cluster)
-            && remaining_seconds(task, observed, rules) > 0
-    })
+    Moves::of_spec(spec, observed, rules).awaits_purge()
 }
 
 #[cfg(test)]

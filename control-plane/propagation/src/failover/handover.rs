@@ -13,7 +13,7 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 
-use super::{FailoverRules, observed::ObservedState, taint_eviction::purge_mode};
+use super::{FailoverRules, exit::lacking, observed::ObservedState, taint_eviction::purge_mode};
 
 /// On a Work: the time since which it asks for more replicas than the binding assigns to its cluster.
 pub const ANNOTATION: &str = "placement.evenkeel.io/gives-up-since";
@@ -30,7 +30,7 @@ pub struct Handover {
 /// Returns the replicas that clusters keep for now, although the binding scales them down.
 ///
 /// 1. Together they keep as many as are not yet available in the other target clusters. None keeps more than it has.
-/// 2. After the graceful eviction timeout, each gets the count of the binding.
+/// 2. After the graceful eviction timeout, only a cluster that serves more than the binding assigns to it keeps any.
 /// 3. Duplicated workloads, Jobs and policies with `purgeMode: Directly` have no handover.
 ///
 /// `overridden` returns a cluster's replica count after override policies. Replicas that an override removes are not waited
@@ -67,12 +67,11 @@ pub fn handover(
         return handover;
     }
     let unavailable = |target: &&TargetCluster| {
-        let unavailable = |replicas: i64| (replicas - observed.available(&target.name)).max(0);
-        match unavailable(i64::from(target.replicas)) {
+        let share = i64::from(target.replicas);
+        match lacking(observed, &target.name, share) {
             0 => 0,
-            some => overridden(target).map_or(some, |override_replicas| {
-                unavailable(override_replicas).min(some)
-            }),
+            some => overridden(target)
+                .map_or(some, |due| lacking(observed, &target.name, due.min(share))),
         }
     };
     let mut missing: i64 = others.iter().map(unavailable).sum();
@@ -92,7 +91,7 @@ pub fn handover(
                     .requeue_after
                     .map_or(remaining, |requeue_after| requeue_after.min(remaining)),
             );
-        } else {
+        } else if !is_serving_surplus(observed, target) {
             // The annotation stays until the handover is complete, so that the timeout does not start again.
             kept = 0;
         }
@@ -103,13 +102,22 @@ pub fn handover(
             .insert(target.name.clone(), (replicas, since));
     }
     // No watch event marks the moment when the reports of these clusters start to count.
-    let untrusted_for = others
-        .iter()
+    let untrusted_for = (spec.clusters.iter())
         .filter_map(|one| observed.recently_ready.remaining_seconds(&one.name));
-    handover.requeue_after = handover
-        .requeue_after
-        .map(|requeue_after| untrusted_for.fold(requeue_after, i64::min));
+    if !handover.clusters.is_empty() {
+        handover.requeue_after = untrusted_for.chain(handover.requeue_after).min();
+    }
     handover
+}
+
+/// Returns whether a Ready cluster serves more than its share, or may be doing so.
+fn is_serving_surplus(observed: ObservedState<'_>, target: &TargetCluster) -> bool {
+    observed
+        .cluster(&target.name)
+        .is_some_and(|view| view.ready)
+        && observed
+            .copy(&target.name)
+            .is_some_and(|copy| !copy.is_fresh || copy.serving > target.replicas.into())
 }
 
 fn since(work: &Work) -> Option<Timestamp> {

@@ -6,13 +6,20 @@ use std::{
     time::Duration,
 };
 
-/// If fewer clusters than this percentage are Ready, nothing is evicted from clusters that are not Ready.
-const MIN_READY_PERCENT: usize = 55;
+/// If fewer clusters than this percentage are Ready, nothing is evicted from clusters that are not Ready. It is internal.
+#[doc(hidden)]
+pub const MIN_READY_PERCENT: usize = 55;
 
 /// Returns whether so many clusters are not Ready that the control plane itself is probably cut off. A single cluster never
 /// reaches the threshold.
 pub fn is_fleet_unhealthy(ready: usize, all: usize) -> bool {
-    all.saturating_sub(ready) >= 2 && ready * 100 < all * MIN_READY_PERCENT
+    is_below_threshold(ready, all, MIN_READY_PERCENT)
+}
+
+/// Like [`is_fleet_unhealthy`], with another percentage. It is internal.
+#[doc(hidden)]
+pub fn is_below_threshold(ready: usize, all: usize, min_ready_percent: usize) -> bool {
+    all.saturating_sub(ready) >= 2 && ready * 100 < all * min_ready_percent
 }
 
 /// Admits one eviction per interval, first come, first served. `K` identifies the requester.

@@ -3,33 +3,36 @@
 //! The functions are pure and run as part of [`crate::plan`], so that an eviction task and the placement that replaces the
 //! cluster are one write. See docs/concepts/failover.md.
 //!
-//! - [`observed`]: the health of a workload in each cluster
+//! - [`observed`], `copy`: the state of a workload in each cluster
 //! - [`taint_eviction`]: evictions for `NoExecute` taints
 //! - [`application`]: evictions of unhealthy applications
 //! - [`graceful_eviction`]: the eviction tasks of a binding
-//! - [`state_preservation`]: labels that carry state to the replacement
+//! - `exit`: whether a copy may go, and otherwise why not
+//! - `backoff`: the clusters in which a workload has failed
+//! - [`state_preservation`], `surplus`: the state and the size that a replacement inherits
 //! - [`eviction`]: the eviction events of one binding
 //! - [`handover`]: replicas that move between clusters that both keep the workload
 //! - [`limiter`]: the rate limit and the unhealthy-fleet threshold
 //!
 //! The rules:
 //!
-//! 1. An eviction starts only together with a placement that takes all evicted replicas. A workload always keeps a cluster.
-//! 2. The old member object stays until the workload is healthy at the template's generation in every target cluster, or in at
-//!    least one after the grace period.
-//! 3. If the cluster or the application recovers before that, the old member object stays and its replacement is removed.
-//! 4. When a change of the fleet or the policy replaces a cluster, the old member object is kept in the same way. Choosing the
-//!    cluster again cancels the eviction.
-//! 5. Replicas that move between target clusters run in the new cluster before the old one scales down.
-//! 6. A workload is evicted from a cluster that is not Ready only if another cluster joins the placement or gains replicas.
+//! 1. An eviction from a Ready cluster starts only together with a placement that takes all evicted replicas, unless it is forced.
+//! 2. A workload is evicted from a cluster that is not Ready if another cluster joins the placement or gains replicas.
+//! 3. When a change of the fleet or the policy replaces a cluster, that is an eviction too. Choosing the cluster again cancels it.
+//! 4. Cancelling is considered before finishing, and `exit` alone finishes an eviction.
+//! 5. Replicas that move between target clusters serve in the new cluster before the old one scales down.
 
 pub mod application;
+pub(crate) mod backoff;
+mod copy;
 pub mod eviction;
+pub(crate) mod exit;
 pub mod graceful_eviction;
 pub mod handover;
 pub mod limiter;
 pub mod observed;
 pub mod state_preservation;
+pub(crate) mod surplus;
 pub mod taint_eviction;
 
 use std::time::Duration;

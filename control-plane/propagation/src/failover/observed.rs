@@ -57,7 +57,7 @@ impl<'a> ObservedState<'a> {
     }
 
     /// Returns the Work in a cluster, unless it is terminating.
-    fn work(&self, cluster: &str) -> Option<&'a Work> {
+    pub(super) fn work(&self, cluster: &str) -> Option<&'a Work> {
         let work = self.works.get(cluster)?;
         work.metadata.deletion_timestamp.is_none().then_some(work)
     }
@@ -68,14 +68,19 @@ impl<'a> ObservedState<'a> {
         stays && self.work(cluster).is_some()
     }
 
+    /// Returns whether a cluster is Ready, and has been for long enough that its reports count.
+    pub(crate) fn is_fresh(&self, cluster: &str) -> bool {
+        self.cluster(cluster)
+            .is_some_and(|view| view.ready && !view.terminating)
+            && self.recently_ready.remaining_seconds(cluster).is_none()
+    }
+
     /// Returns an applied Work and its reported status, if the cluster is Ready and its reports count.
     fn reported(&self, cluster: &str) -> Option<(&'a Work, &'a ManifestStatus)> {
-        let view = self.cluster(cluster)?;
         let work = self.work(cluster)?;
         let status = work.status.as_ref()?;
         let applied = condition::find(&status.conditions, well_known::APPLIED)?;
-        let is_fresh = self.recently_ready.remaining_seconds(cluster).is_none();
-        let is_trusted = view.ready && is_fresh && !view.terminating && applied.status == "True";
+        let is_trusted = self.is_fresh(cluster) && applied.status == "True";
         Some((work, status.manifest_statuses.first()?)).filter(|_| is_trusted)
     }
 
@@ -86,27 +91,9 @@ impl<'a> ObservedState<'a> {
 
     /// Returns the available replicas in a cluster, of any generation, or 0 without a report that counts.
     pub fn available(&self, cluster: &str) -> i64 {
-        let Some((work, reported)) = self.reported(cluster) else {
-            return 0;
-        };
-        let status = reported.status.as_ref().unwrap_or(&Value::Null);
-        let counted = status["availableReplicas"].as_i64();
-        if work
-            .spec
-            .workload
-            .manifests
-            .first()
-            .and_then(evenkeel_interpreter::builtin::kind)
-            .is_some()
-        {
-            return counted.unwrap_or(0);
-        }
-        // A custom resource need not count its replicas. Its health then stands for all of them.
-        let is_healthy = work.is_applied() && reported.health == Some(Health::Healthy);
-        counted
-            .or(status["readyReplicas"].as_i64())
-            .or(crate::work::replicas(work).filter(|_| is_healthy))
-            .unwrap_or(0)
+        self.copy(cluster)
+            .filter(|copy| copy.is_fresh)
+            .map_or(0, |copy| copy.serving)
     }
 
     /// Returns the workload's health, or `None` without a Work. It is Unknown while the cluster is not Ready, and shortly after.
@@ -123,7 +110,7 @@ impl<'a> ObservedState<'a> {
         self.health(cluster) == Some(Health::Healthy)
     }
 
-    /// Returns whether the workload is Healthy in a cluster at the template's generation, with all of its replicas available.
+    /// Returns whether the workload is Healthy in a cluster at the template's generation, with all the replicas that the member wants.
     pub fn is_rolled_out(&self, cluster: &str) -> bool {
         if self.outdated.contains(cluster) {
             return false;
@@ -143,6 +130,9 @@ impl<'a> ObservedState<'a> {
             && work.is_applied()
             && rendered_from == Some(generation)
             && status_is_current(manifest, reported.status.as_ref(), generation)
+            && self
+                .copy(cluster)
+                .is_some_and(|copy| !copy.is_builtin || copy.serving >= copy.wanted)
     }
 
     /// Returns whether the current manifest is applied in a cluster, and its object has no status that could say more.
@@ -176,7 +166,7 @@ fn is_silent(reported: &ManifestStatus) -> bool {
     reported.status.is_none() && reported.health == Some(Health::Unknown)
 }
 
-/// Returns whether a status shows the current generation with all replicas available. Only `apps/v1` workloads are checked.
+/// Returns whether a status shows the current generation. Only `apps/v1` workloads are checked.
 fn status_is_current(manifest: &Value, status: Option<&Value>, generation: i64) -> bool {
     let kind = manifest["kind"].as_str().unwrap_or_default();
     if manifest["apiVersion"] != "apps/v1"
@@ -187,13 +177,5 @@ fn status_is_current(manifest: &Value, status: Option<&Value>, generation: i64) 
     {
         return true;
     }
-    let Some(status) = status else {
-        return false;
-    };
-    // With retained replicas, the member's own autoscaler sets the count.
-    let retained = manifest["metadata"]["labels"][well_known::RETAIN_REPLICAS_LABEL] == "true";
-    let desired = manifest["spec"]["replicas"].as_i64().unwrap_or(0);
-    let available = status["availableReplicas"].as_i64().unwrap_or(0);
-    status["resourceTemplateGeneration"].as_i64() == Some(generation)
-        && (kind == "DaemonSet" || retained || available >= desired)
+    status.is_some_and(|status| status["resourceTemplateGeneration"].as_i64() == Some(generation))
 }

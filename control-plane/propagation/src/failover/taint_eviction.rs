@@ -6,12 +6,19 @@ use std::{
     sync::Arc,
 };
 
+use evenkeel_interpreter::builtin;
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
-    binding::ResourceBindingSpec, policy::PurgeMode, taint, taint::Eviction, well_known,
+    binding::ResourceBindingSpec,
+    moves::{DRAIN_FORCE, TAINT_OUT_OF_SERVICE},
+    policy::PurgeMode,
+    taint,
+    taint::Eviction,
+    well_known,
 };
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Taint, Toleration};
+use serde_json::json;
 
 use super::{FailoverRules, TAINT_PRODUCER, TAINT_REASON, observed::ObservedState};
 
@@ -49,10 +56,35 @@ impl DueEvictions {
     }
 }
 
+/// Returns the tolerations that the placement has itself.
+pub(crate) fn given_tolerations(spec: &ResourceBindingSpec) -> &[Toleration] {
+    spec.placement
+        .as_ref()
+        .map_or(&[], |placement| &placement.cluster_tolerations)
+}
+
+/// Returns whether an administrator has declared that nothing runs in a cluster.
+pub(crate) fn is_out_of_service(view: &ClusterView) -> bool {
+    view.taints
+        .iter()
+        .any(|taint| taint.key == TAINT_OUT_OF_SERVICE)
+}
+
+/// Returns whether workloads leave a cluster even without a replacement.
+pub(crate) fn is_force_drained(view: &ClusterView) -> bool {
+    (view.taints.iter()).any(|taint| {
+        taint.key == well_known::TAINT_DRAIN && taint.value.as_deref() == Some(DRAIN_FORCE)
+    })
+}
+
+/// Returns whether a taint is an administrator's order, which evicts without `--failover`.
+fn is_order(taint: &Taint) -> bool {
+    [well_known::TAINT_DRAIN, TAINT_OUT_OF_SERVICE].contains(&taint.key.as_str())
+}
+
 /// Returns the placement's tolerations, followed by the default tolerations of the not-ready and unreachable taints.
 pub fn tolerations(spec: &ResourceBindingSpec, rules: FailoverRules) -> Vec<Toleration> {
-    let given = spec.placement.as_ref();
-    let mut all = given.map_or_else(Vec::new, |given| given.cluster_tolerations.clone());
+    let mut all = given_tolerations(spec).to_vec();
     for key in [well_known::TAINT_NOT_READY, well_known::TAINT_UNREACHABLE] {
         all.push(Toleration {
             key: Some(key.to_owned()),
@@ -65,23 +97,19 @@ pub fn tolerations(spec: &ResourceBindingSpec, rules: FailoverRules) -> Vec<Tole
     all
 }
 
-/// Returns whether a cluster is being drained, and the binding does not tolerate that any longer.
+/// Returns whether a cluster is being drained or is out of service, and the binding does not tolerate that any longer.
 pub fn is_drained(view: &ClusterView, spec: &ResourceBindingSpec, now: Timestamp) -> bool {
-    let tolerations = spec
-        .placement
-        .as_ref()
-        .map_or(&[][..], |given| &given.cluster_tolerations);
-    let mut drains = view
-        .taints
-        .iter()
-        .filter(|taint| taint.key == well_known::TAINT_DRAIN);
+    let (tolerations, mut drains) = (
+        given_tolerations(spec),
+        view.taints.iter().filter(|taint| is_order(taint)),
+    );
     drains.any(|drain| {
         taint::eviction(std::slice::from_ref(drain), tolerations, now) == Eviction::Now
     })
 }
 
-/// Returns the fleet without the clusters from which a new Work would be evicted at once. The scheduler applies all other
-/// filters.
+/// Returns the fleet without the clusters from which a new Work would be evicted at once, although the scheduler's own filter
+/// admits them, because their taints are tolerated for a time.
 pub fn schedulable_fleet<'a>(
     spec: &ResourceBindingSpec,
     fleet: &'a [Arc<ClusterView>],
@@ -91,8 +119,7 @@ pub fn schedulable_fleet<'a>(
     let evicts = |view: &ClusterView| {
         let mut taints = view.taints.iter();
         taints.any(|taint| {
-            taint.effect == well_known::NO_EXECUTE
-                && (rules.enabled || taint.key == well_known::TAINT_DRAIN)
+            taint.effect == well_known::NO_EXECUTE && (rules.enabled || is_order(taint))
         })
     };
     if !fleet.iter().any(|view| evicts(view)) {
@@ -103,17 +130,25 @@ pub fn schedulable_fleet<'a>(
     let stays = |view: &&Arc<ClusterView>| {
         !evicts(view)
             || targets.contains(view.name.as_str())
+            || taint::first_untolerated(&view.taints, given_tolerations(spec)).is_some()
             || taint::eviction(&view.taints, &tolerations, now) != Eviction::Now
     };
     fleet.iter().filter(stays).cloned().collect()
 }
 
 /// Returns the purge mode of the policy's cluster failover. The default is `Gracefully`.
+///
+/// `Directly` does not apply to those of Kubernetes' kinds that have no pods, because they leave after the pods that use them.
 pub fn purge_mode(spec: &ResourceBindingSpec) -> PurgeMode {
     let failover = spec.failover.as_ref();
     let cluster = failover.and_then(|failover| failover.cluster.as_ref());
+    let is_follower = || {
+        let resource = json!({"apiVersion": spec.resource.api_version, "kind": spec.resource.kind});
+        !crate::binding::runs_pods(spec) && builtin::kind(&resource).is_some()
+    };
     cluster
         .and_then(|cluster| cluster.purge_mode.clone())
+        .filter(|mode| *mode != PurgeMode::Directly || !is_follower())
         .unwrap_or(PurgeMode::Gracefully)
 }
 
@@ -122,6 +157,16 @@ pub fn due_evictions(
     spec: &ResourceBindingSpec,
     observed: ObservedState<'_>,
     rules: FailoverRules,
+) -> DueEvictions {
+    due_evictions_since(spec, observed, rules, None)
+}
+
+/// Like [`due_evictions`]. For a cluster that is not Ready, tolerations start anew at `hold_ended`.
+pub(crate) fn due_evictions_since(
+    spec: &ResourceBindingSpec,
+    observed: ObservedState<'_>,
+    rules: FailoverRules,
+    hold_ended: Option<Timestamp>,
 ) -> DueEvictions {
     let mut evictions = DueEvictions::default();
     let mut tolerated = None;
@@ -134,15 +179,24 @@ pub fn due_evictions(
             continue;
         }
         let tolerations = tolerated.get_or_insert_with(|| tolerations(spec, rules));
-        match taint::eviction(&view.taints, tolerations, observed.now) {
+        let mut taints = Cow::Borrowed(&view.taints);
+        if let Some(since) = hold_ended.filter(|_| !view.ready) {
+            for added in taints
+                .to_mut()
+                .iter_mut()
+                .filter_map(|taint| taint.time_added.as_mut())
+            {
+                added.0 = added.0.max(since);
+            }
+        }
+        match taint::eviction(&taints, tolerations, observed.now) {
             Eviction::Never => {}
             Eviction::After(seconds) => evictions.requeue_within(seconds),
             Eviction::Now => {
                 let taints = view.taints.iter().filter(evicts);
                 let named: Vec<String> = taints.clone().map(format_taint).collect();
                 // Any other taint is a request to drain the cluster, whereas a cluster that is not Ready may still run its pods.
-                let given = spec.placement.as_ref();
-                let given = given.map_or(&[][..], |given| &given.cluster_tolerations);
+                let given = given_tolerations(spec);
                 let is_forced = taints
                     .filter(|taint| {
                         ![well_known::TAINT_NOT_READY, well_known::TAINT_UNREACHABLE]
@@ -168,7 +222,7 @@ pub fn due_evictions(
     evictions
 }
 
-fn format_taint(taint: &Taint) -> String {
+pub(crate) fn format_taint(taint: &Taint) -> String {
     let value = taint.value.as_deref().unwrap_or_default();
     let equals = if value.is_empty() { "" } else { "=" };
     format!("{}{equals}{value}:{}", taint.key, taint.effect)
@@ -179,7 +233,6 @@ mod tests {
     use std::collections::BTreeSet;
 
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-    use serde_json::json;
 
     use super::*;
     use crate::failover::observed::RecentlyReady;

@@ -38,7 +38,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub(super) fn of(steps: impl IntoIterator<Item = PlannedAction>) -> Self {
+    pub(crate) fn of(steps: impl IntoIterator<Item = PlannedAction>) -> Self {
         Self {
             steps: steps.into_iter().collect(),
             ..Self::default()

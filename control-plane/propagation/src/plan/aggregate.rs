@@ -1,5 +1,7 @@
 //! Turns a placed binding and its Works into a plan, with the status of the binding and of the template.
 
+use std::collections::BTreeSet;
+
 use evenkeel_interpreter::{Aggregation, Interpreter, builtin};
 use evenkeel_placement::{
     claim::{is_wildcard, selects_kind},
@@ -8,6 +10,7 @@ use evenkeel_placement::{
 use evenkeel_shared::{
     binding::{AggregatedStatusItem, ResourceBinding, ResourceBindingStatus},
     condition, job,
+    moves::WORST_READY,
     policy::StatusAggregation,
     well_known,
 };
@@ -74,6 +77,8 @@ pub(super) fn aggregate_status(
     let WorksPlan {
         mut steps,
         delivery,
+        events: detached,
+        moving,
         requeue_after: next,
     } = works;
     let ttl = jobs::time_to_live(object, now);
@@ -110,18 +115,36 @@ pub(super) fn aggregate_status(
             .errors
             .keys()
             .chain(&delivery.held)
+            .chain(&delivery.staged)
             .filter(|cluster| !has_work(cluster));
-        staying.extend(blocked.map(|cluster| AggregatedStatusItem {
-            cluster_name: cluster.clone(),
-            applied_message: delivery.errors.get(cluster).cloned().unwrap_or_default(),
-            ..AggregatedStatusItem::default()
+        staying.extend(BTreeSet::from_iter(blocked).into_iter().map(|cluster| {
+            AggregatedStatusItem {
+                cluster_name: cluster.clone(),
+                applied_message: delivery.errors.get(cluster).cloned().unwrap_or_default(),
+                ..AggregatedStatusItem::default()
+            }
         }));
     }
+    let mode = binding::status_aggregation(current).or_else(|| snapshot.status_aggregation.clone());
+    let is_ready =
+        |cluster: &str| find_cluster(snapshot.fleet, cluster).is_some_and(|view| view.ready);
+    let omits_unready = mode
+        .as_ref()
+        .is_some_and(|mode| mode.as_str() == WORST_READY)
+        && !job::is_job(object)
+        && staying.iter().any(|item| is_ready(&item.cluster_name));
+    let is_shown = |cluster: &str| !omits_unready || is_ready(cluster);
+    staying.retain(|item| is_shown(&item.cluster_name));
+    let is_held = delivery
+        .held
+        .iter()
+        .chain(&delivery.staged)
+        .any(|cluster| is_shown(cluster));
     let reports = status::for_aggregation(staying, &snapshot.works, &delivery);
     let aggregated = snapshot.interpreter.aggregate_status(
         object,
         reports,
-        &aggregation(snapshot, current, &delivery, rollout),
+        &aggregation(current, mode, is_held, rollout),
     );
     let failure = info
         .error
@@ -148,8 +171,10 @@ pub(super) fn aggregate_status(
     problems.interpreter = failure
         .or(problems.interpreter)
         .or_else(|| uninterpreted(snapshot, object, info, current));
-    let status = status::render(current, &decision, items, &delivery, &problems, now);
+    let mut status = status::render(current, &decision, items, &delivery, &problems, now);
+    status::set_moving(&mut status, moving, now);
     plan.problem_events = events::problem_events(before, &status, &problems);
+    plan.problem_events.extend(detached);
     // A held eviction is reported when the condition's message changes, not on every reconcile.
     let scheduled_message = |status: Option<&ResourceBindingStatus>| {
         let scheduled = condition::find(&status?.conditions, well_known::SCHEDULED)?;
@@ -175,26 +200,21 @@ pub(super) fn aggregate_status(
 }
 
 fn aggregation(
-    snapshot: &Snapshot<'_>,
     binding: &ResourceBinding,
-    delivery: &status::Delivery,
+    mode: Option<StatusAggregation>,
+    is_held: bool,
     rollout: RolloutPlan,
 ) -> Aggregation {
-    let replicas = i64::from(binding.spec.replicas);
-    let assigned = || {
-        binding
-            .spec
-            .clusters
-            .iter()
-            .map(|target| i64::from(target.replicas))
-    };
-    let mode = binding::status_aggregation(binding).or_else(|| snapshot.status_aggregation.clone());
-    let runs_all_everywhere = replicas > 0 && assigned().all(|count| count == replicas);
+    let (replicas, clusters) = (binding.spec.replicas, &binding.spec.clusters);
+    let assigned = binding::total(clusters);
+    let is_worst =
+        mode.is_some_and(|mode| mode == StatusAggregation::Worst || mode.as_str() == WORST_READY);
+    let runs_all = assigned == i64::from(replicas)
+        || clusters.iter().all(|target| target.replicas == replicas);
     Aggregation {
-        is_duplicated: assigned().sum::<i64>() > replicas,
-        worst_of: (mode == Some(StatusAggregation::Worst) && runs_all_everywhere)
-            .then_some(replicas),
-        is_held: !delivery.held.is_empty() || !delivery.staged.is_empty() || rollout.is_unfinished,
+        is_duplicated: assigned > replicas.into(),
+        worst_of: (is_worst && replicas > 0 && runs_all).then_some(replicas.into()),
+        is_held: is_held || rollout.is_unfinished,
         is_rolling_out: rollout.is_unfinished,
         rollout_failure: rollout.failure,
     }

@@ -1,22 +1,25 @@
 //! Adjusts a scheduling decision for evictions. An eviction begins or is cancelled only if a trial placement shows that it works.
 
-use std::collections::BTreeSet;
-
 use evenkeel_placement::decision::Decision;
-use evenkeel_shared::binding::{ResourceBinding, TargetCluster};
+use evenkeel_shared::binding::{GracefulEvictionTask, ResourceBinding, TargetCluster};
+use jiff::Timestamp;
 
-use super::scheduler::Scheduler;
-use crate::failover::{
-    FailoverState, GateState, application,
-    eviction::{self, AdjustedDecision, EvictionEvent, Transition},
-    graceful_eviction,
-    observed::ObservedState,
-    state_preservation,
-    taint_eviction::{self, DueEviction, DueEvictions},
+use super::{Snapshot, scheduler::Scheduler};
+use crate::{
+    binding::{self, total},
+    failover::{
+        FailoverState, GateState, application, backoff,
+        eviction::{self, AdjustedDecision, EvictionEvent, Transition},
+        exit::Moves,
+        graceful_eviction,
+        observed::ObservedState,
+        state_preservation, surplus,
+        taint_eviction::{self, DueEviction, DueEvictions},
+    },
 };
 
-/// How often an object that stays for the workloads of a draining cluster looks whether they have left.
-const NEEDED_CHECK_SECONDS: i64 = 5;
+/// How often an object that stays for other workloads looks whether they have left: at first, and once its timeout has passed.
+const NEEDED_CHECK_SECONDS: (i64, i64) = (5, 30);
 
 /// The state of a binding's evictions before it is scheduled.
 pub(super) struct PendingEvictions {
@@ -26,53 +29,42 @@ pub(super) struct PendingEvictions {
     due: DueEvictions,
 }
 
-/// Removes the eviction tasks that have ended or whose cluster has recovered, and finds the evictions that should begin.
+/// Cancels the eviction tasks whose cause is gone, removes those that have ended, and finds the evictions that should begin.
 pub(super) fn observe(
     binding: &mut ResourceBinding,
     observed: ObservedState<'_>,
-    failover: FailoverState,
-    needed_in: &BTreeSet<String>,
+    snapshot: &Snapshot<'_>,
+    hold_ended: Option<Timestamp>,
     scheduler: &Scheduler<'_>,
 ) -> PendingEvictions {
-    let rules = failover.rules;
+    let (rules, needed_in) = (snapshot.failover.rules, &snapshot.needed_in);
     let mut timers = if rules.enabled {
         application::observe(&application::read(binding), &binding.spec, observed)
     } else {
         application::Timers::new()
     };
-
-    // The replacement of an object that pods need is delivered at once, but the old one leaves last.
-    let tasks = &mut binding.spec.graceful_eviction_tasks;
-    let lasting: Vec<_> = tasks
-        .extract_if(.., |task| {
-            task.creation_timestamp.is_some() && needed_in.contains(&task.from_cluster)
-        })
+    if binding::is_reschedule_requested(binding) {
+        backoff::forget(binding, |_| true);
+    }
+    let moves = Moves::of(binding, observed, rules, needed_in);
+    let recovered = (moves.spec.graceful_eviction_tasks.iter())
+        .filter(|task| moves.may_cancel(task, timers.contains_key(&task.from_cluster)));
+    let recovered: Vec<_> = recovered.cloned().collect();
+    let mut finished: Vec<_> = recovered
+        .into_iter()
+        .filter_map(|task| cancel(binding, task, scheduler))
         .collect();
-    let mut finished = eviction::remove_ended_tasks(binding, observed, rules);
-    binding.spec.graceful_eviction_tasks.extend(lasting);
-    // The scheduler may choose a cluster again as soon as its eviction ends. An expired timer would evict it again at once, forever.
+    // Cancelling changes the shares of the other clusters, by which an eviction ends. The next reconcile sees them.
+    if finished.is_empty() {
+        finished = eviction::remove_ended_tasks(binding, observed, rules, needed_in);
+    }
+    // An expired timer would evict the workload at once if it returns to the cluster.
     for ended in &finished {
         timers.remove(&ended.cluster);
     }
     application::write(binding, &timers);
-    let tolerations = taint_eviction::tolerations(&binding.spec, rules);
-    let recovered = graceful_eviction::cancellable_clusters(
-        &binding.spec,
-        observed,
-        &tolerations,
-        &timers,
-        rules,
-    );
-    finished.extend(
-        recovered
-            .into_iter()
-            .filter_map(|cluster| cancel(binding, cluster, scheduler)),
-    );
 
-    let mut due = taint_eviction::due_evictions(&binding.spec, observed, rules);
-    if !needed_in.is_empty() {
-        due.requeue_within(NEEDED_CHECK_SECONDS);
-    }
+    let mut due = taint_eviction::due_evictions_since(&binding.spec, observed, rules, hold_ended);
     let applications = application::due_evictions(&timers, &binding.spec, observed);
     if let Some(next) = applications.requeue_after {
         due.requeue_within(next);
@@ -96,9 +88,10 @@ pub(super) fn adjust(
     decision: Decision,
     pending: PendingEvictions,
     observed: ObservedState<'_>,
-    failover: FailoverState,
+    snapshot: &Snapshot<'_>,
     scheduler: &Scheduler<'_>,
 ) -> AdjustedDecision {
+    let failover = snapshot.failover;
     let mut adjusted = start_due_evictions(
         binding,
         decision,
@@ -109,36 +102,71 @@ pub(super) fn adjust(
     );
     adjusted.events.splice(..0, pending.finished);
     adjusted.cancel_if_chosen_again(binding);
-    adjusted.evict_dropped_clusters(binding, observed);
-    if let Some(next) = eviction::next_check(&binding.spec, observed, failover.rules) {
+    adjusted.evict_dropped_clusters(binding, observed, &snapshot.needed_in);
+    surplus::record(binding, observed);
+    let backoff_ends = backoff::update(binding, observed);
+    for next in backoff_ends.into_iter().chain(eviction::next_check(
+        &binding.spec,
+        observed,
+        failover.rules,
+    )) {
         adjusted.requeue_within(next);
     }
     adjusted
 }
 
-/// Cancels the eviction from a recovered cluster, if the scheduler would then keep the workload there.
+/// Returns the seconds after which to look again whether workloads still use an object in a cluster that it is leaving.
+pub(super) fn next_need_check(
+    binding: &ResourceBinding,
+    observed: ObservedState<'_>,
+    snapshot: &Snapshot<'_>,
+) -> Option<i64> {
+    let is_target = |cluster: &String| {
+        binding
+            .spec
+            .clusters
+            .iter()
+            .any(|target| target.name == *cluster)
+    };
+    let is_recent = binding.spec.graceful_eviction_tasks.is_empty()
+        || graceful_eviction::next_expiry(&binding.spec, observed, snapshot.failover.rules)
+            .is_some();
+    (!snapshot.needed_in.iter().all(is_target)).then_some(if is_recent {
+        NEEDED_CHECK_SECONDS.0
+    } else {
+        NEEDED_CHECK_SECONDS.1
+    })
+}
+
+/// Cancels an eviction if the scheduler would then keep the workload in its cluster: under the affinity term in use, or under the one
+/// that the eviction has left.
 fn cancel(
     binding: &mut ResourceBinding,
-    cluster: String,
+    task: GracefulEvictionTask,
     scheduler: &Scheduler<'_>,
 ) -> Option<EvictionEvent> {
-    let mut trial = binding.clone();
+    let (mut trial, cluster) = (binding.clone(), task.from_cluster);
     graceful_eviction::cancel(&mut trial.spec, &cluster);
-    let targets = scheduler.schedule(&trial).clusters;
-    if !targets.iter().any(|target| target.name == cluster) {
-        return None;
-    }
-    let mut tasks = binding.spec.graceful_eviction_tasks.iter();
-    let task = tasks.find(|task| task.from_cluster == cluster);
-    let (reason, message) = task.map_or_else(Default::default, |task| {
-        (task.reason.clone(), task.message.clone())
-    });
+    backoff::forget(&mut trial, |name| name == cluster);
+    let terms = (binding.spec.placement.iter()).flat_map(|placement| &placement.cluster_affinities);
+    let terms: Vec<_> = [binding::affinity_in_use(binding)]
+        .into_iter()
+        .chain(terms.map(|term| term.affinity_name.as_str()))
+        .collect();
+    terms.into_iter().find(|term| {
+        binding::set_affinity_in_use(&mut trial, term);
+        scheduler
+            .schedule(&trial)
+            .clusters
+            .iter()
+            .any(|target| target.name == cluster)
+    })?;
     *binding = trial;
     Some(EvictionEvent {
         cluster,
         transition: Transition::Cancelled,
-        reason,
-        message,
+        reason: task.reason,
+        message: task.message,
     })
 }
 
@@ -174,7 +202,7 @@ fn start_due_evictions(
             // A ClusterTaintPolicy may taint all unreachable clusters at once, so the source of the taint does not matter.
             GateState::FleetUnhealthy => !observed
                 .cluster(&due.cluster)
-                .is_some_and(|view| view.ready),
+                .is_some_and(|view| view.ready || taint_eviction::is_out_of_service(view)),
             GateState::WarmingUp | GateState::RateLimited => true,
         };
         if is_gated {
@@ -231,8 +259,8 @@ fn start_due_evictions(
     adjusted
 }
 
-/// Schedules the binding without the evicted clusters, and returns it with the decision if all replicas fit. `Err(None)` means
-/// that no cluster would join the placement or gain replicas.
+/// Schedules the binding without the evicted clusters, and returns it with the decision if all replicas fit. From a cluster that is
+/// not Ready, as many move as fit. `Err(None)` means that no cluster would join the placement or gain replicas.
 fn schedule_trial(
     binding: &ResourceBinding,
     evictions: &[DueEviction],
@@ -248,24 +276,27 @@ fn schedule_trial(
     }
     let decision = scheduler.schedule(&trial);
     let before = &binding.spec.clusters;
-    let total = |clusters: &[TargetCluster]| -> i64 {
-        clusters
-            .iter()
-            .map(|target| i64::from(target.replicas))
-            .sum()
-    };
-    let all_replicas_fit =
-        decision.scheduled || (total(before) > 0 && total(&decision.clusters) >= total(before));
-    if !all_replicas_fit || decision.clusters.is_empty() {
-        return Err(Some(Box::new(decision)));
-    }
     let is_gain = |target: &TargetCluster| {
         let had = before.iter().find(|had| had.name == target.name);
         had.is_none_or(|had| had.replicas < target.replicas)
     };
-    let should_evict =
-        evictions.iter().all(|due| due.is_forced) || decision.clusters.iter().any(is_gain);
-    if !should_evict {
+    let has_gain = decision.clusters.iter().any(is_gain);
+    let views = || {
+        evictions
+            .iter()
+            .filter_map(|due| observed.cluster(&due.cluster))
+    };
+    let is_ordered = evictions.iter().all(|due| due.is_forced);
+    if is_ordered && views().all(taint_eviction::is_force_drained) {
+        return Ok((trial, decision));
+    }
+    let fits = decision.scheduled
+        || (total(before) > 0 && total(&decision.clusters) >= total(before))
+        || ((has_gain || is_ordered) && views().all(|view| !view.ready));
+    if !fits || decision.clusters.is_empty() {
+        return Err(Some(Box::new(decision)));
+    }
+    if !is_ordered && !has_gain {
         return Err(None);
     }
     Ok((trial, decision))

@@ -11,6 +11,18 @@ use super::{
 };
 use crate::{binding, quota, template::TemplateInfo};
 
+/// The inputs of a plan that the released [`Snapshot`] has no field for. It is internal.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MoveInputs {
+    /// Whether the claiming policy has `failover.cluster.fencing: Required`.
+    pub requires_fencing: bool,
+    /// Whether the template's rollout strategy has `stageFirstRevision`.
+    pub stages_first_revision: bool,
+    /// When the hold for a fleet-wide outage last ended.
+    pub hold_ended: Option<Timestamp>,
+}
+
 /// A resource template at the time of a plan.
 pub struct Interpreted<'a> {
     /// The template, unless it is deleted, terminating or in a skipped namespace.
@@ -22,6 +34,7 @@ pub struct Interpreted<'a> {
     /// The clusters whose Work is not yet as in `works`. Their status does not count for an eviction.
     pub(super) outdated: BTreeSet<String>,
     pub(super) now: Timestamp,
+    pub(super) inputs: MoveInputs,
 }
 
 /// Interprets the template of a snapshot.
@@ -71,7 +84,12 @@ impl<'a> Interpreted<'a> {
                 .unwrap_or_default(),
             works,
             now,
+            inputs: MoveInputs::default(),
         }
+    }
+
+    pub(super) fn with(self, inputs: MoveInputs) -> Self {
+        Self { inputs, ..self }
     }
 
     /// Returns the template's interpreted fields, if it is to be propagated.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{binding::ResourceBinding, work::Work};
 
-use super::{Hold, Snapshot};
+use super::{Hold, Snapshot, last_run};
 use crate::{
     quota,
     rollout::{
@@ -17,13 +17,13 @@ use crate::{
 
 /// Why a cluster keeps its Work, or gets none. The first reason that applies counts.
 pub(super) enum Keep {
-    /// 1. The workload is being evicted from the cluster.
+    /// 1. The copy is being evicted, and is one that gets no edits meanwhile.
     Evicting,
-    /// 2. With `purgeMode: Directly`, a new Work waits until the old one is gone.
+    /// 2. With `purgeMode: Directly`, no replica is added until the old pods have ended.
     AwaitsPurge,
     /// 3. A terminating Work is recreated once it is gone, and a terminating cluster gets none.
     Terminating,
-    /// 4. The rollout that says which revision the cluster gets is not stored yet.
+    /// 4. The rollout that says which revision the cluster gets is not stored yet, or gives it none.
     RolloutUndecided,
     /// 5. The manifest cannot be rendered, and an outdated one is safer than a wrong one.
     Unrenderable(String),
@@ -40,7 +40,7 @@ pub(super) struct WorkRules<'a> {
     pub snapshot: &'a Snapshot<'a>,
     pub binding: &'a ResourceBinding,
     pub selector: &'a Selector<'a>,
-    /// The clusters that are to have the workload, without those that it is leaving.
+    /// The clusters whose Works are kept up to date.
     pub desired: BTreeSet<&'a str>,
     pub awaits_purge: bool,
     pub hold: Hold,
@@ -66,12 +66,16 @@ impl WorkRules<'_> {
         {
             return Err(Keep::Terminating);
         }
-        if let Selection::Undecided(content) = selection
-            && current.is_some_and(|current| !content.is_in(current))
-        {
+        let is_undecided = matches!(selection, Selection::Undecided(content) if current.is_none_or(|current| !content.is_in(current)));
+        if is_undecided || self.selector.is_withheld(cluster) {
             return Err(Keep::RolloutUndecided);
         }
-        let work = render().map_err(Keep::Unrenderable)?;
+        let mut work = render().map_err(Keep::Unrenderable)?;
+        if self.awaits_purge
+            && current.is_some_and(|current| work::replicas(current) < work::replicas(&work))
+        {
+            return Err(Keep::AwaitsPurge);
+        }
         if let Some(current) = current.filter(|current| current.spec == work.spec) {
             return if current.metadata == work.metadata {
                 Err(Keep::Current)
@@ -88,10 +92,13 @@ impl WorkRules<'_> {
                 "PlacementRestriction {name} does not allow this cluster"
             )));
         }
-        if self.hold.keeps(current, || work::replicas(&work))
-            && !current.is_some_and(|current| self.is_relief(current, &work))
-        {
-            return Err(Keep::Held);
+        if self.hold.keeps(current, || work::replicas(&work)) {
+            if !current.is_some_and(|current| self.is_relief(current, &work)) {
+                return Err(Keep::Held);
+            }
+        } else if self.hold == Hold::Growth && !matches!(selection, Selection::Earlier(_)) {
+            last_run::substitute(self.snapshot, &self.binding.spec, &cluster.name, &mut work)
+                .map_err(Keep::Unrenderable)?;
         }
         Ok(work)
     }

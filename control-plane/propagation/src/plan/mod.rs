@@ -4,8 +4,10 @@
 mod action;
 mod aggregate;
 mod evictions;
+mod impaired;
 pub mod interpret;
 mod keep_or_write;
+mod last_run;
 mod place;
 pub mod rebalance;
 mod removal;
@@ -13,6 +15,7 @@ pub mod schedule;
 pub mod scheduler;
 mod snapshot;
 mod staged;
+mod volumes;
 mod works;
 
 use std::{borrow::Borrow, convert::Infallible};
@@ -38,9 +41,12 @@ use crate::{binding, claim_marks, imported, jobs, quota, rollout};
 /// Returns the next writes for a template, whose policy [`crate::policies::activated`] has matched into the snapshot. Applying
 /// plan after plan leads to a state whose plan is empty.
 pub fn plan(snapshot: &Snapshot<'_>, now: Timestamp) -> Plan {
-    let Ok(plan) = plan_with(snapshot, now, |snapshot, template| {
-        Ok::<_, Infallible>(place(snapshot, template))
-    });
+    let Ok(plan) = plan_with(
+        snapshot,
+        interpret::MoveInputs::default(),
+        now,
+        |snapshot, template| Ok::<_, Infallible>(place(snapshot, template)),
+    );
     plan
 }
 
@@ -49,10 +55,11 @@ pub fn plan(snapshot: &Snapshot<'_>, now: Timestamp) -> Plan {
 #[doc(hidden)]
 pub fn plan_with<'a, S: Borrow<Snapshot<'a>>, E>(
     mut snapshot: S,
+    inputs: interpret::MoveInputs,
     now: Timestamp,
     place: impl FnOnce(&mut S, &Interpreted<'a>) -> Result<Option<Placed>, E>,
 ) -> Result<Plan, E> {
-    let template = interpret(snapshot.borrow(), now);
+    let template = interpret(snapshot.borrow(), now).with(inputs);
     let placed = place(&mut snapshot, &template)?;
     Ok(render_and_aggregate(snapshot.borrow(), template, placed))
 }
@@ -64,9 +71,16 @@ pub fn render_and_aggregate(
     template: Interpreted<'_>,
     placed: Option<Placed>,
 ) -> Plan {
+    let now = template.now;
     let mut plan = plan_binding(snapshot, template, placed);
-    let deletions = rollout::clean_up(snapshot, &plan.steps);
-    plan.steps.extend(deletions);
+    let clean_up = rollout::clean_up(snapshot, &plan.steps, now);
+    plan.steps.extend(clean_up.steps);
+    plan.steps.extend(staged::deliver_deleted(snapshot));
+    plan.requeue_after = plan
+        .requeue_after
+        .into_iter()
+        .chain(clean_up.requeue_after)
+        .min();
     plan
 }
 
@@ -129,6 +143,7 @@ fn plan_binding(
         (object, &info),
         current,
         &works.delivery,
+        template.inputs.stages_first_revision,
         template.now,
     );
     aggregate_status(
@@ -152,13 +167,24 @@ fn mark_template(template: &serde_json::Value, binding: &ResourceBinding) -> Opt
 
 /// Schedules an existing binding without writing anything. Returns the binding as it would be, and the decision.
 pub fn dry_run(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<(ResourceBinding, Decision)> {
+    dry_run_with(snapshot, interpret::MoveInputs::default(), now)
+}
+
+/// Schedules like [`dry_run`], with all inputs. It is internal.
+#[doc(hidden)]
+pub fn dry_run_with(
+    snapshot: &Snapshot<'_>,
+    inputs: interpret::MoveInputs,
+    now: Timestamp,
+) -> Option<(ResourceBinding, Decision)> {
     let (object, _) = snapshot.template.zip(snapshot.binding.as_ref())?;
     let template = Interpreted::new(
         snapshot,
         Some((object, snapshot.interpreted_template()?)),
         true,
         now,
-    );
+    )
+    .with(inputs);
     let placed = place(snapshot, &template)?;
     Some((placed.binding, placed.adjusted.decision))
 }

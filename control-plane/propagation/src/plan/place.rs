@@ -5,7 +5,8 @@ use evenkeel_shared::{binding::TargetCluster, cluster::ResourceList, work::Work}
 use serde_json::Value;
 
 use super::{
-    Interpreted, Placed, Snapshot, adjust_for_evictions, find_cluster, rebalance, schedule,
+    Interpreted, Placed, Snapshot, adjust_for_evictions, find_cluster, last_run, rebalance,
+    schedule,
 };
 use crate::{binding, jobs, quota, template::TemplateInfo, work, work::Renderer};
 
@@ -34,8 +35,8 @@ impl Hold {
 /// Schedules a template and adjusts the result for evictions. Returns `None` if the template should have no binding.
 ///
 /// 1. A placement that fits all quotas, or that needs no more than the current one, is taken.
-/// 2. Otherwise the workload is placed with its current number of replicas, if that fits.
-/// 3. Otherwise nothing changes. This is the case if each replica requests more, or if a duplicated workload gains a cluster.
+/// 2. Otherwise the workload is placed as it last ran, with no more than its current number of replicas, if that fits.
+/// 3. Otherwise nothing changes. This is the case if a duplicated workload gains a cluster.
 pub fn place<'a>(snapshot: &Snapshot<'a>, template: &Interpreted<'a>) -> Option<Placed> {
     let attempt = |hold| {
         Some(adjust_for_evictions(
@@ -134,6 +135,7 @@ fn kept_whole<'a>(
             template.is_schedulable,
             template.now,
         )
+        .with(template.inputs)
     })
 }
 
@@ -146,6 +148,15 @@ fn current_usage(snapshot: &Snapshot<'_>) -> ResourceList {
         let mut usage = ResourceList::new();
         for target in &current.spec.clusters {
             quota::add(&mut usage, &usage_of_work(snapshot, &target.name));
+        }
+        // A staged rollout may not have reached a cluster yet.
+        if current
+            .spec
+            .clusters
+            .iter()
+            .any(|target| !snapshot.works.contains_key(&target.name))
+        {
+            quota::raise(&mut usage, &quota::usage_of_binding(current));
         }
         usage
     })
@@ -195,6 +206,12 @@ fn usage_of(
         let used = manifest.map_or_else(
             || usage_of_work(snapshot, &target.name),
             |manifest| {
+                let substitutes = (placed.hold == Hold::Growth).then(|| {
+                    last_run::substitutes(snapshot, &binding.spec, &target.name, &manifest)
+                });
+                if let Some((_, last)) = substitutes.iter().flatten().next() {
+                    return quota::usage_of_manifest(&snapshot.interpreter, last);
+                }
                 let mut used = quota::usage_of_manifest(&snapshot.interpreter, &manifest);
                 for manifest in revisions
                     .iter()

@@ -258,7 +258,7 @@ fn continue_move(
         failover.gate,
         GateState::FleetUnhealthy | GateState::WarmingUp
     );
-    if !is_gated && moving.gaining().all(|name| observed.is_rolled_out(name)) {
+    if !is_gated && moving.gaining().all(|name| observed.serves_fully(name)) {
         adjusted.decision.clusters = targets(&moving.to);
         let message = "all new replicas are healthy".to_owned();
         adjusted

@@ -2,7 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use evenkeel_shared::{binding::ResourceBinding, condition, work::Work};
+use evenkeel_interpreter::builtin;
+use evenkeel_shared::{
+    binding::ResourceBinding,
+    condition,
+    moves::{DELETION_ANNOTATION, Deletion},
+    policy::PurgeMode,
+    work::Work,
+};
 use jiff::Timestamp;
 
 use super::{Action, Plan, PlannedAction, Snapshot, find_cluster, step};
@@ -85,7 +92,26 @@ fn preserves(work: &Work, cause: RemovalCause, binding: Option<&ResourceBinding>
     }
 }
 
-/// Returns the next step of removing a Work: first an update of `preserveResourcesOnDeletion` if needed, then the deletion.
+/// Returns how the agent is to delete an object, if not in the background and without the claims that it owns.
+fn deletion(
+    cluster: &str,
+    work: &Work,
+    cause: RemovalCause,
+    binding: Option<&ResourceBinding>,
+) -> Option<Deletion> {
+    if cause == RemovalCause::TemplateDeleted {
+        let manifest = work.spec.workload.manifests.first()?;
+        let may_own_claims = manifest["metadata"]["namespace"].is_string()
+            && matches!(builtin::kind(manifest), None | Some("StatefulSet"));
+        return may_own_claims.then_some(Deletion::WithClaims);
+    }
+    let mut tasks = binding?.spec.graceful_eviction_tasks.iter();
+    tasks
+        .any(|task| task.from_cluster == cluster && task.purge_mode == Some(PurgeMode::Directly))
+        .then_some(Deletion::Foreground)
+}
+
+/// Returns the next step of removing a Work: first an update that tells the agent how, if needed, and then the deletion.
 pub(super) fn remove_work(
     cluster: &str,
     existing: &Work,
@@ -98,13 +124,30 @@ pub(super) fn remove_work(
     let is_still_used =
         binding.is_some_and(|binding| preserved_in(binding).any(|name| name == cluster));
     let preserves = is_still_used || preserves(existing, cause, binding);
+    let how = deletion(cluster, existing, cause, binding)
+        .filter(|_| !preserves)
+        .map(|how| how.to_string());
+    let told = existing
+        .metadata
+        .annotations
+        .as_ref()
+        .and_then(|all| all.get(DELETION_ANNOTATION));
     let cluster = cluster.to_owned();
-    if preserves == existing.spec.preserve_resources_on_deletion {
+    if preserves == existing.spec.preserve_resources_on_deletion && told == how.as_ref() {
         return Some(step(Action::DeleteWork { cluster }, cause.reason()));
     }
     let mut work = existing.clone();
     work.status = None;
     work.spec.preserve_resources_on_deletion = preserves;
+    if let Some(annotations) = &mut work.metadata.annotations {
+        annotations.remove(DELETION_ANNOTATION);
+    }
+    if let Some(how) = how {
+        work.metadata
+            .annotations
+            .get_or_insert_default()
+            .insert(DELETION_ANNOTATION.to_owned(), how);
+    }
     Some(step(Action::UpdateWork { cluster, work }, cause.reason()))
 }
 

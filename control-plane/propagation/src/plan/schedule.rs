@@ -3,12 +3,13 @@
 use evenkeel_placement::decision::{self, Decision, FilterCounts, reason};
 use evenkeel_shared::{
     binding::{BindingPriority, ResourceBinding},
+    moves::Fencing,
     names,
 };
 
 use super::{
     Hold, Priority, Snapshot, evictions,
-    interpret::Interpreted,
+    interpret::{Interpreted, MoveInputs},
     rebalance,
     rebalance::RebalanceState,
     removal::{UNNEEDED_ANNOTATION, record_preserved},
@@ -17,7 +18,9 @@ use super::{
 use crate::{
     binding,
     binding::Claim,
-    failover::{eviction, eviction::AdjustedDecision, observed::ObservedState},
+    failover::{
+        eviction, eviction::AdjustedDecision, exit::FENCING_ANNOTATION, observed::ObservedState,
+    },
     imported, jobs, lazy,
     template::TemplateInfo,
 };
@@ -62,6 +65,12 @@ impl Placed {
     pub fn decision(&self) -> &Decision {
         &self.adjusted.decision
     }
+
+    /// Returns whether an eviction or a rebalancing move starts. It is internal.
+    #[doc(hidden)]
+    pub fn starts_move(&self) -> bool {
+        self.adjusted.started > 0
+    }
 }
 
 /// Builds the desired binding and chooses its clusters. Returns `None` if the template should have no binding.
@@ -94,7 +103,13 @@ pub fn schedule<'a>(
             Source::Unchanged,
         ),
         (None, Some(claim)) => {
-            return Some(schedule_claimed(snapshot, info, claim, observed, hold));
+            return Some(schedule_claimed(
+                snapshot,
+                (info, template.inputs),
+                claim,
+                observed,
+                hold,
+            ));
         }
         (None, None) if snapshot.required_by.is_empty() => return None,
         (None, None) => (
@@ -126,7 +141,7 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
         } if decision.scheduled => Some(has_custom_replicas),
         _ => None,
     };
-    let adjusted = match source {
+    let mut adjusted = match source {
         Source::Policy {
             scheduler,
             evictions,
@@ -139,7 +154,7 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
                 decision,
                 evictions,
                 observed,
-                failover,
+                snapshot,
                 &scheduler,
             );
             rebalance::adjust(
@@ -152,13 +167,22 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
                 &scheduler,
             )
         }
-        Source::Unchanged => eviction::finish(&mut binding, decision, observed, failover.rules),
+        Source::Unchanged => eviction::finish_unless_needed(
+            &mut binding,
+            decision,
+            observed,
+            failover.rules,
+            &snapshot.needed_in,
+        ),
         Source::Dependents => AdjustedDecision::unadjusted(decision),
     };
     binding
         .spec
         .clusters
         .clone_from(&adjusted.decision.clusters);
+    if let Some(next) = evictions::next_need_check(&binding, observed, snapshot) {
+        adjusted.requeue_within(next);
+    }
     if let Some(is_known) = assigned {
         binding::record_assignment(&mut binding, is_known);
     }
@@ -189,7 +213,7 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
 
 fn schedule_claimed<'a>(
     snapshot: &'a Snapshot<'a>,
-    info: &TemplateInfo,
+    (info, inputs): (&TemplateInfo, MoveInputs),
     claim: &Claim,
     observed: ObservedState<'a>,
     hold: Hold,
@@ -199,15 +223,26 @@ fn schedule_claimed<'a>(
     if let Some(current) =
         current.filter(|current| hold != Hold::Nothing && binding::is_placed(current))
     {
-        binding.spec.replicas = current.spec.replicas;
-        if hold == Hold::Everything {
-            binding.spec.components.clone_from(&current.spec.components);
-            binding
-                .spec
-                .replica_requirements
-                .clone_from(&current.spec.replica_requirements);
+        let is_scaled_down = hold == Hold::Growth
+            && info
+                .replicas
+                .is_some_and(|count| count < current.spec.replicas);
+        if !is_scaled_down {
+            binding.spec.replicas = current.spec.replicas;
         }
+        binding.spec.components.clone_from(&current.spec.components);
+        binding
+            .spec
+            .replica_requirements
+            .clone_from(&current.spec.replica_requirements);
     }
+    binding::annotate(
+        &mut binding,
+        FENCING_ANNOTATION,
+        inputs
+            .requires_fencing
+            .then(|| Fencing::Required.to_string()),
+    );
     let seen = snapshot.template.filter(|_| lazy::is_lazy(claim));
     binding::annotate(
         &mut binding,
@@ -229,8 +264,8 @@ fn schedule_claimed<'a>(
     let evictions = evictions::observe(
         &mut binding,
         observed,
-        snapshot.failover,
-        &snapshot.needed_in,
+        snapshot,
+        inputs.hold_ended,
         &scheduler,
     );
     Scheduled {

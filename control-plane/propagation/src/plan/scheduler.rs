@@ -8,20 +8,26 @@ use evenkeel_placement::{
         self, Decision, SchedulingRequest, WaitReason, balance::Balance, cells::PodTemplateInfo,
     },
     fleet::ClusterView,
+    reservations::OtherWorkloads,
 };
 use evenkeel_shared::{
-    binding::{GracefulEvictionTask, ResourceBinding, ResourceBindingSpec},
+    binding::{GracefulEvictionTask, ResourceBinding, ResourceBindingSpec, TargetCluster},
     placement::SpreadField,
-    well_known,
+    taint, well_known,
     work::CellPods,
 };
 use jiff::Timestamp;
 
-use super::{Hold, Priority, Snapshot};
+use super::{
+    Hold, Priority, Snapshot, find_cluster,
+    impaired::{self, Attempts},
+};
 use crate::{
     binding,
-    failover::{PLACEMENT_PRODUCER, taint_eviction},
-    imported, jobs, quota, status,
+    failover::{APPLICATION_PRODUCER, PLACEMENT_PRODUCER, backoff, taint_eviction},
+    imported, jobs,
+    namespaces::is_placed_in,
+    quota, status,
     template::TemplateInfo,
 };
 
@@ -93,6 +99,8 @@ pub struct Scheduler<'a> {
     snapshot: &'a Snapshot<'a>,
     /// Whether rebalancing may move the workload's replicas between clusters.
     movable: bool,
+    /// Whether the binding has the number of replicas that the template asks for.
+    may_scale_down: bool,
     now: Timestamp,
 }
 
@@ -127,6 +135,9 @@ impl<'a> Scheduler<'a> {
             },
             snapshot,
             now,
+            may_scale_down: info.replicas.is_some()
+                && info.error.is_none()
+                && hold != Hold::Everything,
             movable: movable && retained.is_none_or(|retained| retained != "true"),
         }
     }
@@ -134,11 +145,12 @@ impl<'a> Scheduler<'a> {
     fn with_request<T>(
         &self,
         binding: &ResourceBinding,
+        (spec, others): (&ResourceBindingSpec, &OtherWorkloads),
         evaluate: impl FnOnce(SchedulingRequest<'_>) -> T,
     ) -> T {
         let status = binding.status.as_ref();
         let seen = status.map(status::reported_replicas).unwrap_or_default();
-        let mut spec = without_placement_tasks(&binding.spec);
+        let mut spec = without_placement_tasks(spec);
         if let Some(uid) = binding::annotation(binding, imported::FORMER_UID_ANNOTATION) {
             uid.clone_into(&mut spec.to_mut().resource.uid);
         }
@@ -149,7 +161,7 @@ impl<'a> Scheduler<'a> {
             held: &self.pod_cells,
             pod: self.pod.as_ref(),
             defaults: &self.snapshot.defaults,
-            others: Some(&self.snapshot.others),
+            others: Some(others),
             held_back: self
                 .blocker
                 .as_ref()
@@ -175,7 +187,7 @@ impl<'a> Scheduler<'a> {
     pub fn schedule(&self, binding: &ResourceBinding) -> Decision {
         let (snapshot, spec, fleet) = (self.snapshot, &binding.spec, self.fleet(binding));
         let (fleet, too_small) = with_capacity_for_components(spec, fleet);
-        let mut decision = self.with_request(binding, |request| decision::decide(request, &fleet));
+        let mut decision = self.avoiding_failures(binding, &fleet);
         if too_small > 0 && !decision.scheduled && self.blocker.is_none() {
             // Unlike NoClusterFit, this reason is retried when capacity is freed.
             decision.reason = decision::reason::UNSCHEDULABLE;
@@ -195,10 +207,154 @@ impl<'a> Scheduler<'a> {
                 decision.clusters = decision::remaining_clusters(spec, snapshot.fleet);
             }
         }
+        if decision.reason == decision::reason::NO_CLUSTER_FIT {
+            decision.message += &self.describe_tainted(spec);
+        }
+        if !decision.scheduled
+            && self.may_scale_down
+            && decision.reason != decision::reason::SUSPENDED
+        {
+            impaired::scale_down(spec, &mut decision.clusters, snapshot.fleet);
+        }
         if self.snapshot.template.is_some_and(jobs::is_indexed) {
             jobs::keep_whole(&mut decision, &binding.spec);
         }
         decision
+    }
+
+    /// Schedules without the clusters in which the workload has failed. They are a last resort, unless it is leaving a failure.
+    fn avoiding_failures(&self, binding: &ResourceBinding, fleet: &[Arc<ClusterView>]) -> Decision {
+        let (spec, avoided) = (&binding.spec, backoff::avoided(binding, self.now));
+        if avoided.is_empty() {
+            return self.with_group(binding, fleet);
+        }
+        let is_kept = |view: &&Arc<ClusterView>| {
+            !avoided.contains_key(&view.name)
+                || spec.clusters.iter().any(|target| target.name == view.name)
+        };
+        let mut decision = self.with_group(
+            binding,
+            &Vec::from_iter(fleet.iter().filter(is_kept).cloned()),
+        );
+        if decision.scheduled {
+            return decision;
+        }
+        if spec
+            .graceful_eviction_tasks
+            .iter()
+            .all(|task| task.producer != APPLICATION_PRODUCER)
+        {
+            return self.with_group(binding, fleet);
+        }
+        decision.message += &format!(
+            " The workload has recently failed in {}.",
+            status::join_truncated(avoided.into_keys().collect())
+        );
+        decision
+    }
+
+    /// Schedules a workload so that its affinity group moves together. The first member that has to leave the group's clusters chooses
+    /// freely, and the others follow it.
+    fn with_group(&self, binding: &ResourceBinding, fleet: &[Arc<ClusterView>]) -> Decision {
+        let (snapshot, spec) = (self.snapshot, &binding.spec);
+        let attempt = |others: &OtherWorkloads, fleet: &[Arc<ClusterView>]| {
+            let allowed = || {
+                snapshot
+                    .fleet
+                    .iter()
+                    .map(AsRef::as_ref)
+                    .filter(|view| snapshot.restrictions.forbidding(view, spec).is_none())
+            };
+            Attempts {
+                decide: &|spec, fleet| {
+                    self.with_request(binding, (spec, others), |request| {
+                        decision::decide(request, fleet)
+                    })
+                },
+                fleet,
+                loss: &|| impaired::loss(spec, allowed()),
+            }
+            .schedule(spec)
+        };
+        let Some(near) = &snapshot.others.near else {
+            return attempt(&snapshot.others, fleet);
+        };
+        let lead = || {
+            attempt(
+                &OtherWorkloads {
+                    near: None,
+                    ..snapshot.others.clone()
+                },
+                fleet,
+            )
+        };
+        let mut evictions = spec
+            .graceful_eviction_tasks
+            .iter()
+            .filter(|task| task.producer != PLACEMENT_PRODUCER);
+        if evictions.any(|task| near.is_empty() || near.contains(task.from_cluster.as_str())) {
+            return lead();
+        }
+        let is_together = spec
+            .clusters
+            .iter()
+            .any(|target| near.contains(target.name.as_str()));
+        let is_unchanged = snapshot
+            .binding
+            .as_ref()
+            .is_some_and(|stored| stored.spec.clusters == spec.clusters);
+        if !is_together && is_unchanged && !spec.clusters.is_empty() {
+            let of_group: Vec<_> = fleet
+                .iter()
+                .filter(|view| near.contains(view.name.as_str()))
+                .cloned()
+                .collect();
+            let followed = attempt(&snapshot.others, &of_group);
+            if followed.scheduled {
+                return followed;
+            }
+        }
+        match attempt(&snapshot.others, fleet) {
+            decision if is_together && decision.reason == decision::reason::NO_CLUSTER_FIT => {
+                lead()
+            }
+            decision => decision,
+        }
+    }
+
+    /// Names the clusters that match a placement, and that only a taint keeps from being chosen. The text starts with a space.
+    fn describe_tainted(&self, spec: &ResourceBindingSpec) -> String {
+        let matching = (self.snapshot.fleet.iter()).filter(|view| {
+            spec.placement
+                .as_ref()
+                .is_some_and(|placement| is_placed_in(placement, view))
+                && self.snapshot.restrictions.forbidding(view, spec).is_none()
+        });
+        let tainted: Vec<_> = matching
+            .filter_map(|view| {
+                let taint = taint::first_untolerated(
+                    &view.taints,
+                    taint_eviction::given_tolerations(spec),
+                )?;
+                let since = taint
+                    .time_added
+                    .as_ref()
+                    .map(|added| format!(" since {}", added.0));
+                Some(format!(
+                    "{} ({}{})",
+                    view.name,
+                    taint.key,
+                    since.unwrap_or_default()
+                ))
+            })
+            .collect();
+        if tainted.is_empty() {
+            return String::new();
+        }
+        format!(
+            " These clusters match, but are tainted: {}.",
+            status::join_truncated(tainted)
+        )
     }
 
     /// Evaluates the spread of the running pods, and proposes moves of up to `max_moves` replicas that improve it.
@@ -206,8 +362,26 @@ impl<'a> Scheduler<'a> {
         if !self.movable {
             return Balance::Unknown;
         }
-        self.with_request(binding, |request| {
+        let spec = &binding.spec;
+        let mut balance = self.with_request(binding, (spec, &self.snapshot.others), |request| {
             decision::balance(request, &self.fleet(binding), max_moves)
-        })
+        });
+        if let Balance::Violated(violation) = &mut balance {
+            let gains = |target: &TargetCluster| {
+                spec.clusters
+                    .iter()
+                    .any(|had| had.name == target.name && had.replicas < target.replicas)
+            };
+            let is_closed = |target: &TargetCluster| {
+                find_cluster(self.snapshot.fleet, &target.name)
+                    .is_some_and(|view| impaired::is_closed(spec, view))
+            };
+            violation.better.take_if(|better| {
+                better
+                    .iter()
+                    .any(|target| gains(target) && is_closed(target))
+            });
+        }
+        balance
     }
 }

@@ -74,7 +74,7 @@ pub struct Snapshot<'a> {
     pub fleet: &'a [Arc<ClusterView>],
     /// The failover rules and the state of the eviction gate.
     pub failover: FailoverState,
-    /// The draining clusters that keep the template, because workloads that may need it still run there.
+    /// The clusters that a template without pods cannot leave yet, because workloads that may use it still run there.
     pub needed_in: BTreeSet<String>,
     /// The clusters whose health reports do not count yet.
     pub recently_ready: RecentlyReady,

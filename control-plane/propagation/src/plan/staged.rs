@@ -4,10 +4,16 @@ use std::collections::BTreeMap;
 
 use evenkeel_interpreter::script::ScriptError;
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_shared::{binding::ResourceBinding, rollout::DIGEST_ANNOTATION, work::Work};
+use evenkeel_shared::{
+    binding::ResourceBinding, rollout::DIGEST_ANNOTATION, well_known::TEMPLATE_UID_ANNOTATION,
+    work::Work,
+};
 
+use super::{Action, PlannedAction, Snapshot, find_cluster, step};
 use crate::{
+    binding,
     rollout::selection::{Selection, Selector},
+    template::TemplateInfo,
     work,
     work::{RenderError, Renderer, WorkParams},
 };
@@ -96,4 +102,71 @@ impl<'a> StagedRenderer<'a> {
         };
         Ok(work)
     }
+}
+
+/// Returns the Works that deliver a deleted dependency from its snapshot, to the clusters that a workload has joined with a revision that
+/// still names it. Another Work of the dependency shows that it is propagated.
+pub(super) fn deliver_deleted(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {
+    let sibling = snapshot
+        .works
+        .values()
+        .find(|work| work.metadata.deletion_timestamp.is_none());
+    let Some((sibling, manifest)) = sibling
+        .and_then(|work| Some((work, work.spec.workload.manifests.first()?)))
+        .filter(|_| snapshot.template.is_none())
+    else {
+        return Vec::new();
+    };
+    let mut steps = BTreeMap::new();
+    for dependent in snapshot
+        .rollout
+        .dependents
+        .iter()
+        .filter(|dependent| dependent.has_dropped)
+    {
+        let joined = dependent.clusters.iter().filter(|name| {
+            !snapshot.works.contains_key(*name) && !snapshot.work_name_taken.contains(*name)
+        });
+        let render = |view: &ClusterView| {
+            let content = dependent
+                .rollout
+                .content_for(view, &TemplateInfo::of(manifest))?;
+            let mut object = content.object.clone();
+            object["metadata"]["uid"] =
+                manifest["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION].clone();
+            let info = TemplateInfo::of(&object);
+            let mut binding = binding::attached(&info, None);
+            binding.metadata.name.clone_from(&snapshot.binding_name);
+            let params = WorkParams {
+                name: sibling.name(),
+                completions: None,
+                generation: Some(content.generation),
+                current: None,
+            };
+            let mut work = Renderer::new(&object, &info, &snapshot.interpreter, &content.overrides)
+                .render(&binding, view, params)
+                .ok()?;
+            snapshot.restrictions.limit_conflict_resolution(&mut work);
+            work.metadata
+                .annotations
+                .get_or_insert_default()
+                .insert(DIGEST_ANNOTATION.to_owned(), content.digest.clone());
+            Some((view.name.clone(), work))
+        };
+        steps.extend(
+            joined
+                .filter_map(|name| find_cluster(snapshot.fleet, name))
+                .filter(|view| !view.terminating)
+                .filter_map(render),
+        );
+    }
+    steps
+        .into_iter()
+        .map(|(cluster, work)| {
+            step(
+                Action::CreateWork { cluster, work },
+                "a workload's revision needs it",
+            )
+        })
+        .collect()
 }

@@ -1,25 +1,32 @@
 //! Plans which Works of a binding to create, update and delete.
 
-use std::{borrow::Cow, collections::BTreeSet};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
+    moves::DELETION_ANNOTATION,
     names,
+    policy::PurgeMode,
     work::Work,
 };
 use jiff::Timestamp;
 use serde_json::Value;
 
 use super::{
-    Action, Hold, PlannedAction, Snapshot, find_cluster,
+    Action, Hold, PlannedAction, Snapshot, find_cluster, impaired,
     keep_or_write::{Keep, WorkRules},
     removal::{self, RemovalCause},
     staged::StagedRenderer,
-    step,
+    step, volumes,
 };
 use crate::{
-    failover::{graceful_eviction, handover, handover::Handover, observed::ObservedState},
+    binding,
+    events::TemplateEvent,
+    failover::{exit::Moves, handover, handover::Handover, observed::ObservedState, surplus},
     jobs,
     rollout::selection::{Selection, Selector},
     status::Delivery,
@@ -32,6 +39,9 @@ use crate::{
 pub(super) struct WorksPlan {
     pub steps: Vec<PlannedAction>,
     pub delivery: Delivery,
+    pub events: Vec<TemplateEvent>,
+    /// A sentence for each copy that waits to go or to shrink.
+    pub moving: Vec<String>,
     /// The seconds after which to reconcile again.
     pub requeue_after: Option<i64>,
 }
@@ -55,7 +65,7 @@ pub(super) fn plan_works(
     let rules = snapshot.failover.rules;
     let selector = Selector::new(snapshot, template, info, binding);
     let latest = Renderer::new(template, info, &snapshot.interpreter, &snapshot.overrides);
-    let views = work::desired_clusters(&binding.spec)
+    let views = work::targets(&binding.spec)
         .into_iter()
         .filter_map(|name| find_cluster(snapshot.fleet, name));
     let renderer = StagedRenderer::new(&selector, latest, views);
@@ -63,20 +73,25 @@ pub(super) fn plan_works(
         renderer.overridden_replicas(binding, find_cluster(snapshot.fleet, &target.name)?)
     };
     let pending_handover = handover::handover(&binding.spec, observed, rules, overridden);
-    let requested = with_handover(binding, &pending_handover);
+    let leaving = updated_while_leaving(binding, observed, &selector);
+    let requested = with_moves(binding, observed, &pending_handover, &leaving);
     let job = jobs::assign(template, binding, &snapshot.works);
     let (mut targets, mut desired) = (
         work::targets(&binding.spec),
         work::desired_clusters(&binding.spec),
     );
+    desired.extend(leaving.keys());
     for clusters in [&mut targets, &mut desired] {
         clusters.extend(job.kept.iter().map(String::as_str));
         clusters.retain(|cluster| !job.idle.contains(*cluster));
     }
     let (mut steps, mut errors) = (Vec::new(), snapshot.rejected.clone());
     let (mut outdated, mut held, mut staged) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let unapproved = withheld_replacement(snapshot, binding, &selector);
     for (cluster, current) in &snapshot.works {
-        if !targets.contains(cluster.as_str()) {
+        let mut tasks = binding.spec.graceful_eviction_tasks.iter();
+        let is_kept = unapproved.is_some() && tasks.any(|task| task.from_cluster == *cluster);
+        if !targets.contains(cluster.as_str()) && !is_kept {
             let cause = match find_cluster(snapshot.fleet, cluster) {
                 Some(view) if !view.terminating => RemovalCause::ClusterNotChosen,
                 _ => RemovalCause::Unbound,
@@ -84,19 +99,23 @@ pub(super) fn plan_works(
             steps.extend(removal::remove_work(cluster, current, cause, Some(binding)));
         }
     }
+    let (moves, mut events) = (
+        Moves::of(binding, observed, rules, &snapshot.needed_in),
+        Vec::new(),
+    );
     let rules = WorkRules {
         snapshot,
         binding,
         selector: &selector,
         desired,
-        awaits_purge: graceful_eviction::waits_for_purge(&binding.spec, observed, rules),
+        awaits_purge: moves.awaits_purge(),
         hold,
     };
     let names = WorkNames::of(binding);
     let render = |selection: Selection<'_>,
                   view: &ClusterView,
                   current: Option<&Work>|
-     -> Result<Work, String> {
+     -> Result<(Work, Option<TemplateEvent>), String> {
         if let Some(error) = &info.error {
             return Err(RenderError::from(error.clone()).to_string());
         }
@@ -110,15 +129,27 @@ pub(super) fn plan_works(
             .render(selection, &requested, view, params)
             .map_err(|error| error.to_string())?;
         snapshot.restrictions.limit_conflict_resolution(&mut work);
+        let mut event = None;
         if let Some(current) = current {
             jobs::keep_manifest(&mut work, current);
+            let gains = |target: &TargetCluster| {
+                observed.desired_replicas(&target.name) < Some(target.replicas.into())
+            };
+            event = volumes::retain_claims(&mut work, current, &view.name, || {
+                binding.spec.clusters.iter().any(gains)
+            });
+            work.metadata
+                .annotations
+                .get_or_insert_default()
+                .remove(DELETION_ANNOTATION);
         }
         let since = pending_handover
             .clusters
             .get(&view.name)
             .map(|(_, since)| *since);
         handover::annotate(&mut work, since);
-        Ok(work)
+        surplus::mark_gain(&mut work, binding, &view.name, observed);
+        Ok((work, event))
     };
     for &name in &targets {
         let Some(view) = find_cluster(snapshot.fleet, name) else {
@@ -129,13 +160,21 @@ pub(super) fn plan_works(
             snapshot.works.get(name),
             selector.select(view),
         );
-        let verdict = rules.keep_or_write(view, selection, || render(selection, view, current));
+        let mut event = None;
+        let verdict = rules.keep_or_write(view, selection, || {
+            let work;
+            (work, event) = render(selection, view, current)?;
+            Ok(work)
+        });
+        events.extend(event.filter(|_| verdict.is_ok()));
         let is_dispatched = !matches!(
             verdict,
             Err(Keep::Evicting | Keep::AwaitsPurge | Keep::Terminating)
         );
-        if is_dispatched && (matches!(selection, Selection::Earlier(_)) || selector.is_behind(name))
-        {
+        let is_behind = matches!(selection, Selection::Earlier(_))
+            || selector.is_behind(name)
+            || selector.is_withheld(view);
+        if is_dispatched && is_behind {
             staged.insert(cluster.clone());
         }
         match (verdict, current) {
@@ -161,6 +200,29 @@ pub(super) fn plan_works(
     }
     errors.retain(|cluster, _| targets.contains(cluster.as_str()));
     outdated.extend(errors.keys().cloned());
+    let observed = ObservedState {
+        outdated: &outdated,
+        ..observed
+    };
+    let mut moving = Moves { observed, ..moves }.describe();
+    moving.extend(unapproved.map(|name| {
+        format!("The replacement in {name} waits for the rollout, and nothing is deleted before.")
+    }));
+    let frozen = targets.iter().filter(|name| !rules.desired.contains(*name));
+    moving.extend(frozen.map(|name| format!("The copy in {name} is not updated meanwhile.")));
+    let shrinking = pending_handover
+        .clusters
+        .iter()
+        .filter(|(name, (kept, _))| {
+            binding
+                .spec
+                .clusters
+                .iter()
+                .any(|target| target.name == **name && target.replicas < *kept)
+        });
+    moving.extend(shrinking.map(|(name, (kept, _))| {
+        format!("The copy in {name} keeps {kept} replicas until the other clusters serve theirs.")
+    }));
     let delivery = Delivery {
         targets: targets.into_iter().map(str::to_owned).collect(),
         outdated,
@@ -172,8 +234,23 @@ pub(super) fn plan_works(
     WorksPlan {
         steps,
         delivery,
+        events,
+        moving,
         requeue_after: pending_handover.requeue_after,
     }
+}
+
+/// Returns a cluster that is to replace a copy and that the rollout gives no revision yet. `purgeMode: Directly` waits for that.
+fn withheld_replacement<'a>(
+    snapshot: &Snapshot<'_>,
+    binding: &'a ResourceBinding,
+    selector: &Selector<'_>,
+) -> Option<&'a str> {
+    let spec = &binding.spec;
+    spec.graceful_eviction_tasks.first()?;
+    (spec.clusters.iter().map(|target| target.name.as_str())).find(|name| {
+        find_cluster(snapshot.fleet, name).is_some_and(|view| selector.is_withheld(view))
+    })
 }
 
 /// The names that the Works of a binding can have.
@@ -203,21 +280,81 @@ impl WorkNames {
     }
 }
 
-/// Returns the binding with the temporary replica counts of a handover.
-fn with_handover<'a>(
+/// Returns the clusters that a workload is leaving and whose copies get its edits meanwhile, each with its replicas. A Job cannot change,
+/// `purgeMode: Never` keeps a copy for inspection, and a running rollout does not watch these clusters.
+fn updated_while_leaving<'a>(
     binding: &'a ResourceBinding,
+    observed: ObservedState<'_>,
+    selector: &Selector<'_>,
+) -> BTreeMap<&'a str, Option<i32>> {
+    let spec = &binding.spec;
+    let tasks = (spec.graceful_eviction_tasks.iter()).filter(|task| {
+        !matches!(
+            task.purge_mode,
+            Some(PurgeMode::Directly | PurgeMode::Never)
+        ) && spec.resource.kind != "Job"
+            && !selector.is_running()
+            && observed.has_live_work(&task.from_cluster)
+    });
+    tasks
+        .map(|task| {
+            let cluster = task.from_cluster.as_str();
+            let may_grow = !spec.placement.as_ref().is_some_and(binding::divides)
+                && task.replicas.is_some()
+                && observed
+                    .cluster(cluster)
+                    .is_some_and(|view| !impaired::is_closed(spec, view));
+            let current = observed
+                .desired_replicas(cluster)
+                .and_then(|count| i32::try_from(count).ok());
+            let is_counted = spec.replicas > 0 || spec.replica_requirements.is_some();
+            (
+                cluster,
+                current.filter(|_| is_counted).map(|count| {
+                    if may_grow {
+                        spec.replicas
+                    } else {
+                        count.min(spec.replicas)
+                    }
+                }),
+            )
+        })
+        .collect()
+}
+
+/// Returns the binding with the replicas that its clusters run while it moves.
+fn with_moves<'a>(
+    binding: &'a ResourceBinding,
+    observed: ObservedState<'_>,
     pending_handover: &Handover,
+    leaving: &BTreeMap<&str, Option<i32>>,
 ) -> Cow<'a, ResourceBinding> {
-    if pending_handover.clusters.is_empty() {
+    if pending_handover.clusters.is_empty() && binding.spec.graceful_eviction_tasks.is_empty() {
         return Cow::Borrowed(binding);
     }
-    let mut binding = binding.clone();
-    for target in &mut binding.spec.clusters {
-        if let Some((replicas, _)) = pending_handover.clusters.get(&target.name) {
-            target.replicas = *replicas;
-        }
+    let (added, mut moving) = (surplus::by_target(binding, observed), binding.clone());
+    for target in &mut moving.spec.clusters {
+        let kept = pending_handover
+            .clusters
+            .get(&target.name)
+            .map_or(0, |(replicas, _)| *replicas);
+        target.replicas = kept.max(
+            target
+                .replicas
+                .saturating_add(added.get(target.name.as_str()).copied().unwrap_or(0)),
+        );
     }
-    Cow::Owned(binding)
+    moving
+        .spec
+        .clusters
+        .extend(leaving.iter().filter_map(|(name, replicas)| {
+            Some(TargetCluster {
+                name: (*name).to_owned(),
+                replicas: (*replicas)?,
+                ..TargetCluster::default()
+            })
+        }));
+    Cow::Owned(moving)
 }
 
 /// Returns the clusters whose Works are about to be created or updated.

@@ -15,10 +15,7 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::{
-    Draft,
-    selection::{Selector, revision_for},
-};
+use super::{Draft, selection::Selector};
 use crate::{
     binding,
     events::TemplateEvent,
@@ -49,7 +46,8 @@ pub(super) struct Participant<'a> {
     pub has_applied: bool,
     /// Whether a dependency of the revision waits for the rollout of another workload.
     pub is_blocked: bool,
-    /// The generation of the Work, or `None` if it is about to change.
+    /// The generations of the Work and of the member's object together, so that scaling by either side changes the number. It is `None`
+    /// if the Work is about to change.
     generation: Option<i64>,
     health: Health,
 }
@@ -57,6 +55,16 @@ pub(super) struct Participant<'a> {
 impl Participant<'_> {
     pub fn is_healthy(&self) -> bool {
         matches!(self.health, Health::Healthy)
+    }
+
+    /// Returns why the cluster is not healthy with its revision.
+    pub fn problem(&self) -> Option<&str> {
+        match &self.health {
+            Health::Healthy => None,
+            Health::Unhealthy(why) | Health::Waiting(why) => {
+                Some(&why[..why.floor_char_boundary(MAX_MESSAGE_BYTES)])
+            }
+        }
     }
 }
 
@@ -86,7 +94,7 @@ pub(super) fn observe<'a>(
         if view.terminating || selector.follows_dependents(view) {
             return None;
         }
-        let revision = revision_for(status, selector.own().strategy.as_deref(), view);
+        let revision = selector.own().revision_for(status, view);
         let content = selector.content_of(status, revision);
         let work = snapshot
             .works
@@ -133,7 +141,13 @@ pub(super) fn observe<'a>(
             has_applied: awaited.is_none() && work.is_some_and(Work::is_applied),
             generation: work
                 .filter(|_| !delivery.outdated.contains(name))
-                .and_then(|work| work.metadata.generation),
+                .and_then(|work| {
+                    Some(
+                        work.metadata
+                            .generation?
+                            .saturating_add(observed.copy(name)?.generation),
+                    )
+                }),
             health,
         };
         Some((name, participant))
@@ -174,7 +188,7 @@ pub(super) fn update_clusters(
     let mut clusters = Vec::with_capacity(participants.len());
     for (&name, participant) in participants {
         let mut cluster = before.cluster(name).cloned().unwrap_or_else(|| {
-            let revision = revision_for(&before, strategy, participant.view);
+            let revision = selector.own().revision_for(&before, participant.view);
             let state = match (revision == before.revision, before.is_running()) {
                 (true, true) => State::Updating,
                 (true, false) => State::Updated,
@@ -193,6 +207,14 @@ pub(super) fn update_clusters(
         if let Some(strategy) = strategy {
             let stage = strategy.stage_of(participant.view);
             cluster.stage.clone_from(&stage.name);
+            if cluster.revision == 0 && before.stable_revision > 0 {
+                cluster.message.clear();
+                if draft.unapproved.contains(&stage.name) {
+                    cluster.message = format!("stage {} has no approval", stage.name);
+                } else {
+                    cluster.revision = before.stable_revision;
+                }
+            }
             // After a rollout has ended, only the clusters that catch up are watched, and they need no soak.
             let soak = if before.is_running() { stage.soak } else { 0 };
             let is_watched = match cluster.state {

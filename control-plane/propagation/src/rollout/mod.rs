@@ -8,29 +8,37 @@
 //! - `revisions`: starts a revision when something changes, and drops those that are no longer in use
 //! - `health`: the health of a cluster with its revision, and the clocks of its soak and its deadline
 //! - `stages`: opens and passes the stages, and pauses or rolls back
+//! - `coverage`: the clusters of a stage that the workload may reach later
+//! - `tombstone`: the rollout of a deleted template
 //!
 //! The rules:
 //!
 //! 1. Works are rendered from the stored StagedRollout only. A crash between two writes therefore gives no cluster a revision early.
-//! 2. The first revision of a template goes to all clusters at once, because there is nothing to return to.
-//! 3. A cluster that joins the placement gets the latest revision if its stage has passed, and else the stable one.
+//! 2. The first revision of a template that is new to the fleet goes to all clusters at once, unless the strategy forbids that.
+//!    Otherwise it is staged from revision 0, with which a cluster has no Work.
+//! 3. A cluster that joins the placement gets the latest revision if its stage has passed, and else the stable one. It gets revision 0
+//!    if its stage lacks the approval of that.
 //! 4. A dependency follows the rollouts of the workloads that use it in a cluster. If those disagree, the oldest content wins.
 //! 5. A workload gets a new revision in a cluster once that revision's dependencies are applied there.
 
 pub mod content;
+mod coverage;
 mod health;
 mod revisions;
 pub mod selection;
 mod stages;
 pub mod strategy;
+mod tombstone;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
+use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     binding::ResourceBinding,
+    moves::UNAPPROVED_ANNOTATION,
     placement::Placement,
     rollout::{
         RevisionObject, RolloutPhase, RolloutSnapshot, StagedRollout, StagedRolloutSpec,
@@ -44,9 +52,9 @@ use self::{content::Content, selection::Selector, strategy::Strategy};
 use crate::{
     binding,
     events::TemplateEvent,
-    plan::{Action, PlannedAction, Snapshot, step},
+    plan::{Action, Plan, PlannedAction, Snapshot, step},
     status::Delivery,
-    template::TemplateInfo,
+    template::{TemplateInfo, group_of},
 };
 
 /// A template's StagedRollout, with the objects that it refers to.
@@ -127,6 +135,75 @@ impl Rollout {
         revisions.filter_map(|revision| self.snapshots.get(&revision.objects.first()?.snapshot))
     }
 
+    /// Returns the stages that require an approval, and have none for the stable revision.
+    fn unapproved(&self) -> impl Iterator<Item = &str> {
+        let stages = self.stored.as_ref().and_then(|stored| {
+            stored
+                .metadata
+                .annotations
+                .as_ref()?
+                .get(UNAPPROVED_ANNOTATION)
+        });
+        stages.into_iter().flat_map(|stages| stages.split(','))
+    }
+
+    /// Returns the revision that a cluster is to run according to `status`.
+    fn revision_for(&self, status: &StagedRolloutStatus, cluster: &ClusterView) -> i64 {
+        if let Some(known) = status.cluster(&cluster.name) {
+            return known.revision;
+        }
+        match self
+            .strategy
+            .as_ref()
+            .map(|strategy| strategy.stage_of(cluster).name.as_str())
+        {
+            Some(stage)
+                if status.phase == Some(RolloutPhase::Progressing) && status.has_passed(stage) =>
+            {
+                status.revision
+            }
+            Some(stage) if self.unapproved().any(|name| name == stage) => 0,
+            None if self.unapproved().next().is_some() => 0,
+            _ => status.stable_revision,
+        }
+    }
+
+    /// Returns a dependency as the revision of a cluster lists it, or `None` if that does not name it. It is internal.
+    #[doc(hidden)]
+    pub fn object_for(
+        &self,
+        cluster: &ClusterView,
+        dependency: &TemplateInfo,
+    ) -> Option<&RevisionObject> {
+        let status = self.stored.as_ref()?.status.as_ref()?;
+        status
+            .objects(self.revision_for(status, cluster))
+            .iter()
+            .find(|object| {
+                (
+                    &*object.group,
+                    &object.kind,
+                    &object.namespace,
+                    &object.name,
+                ) == (
+                    group_of(&dependency.api_version),
+                    &dependency.kind,
+                    &dependency.namespace,
+                    &dependency.name,
+                )
+            })
+    }
+
+    /// Returns the content of a dependency in the revision of a cluster.
+    pub(crate) fn content_for(
+        &self,
+        cluster: &ClusterView,
+        dependency: &TemplateInfo,
+    ) -> Option<&Content> {
+        self.snapshots
+            .get(&self.object_for(cluster, dependency)?.snapshot)
+    }
+
     /// Returns whether a cluster may be waiting for a dependency.
     pub fn is_in_motion(&self) -> bool {
         let status = self
@@ -193,6 +270,8 @@ pub(crate) struct RolloutPlan {
 /// The status of a rollout while it is being advanced.
 struct Draft {
     status: StagedRolloutStatus,
+    /// The stages that require an approval, and have none for the stable revision.
+    unapproved: BTreeSet<String>,
     events: Vec<RolloutEvent>,
     requeue_after: Option<i64>,
     now: Timestamp,
@@ -217,17 +296,52 @@ pub(crate) fn plan(
     (template, info): (&serde_json::Value, &TemplateInfo),
     binding: &ResourceBinding,
     delivery: &Delivery,
+    stages_first_revision: bool,
     now: Timestamp,
 ) -> RolloutPlan {
     let own = &snapshot.rollout.own;
     let before = own.status_of(&info.uid);
-    let is_name_free = before.is_some() || own.stored.is_none();
-    let Some(strategy_name) = strategy_name(binding).filter(|_| is_name_free) else {
+    // The rollout of a deleted template of the same name goes on with this one, once it is reduced to its stable revision.
+    let is_recreated = before.is_none() && own.stored.is_some();
+    let is_reduced = |stored: &StagedRollout| {
+        stored
+            .metadata
+            .annotations
+            .as_ref()
+            .is_some_and(|all| all.contains_key(tombstone::ANNOTATION))
+    };
+    let can_begin =
+        !is_recreated || (info.error.is_none() && own.stored.as_ref().is_some_and(is_reduced));
+    let Some(strategy_name) = strategy_name(binding).filter(|_| can_begin) else {
         return RolloutPlan::default();
     };
     let selector = Selector::new(snapshot, template, info, binding);
+    let status = own
+        .stored
+        .as_ref()
+        .and_then(|stored| stored.status.clone())
+        .unwrap_or_default();
+    let is_approved = |stage: &&str| {
+        let is_gated = |strategy: &Arc<Strategy>| {
+            strategy
+                .stages
+                .iter()
+                .any(|one| one.name == *stage && one.requires_approval)
+        };
+        !own.strategy.as_ref().is_none_or(is_gated)
+            || (status.revision == status.stable_revision
+                && status
+                    .approvals
+                    .iter()
+                    .any(|approval| approval.stage == *stage))
+    };
     let mut draft = Draft {
-        status: before.cloned().unwrap_or_default(),
+        unapproved: own
+            .unapproved()
+            .filter(|stage| !is_approved(stage))
+            .map(str::to_owned)
+            .collect(),
+        status,
         events: Vec::new(),
         requeue_after: None,
         now: evenkeel_shared::condition::whole_second(now),
@@ -236,7 +350,11 @@ pub(crate) fn plan(
     health::update_clusters(&mut draft, &selector, &clusters);
     // Without its script, a template's replicas cannot be told from the rest of it.
     let snapshots = match info.error {
-        None => revisions::update(&mut draft, &selector),
+        None => {
+            let is_staged_anew =
+                stages_first_revision && draft.status.revision == 0 && snapshot.works.is_empty();
+            revisions::update(&mut draft, &selector, is_recreated || is_staged_anew)
+        }
         Some(_) => Vec::new(),
     };
     stages::advance(&mut draft, &selector, strategy_name, &clusters);
@@ -244,6 +362,7 @@ pub(crate) fn plan(
 
     let Draft {
         status,
+        unapproved,
         events,
         requeue_after,
         ..
@@ -267,7 +386,10 @@ pub(crate) fn plan(
     if status.revision == 0 {
         return RolloutPlan::default();
     }
-    if before != Some(&status) || own.stored.as_ref().is_none_or(|stored| stored.spec != spec) {
+    if before != Some(&status)
+        || own.stored.as_ref().is_none_or(|stored| stored.spec != spec)
+        || !own.unapproved().eq(&unapproved)
+    {
         let mut rollout = own
             .stored
             .clone()
@@ -276,6 +398,15 @@ pub(crate) fn plan(
             .metadata
             .namespace
             .clone_from(&binding.metadata.namespace);
+        let mut annotations = rollout.metadata.annotations.take().unwrap_or_default();
+        annotations.retain(|key, _| key != tombstone::ANNOTATION && key != UNAPPROVED_ANNOTATION);
+        if !unapproved.is_empty() {
+            annotations.insert(
+                UNAPPROVED_ANNOTATION.to_owned(),
+                Vec::from_iter(unapproved).join(","),
+            );
+        }
+        rollout.metadata.annotations = (!annotations.is_empty()).then_some(annotations);
         (rollout.spec, rollout.status) = (spec, Some(status));
         plan.steps.push(write_rollout(rollout, snapshots));
     }
@@ -291,8 +422,14 @@ fn write_rollout(rollout: StagedRollout, snapshots: Vec<RolloutSnapshot>) -> Pla
 
 /// Returns the deletion of a StagedRollout that is no longer needed, or of the RolloutSnapshots that it does not refer to.
 /// `planned` are the other steps of the plan.
-pub(crate) fn clean_up(snapshot: &Snapshot<'_>, planned: &[PlannedAction]) -> Vec<PlannedAction> {
-    let own = &snapshot.rollout.own;
+pub(crate) fn clean_up(snapshot: &Snapshot<'_>, planned: &[PlannedAction], now: Timestamp) -> Plan {
+    let (own, mut plan) = (&snapshot.rollout.own, Plan::default());
+    if planned
+        .iter()
+        .any(|one| matches!(one.action, Action::WriteRollout { .. }))
+    {
+        return plan;
+    }
     if let Some(stored) = &own.stored {
         let is_own = snapshot.template.is_some_and(|template| {
             template["metadata"]["uid"] == stored.spec.resource.uid.as_str()
@@ -303,18 +440,15 @@ pub(crate) fn clean_up(snapshot: &Snapshot<'_>, planned: &[PlannedAction]) -> Ve
             .as_ref()
             .is_some_and(|claim| claim.rollout_strategy.is_some())
             || snapshot.binding.as_ref().and_then(strategy_name).is_some();
-        if !is_own || !is_wanted {
-            return vec![step(
-                Action::DeleteRollout,
-                "the template is gone, or has no strategy",
-            )];
+        if !is_own {
+            plan = tombstone::plan(stored, now);
+        } else if !is_wanted {
+            plan.steps
+                .push(step(Action::DeleteRollout, "the template has no strategy"));
         }
-    }
-    if planned
-        .iter()
-        .any(|one| matches!(one.action, Action::WriteRollout { .. }))
-    {
-        return Vec::new();
+        if !plan.steps.is_empty() {
+            return plan;
+        }
     }
     let revisions = own
         .stored
@@ -326,7 +460,8 @@ pub(crate) fn clean_up(snapshot: &Snapshot<'_>, planned: &[PlannedAction]) -> Ve
         .map(|object| &object.snapshot)
         .collect();
     let unused = own.snapshots.keys().filter(|name| !used.contains(name));
-    unused
-        .map(|name| step(Action::DeleteSnapshot(name.clone()), "no revision uses it"))
-        .collect()
+    plan.steps.extend(
+        unused.map(|name| step(Action::DeleteSnapshot(name.clone()), "no revision uses it")),
+    );
+    plan
 }

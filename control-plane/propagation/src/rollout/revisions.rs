@@ -27,7 +27,12 @@ struct Comparison<'a> {
 }
 
 /// Starts a revision if the present state differs from the latest one. Returns the RolloutSnapshots that the status needs.
-pub(super) fn update(draft: &mut Draft, selector: &Selector<'_>) -> Vec<RolloutSnapshot> {
+/// With `is_staged_anew`, no cluster has the template, and each gets it only with its stage, unless it equals the stable revision.
+pub(super) fn update(
+    draft: &mut Draft,
+    selector: &Selector<'_>,
+    is_staged_anew: bool,
+) -> Vec<RolloutSnapshot> {
     let dependencies = selector.snapshot.rollout.dependencies.iter();
     let dependencies = dependencies.map(|one| (&one.reference, one.content.as_ref()));
     let mut comparison = Comparison {
@@ -39,8 +44,8 @@ pub(super) fn update(draft: &mut Draft, selector: &Selector<'_>) -> Vec<RolloutS
         snapshots: Vec::new(),
     };
     let changed = comparison.differences(draft.status.objects(draft.status.revision));
-    if !changed.is_empty() {
-        comparison.start(draft, changed);
+    if !changed.is_empty() || is_staged_anew {
+        comparison.start(draft, changed, is_staged_anew);
     }
     comparison.add_created_dependencies(&mut draft.status);
     comparison.snapshots
@@ -144,13 +149,20 @@ impl Comparison<'_> {
     }
 
     /// Starts the next revision, which supersedes a running one. `changed` names the objects that differ from the last.
-    fn start(&mut self, draft: &mut Draft, changed: Vec<String>) {
+    fn start(&mut self, draft: &mut Draft, changed: Vec<String>, is_staged_anew: bool) {
         let status = &mut draft.status;
-        let is_first = status.revision == 0;
+        let is_first = status.revision == 0 && !is_staged_anew;
         let is_stable = is_first
             || self
                 .differences(status.objects(status.stable_revision))
                 .is_empty();
+        if is_staged_anew && !is_stable {
+            status.stable_revision = 0;
+            draft.unapproved.clear();
+            for cluster in &mut status.clusters {
+                cluster.revision = 0;
+            }
+        }
         let superseded = status.is_running().then_some(status.revision);
         status.revision += 1;
         let mut objects = Vec::new();
@@ -173,6 +185,9 @@ impl Comparison<'_> {
             let is_unchanged = cluster.revision == stable
                 && view.is_some_and(|view| self.renders_alike(&stable_objects, view));
             let (state, revision) = match (is_stable, is_unchanged) {
+                _ if cluster.revision == 0 && draft.unapproved.contains(&cluster.stage) => {
+                    (State::Pending, 0)
+                }
                 (_, true) => (State::Unchanged, number),
                 (true, false) => (State::Updated, number),
                 (false, false) => (State::Pending, cluster.revision),

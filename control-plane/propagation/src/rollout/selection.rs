@@ -8,7 +8,7 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::{Dependency, Dependent, Rollout, content::Content, strategy::Strategy, strategy_name};
+use super::{Dependency, Dependent, Rollout, content::Content, strategy_name};
 use crate::{
     namespaces::is_placed_in,
     plan::Snapshot,
@@ -24,7 +24,7 @@ pub enum Selection<'a> {
     Latest(&'a Content),
     /// The cluster's revision has an earlier state of the template.
     Earlier(&'a Content),
-    /// The rollout is not stored yet. An existing Work stays as it is.
+    /// The rollout is not stored yet. An existing Work stays as it is, and none is created.
     Undecided(&'a Content),
     /// The RolloutSnapshot of the cluster's revision is gone.
     Missing,
@@ -41,24 +41,6 @@ pub struct Selector<'a> {
     /// The template's present content, if any rollout concerns it.
     pub(super) latest: Option<Content>,
     pub(super) reference: RevisionObject,
-}
-
-/// Returns the revision that a cluster is to run.
-pub(super) fn revision_for(
-    status: &StagedRolloutStatus,
-    strategy: Option<&Strategy>,
-    cluster: &ClusterView,
-) -> i64 {
-    match status.cluster(&cluster.name) {
-        Some(known) => known.revision,
-        None if status.phase == Some(RolloutPhase::Progressing)
-            && strategy
-                .is_some_and(|strategy| status.has_passed(&strategy.stage_of(cluster).name)) =>
-        {
-            status.revision
-        }
-        None => status.stable_revision,
-    }
 }
 
 impl<'a> Selector<'a> {
@@ -100,6 +82,18 @@ impl<'a> Selector<'a> {
     pub fn is_rolled_back(&self) -> bool {
         self.stored
             .is_some_and(|status| status.phase == Some(RolloutPhase::RolledBack))
+    }
+
+    /// Returns whether a revision of the template's own rollout is passing its stages.
+    pub(crate) fn is_running(&self) -> bool {
+        self.stored.is_some_and(StagedRolloutStatus::is_running)
+    }
+
+    /// Returns whether a cluster may run no revision yet.
+    pub(crate) fn is_withheld(&self, cluster: &ClusterView) -> bool {
+        self.stored
+            .is_some_and(|status| self.own().revision_for(status, cluster) == 0)
+            && !self.follows_dependents(cluster)
     }
 
     /// Returns whether the template's own rollout keeps its latest revision from a cluster.
@@ -153,8 +147,7 @@ impl<'a> Selector<'a> {
             .filter_map(|dependent| {
                 let rollout = &dependent.rollout;
                 let status = rollout.stored.as_ref()?.status.as_ref()?;
-                let objects =
-                    status.objects(revision_for(status, rollout.strategy.as_deref(), cluster));
+                let objects = status.objects(rollout.revision_for(status, cluster));
                 let object = objects
                     .iter()
                     .find(|object| object.is_same_object(&self.reference))?;
@@ -190,7 +183,7 @@ impl<'a> Selector<'a> {
         status: &StagedRolloutStatus,
         cluster: &ClusterView,
     ) -> i64 {
-        let revision = revision_for(status, self.own().strategy.as_deref(), cluster);
+        let revision = self.own().revision_for(status, cluster);
         let previous = status
             .cluster(&cluster.name)
             .and_then(|one| one.previous_revision);
@@ -231,8 +224,13 @@ impl<'a> Selector<'a> {
                 let work = dependency
                     .works
                     .get(cluster)
-                    .filter(|work| work.metadata.deletion_timestamp.is_none())?;
-                let current = content.is_in(work).then_some(work);
+                    .filter(|work| work.metadata.deletion_timestamp.is_none());
+                if work.is_none()
+                    && !(self.binding.spec.propagate_deps && self.own().is_in_motion())
+                {
+                    return None;
+                }
+                let current = work.filter(|work| content.is_in(work));
                 (dependency.content.is_some() && !current.is_some_and(Work::is_applied))
                     .then_some((dependency, current))
             })

@@ -1,9 +1,10 @@
 //! Opens and passes the stages of a rollout, and pauses it or rolls it back when too many clusters fail.
 //!
 //! 1. A stage opens when all before it have passed, and it has its approval. A stage in which nothing changes is left out,
-//!    unless it has already opened.
+//!    unless it has already opened. It still needs its approval if the workload may reach further clusters of it.
 //! 2. A stage passes when each of its available clusters has soaked or is a tolerated failure, and at least one has soaked.
-//! 3. A cluster that is not available is skipped. It catches up later, within the concurrency of its stage.
+//! 3. A cluster that is not available is skipped. It catches up later, within the concurrency of its stage. A stage without
+//!    an available cluster passes only if an earlier one has proven the revision, and no later one depends on it.
 //! 4. A cluster that becomes unavailable after it has applied the revision, and before it is healthy, still counts against the
 //!    concurrency. A revision that takes clusters down therefore cannot go from one to the next.
 //! 5. No cluster gets the revision while one of an earlier stage is unhealthy with it.
@@ -14,12 +15,15 @@ use evenkeel_shared::rollout::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{
-    Draft,
+    Draft, coverage,
     health::{Participants, soak_end},
     selection::Selector,
     strategy::{Stage, Strategy},
 };
-use crate::{events::TemplateEvent, namespaces::is_placed_in, status::join_truncated};
+use crate::{events::TemplateEvent, status::join_truncated};
+
+/// Precedes the clusters that are not healthy again, in the message of a rollback.
+const ROLLBACK_PENDING: &str = " The rollback is not complete in ";
 
 /// A rollout in one reconcile.
 struct Progress<'a> {
@@ -37,7 +41,7 @@ pub(super) fn advance(
     participants: &Participants<'_>,
 ) {
     if draft.status.phase == Some(RolloutPhase::RolledBack) {
-        return;
+        return watch_rollback(draft, participants);
     }
     let Some(strategy) = selector.own().strategy.as_deref() else {
         draft.status.message =
@@ -56,6 +60,30 @@ pub(super) fn advance(
         progress.fail(&failed);
     } else {
         progress.run();
+    }
+}
+
+/// Names the clusters that are not healthy with the stable revision, until all have been.
+fn watch_rollback(draft: &mut Draft, participants: &Participants<'_>) {
+    let Some(start) = draft.status.message.find(ROLLBACK_PENDING) else {
+        return;
+    };
+    draft.status.message.truncate(start);
+    let watched = || {
+        participants.iter().filter(|(name, one)| {
+            one.is_available
+                && draft
+                    .status
+                    .cluster(name)
+                    .is_some_and(|cluster| cluster.revision > 0)
+        })
+    };
+    let pending: Vec<_> = watched()
+        .filter_map(|(name, one)| Some(format!("{name} ({})", one.problem()?)))
+        .collect();
+    draft.requeue_within(watched().filter_map(|(_, one)| one.untrusted_for).min());
+    if !pending.is_empty() {
+        draft.status.message += &format!("{ROLLBACK_PENDING}{}.", join_truncated(pending));
     }
 }
 
@@ -134,7 +162,14 @@ impl Progress<'_> {
         let status = &mut self.draft.status;
         let (revision, stable, was_paused) =
             (status.revision, status.stable_revision, status.has_failed());
-        let (phase, reason, outcome) = if self.strategy.rolls_back {
+        let rolls_back = self.strategy.rolls_back && stable > 0;
+        let changed: Vec<_> = status
+            .clusters
+            .iter()
+            .filter(|cluster| ![0, stable].contains(&cluster.revision))
+            .map(|cluster| cluster.name.clone())
+            .collect();
+        let (phase, reason, outcome) = if rolls_back {
             (
                 RolloutPhase::RolledBack,
                 "RolloutRolledBack",
@@ -161,7 +196,7 @@ impl Progress<'_> {
         for cluster in status
             .clusters
             .iter_mut()
-            .filter(|_| self.strategy.rolls_back)
+            .filter(|cluster| rolls_back && cluster.revision > 0)
         {
             let has_failed = is(cluster, &State::Failed);
             *cluster = ClusterRolloutStatus {
@@ -181,8 +216,11 @@ impl Progress<'_> {
                 ..ClusterRolloutStatus::default()
             };
         }
-        if self.strategy.rolls_back || !was_paused {
+        if rolls_back || !was_paused {
             let event = TemplateEvent::warning(reason, &status.message);
+            if rolls_back {
+                status.message += &format!("{ROLLBACK_PENDING}{}.", join_truncated(changed));
+            }
             self.draft.record(event, "");
         }
     }
@@ -190,7 +228,9 @@ impl Progress<'_> {
     /// Gives the stable revision to the clusters that were skipped.
     fn catch_up(&mut self) {
         for stage in &self.strategy.stages {
-            self.open_clusters(stage);
+            if !self.draft.unapproved.contains(&stage.name) {
+                self.open_clusters(stage);
+            }
         }
         let status = &mut self.draft.status;
         let behind = status
@@ -219,14 +259,14 @@ impl Progress<'_> {
             .clusters
             .iter()
             .any(|cluster| !is(cluster, &State::Unchanged));
-        for stage in self.strategy.stages.iter().filter(|_| changes_anything) {
+        for stage in &self.strategy.stages {
             if self.draft.status.has_passed(&stage.name) {
                 if unhealthy.is_none() {
                     self.open_clusters(stage);
                 }
             } else if unhealthy.is_some() {
                 break;
-            } else if let Some(why) = self.run_stage(stage) {
+            } else if let Some(why) = self.run_stage(stage, changes_anything) {
                 return self.wait(stage, why);
             }
             let clusters = describe(
@@ -238,6 +278,18 @@ impl Progress<'_> {
         if let Some((stage, clusters)) = unhealthy {
             return self.wait(stage, format!("Waiting for {clusters} to become healthy."));
         }
+        if self.draft.status.clusters.is_empty() {
+            self.warn_of_empty(&self.strategy.stages);
+        }
+        let lacks_approval =
+            |stage: &&Stage| stage.requires_approval && self.approver(stage).is_none();
+        self.draft.unapproved = self
+            .strategy
+            .stages
+            .iter()
+            .filter(lacks_approval)
+            .map(|stage| stage.name.clone())
+            .collect();
         let status = &mut self.draft.status;
         (status.phase, status.stable_revision) = (Some(RolloutPhase::Succeeded), revision);
         status.stage.clear();
@@ -257,7 +309,7 @@ impl Progress<'_> {
     }
 
     /// Advances a stage that has not passed yet. Returns what it waits for, or `None` if the next stage may open.
-    fn run_stage(&mut self, stage: &Stage) -> Option<String> {
+    fn run_stage(&mut self, stage: &Stage, changes_anything: bool) -> Option<String> {
         let (name, revision, now) = (
             &stage.name,
             self.draft.status.revision,
@@ -277,28 +329,35 @@ impl Progress<'_> {
         {
             // The revision may be why the workload has left the stage.
             let has_left = is_open.then(|| format!("Waiting for the workload to return to stage {name}, which it left before the revision had passed."));
-            return (self.members(stage).next().is_none() && self.is_down(stage))
+            let is_down = changes_anything
+                && self.members(stage).next().is_none()
+                && self.is_down(stage)
+                && !self.is_dispensable(stage);
+            let status = &self.draft.status;
+            // A dependency has its approval from the workloads that it follows into a cluster.
+            let may_spread = stage.requires_approval
+                && self.selector.snapshot.rollout.dependents.is_empty()
+                && coverage::allowed(self.selector, self.strategy, stage)
+                    .any(|cluster| status.cluster(&cluster.name).is_none());
+            let why = is_down
                 .then(no_cluster)
-                .or(has_left);
+                .or(has_left.filter(|_| changes_anything));
+            return why.or_else(|| may_spread.then(|| self.await_approval(stage))?);
         }
         if !is_open {
-            let approval = self
-                .draft
-                .status
-                .approvals
-                .iter()
-                .find(|approval| approval.stage == *name);
-            if stage.requires_approval && approval.is_none() {
-                let why =
-                    format!("Waiting for the approval of revision {revision} for stage {name}.");
-                if self.draft.status.message != why {
-                    self.draft
-                        .record(TemplateEvent::normal("RolloutAwaitingApproval", &why), name);
-                }
+            if let Some(why) = self.await_approval(stage) {
                 return Some(why);
             }
-            let approver = approval
-                .map(|approval| format!(", approved by {}", approval.user))
+            let (stages, status) = (&self.strategy.stages, &self.draft.status);
+            let earlier = &stages[..stages.iter().position(|one| one.name == *name).unwrap_or(0)];
+            let left_out = earlier
+                .iter()
+                .rposition(|one| status.has_passed(&one.name))
+                .map_or(0, |passed| passed + 1);
+            self.warn_of_empty(&earlier[left_out..]);
+            let approver = self
+                .approver(stage)
+                .map(|user| format!(", approved by {user}"))
                 .unwrap_or_default();
             let message = format!("Revision {revision} enters stage {name}{approver}.");
             self.draft
@@ -310,12 +369,13 @@ impl Progress<'_> {
             });
         }
         self.open_clusters(stage);
-        if self.provers(stage).next().is_none() {
+        if self.provers(stage).next().is_none() && !self.is_dispensable(stage) {
             return Some(no_cluster());
         }
         if let Some(why) = self.unfinished(stage) {
             return Some(why);
         }
+        self.warn_of_empty(std::slice::from_ref(stage));
         for opened in self
             .draft
             .status
@@ -335,15 +395,73 @@ impl Progress<'_> {
         None
     }
 
+    fn approver(&self, stage: &Stage) -> Option<&str> {
+        let mut approvals = self.draft.status.approvals.iter();
+        approvals
+            .find(|approval| approval.stage == stage.name)
+            .map(|approval| approval.user.as_str())
+    }
+
+    /// Returns what to wait for if a stage lacks its approval.
+    fn await_approval(&mut self, stage: &Stage) -> Option<String> {
+        if !stage.requires_approval || self.approver(stage).is_some() {
+            return None;
+        }
+        let why = format!(
+            "Waiting for the approval of revision {} for stage {}.",
+            self.draft.status.revision, stage.name
+        );
+        if self.draft.status.message != why {
+            self.draft.record(
+                TemplateEvent::normal("RolloutAwaitingApproval", &why),
+                &stage.name,
+            );
+        }
+        Some(why)
+    }
+
+    fn warn_of_empty(&mut self, stages: &[Stage]) {
+        for stage in stages {
+            if let Some(event) = coverage::warn_if_empty(
+                self.selector,
+                self.strategy,
+                stage,
+                self.draft.status.revision,
+            ) {
+                self.draft.record(event, &stage.name);
+            }
+        }
+    }
+
+    /// Returns whether a stage whose clusters are not Ready need not be waited for: an earlier one has passed, no later one would get the
+    /// revision, and the revision is not what took the clusters down.
+    fn is_dispensable(&self, stage: &Stage) -> bool {
+        let status = &self.draft.status;
+        let later = self
+            .strategy
+            .stages
+            .iter()
+            .skip_while(|one| one.name != stage.name)
+            .skip(1);
+        let is_ready = |cluster: &ClusterRolloutStatus| {
+            self.participants
+                .get(cluster.name.as_str())
+                .is_some_and(|one| one.view.ready)
+        };
+        status.stages.iter().any(|opened| opened.end_time.is_some())
+            && later
+                .flat_map(|one| self.members(one))
+                .all(|cluster| is(cluster, &State::Unchanged))
+            && self.members(stage).all(|cluster| {
+                is(cluster, &State::Unchanged)
+                    || (is(cluster, &State::Pending) && !is_ready(cluster))
+            })
+    }
+
     /// Returns whether the placement allows clusters of a stage, and none of them is Ready. The workload has then left the stage
     /// by failover, which must not make the stage pass.
     fn is_down(&self, stage: &Stage) -> bool {
-        let placement = self.selector.binding.spec.placement.as_ref();
-        let mut allowed = self.selector.snapshot.fleet.iter().filter(|cluster| {
-            !cluster.terminating
-                && self.strategy.stage_of(cluster).name == stage.name
-                && placement.is_some_and(|placement| is_placed_in(placement, cluster))
-        });
+        let mut allowed = coverage::allowed(self.selector, self.strategy, stage);
         allowed
             .next()
             .is_some_and(|first| !first.ready && allowed.all(|other| !other.ready))

@@ -6,10 +6,11 @@ use evenkeel_api::{kind::Kind, loopback::Client};
 use evenkeel_propagation::failover::{
     FailoverConfig, FailoverState, GateState,
     eviction::{EvictionEvent, RebalanceStage, Transition},
-    limiter::{EvictionLimiter, is_fleet_unhealthy},
+    limiter::{EvictionLimiter, is_below_threshold},
     observed::RecentlyReady,
 };
 use evenkeel_store::Key;
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -29,6 +30,9 @@ pub struct InvolvedObject<'a> {
 /// Decides when evictions may start.
 pub struct EvictionGate {
     config: FailoverConfig,
+    min_ready_percent: usize,
+    /// Whether evictions were held when the fleet was last looked at, and when the last hold ended.
+    hold: Mutex<(bool, Option<Timestamp>)>,
     fleet: Arc<Fleet>,
     limiter: Mutex<EvictionLimiter<Key>>,
     /// The time since the controllers started.
@@ -37,10 +41,17 @@ pub struct EvictionGate {
 }
 
 impl EvictionGate {
-    pub fn new(config: FailoverConfig, fleet: Arc<Fleet>, metrics: Metrics) -> Self {
+    pub fn new(
+        config: FailoverConfig,
+        min_ready_percent: usize,
+        fleet: Arc<Fleet>,
+        metrics: Metrics,
+    ) -> Self {
         metrics.enabled.set(i64::from(config.rules.enabled));
         Self {
             config,
+            min_ready_percent,
+            hold: Mutex::default(),
             fleet,
             limiter: Mutex::new(EvictionLimiter::new(config.interval)),
             stopwatch: Stopwatch::start(),
@@ -53,8 +64,13 @@ impl EvictionGate {
         let rules = self.config.rules;
         let mut gate = GateState::Open;
         let mut retry_after = None;
+        let mut hold = self.hold.lock();
         let (ready, all) = self.fleet.ready_counts();
-        let is_unhealthy = is_fleet_unhealthy(ready, all);
+        let is_unhealthy = self.is_unhealthy(ready, all);
+        if std::mem::replace(&mut hold.0, is_unhealthy) && !is_unhealthy {
+            hold.1 = Some(clock::now());
+        }
+        drop(hold);
         self.metrics.fleet_unhealthy.set(i64::from(is_unhealthy));
         let age = self.stopwatch.read();
         if age < self.config.warm_up {
@@ -64,6 +80,16 @@ impl EvictionGate {
             gate = GateState::FleetUnhealthy;
         }
         (FailoverState { rules, gate }, retry_after)
+    }
+
+    /// Returns whether so few clusters are Ready that evictions are held.
+    pub fn is_unhealthy(&self, ready: usize, all: usize) -> bool {
+        is_below_threshold(ready, all, self.min_ready_percent)
+    }
+
+    /// Returns when [`Self::state`] last found that a hold had ended. Tolerations start anew then.
+    pub fn hold_ended(&self) -> Option<Timestamp> {
+        self.hold.lock().1.map(|ended| ended.min(clock::now()))
     }
 
     /// Returns those of the clusters whose health reports do not count yet.
@@ -163,7 +189,7 @@ fn event_message(eviction: &EvictionEvent) -> String {
         Transition::Started => "Evicting from cluster",
         Transition::Ended(
             evenkeel_propagation::failover::graceful_eviction::EndReason::Replaced,
-        ) => "All replacements are healthy; evicted from cluster",
+        ) => "The other clusters serve; evicted from cluster",
         Transition::Ended(
             evenkeel_propagation::failover::graceful_eviction::EndReason::TimedOut,
         ) => "Grace period expired; evicted from cluster",
@@ -172,7 +198,7 @@ fn event_message(eviction: &EvictionEvent) -> String {
         }
         Transition::Ended(
             evenkeel_propagation::failover::graceful_eviction::EndReason::Released,
-        ) => "suppressDeletion is false; evicted from cluster",
+        ) => "Evicted without a complete replacement, as a user has ordered, from cluster",
         Transition::Ended(
             evenkeel_propagation::failover::graceful_eviction::EndReason::ClusterGone,
         ) => "Eviction ended with the deletion of cluster",

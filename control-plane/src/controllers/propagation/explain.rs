@@ -8,7 +8,7 @@ use evenkeel_api::{
 };
 use evenkeel_propagation::{
     binding, explain,
-    plan::dry_run,
+    plan::dry_run_with,
     quota,
     status::{Delivery, Problems},
     template::TemplateInfo,
@@ -67,7 +67,7 @@ impl Scheduler {
             return Ok(None);
         };
         let subject = self.inputs.subject(kind, &key)?;
-        let (mut snapshot, _) = self.inputs.snapshot(&subject)?;
+        let (mut snapshot, context) = self.inputs.snapshot(&subject)?;
         snapshot.explain = true;
         let groups = snapshot.claim.as_ref().and_then(|claim| {
             let info = TemplateInfo::of(snapshot.template?);
@@ -83,7 +83,7 @@ impl Scheduler {
                 quota::add(&mut snapshot.quotas.used_by_others, &usage);
             }
         }
-        let status = match dry_run(&snapshot, clock::now()) {
+        let status = match dry_run_with(&snapshot, context.moves, clock::now()) {
             Some((desired, decision)) => {
                 let mut status =
                     explain::status(&current, &desired, &decision, snapshot.fleet.len());
@@ -96,6 +96,7 @@ impl Scheduler {
                 };
                 let problems = Problems::of(&snapshot.works, &Delivery::default(), cluster);
                 explain::add_restrictions(&mut status, &snapshot, &desired);
+                explain::add_unconsidered(&mut status, &snapshot, &desired, clock::now());
                 explain::add_problems(&mut status, &problems);
                 status
             }

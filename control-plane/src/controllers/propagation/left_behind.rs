@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use evenkeel_propagation::template::is_volume;
-use evenkeel_shared::{condition, names, well_known, work::Work};
+use evenkeel_shared::{condition, moves::CLAIMS_DETACHED, names, well_known, work::Work};
 use evenkeel_store::Object;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -19,6 +19,8 @@ pub(crate) struct LeftBehind {
     pub template: Value,
     pub cluster: String,
     pub why: String,
+    /// Whether only the object's claims stay, which `why` then names.
+    pub is_about_claims: bool,
 }
 
 #[derive(Default)]
@@ -27,8 +29,11 @@ pub(super) struct LeftBehindTracker(Mutex<HashMap<TemplateKey, Vec<LeftBehind>>>
 impl LeftBehindTracker {
     /// Remembers a deleted Work if its object stays in the member.
     pub fn track(&self, template: &TemplateKey, work: &Object) {
+        let has_claims =
+            || std::str::from_utf8(&work.json).is_ok_and(|json| json.contains(CLAIMS_DETACHED));
         if template.resource != crds()
             && !template.resource.plural().starts_with("persistentvolume")
+            && !has_claims()
         {
             return;
         }
@@ -50,7 +55,8 @@ fn left_behind(work: &Work) -> Option<LeftBehind> {
     let manifest = work.spec.workload.manifests.first()?;
     let conditions = &work.status.as_ref()?.conditions;
     let (api_version, kind) = (manifest["apiVersion"].as_str()?, manifest["kind"].as_str()?);
-    let why = match condition::find(conditions, well_known::RELEASED) {
+    let released = condition::find(conditions, well_known::RELEASED);
+    let why = match released {
         Some(released) => released.message.clone(),
         None if is_volume(api_version, kind) && work.spec.preserve_resources_on_deletion => {
             // A Work that never applied its volume leaves none behind.
@@ -66,5 +72,6 @@ fn left_behind(work: &Work) -> Option<LeftBehind> {
             "uid": metadata["annotations"][well_known::TEMPLATE_UID_ANNOTATION]}}),
         cluster: names::cluster_of_namespace(work.namespace())?.to_owned(),
         why,
+        is_about_claims: released.is_some_and(|released| released.reason == CLAIMS_DETACHED),
     })
 }

@@ -51,7 +51,7 @@ use self::{
     left_behind::LeftBehindTracker,
     metrics::{Metrics, Stage},
     pacing::Pacing,
-    reservations::Reservations,
+    reservations::{Declined, Reservations},
     writer::Writer,
 };
 use crate::{clock, clock::Stopwatch};
@@ -128,24 +128,28 @@ impl Scheduler {
         context: &Context,
         now: Timestamp,
     ) -> (Option<Plan>, Option<Duration>) {
-        let plan = |snapshot: &mut Snapshot<'_>| {
-            plan_with(snapshot, now, |snapshot, template| {
-                self.reservations.place(subject, snapshot, template)
-            })
-            .ok()
-        };
-        let Some(first) = plan(snapshot) else {
-            return (None, None);
-        };
         let gate = &self.inputs.eviction_gate;
-        if first.started == 0 {
-            gate.withdraw(subject.key);
-        } else if let Err(wait) = gate.try_acquire(subject.key) {
-            snapshot.failover.gate = GateState::RateLimited;
-            return (plan(snapshot), Some(wait));
+        let plan = |snapshot: &mut Snapshot<'_>| {
+            plan_with(snapshot, context.moves, now, |snapshot, template| {
+                self.reservations.place(subject, snapshot, template, || {
+                    gate.try_acquire(subject.key)
+                })
+            })
+        };
+        match plan(snapshot) {
+            Ok(plan) => {
+                if plan.started == 0 {
+                    gate.withdraw(subject.key);
+                }
+                let warm_up_left = context.warm_up_left.filter(|_| plan.gated);
+                (Some(plan), warm_up_left)
+            }
+            Err(Declined::Yielded) => (None, None),
+            Err(Declined::RateLimited(wait)) => {
+                snapshot.failover.gate = GateState::RateLimited;
+                (plan(snapshot).ok(), Some(wait))
+            }
         }
-        let warm_up_left = context.warm_up_left.filter(|_| first.gated);
-        (Some(first), warm_up_left)
     }
 }
 

@@ -17,11 +17,15 @@ use evenkeel_propagation::{
 };
 use evenkeel_runtime::{Runtime, WorkQueue};
 use evenkeel_shared::{
-    customization::ResourceInterpreterCustomization, policy::ResourceSelector,
+    binding::{ResourceBinding, ResourceBindingSpec},
+    customization::ResourceInterpreterCustomization,
+    policy::ResourceSelector,
     quota::FederatedResourceQuota,
 };
 use evenkeel_store::{Event, EventKind, Key, Object, Resource};
 use futures::future::join_all;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde::Deserialize;
 
 use super::{
     Scheduler, decode,
@@ -38,6 +42,12 @@ use crate::{
 
 /// Changes of the fleet within this time are handled as one batch.
 const FLEET_DEBOUNCE: Duration = Duration::from_millis(200);
+
+#[derive(Deserialize)]
+struct BindingWithoutStatus {
+    metadata: ObjectMeta,
+    spec: ResourceBindingSpec,
+}
 
 type Handler = fn(&Scheduler, &Event);
 
@@ -284,12 +294,26 @@ impl Scheduler {
                 }
                 EventKind::Modified => {}
             }
+            let is_status_update = is_status_update(event);
+            if !is_status_update {
+                let binding = (change != EventKind::Deleted)
+                    .then(|| decode::<BindingWithoutStatus>(&object.json).ok())
+                    .flatten();
+                let binding =
+                    binding.map(|BindingWithoutStatus { metadata, spec }| ResourceBinding {
+                        metadata,
+                        spec,
+                        status: None,
+                    });
+                self.queue
+                    .add_all(self.inputs.presence.set(&template, binding.as_ref()));
+            }
             // The dependencies have to follow the binding's clusters.
             let mut affected = Vec::from_iter(self.inputs.dependencies.dependencies_of(&template));
             affected.extend(self.inputs.staged_dependencies(&template));
             affected.extend(self.inputs.rollouts.dependents(&template));
             affected.push(template);
-            self.enqueue_paced(affected, is_status_update(event));
+            self.enqueue_paced(affected, is_status_update);
         }
         // Other placement changes are written by this controller, which enqueues the Namespace itself.
         if change == EventKind::Deleted

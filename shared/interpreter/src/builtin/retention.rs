@@ -34,6 +34,12 @@ pub fn was_autoscaled(manifest: &Value, live: &Value) -> bool {
     !has_retain_label(manifest) && replica_managers(live).any(scales)
 }
 
+/// Returns whether only the agent has set the replicas, and the manifest does not leave them to the member. It is internal.
+#[doc(hidden)]
+pub fn has_own_replicas(manifest: &Value, live: &Value) -> bool {
+    !has_retain_label(manifest) && replica_managers(live).next().is_none()
+}
+
 fn is_scaled_by_member(manifest: &Value, live: &Value) -> bool {
     has_retain_label(manifest) || was_autoscaled(manifest, live)
 }

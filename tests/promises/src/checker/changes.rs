@@ -10,7 +10,7 @@ use super::{
     world::{Binding, Copy, Eviction},
 };
 use crate::history::{
-    APPLICATION_TOLERATION, Action, Cluster, FAILOVER_TOLERATION, MemberField, Time,
+    APPLICATION_TOLERATION, Action, Cluster, FAILOVER_TOLERATION, MemberField, Setting, Time,
     app::{Edit, Kind, Mode, Strategy},
     intent::{Intent, Written},
 };
@@ -166,7 +166,17 @@ impl Checker {
         let is_unwanted = |intent: &Intent, written: &Written| {
             !written.active.mode.is_divided() && !intent.allows(written, cluster)
         };
+        // An autoscaler that wants fewer replicas in the new cluster scales down as a user would.
+        let is_capped = |intent: &Intent| {
+            (intent.autoscalers.iter())
+                .any(|((name, at), wanted)| name == app && *at != cluster && *wanted < serving)
+        };
         let is_ordered = counts.windows(2).any(|pair| pair[1] < pair[0])
+            || self.intent.ever(horizon, is_capped)
+            || (self.setup.has(Setting::ForcedDrains)
+                && self
+                    .intent
+                    .ever(horizon, |intent| intent.draining.contains(&cluster)))
             || !self.has_always(app, before.created.min(since), |_, _| true)
             || !self.has_always(app, since, |intent, written| {
                 !written.active.directly && !is_unwanted(intent, written)
@@ -226,10 +236,19 @@ impl Checker {
                 .get(app)
                 .is_some_and(|written| written.app.image.version == version)
         };
-        let Some(edited) = self.intent.first(has_version).filter(|_| version > 0) else {
+        let is_first_staged = self.setup.has(Setting::StagedFirstRevision);
+        let Some(edited) = self
+            .intent
+            .first(has_version)
+            .filter(|_| version > 0 || is_first_staged)
+        else {
             return;
         };
-        let start = edited - DELIVERY;
+        let start = if version == 0 {
+            edited + 1
+        } else {
+            edited - DELIVERY
+        };
         let throughout = |holds: &dyn Fn(&Intent, &Written) -> bool| {
             self.intent.always(start, |intent| {
                 intent
@@ -324,7 +343,8 @@ impl Checker {
         }
     }
 
-    /// Promise 3: with `Directly`, a replacement starts after the pods of a reachable cluster have ended.
+    /// Promise 3: with `Directly`, a replacement starts after the old pods have ended. Only a timeout or an administrator excuses an
+    /// unreachable cluster, and with fencing only the administrator.
     pub(super) fn check_pod_start(&mut self, cluster: Cluster, app: &str) {
         let Some(copy) = self.held(cluster).live(app) else {
             return;
@@ -333,12 +353,17 @@ impl Checker {
             eviction.app == app
                 && eviction.is_direct
                 && eviction.cluster != cluster
-                && (eviction.at..=eviction.at + self.setup.eviction_timeout())
-                    .contains(&copy.created)
-                && self.horizon(eviction.cluster) > eviction.at - 2 * DELIVERY
+                && copy.created >= eviction.at
                 && self.intent.always(eviction.at - DELIVERY, |intent| {
-                    !intent.cut_off.contains(&eviction.cluster)
+                    !intent.out_of_service.contains(&eviction.cluster)
                 })
+                && ((self.setup.has(Setting::Fencing)
+                    && self.has_always(app, eviction.at, |_, written| written.active.directly))
+                    || (copy.created <= eviction.at + self.setup.eviction_timeout()
+                        && self.horizon(eviction.cluster) > eviction.at - 2 * DELIVERY
+                        && self.intent.always(eviction.at - DELIVERY, |intent| {
+                            !intent.cut_off.contains(&eviction.cluster)
+                        })))
                 && self
                     .written(app)
                     .and_then(|written| self.binding(written))
@@ -448,7 +473,7 @@ impl Checker {
         if reason == "TaintUntolerated"
             && has_started
             && !self.intent.ever(self.now - DELIVERY, |intent| {
-                intent.draining.contains(&cluster)
+                intent.draining.contains(&cluster) || intent.out_of_service.contains(&cluster)
             })
             && self
                 .reported

@@ -106,3 +106,27 @@ pub const FREQUENT: [Feature; 5] = [
     Feature::Autoscalers,
     Feature::HangingWebhooks,
 ];
+
+/// A setting that holds for a whole history. The settings are drawn apart from its steps.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
+pub enum Setting {
+    /// Every policy with `Directly` has `fencing: Required`.
+    Fencing,
+    /// Every drain is forced.
+    ForcedDrains,
+    /// An administrator declares a cluster out of service when it has been cut off for a while.
+    OutOfService,
+    /// The strategies have `stageFirstRevision`.
+    StagedFirstRevision,
+}
+
+impl Setting {
+    pub const ALL: [Self; 4] = [
+        Self::Fencing,
+        Self::ForcedDrains,
+        Self::OutOfService,
+        Self::StagedFirstRevision,
+    ];
+}

@@ -10,8 +10,8 @@ use rand::{
 };
 
 use super::{
-    Action, Behaviour, Cluster, Crash, History, MemberField, Nodes, Program, Quota, Setup, Step,
-    Team,
+    Action, Behaviour, Cluster, Crash, History, MemberField, Nodes, Program, Quota, Setting, Setup,
+    Step, Team,
     app::{App, Edit, Kind, Mode, Policy, Start, Strategy},
     features::{FEATURES, FREQUENT, Feature},
     intent::Intent,
@@ -59,10 +59,33 @@ pub fn history(seed: u64, driver: Driver) -> History {
         let first = generator.intent.apps.keys().next().cloned();
         setup.rehearsal = first.and_then(|name| generator.action(Feature::Scaling, name));
     }
-    History {
-        seed,
-        setup,
-        steps: generator.steps,
+    setup.settings = Setting::ALL
+        .into_iter()
+        .filter(|_| generator.chance(15))
+        .collect();
+    let mut steps = generator.steps;
+    if setup.has(Setting::OutOfService) {
+        declare_out_of_service(&mut steps);
+    }
+    History { seed, setup, steps }
+}
+
+/// Adds a step after each outage that goes on for long enough to be noticed.
+fn declare_out_of_service(steps: &mut Vec<Step>) {
+    const DELAY: u32 = 55;
+    for index in (1..steps.len()).rev() {
+        if let Action::CutOff(cluster) = steps[index - 1].action
+            && steps[index].wait >= DELAY
+        {
+            steps[index].wait -= DELAY;
+            steps.insert(
+                index,
+                Step {
+                    wait: DELAY,
+                    action: Action::OutOfService(cluster),
+                },
+            );
+        }
     }
 }
 
@@ -118,6 +141,7 @@ impl Generator {
             failover: self.chance(92) || driver == Driver::Real,
             restart: self.chance(40),
             rehearsal: self.chance(40).then(|| Action::CutOff(self.cluster())),
+            settings: BTreeSet::new(),
         }
     }
 

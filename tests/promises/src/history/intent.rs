@@ -17,6 +17,7 @@ pub struct Intent {
     pub restrictions: BTreeMap<Team, BTreeSet<Cluster>>,
     pub draining: BTreeSet<Cluster>,
     pub cut_off: BTreeSet<Cluster>,
+    pub out_of_service: BTreeSet<Cluster>,
     pub behaviours: BTreeSet<(Cluster, Behaviour)>,
     pub autoscalers: BTreeMap<(String, Cluster), u32>,
 }
@@ -25,7 +26,7 @@ pub struct Intent {
 #[derive(Clone, Debug)]
 pub struct Written {
     pub app: App,
-    /// The policy in force. A Lazy policy waits for the next edit of the workload.
+    /// The policy in force. A Lazy policy waits for the next edit of the workload, apart from its strategy.
     pub active: Policy,
     /// How often the workload was re-created.
     pub incarnation: u32,
@@ -41,6 +42,7 @@ impl Written {
         if edits_workload || !self.app.lazy {
             self.active = self.app.policy.clone();
         }
+        self.active.strategy = self.app.policy.strategy;
         // Only a rollout keeps a deleted ConfigMap for the old pods, so only its user prunes at once, as Kustomize does.
         if self.active.strategy.is_some() && !self.app.lazy && before.config != self.app.config {
             self.configs.remove(&before.config);
@@ -99,7 +101,13 @@ impl Intent {
             Action::Drain(cluster) => self.draining.insert(*cluster),
             Action::Uncordon(cluster) => self.draining.remove(cluster),
             Action::CutOff(cluster) => self.cut_off.insert(*cluster),
-            Action::Reconnect(cluster) => self.cut_off.remove(cluster),
+            Action::OutOfService(cluster) => {
+                self.cut_off.contains(cluster) && self.out_of_service.insert(*cluster)
+            }
+            Action::Reconnect(cluster) => {
+                self.out_of_service.remove(cluster);
+                self.cut_off.remove(cluster)
+            }
             Action::Crash(Program::ControlPlane | Program::Agent(_), _) => true,
             Action::Begin(cluster, behaviour) => {
                 self.behaviours.insert((*cluster, behaviour.clone()))

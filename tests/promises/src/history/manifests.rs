@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{
-    APPLICATION_TOLERATION, Cluster, EVICTION_TIMEOUT, Setup, Team,
+    APPLICATION_TOLERATION, Cluster, EVICTION_TIMEOUT, Setting, Setup, Team,
     app::{App, Kind, Mode, Policy, Strategy},
     intent::{Intent, Written},
 };
@@ -52,6 +52,17 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
         );
     }
     objects.extend(intent.apps.values().flat_map(application));
+    for object in &mut objects {
+        if object["kind"] == "RolloutStrategy" && setup.has(Setting::StagedFirstRevision) {
+            object["spec"]["stageFirstRevision"] = true.into();
+        }
+        if let Some(failover) = object
+            .pointer_mut("/spec/failover/cluster")
+            .filter(|_| setup.has(Setting::Fencing))
+        {
+            failover["fencing"] = "Required".into();
+        }
+    }
     objects
 }
 

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use self::app::{App, Edit};
+pub use self::features::Setting;
 
 /// Seconds since the start of a history.
 pub type Time = i64;
@@ -98,9 +99,14 @@ pub struct Setup {
     pub restart: bool,
     /// The last step, which is simulated before it is taken: the loss of a cluster, or an edit.
     pub rehearsal: Option<Action>,
+    pub settings: BTreeSet<Setting>,
 }
 
 impl Setup {
+    pub fn has(&self, setting: Setting) -> bool {
+        self.settings.contains(&setting)
+    }
+
     pub fn clusters(&self) -> impl Iterator<Item = Cluster> + Clone + use<> {
         (0..self.clusters.len()).map(Cluster)
     }
@@ -160,6 +166,8 @@ pub enum Action {
     Uncordon(Cluster),
     /// Cuts the agent off from the control plane. Its member keeps running.
     CutOff(Cluster),
+    /// Taints a cluster that is cut off as out of service, until it reconnects.
+    OutOfService(Cluster),
     Reconnect(Cluster),
     Crash(Program, Crash),
     Begin(Cluster, Behaviour),
@@ -266,6 +274,7 @@ impl fmt::Display for Action {
             Self::Drain(cluster) => format!("A user drains {cluster}"),
             Self::Uncordon(cluster) => format!("A user uncordons {cluster}"),
             Self::CutOff(cluster) => format!("The agent of {cluster} is cut off"),
+            Self::OutOfService(cluster) => format!("A user declares {cluster} out of service"),
             Self::Reconnect(cluster) => format!("The agent of {cluster} is connected again"),
             Self::Crash(program, crash) => format!(
                 "{program:?} crashes after {} more writes, for {} s",

@@ -3,6 +3,7 @@
 mod data;
 pub mod fixture;
 mod jobs;
+mod moves;
 mod outages;
 mod policies;
 mod round_trip;

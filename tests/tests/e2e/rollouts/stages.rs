@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{IMAGE, ROLLOUT, SNAPSHOTS, approval, strategy};
 use crate::e2e::{
-    delivery::fixture::{APP, DIVIDED, Fleet, WEB, deployment},
+    delivery::fixture::{APP, DIVIDED, Fleet, WEB, deployment, workload},
     operations::{assert_has, remote},
 };
 
@@ -120,9 +120,82 @@ async fn a_bad_image_reaches_only_the_canary_and_is_rolled_back() {
     }
     hub.run("rollout undo deployment/web").await;
     wait_for_rollout(&fleet).await;
-    hub.run("delete deployment web").await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1, m2", DIVIDED, "")
+        .await;
     hub.wait_for_deletion(ROLLOUT).await;
     hub.wait_for_value(SNAPSHOTS, "/items", json!([])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rollback_of_a_stateful_set_replaces_its_stuck_pod() {
+    let fleet = start(&[], &strategy("", "", "progressDeadline: 8s")).await;
+    let rollout = "rollout.evenkeel.io/v1alpha1/stagedrollouts/db-statefulset";
+    fleet
+        .hub
+        .apply(&workload("StatefulSet", "db", "replicas: 1,", APP))
+        .await;
+    fleet
+        .apply_policy("apps/v1/StatefulSet", "m1", "", STAGED)
+        .await;
+    fleet
+        .hub
+        .wait_for_value("apps/v1/statefulsets/db", "/status/readyReplicas", 1)
+        .await;
+    fleet.hub.run("set image statefulset/db app=missing").await;
+    let is_complete = |rollout: &Value| {
+        rollout["status"]["phase"] == "RolledBack"
+            && !rollout.to_string().contains("is not complete")
+    };
+    fleet
+        .hub
+        .wait_until(rollout, "the rollback is complete", is_complete)
+        .await;
+    assert_eq!(
+        fleet.m[0]
+            .field("v1/pods/db-0", "/spec/containers/0/image")
+            .await,
+        "app"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_creating_nor_replacing_a_template_leads_round_an_approval() {
+    let fleet = start(
+        &[],
+        &strategy("", "requireApproval: true", "stageFirstRevision: true"),
+    )
+    .await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1, m2", "", STAGED)
+        .await;
+    fleet.hub.apply(&deployment("replicas: 1", APP)).await;
+    fleet
+        .hub
+        .wait_for_text(ROLLOUT, "Waiting for the approval")
+        .await;
+    assert_eq!(fleet.m[1].get(WEB).await, Value::Null);
+    approve(&fleet, 1).await;
+    wait_for_rollout(&fleet).await;
+
+    fleet
+        .hub
+        .apply(&strategy("", "requireApproval: true", ""))
+        .await;
+    fleet
+        .hub
+        .run_with(
+            "replace --force --validate=false -f -",
+            &deployment("replicas: 1", "containers: [{name: app, image: next}]"),
+        )
+        .await;
+    fleet
+        .hub
+        .wait_for_text(ROLLOUT, "Waiting for the approval of revision 2")
+        .await;
+    fleet.m[1].wait_for_deletion(WEB).await;
+    approve(&fleet, 2).await;
+    fleet.m[1].wait_for_value(WEB, IMAGE, "next").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

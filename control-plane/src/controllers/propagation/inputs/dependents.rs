@@ -90,7 +90,14 @@ impl Inputs {
             let clusters = if staged.contains(&dependent)
                 || self.may_reference(&interpreter, &workload, key)
             {
-                clusters_of(&binding)
+                let mut clusters = clusters_of(&binding);
+                self.withhold_dependency(
+                    (kind, &dependent, &binding),
+                    template,
+                    works,
+                    &mut clusters,
+                )?;
+                clusters
             } else {
                 let works = self.works(&keys)?.own;
                 let before = listed.iter().filter(|known| known.name == binding.name());

@@ -2,13 +2,14 @@
 
 mod dependency_index;
 pub(super) mod dependents;
-mod draining;
+pub(super) mod followers;
 pub(super) mod index;
 pub(super) mod keys;
 mod matches;
 mod namespace;
 pub(super) mod overlay;
 pub(super) mod policy_cache;
+pub(super) mod presence;
 mod references;
 mod rollout_index;
 mod rollouts;
@@ -31,6 +32,7 @@ use self::{
     dependency_index::DependencyIndex,
     index::{Index, TemplateKey},
     policy_cache::PolicyCache,
+    presence::Presence,
     rollout_index::RolloutIndex,
 };
 use super::{decode, eviction_gate::EvictionGate};
@@ -64,6 +66,7 @@ pub(crate) struct Inputs {
     restrictions: Arc<RestrictionCache>,
     interpreters: Arc<Interpreters>,
     pub(super) index: Arc<Index>,
+    pub(super) presence: Arc<Presence>,
     pub(super) dependencies: Arc<DependencyIndex>,
     /// For each former dependency, the workloads whose rollout it waits for.
     pub(super) rollouts: Arc<DependencyIndex>,
@@ -99,6 +102,7 @@ impl Inputs {
             restrictions: Arc::default(),
             interpreters: Arc::default(),
             index: Arc::default(),
+            presence: Arc::default(),
             dependencies: Arc::default(),
             rollouts: Arc::default(),
             rollout_index: Arc::default(),

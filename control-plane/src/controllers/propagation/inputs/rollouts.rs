@@ -1,6 +1,9 @@
 //! Reads the staged rollouts that concern a template.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use evenkeel_api::{kind::Kind, status::StatusError};
 use evenkeel_propagation::{
@@ -8,7 +11,11 @@ use evenkeel_propagation::{
     rollout::{self, Dependency, Dependent, Rollout, content::Content},
     template::TemplateInfo,
 };
-use evenkeel_shared::{binding::ResourceBinding, rollout::RevisionObject};
+use evenkeel_shared::{
+    binding::{ResourceBinding, TargetCluster},
+    rollout::RevisionObject,
+    work::Work,
+};
 use evenkeel_store::{Key, Resource};
 use serde_json::Value;
 
@@ -55,7 +62,7 @@ impl Inputs {
         let names: BTreeSet<&str> = referenced
             .chain(indexed.iter().map(AsRef::as_ref))
             .collect();
-        let mut snapshots = std::collections::BTreeMap::new();
+        let mut snapshots = BTreeMap::new();
         for name in names {
             if let Some(object) = self.store.get(&Key::new(rollouts::snapshots(), None, name)) {
                 snapshots.insert(
@@ -111,6 +118,50 @@ impl Inputs {
         Ok(dependents)
     }
 
+    /// Takes from a staged workload's `clusters` those that lack a dependency, and whose revision does not name it yet.
+    pub(super) fn withhold_dependency(
+        &self,
+        (kind, key, binding): (&Kind, &TemplateKey, &ResourceBinding),
+        dependency: Option<&Value>,
+        works: &BTreeMap<String, Work>,
+        clusters: &mut Vec<TargetCluster>,
+    ) -> Result<(), StatusError> {
+        let is_delivered = |target: &TargetCluster| works.contains_key(&target.name);
+        if self.is_simulated()
+            || rollout::strategy_name(binding).is_none()
+            || clusters.iter().all(is_delivered)
+        {
+            return Ok(());
+        }
+        let Some(info) = dependency
+            .map(TemplateInfo::of)
+            .filter(|info| rollout::is_staged_kind(&info.api_version, &info.kind))
+        else {
+            return Ok(());
+        };
+        let rollout = self.read_rollout(&id_of(kind, key), Some(binding))?;
+        let is_named = |target: &TargetCluster| {
+            self.fleet
+                .get(&target.name)
+                .is_some_and(|cluster| rollout.object_for(&cluster.view, &info).is_some())
+        };
+        clusters.retain(|target| is_delivered(target) || is_named(target));
+        Ok(())
+    }
+
+    /// Returns the content of a template in the stable revision of its own rollout, if it has one.
+    fn stable_content(
+        &self,
+        kind: &Kind,
+        key: &TemplateKey,
+    ) -> Result<Option<Content>, StatusError> {
+        let Some(binding) = self.locate(kind, key)?.1 else {
+            return Ok(None);
+        };
+        let rollout = self.read_rollout(&id_of(kind, key), Some(&binding))?;
+        Ok(rollout.stable_content(&binding.spec.resource.uid).cloned())
+    }
+
     /// Returns whether a template exists, and does not name a former dependency.
     fn has_dropped(&self, owner: TemplateId, dependency: &TemplateKey) -> bool {
         self.keys_of([owner]).iter().any(|key| {
@@ -156,10 +207,14 @@ impl Inputs {
                 .get(referenced)
                 .map(|object| decode::<Value>(&object.json))
                 .transpose()?;
-            let content = object.map(|object| {
+            let mut content = object.map(|object| {
                 let overrides = self.overrides.selecting(&TemplateInfo::of(&object));
                 Content::of(&object, &self.interpreter(kind, &object).1, &overrides)
             });
+            // A first revision is not staged, so it must not carry a change that the dependency's own rollout holds back.
+            if snapshot.rollout.own.stored.is_none() && content.is_some() {
+                content = self.stable_content(kind, referenced)?.or(content);
+            }
             let works = snapshot
                 .rollout
                 .own

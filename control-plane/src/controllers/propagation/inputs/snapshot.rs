@@ -11,18 +11,19 @@ use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::reservations::OtherWorkloads;
 use evenkeel_propagation::{
     binding::Claim,
-    plan::{Priority, Snapshot},
+    plan::{Priority, Snapshot, interpret::MoveInputs},
     policies::ClaimState,
     quota::Quotas,
-    rollout::RolloutInputs,
+    rollout::{self, RolloutInputs},
     template::TemplateInfo,
 };
+use evenkeel_shared::moves::Fencing;
 use evenkeel_store::{Key, Resource};
 use serde_json::Value;
 
 use super::{Inputs, decode, index::TemplateKey, keys::BindingKeys, rollouts::id_of};
 use crate::{
-    cache::{fleet::Views, interpreters::stored_kind, quotas},
+    cache::{fleet::Views, interpreters::stored_kind, quotas, rollouts},
     controllers::history,
 };
 
@@ -53,6 +54,7 @@ pub(crate) struct Context {
     pub former_dependents: BTreeSet<TemplateKey>,
     /// The time until evictions may start, after a start of the control plane.
     pub warm_up_left: Option<Duration>,
+    pub moves: MoveInputs,
 }
 
 impl Inputs {
@@ -109,7 +111,12 @@ impl Inputs {
         if self.assumed_template(key).is_none() {
             rollout.own = self.read_rollout(&id, binding.as_ref())?;
         }
-        let dependents = self.dependents(key, template, binding.as_ref(), &works.own)?;
+        let mut dependents = self.dependents(key, template, binding.as_ref(), &works.own)?;
+        let needed_in = self.follow_workloads(
+            key,
+            (template, binding.as_ref()),
+            &mut dependents.required_by,
+        );
         if !self.is_simulated() {
             let deleted = info
                 .as_ref()
@@ -155,7 +162,7 @@ impl Inputs {
             works: works.own,
             work_name_taken: works.name_taken,
             rejected: self.rejected.lock().get(key).cloned().unwrap_or_default(),
-            needed_in: self.needed_in(key, binding.as_ref()),
+            needed_in,
             binding,
             failover,
             defaults: Arc::clone(&self.defaults),
@@ -169,8 +176,55 @@ impl Inputs {
             deferred,
             former_dependents: dependents.rollouts,
             warm_up_left,
+            moves: self.move_inputs(&snapshot),
         };
         Ok((snapshot, context))
+    }
+
+    /// Reads the settings that the released types of policies and strategies have no field for, where they can matter.
+    fn move_inputs(&self, snapshot: &Snapshot<'_>) -> MoveInputs {
+        let field = |key: Key, pointer: &str| {
+            decode::<Value>(&self.store.get(&key)?.json)
+                .ok()?
+                .pointer(pointer)
+                .cloned()
+        };
+        let fencing = snapshot
+            .claim
+            .as_ref()
+            .filter(|claim| claim.spec.failover.is_some())
+            .and_then(|claim| {
+                let namespace = Some(claim.namespace.as_str()).filter(|name| !name.is_empty());
+                let plural = if namespace.is_some() {
+                    "propagationpolicies"
+                } else {
+                    "clusterpropagationpolicies"
+                };
+                field(
+                    Key::new(
+                        Resource::new("policy.karmada.io", plural),
+                        namespace,
+                        &claim.name,
+                    ),
+                    "/spec/failover/cluster/fencing",
+                )
+            });
+        let strategy = snapshot
+            .binding
+            .as_ref()
+            .and_then(rollout::strategy_name)
+            .filter(|_| snapshot.rollout.own.stored.is_none());
+        let stages_first = strategy.and_then(|name| {
+            field(
+                Key::new(rollouts::strategies(), None, name),
+                "/spec/stageFirstRevision",
+            )
+        });
+        MoveInputs {
+            requires_fencing: fencing.is_some_and(|fencing| fencing == Fencing::Required.as_str()),
+            stages_first_revision: stages_first == Some(true.into()),
+            hold_ended: self.eviction_gate.hold_ended(),
+        }
     }
 
     /// Returns a template, or `None` if it does not exist. The records of a workload's history are no templates.

@@ -53,8 +53,13 @@ pub(super) struct Reservations {
     stopwatch: Stopwatch,
 }
 
-/// A template has to wait, because one of higher priority has not seen the free capacity yet.
-pub(super) struct Yielded;
+/// Why a placement is not taken. It reserves nothing then.
+pub(super) enum Declined {
+    /// A template of higher priority has not seen the free capacity yet.
+    Yielded,
+    /// The placement starts a move, which has to wait for this long.
+    RateLimited(Duration),
+}
 
 impl Reservations {
     pub fn new(inputs: Inputs, queue: WorkQueue<TemplateKey>) -> Self {
@@ -70,13 +75,14 @@ impl Reservations {
         }
     }
 
-    /// Places a template, and reserves its capacity and its quota atomically.
+    /// Places a template, and reserves its capacity and its quota atomically. `admit_move` is asked if the placement starts a move.
     pub fn place<'a>(
         &self,
         subject: &Subject<'_>,
         snapshot: &mut Snapshot<'a>,
         template: &Interpreted<'a>,
-    ) -> Result<Option<Placed>, Yielded> {
+        admit_move: impl FnOnce() -> Result<(), Duration>,
+    ) -> Result<Option<Placed>, Declined> {
         let key = subject.key;
         if snapshot.claim.is_some() && snapshot.binding.is_none() {
             fleet::prefetch(snapshot.fleet);
@@ -93,7 +99,7 @@ impl Reservations {
         if !snapshot.quotas.quotas.is_empty() {
             snapshot.quotas.used_by_others = self.quota_used_by_others(key);
         }
-        let mut yields = false;
+        let mut declined = None;
         let request = ReservationRequest {
             key,
             moment,
@@ -105,17 +111,21 @@ impl Reservations {
             snapshot,
             template,
             |snapshot, placed| {
-                yields = self.has_to_yield(key, snapshot, placed, epoch);
-                if yields || placed.is_none() {
+                if self.has_to_yield(key, snapshot, placed, epoch) {
+                    self.yielded.notify_one();
+                    declined = Some(Declined::Yielded);
+                } else if placed.is_some_and(Placed::starts_move) {
+                    declined = admit_move().err().map(Declined::RateLimited);
+                }
+                if declined.is_some() || placed.is_none() {
                     Reserve::Current
                 } else {
                     Reserve::Placed
                 }
             },
         );
-        if yields {
-            self.yielded.notify_one();
-            return Err(Yielded);
+        if let Some(declined) = declined {
+            return Err(declined);
         }
         let binding = placed.as_ref().map(|placed| &placed.binding);
         let waits = placed

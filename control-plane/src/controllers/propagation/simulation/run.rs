@@ -8,7 +8,8 @@ use std::{
 
 use evenkeel_api::status::StatusError;
 use evenkeel_propagation::{
-    failover::{FailoverRules, FailoverState, GateState, limiter::is_fleet_unhealthy},
+    binding::runs_pods,
+    failover::{FailoverRules, FailoverState, GateState},
     quota,
     simulation::Simulator,
     template::is_template_kind,
@@ -16,6 +17,7 @@ use evenkeel_propagation::{
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding},
     cluster::ResourceList,
+    placement::Placement,
     simulation::SimulatedWorkload,
 };
 use serde_json::Value;
@@ -27,7 +29,7 @@ use crate::{
     clock::Stopwatch,
     controllers::propagation::{
         Scheduler, decode,
-        inputs::{Inputs, index::TemplateKey},
+        inputs::{Inputs, followers::is_follower, index::TemplateKey, presence::scope_of},
     },
 };
 
@@ -132,7 +134,7 @@ fn simulator(scheduler: &Scheduler, assumed: &Assumptions) -> Simulator<Template
             .get(name)
             .is_some_and(|summary| summary.view.ready && !summary.terminating)
     };
-    let is_unhealthy = is_fleet_unhealthy(
+    let is_unhealthy = scheduler.inputs.eviction_gate.is_unhealthy(
         ready.saturating_sub(lost.iter().filter(was_ready).count()),
         all,
     );
@@ -271,6 +273,25 @@ impl Run {
             .place(key, snapshot, stored.as_ref(), is_retry);
 
         let is_changed = outcome.effect.is_some() || inputs.assumed_template(key).is_some();
+        // The followers of a policy that leaves no choice of clusters go where its workloads go anyway.
+        let leader = outcome.binding.as_ref().filter(|binding| {
+            let has_choice = |placement: &Placement| {
+                !placement.spread_constraints.is_empty() || placement.cluster_affinities.len() > 1
+            };
+            is_changed
+                && runs_pods(&binding.spec)
+                && binding.spec.placement.as_ref().is_some_and(has_choice)
+        });
+        let followers = leader
+            .into_iter()
+            .flat_map(|leader| inputs.presence.followers(&scope_of(leader)));
+        let follows = |key: &TemplateKey| {
+            inputs
+                .kind_of(key)
+                .and_then(|kind| inputs.locate(&kind, key).ok()?.1)
+                .is_some_and(|binding| is_follower(&binding))
+        };
+        dependencies.extend(followers.filter(follows).map(|key| (key, true)));
         for (dependency, is_needed) in dependencies.into_iter().filter(|(_, is_needed)| {
             is_changed
                 || !is_needed

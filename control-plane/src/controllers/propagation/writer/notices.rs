@@ -183,6 +183,7 @@ impl Writer {
             template,
             cluster,
             why,
+            is_about_claims,
         } in left
         {
             let kind = template["kind"].as_str().unwrap_or_default();
@@ -191,8 +192,16 @@ impl Writer {
                  cluster when its data is not needed.",
                 key.path
             );
-            let notice = TemplateEvent::warning("LeftBehind", &message);
-            self.record(&template, &notice, &format!("LeftBehind/{cluster}"))
+            let notice = if is_about_claims {
+                let message = format!(
+                    "The claims {why} stay in cluster {cluster}, which {kind} {} has left. Delete them there when their data is not needed.",
+                    key.path
+                );
+                TemplateEvent::warning(evenkeel_shared::moves::CLAIMS_DETACHED, &message)
+            } else {
+                TemplateEvent::warning("LeftBehind", &message)
+            };
+            self.record(&template, &notice, &format!("{}/{cluster}", notice.reason))
                 .await;
         }
     }

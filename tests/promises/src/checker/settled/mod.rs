@@ -8,7 +8,7 @@ use super::{
     world::{Binding, Copy},
 };
 use crate::history::{
-    Behaviour, Cluster,
+    Behaviour, Cluster, Setting,
     app::{Kind, Mode, Start},
     intent::{Intent, Written},
 };
@@ -168,12 +168,21 @@ impl Settled<'_> {
             .live
             .iter()
             .filter(|cluster| self.binding.clusters.contains_key(cluster));
-        let given = targets.map(|cluster| self.given(*cluster));
-        let most = if self.written.active.mode.is_divided() {
-            given.sum()
-        } else {
-            given.max().unwrap_or(0)
-        };
+        let mut most = targets
+            .clone()
+            .map(|cluster| self.given(*cluster))
+            .max()
+            .unwrap_or(0);
+        if self.written.active.mode.is_divided() {
+            // By promise 2, a cluster keeps the replicas whose replacements do not serve.
+            let serving = targets.map(|cluster| {
+                self.given(*cluster)
+                    .min(self.checker.held(*cluster).serving(self.name))
+            });
+            most = most
+                .max(serving.sum())
+                .max(self.binding.clusters.values().sum());
+        }
         if most > self.wanted() {
             self.found.push((
                 Rule::ScaleDownIgnored,
@@ -206,7 +215,7 @@ impl Settled<'_> {
             if self.binding.clusters.contains_key(&cluster) {
                 let as_it_runs = Search {
                     millicpus: copy.millicpus.max(self.written.app.millicpus),
-                    is_relaxed: true,
+                    is_relaxed: is_dead,
                     must_fit: true,
                     ..self.search()
                 };
@@ -230,12 +239,14 @@ impl Settled<'_> {
                         && policy.terms.len() <= 1
                         && self.live.iter().any(is_spare));
                 let is_lost = if is_dead {
-                    self.can_fail_over() && is_replaceable
+                    (self.can_fail_over() && is_replaceable)
+                        || self.intent.out_of_service.contains(&cluster)
                 } else {
                     is_draining
                 };
                 let has_replicas = self.binding.share(cluster) > 0 || copy.kind == Kind::Database;
-                if is_lost && has_replicas && as_it_runs.best(total) == Some(total) {
+                let is_forced = is_draining && !is_dead && checker.setup.has(Setting::ForcedDrains);
+                if is_lost && has_replicas && (is_forced || as_it_runs.best(total) == Some(total)) {
                     let state = if is_dead { "dead" } else { "draining" };
                     self.found.push((
                         Rule::StaysInLostCluster,
@@ -314,7 +325,15 @@ impl Settled<'_> {
             .evictions
             .iter()
             .any(|(cluster, (_, is_direct))| *is_direct && !self.live.contains(cluster));
-        if placed < best && !waits_for_purge {
+        // By promise 7, a cluster runs nothing before its stage is reached.
+        let rollout = checker
+            .reported
+            .rollouts
+            .get(&self.written.app.binding_name());
+        let is_gated = rollout.is_some_and(|status| {
+            super::world::items(&status["clusters"]).any(|cluster| cluster["revision"] == 0)
+        });
+        if placed < best && !waits_for_purge && !is_gated {
             let rule = if best == wanted {
                 Rule::ReplicasUnplaced
             } else {

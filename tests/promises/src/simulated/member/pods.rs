@@ -35,6 +35,7 @@ pub fn create(view: &mut View<'_>, workload: &Stored, name: Option<String>) -> b
     *requested += request;
     let mut pod = workload.object["spec"]["template"].clone();
     pod["metadata"]["labels"]["pod-template-hash"] = workload.hash.as_str().into();
+    pod["metadata"]["labels"]["controller-revision-hash"] = workload.hash.as_str().into();
     // The generic API server deletes a pod at once, so a finalizer stands in for the grace period.
     pod["metadata"]["finalizers"] = json!(["example.com/kubelet"]);
     pod["status"] = json!({"phase": "Pending"});

@@ -1,0 +1,70 @@
+//! Fields that Evenkeel has added to a spec whose Rust type is released, and therefore cannot take them.
+
+use evenkeel_shared::{field::FieldError, openapi::Shape};
+use serde_json::Value;
+
+/// The fields of one struct, as part of the object at `path`.
+pub struct Extension {
+    pub path: &'static [&'static str],
+    pub shape: fn() -> Value,
+    pub fields: &'static [&'static str],
+}
+
+impl Extension {
+    fn parent<'a>(&self, object: &'a mut Value) -> Option<&'a mut serde_json::Map<String, Value>> {
+        let parent = self
+            .path
+            .iter()
+            .try_fold(object, |object, step| object.get_mut(step));
+        parent?.as_object_mut()
+    }
+}
+
+/// Returns the schema of a kind with its extensions.
+pub fn shape<T: Shape>(extensions: &[Extension]) -> Value {
+    let mut shape = T::shape();
+    for extension in extensions {
+        let parent =
+            (extension.path.iter()).fold(&mut shape, |shape, step| &mut shape["properties"][step]);
+        let mut added = (extension.shape)();
+        for field in extension.fields {
+            parent["properties"][field] = added["properties"][field].take();
+        }
+    }
+    shape
+}
+
+/// Prunes an object with the function of its released type, and keeps the fields of the extensions.
+pub fn prune(
+    extensions: &[Extension],
+    object: &mut Value,
+    prune: impl FnOnce(&mut Value) -> Vec<String>,
+) -> Vec<String> {
+    let mut kept = Vec::new();
+    for extension in extensions {
+        for field in extension.fields {
+            let value = extension
+                .parent(object)
+                .and_then(|parent| parent.remove(*field));
+            kept.extend(
+                value
+                    .filter(|value| !value.is_null())
+                    .map(|value| (extension, *field, value)),
+            );
+        }
+    }
+    let dropped = prune(object);
+    for (extension, field, value) in kept {
+        if let Some(parent) = extension.parent(object) {
+            parent.insert(field.to_owned(), value);
+        }
+    }
+    dropped
+}
+
+/// Returns an error if the field at a dotted path is set to none of the `known` values.
+pub fn one_of(object: &Value, path: &str, known: &[&str]) -> Option<FieldError> {
+    let value = path.split('.').fold(object, |object, step| &object[step]);
+    (!value.is_null() && !known.iter().any(|known| value == known))
+        .then(|| FieldError::not_supported(path, value, known))
+}

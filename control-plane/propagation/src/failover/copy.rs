@@ -1,0 +1,167 @@
+//! The one view of a copy, which is a workload's object in one member. Moves, application failover and rollouts all read it.
+
+use evenkeel_interpreter::{RULES_ANNOTATION, builtin};
+use evenkeel_shared::{
+    condition,
+    moves::{DESIRED_REPLICAS_FIELD, raise_to},
+    well_known,
+    work::{Health, Work},
+};
+use serde_json::Value;
+
+use super::observed::ObservedState;
+use crate::work;
+
+/// A copy as its agent last reported it. An object without replicas counts as one, which serves while the object is Healthy.
+#[derive(Clone, Debug)]
+pub(crate) struct CopyView {
+    /// The replicas in the Work's manifest.
+    pub assigned: i64,
+    /// The replicas that the member wants. An autoscaler there may own that number.
+    pub wanted: i64,
+    /// The available replicas, of whatever revision.
+    pub serving: i64,
+    /// Whether `serving` counts pods.
+    pub has_count: bool,
+    /// Whether a rolling update runs, and has taken away no more replicas than it may.
+    is_updating_safely: bool,
+    /// Whether the report describes the present, because the cluster has been Ready for a while.
+    pub is_fresh: bool,
+    /// Whether the report is about the Work's latest manifest.
+    pub is_applied: bool,
+    /// Whether Kubernetes defines the kind, and no script interprets it.
+    pub is_builtin: bool,
+    pub health: Health,
+    /// The generation of the member's object, or 0 if it is not reported.
+    pub generation: i64,
+}
+
+impl CopyView {
+    fn of(work: &Work, is_fresh: bool) -> Self {
+        let reported = work
+            .status
+            .as_ref()
+            .and_then(|status| status.manifest_statuses.first());
+        let status = reported
+            .and_then(|one| one.status.as_ref())
+            .unwrap_or(&Value::Null);
+        let health = reported
+            .and_then(|one| one.health.clone())
+            .unwrap_or(Health::Unknown);
+        let kind = work.spec.workload.manifests.first().and_then(builtin::kind);
+        let number = |field: &str| status[field].as_i64();
+        let count = |field: &str| number(field).unwrap_or(0);
+        let is_applied = work.is_applied();
+        let is_healthy = is_applied && health == Health::Healthy;
+        let mut assigned = work::replicas(work).unwrap_or(1);
+        let (counted, is_updating) = match kind {
+            Some("DaemonSet") => {
+                // Until its controller has seen it, a DaemonSet reports that it wants no pods.
+                assigned = count("desiredNumberScheduled").max((!is_healthy).into());
+                (
+                    Some(count("numberAvailable")),
+                    count("updatedNumberScheduled") < assigned,
+                )
+            }
+            Some("Deployment") => (
+                Some(count("availableReplicas")),
+                count("updatedReplicas") < count("replicas"),
+            ),
+            Some("StatefulSet" | "ReplicaSet" | "ReplicationController") => (
+                Some(count("availableReplicas")),
+                status["currentRevision"] != status["updateRevision"],
+            ),
+            Some(_) => (None, false),
+            None => (
+                number("availableReplicas").or(number("readyReplicas")),
+                false,
+            ),
+        };
+        let serving = counted.unwrap_or(if is_healthy { assigned } else { 0 });
+        // Earlier agents do not report the member's number, and neither do custom resources. A settled object runs that number.
+        let names_generation = (work.status.iter())
+            .filter_map(|status| condition::find(&status.conditions, well_known::APPLIED))
+            .any(|applied| applied.observed_generation.is_some());
+        let is_settled = is_healthy
+            && names_generation
+            && counted.is_some()
+            && number("observedGeneration").is_some();
+        let wanted = number(DESIRED_REPLICAS_FIELD)
+            .filter(|_| is_applied && kind.is_some())
+            .or((is_settled && serving == count("replicas")).then_some(serving))
+            .or(raise_to(work).filter(|_| !is_applied))
+            .unwrap_or(assigned);
+        let has_minimum = (status["conditions"].as_array().into_iter().flatten())
+            .any(|one| one["type"] == "Available" && one["status"] == "True");
+        let has_script = work
+            .metadata
+            .annotations
+            .as_ref()
+            .is_some_and(|all| all.contains_key(RULES_ANNOTATION));
+        Self {
+            assigned,
+            wanted,
+            serving,
+            has_count: counted.is_some(),
+            is_updating_safely: is_updating
+                && serving > 0
+                && (has_minimum || serving >= wanted - (wanted / 4).max(1)),
+            is_fresh,
+            is_applied,
+            is_builtin: kind.is_some() && !has_script,
+            health,
+            generation: count("generation"),
+        }
+    }
+
+    /// Returns whether the copy has the availability that its member promises. A slow or stalled update does not lose it.
+    pub fn is_available(&self) -> bool {
+        self.health == Health::Healthy
+            || (self.is_builtin
+                && self.has_count
+                && (self.serving >= self.wanted || self.is_updating_safely))
+    }
+
+    /// Returns the replicas that the copy is still to serve: those that its autoscaler wants, or else `due`. A cluster that is not
+    /// Ready counts as last reported, so that it blocks no move that gives it nothing.
+    pub fn lacking(&self, due: i64) -> i64 {
+        let needed = if self.wanted == self.assigned {
+            due
+        } else {
+            self.wanted
+        };
+        // A script may know more about an object than its counters say.
+        let is_unsound = !self.is_builtin && self.health != Health::Healthy && due > 0;
+        (needed - self.serving).max(is_unsound.into())
+    }
+
+    /// Returns the serving replicas that an autoscaler has added to those of the manifest.
+    pub fn autoscaled_surplus(&self) -> i64 {
+        (self.wanted.min(self.serving) - self.assigned).max(0)
+    }
+}
+
+impl ObservedState<'_> {
+    /// Returns the view of the copy in a cluster, unless that has no Work or a terminating one.
+    pub(crate) fn copy(&self, cluster: &str) -> Option<CopyView> {
+        Some(CopyView::of(self.work(cluster)?, self.is_fresh(cluster)))
+    }
+
+    /// Returns whether the latest manifest is applied in a cluster, and the copy serves with all the replicas that it wants.
+    pub(crate) fn serves_fully(&self, cluster: &str) -> bool {
+        let is_complete =
+            |copy: CopyView| copy.is_fresh && copy.is_applied && copy.lacking(copy.assigned) == 0;
+        !self.outdated.contains(cluster) && self.copy(cluster).is_some_and(is_complete)
+    }
+
+    /// Returns [`Self::health`] as application failover judges it: a copy that is available is Healthy.
+    pub(crate) fn availability(&self, cluster: &str) -> Option<Health> {
+        let health = self.health(cluster)?;
+        let is_available = health == Health::Unhealthy && self.copy(cluster)?.is_available();
+        Some(if is_available {
+            Health::Healthy
+        } else {
+            health
+        })
+    }
+}

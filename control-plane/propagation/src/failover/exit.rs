@@ -1,0 +1,342 @@
+//! The one exit of every move: whether a copy may go, and otherwise why not. Failover, application failover, a drain and a policy edit
+//! differ only in why they begin an eviction task. [`super::handover`] and rebalancing shrink a copy by the same count.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use evenkeel_shared::{
+    binding::{GracefulEvictionTask, ResourceBinding, ResourceBindingSpec, TargetCluster},
+    moves::{TAINT_OUT_OF_SERVICE, raise_to},
+    policy::PurgeMode,
+    taint::{self, Eviction},
+    well_known,
+    work::Health,
+};
+
+use super::{
+    FailoverRules, TAINT_PRODUCER,
+    graceful_eviction::{EndReason, remaining_seconds},
+    observed::ObservedState,
+    surplus, taint_eviction,
+};
+use crate::{binding, overrides, status::join_truncated, work};
+
+/// On a binding: its policy has `fencing: Required`.
+pub(crate) const FENCING_ANNOTATION: &str = "failover.evenkeel.io/fencing";
+
+/// The moves of one binding.
+#[derive(Clone, Copy)]
+pub(crate) struct Moves<'a> {
+    pub spec: &'a ResourceBindingSpec,
+    pub observed: ObservedState<'a>,
+    pub rules: FailoverRules,
+    /// The binding, if it is known.
+    pub binding: Option<&'a ResourceBinding>,
+    /// The clusters in which workloads may still use the object.
+    pub needed_in: &'a BTreeSet<String>,
+}
+
+/// How far the replacements of one copy have come.
+#[derive(Default)]
+struct Replacements<'a> {
+    /// The replicas that do not serve yet, by cluster.
+    lacking: BTreeMap<&'a str, i64>,
+    /// The replicas that serve in place of the old copy's.
+    gained: i64,
+    is_complete: bool,
+}
+
+/// Returns the replicas that a target cluster is still to serve, if it is `due` so many.
+pub(crate) fn lacking(observed: ObservedState<'_>, cluster: &str, due: i64) -> i64 {
+    let is_ready = observed.cluster(cluster).is_some_and(|view| view.ready);
+    let copy = observed
+        .copy(cluster)
+        .filter(|copy| copy.is_fresh || !is_ready);
+    copy.map_or(due, |copy| copy.lacking(due))
+}
+
+impl<'a> Moves<'a> {
+    pub fn of(
+        binding: &'a ResourceBinding,
+        observed: ObservedState<'a>,
+        rules: FailoverRules,
+        needed_in: &'a BTreeSet<String>,
+    ) -> Self {
+        Self {
+            binding: Some(binding),
+            needed_in,
+            ..Self::of_spec(&binding.spec, observed, rules)
+        }
+    }
+
+    pub fn of_spec(
+        spec: &'a ResourceBindingSpec,
+        observed: ObservedState<'a>,
+        rules: FailoverRules,
+    ) -> Self {
+        static NONE: BTreeSet<String> = BTreeSet::new();
+        Self {
+            spec,
+            observed,
+            rules,
+            binding: None,
+            needed_in: &NONE,
+        }
+    }
+
+    /// Returns why the copy of an eviction task may go, or else what it waits for.
+    ///
+    /// 1. An object without pods waits for the workloads that may use it.
+    /// 2. A cluster that has just returned is not judged before its reports count, because the eviction may be cancelled.
+    /// 3. A copy goes when its replacements serve fully, or when a user orders it.
+    /// 4. After the timeout it goes if as many serve in its place as it does. If it is unreachable, one is enough.
+    pub fn exit(&self, task: &GracefulEvictionTask) -> Result<EndReason, String> {
+        let (from, observed) = (task.from_cluster.as_str(), self.observed);
+        let Some(cluster) = observed
+            .cluster(from)
+            .filter(|cluster| !cluster.terminating)
+        else {
+            return Ok(EndReason::ClusterGone);
+        };
+        if task.suppress_deletion == Some(true) {
+            return Err("you to set suppressDeletion: false in the binding".to_owned());
+        }
+        // A user wrote the task, and the scheduler has not replaced the cluster yet.
+        if task.creation_timestamp.is_none()
+            || self.spec.clusters.iter().any(|target| target.name == from)
+        {
+            return Err("another cluster to be chosen".to_owned());
+        }
+        let replacements = self.replacements(task);
+        if task.purge_mode == Some(PurgeMode::Directly) {
+            // The task supplies the replacement's state and size, so it has to last until that has started.
+            let is_needed = !task.preserved_label_state.is_empty()
+                || self
+                    .binding
+                    .is_some_and(|binding| surplus::read(binding).contains_key(from));
+            return match self.awaited_purge(task) {
+                Some(why) => Err(why),
+                None if is_needed && !replacements.is_complete => Err(replacements.describe()),
+                None => Ok(EndReason::Purged),
+            };
+        }
+        if self.needed_in.contains(from) {
+            return Err("the workloads that may use it to leave".to_owned());
+        }
+        if cluster.ready
+            && !observed.is_fresh(from)
+            && task.producer == TAINT_PRODUCER
+            && self.tolerates(from)
+        {
+            return Err("a current report, because the cluster has returned".to_owned());
+        }
+        if replacements.is_complete {
+            return Ok(EndReason::Replaced);
+        }
+        if taint_eviction::is_force_drained(cluster)
+            || (task.suppress_deletion == Some(false) && replacements.gained > 0)
+        {
+            return Ok(EndReason::Released);
+        }
+        let is_expendable = match observed.copy(from) {
+            None => true,
+            Some(copy) if copy.is_fresh && copy.has_count => {
+                copy.serving <= replacements.gained.max(0)
+            }
+            Some(copy) if copy.is_fresh && copy.is_builtin && copy.health == Health::Unhealthy => {
+                true
+            }
+            Some(copy) if cluster.ready && !copy.is_fresh => false,
+            Some(copy) => {
+                replacements.gained
+                    >= if copy.is_fresh {
+                        copy.serving.max(1)
+                    } else {
+                        1
+                    }
+                    || self
+                        .spec
+                        .clusters
+                        .iter()
+                        .any(|to| observed.never_reports(from, &to.name))
+            }
+        };
+        if is_expendable && remaining_seconds(task, observed, self.rules) <= 0 {
+            return Ok(EndReason::TimedOut);
+        }
+        Err(replacements.describe())
+    }
+
+    /// Returns whether the binding tolerates the taints of a cluster for now.
+    pub fn tolerates(&self, cluster: &str) -> bool {
+        let tolerations = taint_eviction::tolerations(self.spec, self.rules);
+        (self.observed.cluster(cluster)).is_some_and(|view| {
+            taint::eviction(&view.taints, &tolerations, self.observed.now) != Eviction::Now
+        })
+    }
+
+    /// With `purgeMode: Directly`, returns what keeps the replacement of a task's copy from starting.
+    pub fn awaited_purge(&self, task: &GracefulEvictionTask) -> Option<String> {
+        let from = task.from_cluster.as_str();
+        if task.purge_mode != Some(PurgeMode::Directly) || !self.observed.works.contains_key(from) {
+            return None;
+        }
+        let cluster = self.observed.cluster(from)?;
+        let fence = format!("the cluster to return, or for its taint {TAINT_OUT_OF_SERVICE}");
+        let mut required = self.spec.required_by.iter().flat_map(|one| &one.clusters);
+        if cluster.ready && required.any(|target| target.name == from) {
+            Some("the workloads that depend on it to leave".to_owned())
+        } else if cluster.ready {
+            Some("its pods to end".to_owned())
+        } else if taint_eviction::is_out_of_service(cluster) {
+            None
+        } else if self
+            .binding
+            .is_some_and(|binding| binding::annotation(binding, FENCING_ANNOTATION).is_some())
+        {
+            Some(fence)
+        } else {
+            (remaining_seconds(task, self.observed, self.rules) > 0)
+                .then(|| format!("{fence}, until the eviction timeout"))
+        }
+    }
+
+    /// Returns whether no replica may start, because an old copy has to end first.
+    pub fn awaits_purge(&self) -> bool {
+        (self.spec.graceful_eviction_tasks.iter()).any(|task| self.awaited_purge(task).is_some())
+    }
+
+    /// Returns the replicas that a target cluster is still to serve. It lacks at least one while its Work is about to change.
+    fn lacking_in(&self, target: &TargetCluster) -> i64 {
+        let (name, observed) = (target.name.as_str(), self.observed);
+        let Some(copy) = observed.copy(name) else {
+            return i64::from(target.replicas).max(1);
+        };
+        let annotations = observed
+            .works
+            .get(name)
+            .and_then(|work| work.metadata.annotations.as_ref());
+        let is_overridden = annotations.is_some_and(|all| {
+            overrides::APPLIED_ANNOTATIONS
+                .iter()
+                .any(|key| all.contains_key(*key))
+        });
+        let due = if is_overridden || !copy.has_count {
+            copy.assigned
+        } else {
+            copy.assigned.max(target.replicas.into())
+        };
+        let is_unreported = !copy.is_applied && copy.serving == 0;
+        lacking(observed, name, due).max((observed.outdated.contains(name) || is_unreported).into())
+    }
+
+    /// The replicas of a divided workload are replaced by all its clusters together. A duplicated copy is replaced by the clusters that
+    /// joined the placement, or by any other copy if none did.
+    fn replacements(&self, task: &GracefulEvictionTask) -> Replacements<'a> {
+        let (spec, observed) = (self.spec, self.observed);
+        let is_divided = binding::is_divided(spec) && spec.resource.kind != "Job";
+        let before: BTreeSet<_> = task.clusters_before_failover.iter().collect();
+        let is_new = |target: &&TargetCluster| !before.contains(&target.name);
+        let has_new = spec.clusters.iter().any(|target| is_new(&target));
+        let targets =
+            || (spec.clusters.iter()).filter(|target| is_divided || !has_new || is_new(target));
+        // What a dead cluster lacked before the move is not waited for.
+        let is_bystander = |target: &&TargetCluster| {
+            is_divided
+                && !is_new(target)
+                && observed
+                    .cluster(&target.name)
+                    .is_some_and(|view| !view.ready)
+                && observed.work(&target.name).is_some_and(|work| {
+                    raise_to(work).is_none() && work::replicas(work) >= Some(target.replicas.into())
+                })
+        };
+        let lacking: BTreeMap<_, _> = targets()
+            .filter(|target| !is_bystander(target))
+            .map(|target| (target.name.as_str(), self.lacking_in(target)))
+            .filter(|(_, count)| *count > 0)
+            .collect();
+        let fresh = || {
+            targets().filter_map(|target| {
+                Some((
+                    target,
+                    observed.copy(&target.name).filter(|copy| copy.is_fresh)?,
+                ))
+            })
+        };
+        let serving: i64 = fresh().map(|(_, copy)| copy.serving).sum();
+        let has_complete = fresh().any(|(target, _)| !lacking.contains_key(target.name.as_str()));
+        if !is_divided {
+            return Replacements {
+                is_complete: has_complete && (!has_new || lacking.is_empty()),
+                gained: serving,
+                lacking,
+            };
+        }
+        let source = observed.copy(&task.from_cluster);
+        // The replicas that found no cluster are lost already if the old one is not Ready.
+        let is_reachable = observed
+            .cluster(&task.from_cluster)
+            .is_some_and(|view| view.ready);
+        let unplaced = (i64::from(spec.replicas) - binding::total(&spec.clusters)).max(0)
+            * i64::from(is_reachable);
+        let missing = lacking.values().sum::<i64>() + unplaced;
+        let size = source.map_or(0, |copy| copy.assigned.max(copy.wanted));
+        Replacements {
+            is_complete: has_complete && missing == 0,
+            gained: (size - missing).min(serving),
+            lacking,
+        }
+    }
+
+    /// Returns a sentence for each copy that waits to go.
+    pub fn describe(&self) -> Vec<String> {
+        let tasks = self.spec.graceful_eviction_tasks.iter();
+        tasks
+            .filter_map(|task| {
+                Some(format!(
+                    "The copy in {} waits for {}.",
+                    task.from_cluster,
+                    self.exit(task).err()?
+                ))
+            })
+            .collect()
+    }
+
+    /// Returns whether the eviction from a cluster is to be cancelled, if the scheduler agrees. Its cause is gone, and the copy is
+    /// available, was only drained, or has had the whole timeout. `is_failing` says that the application has not recovered there.
+    pub fn may_cancel(&self, task: &GracefulEvictionTask, is_failing: bool) -> bool {
+        let from = task.from_cluster.as_str();
+        let is_cause_gone = match task.producer.as_str() {
+            TAINT_PRODUCER => self.tolerates(from),
+            super::APPLICATION_PRODUCER => !is_failing,
+            _ => false,
+        };
+        let should_stay = self.observed.availability(from) == Some(Health::Healthy)
+            || task.message.contains(well_known::TAINT_DRAIN)
+            || self.needed_in.contains(from)
+            || remaining_seconds(task, self.observed, self.rules) <= 0;
+        is_cause_gone
+            && should_stay
+            && !matches!(
+                task.purge_mode,
+                Some(PurgeMode::Directly | PurgeMode::Never)
+            )
+            && self.observed.works.contains_key(from)
+            && self
+                .observed
+                .cluster(from)
+                .is_some_and(|cluster| cluster.ready)
+    }
+}
+
+impl Replacements<'_> {
+    fn describe(&self) -> String {
+        if self.lacking.is_empty() {
+            return "a Ready cluster to take its place".to_owned();
+        }
+        format!(
+            "the replacement in {} to serve",
+            join_truncated(self.lacking.keys().map(ToString::to_string).collect())
+        )
+    }
+}

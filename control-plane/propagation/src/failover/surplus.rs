@@ -1,0 +1,99 @@
+//! Starts a replacement at the size that was serving, if an autoscaler in the old cluster had raised it above the manifest's.
+
+use std::collections::BTreeMap;
+
+use evenkeel_shared::{
+    binding::ResourceBinding,
+    moves::{RAISE_ANNOTATION, raise_to},
+    work::Work,
+};
+
+use super::observed::ObservedState;
+use crate::{binding, work};
+
+/// On a binding: the replicas that an autoscaler has added in each cluster that the workload leaves, as JSON. They outlive the old
+/// copy, which `purgeMode: Directly` deletes first.
+const ANNOTATION: &str = "failover.evenkeel.io/autoscaled-surplus";
+
+pub(crate) fn read(binding: &ResourceBinding) -> BTreeMap<String, i32> {
+    binding::read_json(binding, ANNOTATION)
+}
+
+/// Records the surplus of each eviction task's copy, and forgets that of the tasks that have ended.
+pub(crate) fn record(binding: &mut ResourceBinding, observed: ObservedState<'_>) {
+    let known = read(binding);
+    let tasks = (binding.spec.graceful_eviction_tasks.iter())
+        .filter(|task| task.suppress_deletion != Some(true));
+    let current = tasks.filter_map(|task| {
+        let surplus = match observed
+            .copy(&task.from_cluster)
+            .filter(|copy| copy.is_applied)
+        {
+            Some(copy) => copy.autoscaled_surplus().try_into().ok()?,
+            None => *known.get(&task.from_cluster)?,
+        };
+        (surplus > 0 && binding.spec.replicas > 0).then(|| (task.from_cluster.clone(), surplus))
+    });
+    let current: BTreeMap<String, i32> = current.collect();
+    binding::write_json(binding, ANNOTATION, &current);
+}
+
+/// Returns the replicas that each target cluster runs beyond its share while it replaces a copy.
+pub(crate) fn by_target<'a>(
+    binding: &'a ResourceBinding,
+    observed: ObservedState<'_>,
+) -> BTreeMap<&'a str, i32> {
+    let (spec, surplus, mut added) = (&binding.spec, read(binding), BTreeMap::<_, i32>::new());
+    for task in &spec.graceful_eviction_tasks {
+        let Some(&surplus) = surplus.get(&task.from_cluster) else {
+            continue;
+        };
+        let ready = (spec.clusters.iter().map(|target| &target.name))
+            .filter(|name| observed.cluster(name).is_some_and(|view| view.ready));
+        let (old, new): (Vec<_>, Vec<_>) =
+            ready.partition(|name| task.clusters_before_failover.contains(name));
+        let is_divided = binding::is_divided(spec);
+        let targets = if is_divided && new.is_empty() {
+            old
+        } else {
+            new
+        };
+        let count = i32::try_from(targets.len()).unwrap_or(i32::MAX);
+        for (index, name) in (0..).zip(targets) {
+            let share = added.entry(name.as_str()).or_default();
+            *share = if is_divided {
+                share.saturating_add(surplus / count + i32::from(index < surplus % count))
+            } else {
+                surplus.max(*share)
+            };
+        }
+    }
+    added
+}
+
+/// Marks a cluster's next Work if it has gained replicas in a running move. An autoscaler there would ignore the manifest's count.
+pub(crate) fn mark_gain(
+    next: &mut Work,
+    binding: &ResourceBinding,
+    cluster: &str,
+    observed: ObservedState<'_>,
+) {
+    let raised = || {
+        let (marked, copy) = (raise_to(observed.work(cluster)?), observed.copy(cluster)?);
+        let gain = work::replicas(next)? - work::replicas(observed.work(cluster)?)?;
+        match gain {
+            0 => marked,
+            1.. => Some(copy.wanted.saturating_add(gain)),
+            _ => marked.map(|count| count.saturating_add(gain)),
+        }
+    };
+    let is_moving = binding::is_divided(&binding.spec)
+        && (binding.spec.graceful_eviction_tasks.iter())
+            .any(|task| task.suppress_deletion != Some(true));
+    let raised = is_moving.then(raised).flatten();
+    let annotations = next.metadata.annotations.get_or_insert_default();
+    match raised {
+        Some(count) => annotations.insert(RAISE_ANNOTATION.to_owned(), count.to_string()),
+        None => annotations.remove(RAISE_ANNOTATION),
+    };
+}

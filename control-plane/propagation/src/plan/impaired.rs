@@ -1,0 +1,310 @@
+//! Schedules around clusters that are lost or tainted, so that such a cluster costs a workload only what ran there.
+//!
+//! 1. A cluster with an untolerated taint keeps what it has, gains nothing, and shrinks first.
+//! 2. While an allowed cluster is not Ready, `minGroups` is lowered as far as needed, and as many replicas are placed as fit.
+//! 3. A placement that cannot be satisfied is kept, but never with more replicas than the template has.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use evenkeel_placement::{
+    decision::{self, Decision, reason},
+    fleet::ClusterView,
+};
+use evenkeel_shared::{
+    binding::{ResourceBindingSpec, TargetCluster},
+    placement::SpreadField,
+    taint,
+};
+
+use super::find_cluster;
+use crate::{
+    binding::{self, is_divided, total},
+    failover::taint_eviction,
+    namespaces::is_placed_in,
+    status::join_truncated,
+};
+
+/// Asks the placement crate about variants of one binding.
+pub(super) struct Attempts<'a> {
+    pub decide: &'a dyn Fn(&ResourceBindingSpec, &[Arc<ClusterView>]) -> Decision,
+    /// The clusters that may be chosen.
+    pub fleet: &'a [Arc<ClusterView>],
+    /// Whether the workload has lost a cluster, or is forced out of one. The text says which.
+    pub loss: &'a dyn Fn() -> Option<String>,
+}
+
+/// Returns whether the scheduler looked at the clusters, as opposed to being suspended or waiting for another object.
+pub(super) fn has_tried(decision: &Decision) -> bool {
+    [
+        reason::SUCCESS,
+        reason::UNSCHEDULABLE,
+        reason::NO_CLUSTER_FIT,
+    ]
+    .contains(&decision.reason)
+}
+
+/// Returns whether a cluster has a taint that keeps new replicas of a binding away.
+pub(super) fn is_closed(spec: &ResourceBindingSpec, cluster: &ClusterView) -> bool {
+    taint::first_untolerated(&cluster.taints, taint_eviction::given_tolerations(spec)).is_some()
+}
+
+/// Names the clusters that a placed workload could use and that are not Ready, or that a forced drain takes from it.
+pub(super) fn loss<'a>(
+    spec: &ResourceBindingSpec,
+    allowed: impl Iterator<Item = &'a ClusterView>,
+) -> Option<String> {
+    let placement = spec.placement.as_ref()?;
+    if spec.clusters.is_empty() && spec.graceful_eviction_tasks.is_empty() {
+        return None;
+    }
+    let is_lost = |cluster: &&ClusterView| {
+        (!cluster.ready || taint_eviction::is_force_drained(cluster))
+            && !cluster.terminating
+            && is_placed_in(placement, cluster)
+    };
+    let lost: Vec<_> = allowed
+        .filter(is_lost)
+        .map(|cluster| cluster.name.clone())
+        .collect();
+    (!lost.is_empty()).then(|| join_truncated(lost))
+}
+
+fn share(clusters: &[TargetCluster], name: &str) -> i32 {
+    clusters
+        .iter()
+        .find(|target| target.name == name)
+        .map_or(0, |target| target.replicas)
+}
+
+fn unschedulable(decision: Decision, message: String) -> Decision {
+    Decision {
+        scheduled: false,
+        reason: reason::UNSCHEDULABLE,
+        message,
+        ..decision
+    }
+}
+
+/// Lowers each `minGroups` by `count`, down to 1. Returns whether any was higher.
+fn lower_min_groups(spec: &mut ResourceBindingSpec, count: i64) -> bool {
+    let constraints = spec
+        .placement
+        .iter_mut()
+        .flat_map(|placement| &mut placement.spread_constraints);
+    let mut is_lowered = false;
+    for min in constraints
+        .filter_map(|one| one.min_groups.as_mut())
+        .filter(|min| **min > 1)
+    {
+        (*min, is_lowered) = ((*min - count).max(1), true);
+    }
+    is_lowered
+}
+
+impl Attempts<'_> {
+    /// Schedules by rules 1 and 2.
+    pub fn schedule(&self, spec: &ResourceBindingSpec) -> Decision {
+        let strict = self.around_closed(spec);
+        let Some(lost) = (!strict.scheduled && has_tried(&strict))
+            .then(self.loss)
+            .flatten()
+        else {
+            return strict;
+        };
+        let mut relaxed = spec.clone();
+        // A constraint over more groups than there are clusters needs no attempt for each of them.
+        let most = i64::try_from(self.fleet.len()).unwrap_or(i64::MAX);
+        for constraint in relaxed
+            .placement
+            .iter_mut()
+            .flat_map(|placement| &mut placement.spread_constraints)
+        {
+            constraint.min_groups = constraint.min_groups.map(|min| min.min(most + 1));
+        }
+        while lower_min_groups(&mut relaxed, 1) {
+            let decision = self.around_closed(&relaxed);
+            if decision.scheduled {
+                let message = format!(
+                    "{} The minGroups of spreadConstraints is violated without {lost}.",
+                    decision.message
+                );
+                return unschedulable(decision, message);
+            }
+        }
+        // Search for the most replicas that fit. Usually not even one more does, so that is tried first.
+        let mut fits = i32::try_from(total(&strict.clusters)).unwrap_or(i32::MAX);
+        let (mut fails, mut best) = (spec.replicas, None);
+        while is_divided(spec) && fails.saturating_sub(fits) > 1 {
+            relaxed.replicas = if best.is_some() {
+                fits.midpoint(fails)
+            } else {
+                fits + 1
+            };
+            match self.around_closed(&relaxed) {
+                decision if decision.scheduled => (fits, best) = (relaxed.replicas, Some(decision)),
+                _ => fails = relaxed.replicas,
+            }
+        }
+        best.map_or(strict, |decision| {
+            let message = format!(
+                "{} {} more do not fit without {lost}.",
+                decision.message,
+                spec.replicas - fits
+            );
+            unschedulable(decision, message)
+        })
+    }
+
+    /// Schedules by rule 1. If the usual division breaks it, the closed clusters get fixed shares and the others divide the rest.
+    fn around_closed(&self, spec: &ResourceBindingSpec) -> Decision {
+        let usual = (self.decide)(spec, self.fleet);
+        if !is_divided(spec) || !has_tried(&usual) {
+            return usual;
+        }
+        let mut closed: Vec<_> = (spec.clusters.iter())
+            .filter_map(|target| {
+                Some((
+                    target.clone(),
+                    find_cluster(self.fleet, &target.name)
+                        .filter(|view| is_closed(spec, view))?
+                        .ready,
+                ))
+            })
+            .collect();
+        if closed.is_empty() {
+            return usual;
+        }
+        let closed_names: BTreeSet<_> = closed
+            .iter()
+            .map(|(target, _)| target.name.clone())
+            .collect();
+        let is_open = |name: &str| !closed_names.contains(name);
+        let mut excess = (total(&spec.clusters) - i64::from(spec.replicas)).max(0);
+        let gains = closed
+            .iter()
+            .any(|(target, _)| share(&usual.clusters, &target.name) > target.replicas);
+        let is_spared = excess > 0
+            && closed
+                .iter()
+                .any(|(target, _)| share(&usual.clusters, &target.name) > 0)
+            && (spec.clusters.iter()).any(|target| {
+                is_open(&target.name) && share(&usual.clusters, &target.name) < target.replicas
+            });
+        if !gains && !is_spared {
+            return usual;
+        }
+        let open: Vec<_> = self
+            .fleet
+            .iter()
+            .filter(|view| is_open(&view.name))
+            .cloned()
+            .collect();
+        let mut rest = spec.clone();
+        rest.clusters.retain(|target| is_open(&target.name));
+        let names = join_truncated(
+            closed
+                .iter()
+                .map(|(target, _)| target.name.clone())
+                .collect(),
+        );
+        let has_groups = spec
+            .placement
+            .as_ref()
+            .is_some_and(|placement| !placement.spread_constraints.is_empty());
+        closed.sort_by_key(|(_, is_ready)| *is_ready);
+        for (target, is_ready) in &mut closed {
+            let usual = share(&usual.clusters, &target.name);
+            // A cordoned cluster could not be chosen again, so it keeps the replica with which it counts as a group.
+            let spare = target.replicas - i32::from(*is_ready && has_groups);
+            let taken = excess.min(spare.max(0).into());
+            excess -= taken;
+            let left = target.replicas - i32::try_from(taken).unwrap_or(0);
+            target.replicas = if is_spared && usual > 0 {
+                left
+            } else {
+                left.min(usual)
+            };
+        }
+        let fixed: Vec<_> = closed
+            .into_iter()
+            .map(|(target, _)| target)
+            .filter(|target| target.replicas > 0)
+            .collect();
+        rest.replicas -= i32::try_from(total(&fixed)).unwrap_or(i32::MAX);
+        if rest.replicas <= 0 {
+            return usual;
+        }
+        let count = i64::try_from(fixed.len()).unwrap_or(i64::MAX);
+        lower_min_groups(&mut rest, count);
+        let mut has_free_group = true;
+        if let Some(placement) = &mut rest.placement {
+            placement
+                .cluster_affinities
+                .retain(|term| term.affinity_name == usual.affinity_name);
+            let by_cluster = (placement.spread_constraints.iter_mut())
+                .filter(|one| one.spread_by_field == Some(SpreadField::Cluster));
+            for max in by_cluster
+                .filter_map(|one| one.max_groups.as_mut())
+                .filter(|max| **max > 0)
+            {
+                *max -= count;
+                has_free_group &= *max > 0;
+            }
+        }
+        let others = has_free_group.then(|| (self.decide)(&rest, &open));
+        let Some(others) = others
+            .filter(|others| others.scheduled || total(&others.clusters) > total(&rest.clusters))
+        else {
+            let message = format!(
+                "No replicas are added to {names} because of its taints, and no other cluster takes them. The previous placement is kept."
+            );
+            return unschedulable(
+                Decision {
+                    clusters: decision::remaining_clusters(spec, self.fleet),
+                    ..usual
+                },
+                message,
+            );
+        };
+        let mut decision = Decision {
+            tally: usual.tally,
+            account: usual.account,
+            ..others
+        };
+        decision.clusters.extend(fixed);
+        decision.clusters.sort_by(|a, b| a.name.cmp(&b.name));
+        if decision.scheduled {
+            decision.message = decision.placement();
+        }
+        decision
+    }
+}
+
+/// Applies rule 3 to the clusters of a placement that is kept. Those that are not Ready shrink first, and then the largest.
+pub(super) fn scale_down(
+    spec: &ResourceBindingSpec,
+    clusters: &mut Vec<TargetCluster>,
+    fleet: &[Arc<ClusterView>],
+) {
+    for target in &mut *clusters {
+        target.replicas = target.replicas.min(spec.replicas);
+    }
+    if !binding::is_divided(spec) || total(clusters) <= spec.replicas.into() {
+        return;
+    }
+    let is_lost =
+        |target: &TargetCluster| find_cluster(fleet, &target.name).is_none_or(|view| !view.ready);
+    loop {
+        let excess = total(clusters) - i64::from(spec.replicas);
+        let step = i32::try_from(excess / i64::try_from(clusters.len()).unwrap_or(1))
+            .unwrap_or(i32::MAX)
+            .max(1);
+        let next = clusters
+            .iter_mut()
+            .filter(|target| excess > 0 && target.replicas > 0)
+            .max_by_key(|target| (is_lost(target), target.replicas));
+        let Some(target) = next else { break };
+        target.replicas = (target.replicas - step).max(0);
+    }
+    clusters.retain(|target| target.replicas > 0);
+}

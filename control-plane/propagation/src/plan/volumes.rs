@@ -1,0 +1,82 @@
+//! Keeps the claims of a StatefulSet that a move shrinks. The agent keeps those of a workload that leaves.
+
+use evenkeel_shared::{moves::CLAIMS_DETACHED, work::Work};
+use serde_json::Value;
+
+use crate::{events::TemplateEvent, failover::handover, status::join_truncated, work};
+
+const WHEN_SCALED: &str = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled";
+/// The most replicas whose claims an event counts.
+const MAX_COUNTED_REPLICAS: usize = 10_000;
+
+/// Replaces `whenScaled: Delete` with `Retain` while a move shrinks a StatefulSet, and returns an event that names the claims.
+/// `others_gain` says that another cluster is getting replicas. Only a user's scale-down deletes claims.
+pub(super) fn retain_claims(
+    next: &mut Work,
+    current: &Work,
+    cluster: &str,
+    others_gain: impl FnOnce() -> bool,
+) -> Option<TemplateEvent> {
+    let policy = |work: &Work| {
+        work.spec
+            .workload
+            .manifests
+            .first()?
+            .pointer(WHEN_SCALED)
+            .cloned()
+    };
+    if policy(next)? != "Delete" {
+        return None;
+    }
+    let (before, after) = (work::replicas(current)?, work::replicas(next)?);
+    let was_handing_over = current
+        .metadata
+        .annotations
+        .as_ref()
+        .is_some_and(|all| all.contains_key(handover::ANNOTATION));
+    let is_moved = after < before
+        && (was_handing_over
+            || work::template_generation(next) == work::template_generation(current)
+            || others_gain());
+    let reported = current
+        .status
+        .as_ref()
+        .and_then(|status| status.manifest_statuses.first()?.status.as_ref());
+    let has_surplus_pods = !current.is_applied()
+        || reported.is_some_and(|status| status["replicas"].as_i64() > Some(after));
+    if !is_moved && !(has_surplus_pods && policy(current).is_some_and(|policy| policy == "Retain"))
+    {
+        return None;
+    }
+    let manifest = next.spec.workload.manifests.first_mut()?;
+    *manifest.pointer_mut(WHEN_SCALED)? = "Retain".into();
+    let name = |object: &Value| {
+        object["metadata"]["name"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned()
+    };
+    let (set, first) = (
+        name(manifest),
+        manifest["spec"]["ordinals"]["start"].as_i64().unwrap_or(0),
+    );
+    let templates = manifest["spec"]["volumeClaimTemplates"]
+        .as_array()
+        .filter(|_| is_moved)?;
+    let claims = (after..before)
+        .take(MAX_COUNTED_REPLICAS)
+        .flat_map(|index| {
+            templates
+                .iter()
+                .map(move |template| (name(template), first.saturating_add(index)))
+        });
+    let claims = join_truncated(
+        claims
+            .map(|(template, ordinal)| format!("{template}-{set}-{ordinal}"))
+            .collect(),
+    );
+    let message = format!(
+        "The claims {claims} stay in cluster {cluster}, because their replicas move. Delete them there when their data is not needed."
+    );
+    Some(TemplateEvent::warning(CLAIMS_DETACHED, &message))
+}

@@ -1,0 +1,121 @@
+//! What each object in a draining cluster is doing. The controller and the `drain` command read it from the bindings.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use evenkeel_propagation::binding::{full_name, runs_pods};
+use evenkeel_shared::{binding::ResourceBinding, condition, moves::MOVING, taint, well_known};
+use k8s_openapi::api::core::v1::Taint;
+use serde_json::Value;
+
+/// What an object in the cluster is doing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// The object does not keep the drain from ending, for this reason.
+    Stays(&'static str),
+    /// The object runs no pods, and leaves after the workloads that may use it.
+    Follows,
+    Leaving(String),
+}
+
+const TOLERATED: &str = "its policy tolerates the drain";
+const NEEDED: &str = "a workload that stays may need it";
+
+/// Returns the namespace, if any, and the name of the binding that a Work with this metadata belongs to.
+pub fn binding_of(metadata: &Value) -> Option<(Option<&str>, &str)> {
+    let annotation = |key: &str| metadata["annotations"][key].as_str();
+    match annotation(well_known::BINDING_NAME_ANNOTATION) {
+        Some(name) => Some((annotation(well_known::BINDING_NAMESPACE_ANNOTATION), name)),
+        None => Some((
+            None,
+            annotation(well_known::CLUSTER_BINDING_NAME_ANNOTATION)?,
+        )),
+    }
+}
+
+/// Returns the progress of a binding that has a Work in the cluster, or `None` for a dependency, which follows its workloads.
+fn progress(binding: &ResourceBinding, cluster: &str) -> Option<Progress> {
+    let spec = &binding.spec;
+    let drain = Taint {
+        key: well_known::TAINT_DRAIN.to_owned(),
+        effect: well_known::NO_EXECUTE.to_owned(),
+        ..Taint::default()
+    };
+    let mut tolerations = spec.placement.as_ref()?.cluster_tolerations.iter();
+    let tolerated = tolerations
+        .find(|toleration| taint::tolerates(toleration, &drain))
+        .map(|toleration| toleration.toleration_seconds);
+    let message = |type_: &str| {
+        (binding.status.iter())
+            .find_map(|status| condition::find(&status.conditions, type_))
+            .map_or("", |one| &one.message)
+    };
+    let scheduled = message(well_known::SCHEDULED);
+    let awaited = message(MOVING).split_once(&format!("The copy in {cluster} waits for "));
+    let awaited = awaited.map(|(_, rest)| {
+        rest.split(". The copy")
+            .next()
+            .unwrap_or(rest)
+            .trim_end_matches('.')
+    });
+    let is_target = spec.clusters.iter().any(|target| target.name == cluster);
+    let is_evicted = spec
+        .graceful_eviction_tasks
+        .iter()
+        .any(|task| task.from_cluster == cluster);
+    let is_required = spec
+        .required_by
+        .iter()
+        .flat_map(|one| &one.clusters)
+        .any(|target| target.name == cluster);
+    let leaving = |text: &str| Progress::Leaving(text.to_owned());
+    Some(match (awaited, tolerated) {
+        (Some(awaited), _) if awaited.starts_with("the workloads") => Progress::Follows,
+        (Some(awaited), _) => leaving(&format!("waiting for {awaited}")),
+        _ if is_evicted => leaving("waiting for its replacement"),
+        _ if is_required && !is_target => Progress::Follows,
+        _ if !is_target => leaving("waiting for the agent to delete it"),
+        _ if scheduled.contains("has finished") => Progress::Stays("it has finished"),
+        (_, Some(None)) => Progress::Stays(TOLERATED),
+        _ if ["is on hold", "placement is kept"]
+            .iter()
+            .any(|cause| scheduled.contains(cause)) =>
+        {
+            leaving(&format!("cannot move: {scheduled}"))
+        }
+        (_, Some(Some(seconds))) => leaving(&format!("{TOLERATED} for {seconds}s")),
+        (_, None) => leaving("waiting for eviction"),
+    })
+}
+
+/// Returns the progress of the objects whose bindings have a Work in a cluster, by their descriptions.
+pub fn of_cluster(
+    cluster: &str,
+    bindings: impl IntoIterator<Item = ResourceBinding>,
+) -> BTreeMap<String, Progress> {
+    let (mut found, mut occupied) = (Vec::new(), BTreeSet::new());
+    for binding in bindings {
+        let Some(progress) = progress(&binding, cluster) else {
+            continue;
+        };
+        let resource = &binding.spec.resource;
+        if progress == Progress::Stays(TOLERATED) && runs_pods(&binding.spec) {
+            occupied.extend([resource.namespace.clone(), String::new()]);
+        }
+        found.push((
+            format!(
+                "{} {}",
+                resource.kind,
+                full_name((&resource.namespace, &resource.name))
+            ),
+            resource.namespace.clone(),
+            progress,
+        ));
+    }
+    let settle = |(description, namespace, progress)| match progress {
+        Progress::Follows if occupied.contains(&namespace) => {
+            (description, Progress::Stays(NEEDED))
+        }
+        progress => (description, progress),
+    };
+    found.into_iter().map(settle).collect()
+}

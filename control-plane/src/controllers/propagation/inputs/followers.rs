@@ -1,0 +1,218 @@
+//! Keeps applications whole. An object without pods is wherever a workload of its policy is, and leaves a cluster only after the
+//! workloads that may use it.
+
+use std::collections::BTreeSet;
+
+use evenkeel_placement::selector::Requirements;
+use evenkeel_propagation::{
+    binding::{is_placed, runs_pods},
+    failover::taint_eviction::purge_mode,
+    jobs, template,
+};
+use evenkeel_shared::{
+    binding::{BindingSnapshot, ResourceBinding, TargetCluster},
+    condition, names,
+    policy::PurgeMode,
+    well_known,
+};
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use super::{
+    Inputs,
+    index::TemplateKey,
+    presence::{Workload, is_job, scope_of},
+};
+
+/// Returns whether a binding's object has no move of its own. With `Directly`, a custom resource does, because it may have one writer.
+pub(crate) fn is_follower(binding: &ResourceBinding) -> bool {
+    let scheduled = (binding.status.iter())
+        .find_map(|status| condition::find(&status.conditions, well_known::SCHEDULED));
+    let is_scheduled = is_placed(binding)
+        || scheduled.is_some_and(|one| one.reason == well_known::REASON_NO_CLUSTER_FIT);
+    let mut tasks = binding.spec.graceful_eviction_tasks.iter();
+    is_scheduled
+        && !runs_pods(&binding.spec)
+        && purge_mode(&binding.spec) != PurgeMode::Directly
+        && tasks.all(|task| task.purge_mode != Some(PurgeMode::Directly))
+}
+
+fn names_cluster(required_by: &[BindingSnapshot], cluster: &str) -> bool {
+    required_by
+        .iter()
+        .flat_map(|one| &one.clusters)
+        .any(|target| target.name == cluster)
+}
+
+impl Inputs {
+    /// Adds to `required_by` the clusters that have a workload of a template's policy and are not in its own placement. One workload
+    /// stands for all in a cluster. Returns the clusters that the template cannot leave yet.
+    pub(crate) fn follow_workloads(
+        &self,
+        key: &TemplateKey,
+        (template, binding): (Option<&Value>, Option<&ResourceBinding>),
+        required_by: &mut Vec<BindingSnapshot>,
+    ) -> BTreeSet<String> {
+        let Some((template, binding)) =
+            template.zip(binding.filter(|binding| is_follower(binding)))
+        else {
+            return BTreeSet::new();
+        };
+        let (scope, resource) = (scope_of(binding), &binding.spec.resource);
+        let own: BTreeSet<&str> = binding
+            .spec
+            .clusters
+            .iter()
+            .map(|target| target.name.as_str())
+            .collect();
+        let neighbours = ("".into(), scope.1.clone());
+        let mut needed_in: BTreeSet<_> = self
+            .presence
+            .clusters(&neighbours, |cluster| own.contains(cluster))
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+
+        let mut lacking = self.presence.clusters(&scope, |cluster| {
+            !scope.0.is_empty() && !own.contains(cluster) && !names_cluster(required_by, cluster)
+        });
+        lacking.retain(|cluster| {
+            self.fleet.get(cluster).is_some_and(|one| {
+                !one.terminating
+                    && (!one.view.apis_complete
+                        || one.view.serves(&resource.api_version, &resource.kind))
+            })
+        });
+        let workloads = if lacking.is_empty() {
+            Vec::new()
+        } else {
+            Vec::from_iter(self.presence.workloads(&scope))
+        };
+        for cluster in lacking {
+            let Some((leader, workload)) = workloads.iter().find(|(key, workload)| {
+                workload.is_leaving(&cluster).is_some() && !self.has_finished(key)
+            }) else {
+                continue;
+            };
+            // No event of the index marks the end of a Job, so the planner is to look again.
+            needed_in.extend(is_job(leader).then(|| cluster.to_string()));
+            add_cluster(
+                required_by,
+                leader.namespace().unwrap_or_default(),
+                &workload.binding,
+                &cluster,
+            );
+        }
+
+        let tasks = &binding.spec.graceful_eviction_tasks;
+        for (other, workload) in if tasks.is_empty() {
+            Vec::new()
+        } else {
+            Vec::from_iter(self.presence.workloads(&neighbours))
+        } {
+            for task in tasks {
+                let cluster = &task.from_cluster;
+                let may_use =
+                    || !names_cluster(required_by, cluster) && self.may_use(&other, key, template);
+                if !needed_in.contains(cluster)
+                    && self.holds_back(&other, &workload, cluster, may_use)
+                {
+                    needed_in.insert(cluster.clone());
+                }
+            }
+        }
+        needed_in
+    }
+
+    /// Returns whether a workload keeps an object without pods in a cluster. Any workload of the namespace does if it is leaving too, or
+    /// if the cluster evicts. One that stays does only if it names the object.
+    fn holds_back(
+        &self,
+        key: &TemplateKey,
+        workload: &Workload,
+        cluster: &str,
+        may_use: impl FnOnce() -> bool,
+    ) -> bool {
+        let Some(summary) = self
+            .fleet
+            .get(cluster)
+            .filter(|summary| !summary.terminating)
+        else {
+            return false;
+        };
+        let holds = match workload.is_leaving(cluster) {
+            Some(is_leaving) => {
+                is_leaving
+                    || summary
+                        .taints
+                        .iter()
+                        .any(|taint| taint.effect == well_known::NO_EXECUTE)
+                    || may_use()
+            }
+            // The agent is still deleting the workload.
+            None => summary.view.ready && self.has_work(key, cluster),
+        };
+        holds && !self.has_finished(key)
+    }
+
+    fn has_work(&self, key: &TemplateKey, cluster: &str) -> bool {
+        let (namespace, name) = (key.namespace().unwrap_or_default(), key.name());
+        self.kind_of(key).is_some_and(|kind| {
+            let names = [
+                names::work_name(kind.kind, name, namespace),
+                names::unique_name(kind.group, kind.kind, namespace, name),
+            ];
+            names.iter().any(|name| self.index.has_work(name, cluster))
+        })
+    }
+
+    /// Returns whether a workload references an object, or the object is a Service that selects its pods.
+    fn may_use(&self, workload: &TemplateKey, key: &TemplateKey, object: &Value) -> bool {
+        let Some((kind, workload)) = self
+            .kind_of(workload)
+            .zip(self.read_template(workload).ok().flatten())
+        else {
+            return false;
+        };
+        if object["kind"] != "Service" {
+            return self.may_reference(&self.interpreter(&kind, &workload).1, &workload, key);
+        }
+        let selector = std::collections::BTreeMap::deserialize(&object["spec"]["selector"])
+            .unwrap_or_default();
+        !selector.is_empty()
+            && template::pod(&workload)
+                .is_some_and(|pod| Requirements::of_pairs(&selector).matches(&pod.labels))
+    }
+
+    fn has_finished(&self, key: &TemplateKey) -> bool {
+        is_job(key)
+            && self
+                .read_template(key)
+                .ok()
+                .flatten()
+                .is_none_or(|job| jobs::is_finished(&job))
+    }
+}
+
+/// Adds a cluster to the entry of a binding. Entries and clusters stay sorted.
+fn add_cluster(required_by: &mut Vec<BindingSnapshot>, namespace: &str, name: &str, cluster: &str) {
+    let found =
+        required_by.binary_search_by(|one| (&*one.namespace, &*one.name).cmp(&(namespace, name)));
+    let index = found.unwrap_or_else(|index| {
+        required_by.insert(
+            index,
+            BindingSnapshot {
+                namespace: namespace.to_owned(),
+                name: name.to_owned(),
+                clusters: Vec::new(),
+            },
+        );
+        index
+    });
+    let clusters = &mut required_by[index].clusters;
+    let target = TargetCluster {
+        name: cluster.to_owned(),
+        ..TargetCluster::default()
+    };
+    clusters.insert(clusters.partition_point(|one| *one.name < *cluster), target);
+}

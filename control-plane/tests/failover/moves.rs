@@ -1,0 +1,167 @@
+//! What a move waits for, and how the scheduler works round a lost cluster.
+
+use serde_json::{Value, json};
+
+use crate::failover::world::{GRACE, RULES, World};
+
+const FOREVER: u64 = u64::MAX;
+const EVICTED: u64 = GRACE + RULES.toleration.unsigned_abs() + 60;
+const TIMED_OUT: u64 = RULES.timeout.unsigned_abs() + 60;
+
+fn divided(clusters: &[&str], weights: &Value) -> Value {
+    json!({"placement": {"clusterAffinity": {"clusterNames": clusters},
+        "replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted", "weightPreference": weights}}})
+}
+
+fn by_capacity() -> Value {
+    json!({"dynamicWeight": "AvailableReplicas"})
+}
+
+fn drain(world: &mut World, member: usize) {
+    let taint = json!({"key": "cluster.evenkeel.io/drain", "effect": "NoExecute"});
+    world.members[member]
+        .taints
+        .push(serde_json::from_value(taint).unwrap());
+    world.dirty = true;
+}
+
+#[test]
+fn a_dead_cluster_gains_nothing_and_shrinks_first() {
+    for weights in [json!({}), by_capacity()] {
+        let mut world = World::new(4, 8, &divided(&["m0", "m1"], &weights));
+        world.rules.enabled = false;
+        world.members[1].dead_until = FOREVER;
+        world.run(GRACE + 5);
+        for (replicas, shares) in [(12, vec![8, 4]), (10, vec![8, 2]), (3, vec![3])] {
+            world.scale(replicas);
+            world.run(30);
+            assert_eq!(world.shares(), shares, "{weights}");
+        }
+    }
+}
+
+#[test]
+fn as_many_replicas_fail_over_as_fit() {
+    // Each member has 1,000 free pods.
+    let mut world = World::new(4, 2000, &divided(&["m0", "m1"], &by_capacity()));
+    world.scale(2400);
+    world.run(60);
+    world.members[1].dead_until = FOREVER;
+    world.run(GRACE + RULES.toleration.unsigned_abs() + 5);
+    assert_eq!(world.placement(), ["m0"]);
+    assert!(world.shares()[0] >= 2200, "{:?}", world.shares());
+}
+
+#[test]
+fn min_groups_gives_way_to_a_failure_and_not_to_a_drain() {
+    let mut spec = divided(&["m0", "m1"], &by_capacity());
+    spec["placement"]["spreadConstraints"] =
+        json!([{"spreadByField": "cluster", "minGroups": 2, "maxGroups": 2}]);
+    let mut world = World::new(4, 4, &spec);
+    drain(&mut world, 1);
+    world.run(60);
+    assert_eq!(world.shares(), [2, 2]);
+
+    let mut world = World::new(4, 4, &spec);
+    world.members[1].dead_until = FOREVER;
+    world.run(EVICTED);
+    assert_eq!(
+        (world.shares(), world.scheduled().0.as_str()),
+        (vec![4], "False")
+    );
+    world.scale(6);
+    world.run(5);
+    assert_eq!(world.shares(), [6]);
+    assert!(
+        world.scheduled().1.contains("minGroups"),
+        "{:?}",
+        world.scheduled()
+    );
+}
+
+#[test]
+fn affinity_terms_wrap_round() {
+    let term = |name: &str| json!({"affinityName": name, "clusterNames": [name]});
+    let mut world = World::new(
+        4,
+        1,
+        &json!({"placement": {"clusterAffinities": [term("m0"), term("m1")]}}),
+    );
+    for (dead, next) in [(0, "m1"), (1, "m0")] {
+        world.members[dead].dead_until = world.now + EVICTED;
+        world.run(2 * EVICTED);
+        assert_eq!(world.members_with_object(), [next]);
+    }
+}
+
+#[test]
+fn a_cluster_in_which_the_application_failed_is_avoided_for_longer_each_time() {
+    let mut spec = divided(&["m0", "m1"], &json!({}));
+    spec["failover"] = json!({"application": {"decisionConditions": {"tolerationSeconds": 30}}});
+    let mut world = World::new(4, 4, &spec);
+    world.members[1].broken_until = FOREVER;
+    for (minutes, evictions) in [(29, 1), (3, 2), (57, 2), (4, 3)] {
+        world.run(minutes * 60);
+        assert_eq!(
+            world
+                .eviction_history()
+                .iter()
+                .filter(|event| *event == "Evicting m1")
+                .count(),
+            evictions
+        );
+    }
+}
+
+#[test]
+fn no_timeout_gives_up_serving_replicas_for_none() {
+    for clusters in [&["m0", "m1"][..], &["m1"]] {
+        let mut world = World::new(4, 4, &divided(&["m0"], &json!({})));
+        world.members[1].broken_until = FOREVER;
+        world.claim.spec = serde_json::from_value(divided(clusters, &json!({}))).unwrap();
+        world.dirty = true;
+        world.run(TIMED_OUT);
+        assert_eq!(
+            evenkeel_propagation::work::replicas(&world.works["m0"]),
+            Some(4)
+        );
+        assert!(world.condition("Moving").1.starts_with("The copy in m0"));
+    }
+}
+
+#[test]
+fn a_copy_that_serves_nothing_does_not_block_a_drain() {
+    let mut world = World::new(2, 1, &json!({"placement": {}}));
+    for member in &mut world.members {
+        member.broken_until = FOREVER;
+    }
+    world.run(5);
+    drain(&mut world, 1);
+    world.run(TIMED_OUT);
+    assert_eq!(world.eviction_history(), ["Evicting m1", "EvictedLate m1"]);
+}
+
+#[test]
+fn a_placement_that_cannot_be_satisfied_scales_down() {
+    let mut world = World::new(4, 6, &divided(&["m0", "m1"], &by_capacity()));
+    world.claim.spec = serde_json::from_value(divided(&["absent"], &by_capacity())).unwrap();
+    for replicas in [4, 0] {
+        world.scale(replicas);
+        world.run(5);
+        assert_eq!(i64::from(world.shares().iter().sum::<i32>()), replicas);
+    }
+}
+
+#[test]
+fn what_a_dead_cluster_lacks_blocks_no_drain() {
+    let mut world = World::new(4, 3, &divided(&["m0", "m1", "m2"], &json!({})));
+    world.rules.enabled = false;
+    world.members[2].broken_until = FOREVER;
+    world.scale(9);
+    world.run(60);
+    world.members[2].dead_until = FOREVER;
+    world.run(GRACE + 5);
+    drain(&mut world, 0);
+    world.run(60);
+    assert_eq!(world.eviction_history(), ["Evicting m0", "Evicted m0"]);
+}

@@ -1,0 +1,77 @@
+//! The names and fields with which Evenkeel's programs coordinate moves and rollouts. The module is internal.
+
+use crate::{
+    wire::{wire, words},
+    work::Work,
+};
+
+/// The taint with which an administrator declares that nothing runs in a cluster any longer.
+pub const TAINT_OUT_OF_SERVICE: &str = "cluster.evenkeel.io/out-of-service";
+/// The value of the drain taint with which workloads leave without a replacement.
+pub const DRAIN_FORCE: &str = "force";
+/// On a Cluster: `Cordoned`, `Draining` or [`DRAINED`], as the control plane has last recorded it in an event.
+pub const MAINTENANCE_ANNOTATION: &str = "cluster.evenkeel.io/maintenance";
+/// The state of a draining cluster that has nothing left to evict.
+pub const DRAINED: &str = "Drained";
+
+/// The condition of a binding whose workload has yet to leave or shrink in a cluster. Its message says what that waits for.
+pub const MOVING: &str = "Moving";
+/// The `statusAggregation` that is like `Worst`, but leaves out the clusters that are not Ready.
+pub const WORST_READY: &str = "WorstReady";
+/// The values of `statusAggregation`.
+pub const STATUS_AGGREGATIONS: [&str; 3] = ["Sum", "Worst", WORST_READY];
+
+/// In the reported status of a Deployment, a StatefulSet or a ReplicaSet: its `spec.replicas` in the member.
+pub const DESIRED_REPLICAS_FIELD: &str = "desiredReplicas";
+/// On a Work that has gained replicas in a running move: the count to which the agent raises a workload that has an autoscaler.
+pub const RAISE_ANNOTATION: &str = "work.evenkeel.io/raise-replicas-to";
+/// On the Work of a binding: how the agent deletes its object, as a [`Deletion`]. Without it, the object's claims are detached.
+pub const DELETION_ANNOTATION: &str = "work.evenkeel.io/deletion";
+/// The reason of a Work's `Released` condition, and of the event, when the claims of a workload stay in a member.
+pub const CLAIMS_DETACHED: &str = "ClaimsDetached";
+
+/// On a StagedRollout: the stages, separated by commas, that require an approval and have none for the stable revision.
+pub const UNAPPROVED_ANNOTATION: &str = "rollout.evenkeel.io/unapproved-stages";
+
+/// Returns the value of a Work's [`RAISE_ANNOTATION`].
+pub fn raise_to(work: &Work) -> Option<i64> {
+    work.metadata
+        .annotations
+        .as_ref()?
+        .get(RAISE_ANNOTATION)?
+        .parse()
+        .ok()
+}
+
+words! {
+    /// How the agent deletes the object of a Work.
+    pub enum Deletion {
+        /// The template is deleted, so the claims that the object owns go with it.
+        WithClaims = "WithClaims",
+        /// A replacement waits, so the Work stays until the object's pods have ended.
+        Foreground = "Foreground",
+    }
+
+    /// What ends the wait of `purgeMode: Directly` for a cluster that is not Ready.
+    pub enum Fencing {
+        /// The graceful eviction timeout.
+        Timeout = "Timeout",
+        /// The taint `cluster.evenkeel.io/out-of-service`.
+        Required = "Required",
+    }
+}
+
+wire! {
+    /// The fields that Evenkeel adds to `failover.cluster` of a propagation policy.
+    pub struct ClusterFailoverExtensions {
+        /// With `purgeMode: Directly`, what lets a replacement start while the old cluster is not Ready: the `Timeout` (default), or
+        /// with `Required` only the taint `cluster.evenkeel.io/out-of-service`.
+        pub fencing: Option<Fencing>,
+    }
+
+    /// The further fields of a RolloutStrategy's spec.
+    pub struct RolloutStrategyExtensions {
+        /// Whether a template that is new to the fleet passes the stages too. If false, it goes to all its clusters at once.
+        pub stage_first_revision: bool,
+    }
+}

@@ -1,0 +1,303 @@
+//! Moves between real members: what the member's own controllers do to claims, pods and replicas.
+
+use serde_json::{Value, json};
+
+use super::fixture::{APP, DIVIDED, Fleet, WEB, binding, deployment, workload};
+use crate::e2e::operations::{assert_has, remote};
+
+const STATEFUL_SET: &str = "apps/v1/StatefulSet";
+const DB: &str = "apps/v1/statefulsets/db";
+const SERVICE: &str = "v1/services/web";
+const ONE_CLUSTER: &str =
+    "spreadConstraints: [{spreadByField: cluster, minGroups: 1, maxGroups: 1}]";
+
+/// Returns an OverridePolicy with which no pod of a Deployment starts in a cluster.
+fn broken_in(cluster: &str) -> String {
+    format!(
+        "{{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {{name: broken}}, spec: {{
+          resourceSelectors: [{{apiVersion: apps/v1, kind: Deployment}}], overrideRules: [{{targetCluster: {{clusterNames: [{cluster}]}},
+          overriders: {{plaintext: [{{operator: replace, path: /spec/template/spec/containers/0/image, value: missing}}]}}}}]}}}}"
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_claims_of_a_stateful_set_go_only_with_its_template() {
+    let fleet = Fleet::start(2).await;
+    // The members have no provisioner, and a pod does not start before its claim is bound.
+    for (member, api) in fleet.members.iter().zip(&fleet.m) {
+        for index in 0..2 {
+            member.delete_on_drop(
+                &fleet
+                    .hub
+                    .path(&format!("/v1/persistentvolumes/$NS-{index}")),
+            );
+            api.apply(&format!(
+                "{{apiVersion: v1, kind: PersistentVolume, metadata: {{name: $NS-{index}}}, spec: {{accessModes: [ReadWriteOnce],
+                  storageClassName: $NS, capacity: {{storage: 1Gi}}, nfs: {{server: nfs.invalid, path: /x}}}}}}"
+            ))
+            .await;
+        }
+    }
+    let spec = "replicas: 2, persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete, whenScaled: Delete}, volumeClaimTemplates: [
+        {metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], storageClassName: $NS, resources: {requests: {storage: 1Gi}}}}]";
+    let claim = |ordinal: u8| format!("v1/persistentvolumeclaims/data-db-{ordinal}");
+    fleet
+        .hub
+        .apply(&workload("StatefulSet", "db", spec, APP))
+        .await;
+    fleet.apply_policy(STATEFUL_SET, "m1", DIVIDED, "").await;
+    fleet
+        .hub
+        .wait_for_value(DB, "/status/readyReplicas", 2)
+        .await;
+
+    fleet
+        .apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, "")
+        .await;
+    fleet.m[0].wait_for_deletion("v1/pods/db-1").await;
+    fleet
+        .hub
+        .wait_for_event(
+            "StatefulSet",
+            "ClaimsDetached",
+            "data-db-1 stay in cluster m1",
+        )
+        .await;
+    fleet.m[0]
+        .wait_for_value(
+            DB,
+            "/spec/persistentVolumeClaimRetentionPolicy/whenScaled",
+            "Delete",
+        )
+        .await;
+
+    fleet.apply_policy(STATEFUL_SET, "m2", DIVIDED, "").await;
+    fleet.m[0].wait_for_deletion("v1/pods/db-0").await;
+    fleet
+        .hub
+        .wait_for_event(
+            "StatefulSet",
+            "ClaimsDetached",
+            "data-db-0, data-db-1 stay in cluster m1",
+        )
+        .await;
+
+    fleet.hub.run("delete statefulset db").await;
+    fleet.m[1].wait_for_deletion(&claim(0)).await;
+    for ordinal in 0..2 {
+        let metadata = fleet.m[0].field(&claim(ordinal), "/metadata").await;
+        assert!(
+            metadata.is_object()
+                && metadata["deletionTimestamp"].is_null()
+                && metadata["ownerReferences"].is_null(),
+            "{metadata}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn directly_waits_until_the_old_pods_have_ended() {
+    let fleet = Fleet::start(2).await;
+    let directly = "failover: {cluster: {purgeMode: Directly, fencing: Required}}";
+    fleet
+        .hub
+        .apply(&workload("StatefulSet", "db", "replicas: 1,", APP))
+        .await;
+    fleet.apply_policy(STATEFUL_SET, "m1", "", directly).await;
+    fleet.m[0].wait_for_object("v1/pods/db-0").await;
+    fleet.m[0]
+        .patch(
+            "v1/pods/db-0",
+            json!({"metadata": {"finalizers": ["example.com/slow"]}}),
+        )
+        .await;
+
+    fleet.apply_policy(STATEFUL_SET, "m2", "", directly).await;
+    fleet.m[0]
+        .wait_for_text("v1/pods/db-0", "deletionTimestamp")
+        .await;
+    fleet.m[1]
+        .assert_stays(DB, "/metadata/name", Value::Null)
+        .await;
+    assert_eq!(
+        fleet
+            .hub
+            .wait_for_condition(&binding("db-statefulset"), "Moving", "True")
+            .await,
+        "The copy in m1 waits for its pods to end."
+    );
+    fleet.m[0]
+        .patch("v1/pods/db-0", json!({"metadata": {"finalizers": null}}))
+        .await;
+    fleet.m[1].wait_for_object("v1/pods/db-0").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_starts_at_the_size_that_was_serving() {
+    let fleet = Fleet::start(2).await;
+    let (kinds, autoscaler) = (
+        "apps/v1/Deployment autoscaling/v2/HorizontalPodAutoscaler",
+        "autoscaling/v2/horizontalpodautoscalers/web",
+    );
+    fleet.hub.apply(&deployment("replicas: 1,", APP)).await;
+    fleet
+        .hub
+        .run("autoscale deployment web --min=1 --max=5")
+        .await;
+    fleet.apply_policy(kinds, "m1", "", "").await;
+    fleet.m[0].wait_for_object(autoscaler).await;
+    fleet.m[0].wait_for_object(WEB).await;
+    // The members have no metrics, so the autoscaler's write is made in its name.
+    fleet.m[0].run(r#"patch deployment web --subresource=scale --type=merge --field-manager=kube-controller-manager -p {"spec":{"replicas":3}}"#).await;
+    fleet
+        .hub
+        .wait_for_value(WEB, "/status/availableReplicas", 3)
+        .await;
+
+    fleet.apply_policy(kinds, "m2", "", "").await;
+    fleet.m[0].wait_for_deletion(WEB).await;
+    fleet.m[1]
+        .assert_stays(WEB, "/status/availableReplicas", 3)
+        .await;
+    fleet.hub.run("delete hpa web").await;
+    fleet.m[1].wait_for_value(WEB, "/spec/replicas", 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_raises_a_copy_that_has_its_own_autoscaler() {
+    let fleet = Fleet::start(2).await;
+    fleet.hub.apply(&deployment("replicas: 2,", APP)).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1, m2", DIVIDED, "")
+        .await;
+    fleet.m[1].wait_for_object(WEB).await;
+    fleet.m[1]
+        .run("autoscale deployment web --min=1 --max=5")
+        .await;
+    fleet.m[1].run(r#"patch deployment web --subresource=scale --type=merge --field-manager=kube-controller-manager -p {"spec":{"replicas":3}}"#).await;
+    fleet
+        .hub
+        .wait_for_value(WEB, "/status/availableReplicas", 4)
+        .await;
+
+    fleet
+        .apply_policy("apps/v1/Deployment", "m2", DIVIDED, "")
+        .await;
+    fleet.m[0].wait_for_deletion(WEB).await;
+    fleet.m[1]
+        .assert_stays(WEB, "/status/availableReplicas", 4)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stuck_drain_is_aborted_or_forced() {
+    let fleet = Fleet::start(2).await;
+    let run = async |arguments| remote(&fleet.control_plane, arguments).await;
+    let kinds = "apps/v1/Deployment v1/Service";
+    fleet.hub.apply(&broken_in("m2")).await;
+    fleet.hub.apply(&deployment("replicas: 2,", APP)).await;
+    fleet.hub.run("create service clusterip web --tcp=80").await;
+    fleet.apply_policy(kinds, "m1", ONE_CLUSTER, "").await;
+    fleet
+        .hub
+        .wait_for_value(WEB, "/status/availableReplicas", 2)
+        .await;
+    let uid = fleet.m[0].wait_for_object(SERVICE).await["metadata"]["uid"].clone();
+    assert_has(
+        &run("drain m1 --dry-run").await.unwrap(),
+        &[
+            "/web: would block the drain",
+            "m1 (cluster.",
+            "is unchanged",
+        ],
+    );
+    fleet.apply_policy(kinds, "m1, m2", ONE_CLUSTER, "").await;
+    assert_has(
+        &run("drain m1 --dry-run").await.unwrap(),
+        &["/web: would move to m2"],
+    );
+    assert_eq!(
+        fleet
+            .hub
+            .field("/cluster.karmada.io/v1alpha1/clusters/m1", "/spec/taints/0")
+            .await,
+        Value::Null
+    );
+
+    run("drain m1 --timeout=1s").await.unwrap_err();
+    fleet.m[1].wait_for_object(SERVICE).await;
+    fleet
+        .hub
+        .wait_for_text(
+            &binding("web-deployment"),
+            "waits for the replacement in m2 to serve",
+        )
+        .await;
+    fleet.hub.run("set image deployment/web app=fixed").await;
+    fleet.m[0]
+        .wait_for_value(WEB, "/spec/template/spec/containers/0/image", "fixed")
+        .await;
+    run("uncordon m1").await.unwrap();
+    fleet.m[1].wait_for_deletion(WEB).await;
+    fleet.m[1].wait_for_deletion(SERVICE).await;
+    assert_eq!(fleet.m[0].field(SERVICE, "/metadata/uid").await, uid);
+
+    assert_has(
+        &run("drain m1 --force --timeout=60s").await.unwrap(),
+        &["cluster/m1 drained"],
+    );
+    assert_eq!(fleet.m[0].get(SERVICE).await, Value::Null);
+    fleet
+        .hub
+        .wait_for_event("Cluster", "Drained", "have left")
+        .await;
+    assert_has(
+        &fleet.hub.try_with("get cluster m1", "").await.stdout,
+        &["Drained"],
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_cluster_gains_no_replicas_and_fails_no_release() {
+    let mut fleet = Fleet::start(2).await;
+    fleet.hub.apply(&deployment("replicas: 2,", APP)).await;
+    fleet
+        .apply_policy(
+            "apps/v1/Deployment",
+            "m1, m2",
+            DIVIDED,
+            "statusAggregation: WorstReady",
+        )
+        .await;
+    fleet
+        .hub
+        .wait_for_value(WEB, "/status/availableReplicas", 2)
+        .await;
+    drop(fleet.agents.pop());
+    fleet
+        .hub
+        .wait_for_condition(
+            "/cluster.karmada.io/v1alpha1/clusters/m2",
+            "Ready",
+            "Unknown",
+        )
+        .await;
+
+    fleet.hub.run("scale deployment web --replicas=4").await;
+    fleet.hub.run("set image deployment/web app=next").await;
+    fleet
+        .hub
+        .run("rollout status deployment/web --timeout=60s")
+        .await;
+    assert_eq!(fleet.m[0].field(WEB, "/status/updatedReplicas").await, 3);
+
+    // Failover is off, and the taint is an order all the same.
+    let taint = r#"[{"op":"add","path":"/spec/taints/-","value":{"key":"cluster.evenkeel.io/out-of-service","effect":"NoExecute"}}]"#;
+    fleet
+        .hub
+        .run(&format!("patch cluster m2 --type=json -p {taint}"))
+        .await;
+    fleet.m[0]
+        .wait_for_value(WEB, "/status/availableReplicas", 4)
+        .await;
+}
