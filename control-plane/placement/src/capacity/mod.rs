@@ -138,7 +138,9 @@ fn displaced_replicas(
 ) -> i64 {
     let fewer = |(&name, &amount): (&&str, &i64)| {
         let free = free(name)?;
-        Some((free.max(0) / amount) - (free.saturating_sub(reserved(name)).max(0) / amount))
+        // What is left may be negative, because resource models can promise more than the totals do.
+        let left = free.saturating_sub(reserved(name)).div_euclid(amount);
+        Some((free.max(0) / amount).saturating_sub(left))
     };
     needs.iter().filter_map(fewer).max().unwrap_or(0)
 }

@@ -156,9 +156,11 @@ pub fn decide(request: SchedulingRequest<'_>, fleet: &[impl Borrow<ClusterView>]
     };
 
     let mut account = request.accounted.then(Box::<DecisionExplanation>::default);
-    let mut reason = reason::NO_CLUSTER_FIT;
-    let mut message = String::new();
-    let mut tally = FilterCounts::default();
+    let mut failure = (
+        reason::NO_CLUSTER_FIT,
+        String::new(),
+        FilterCounts::default(),
+    );
     for term in terms_to_try(placement, affinity_in_use, request.fresh) {
         let mut term_explanation = account
             .as_mut()
@@ -174,13 +176,12 @@ pub fn decide(request: SchedulingRequest<'_>, fleet: &[impl Borrow<ClusterView>]
                 }
             },
         );
-        tally = FilterCounts {
+        let tally = FilterCounts {
             fit: fit.len(),
             rejected,
         };
-        if fit.is_empty() {
-            reason = reason::NO_CLUSTER_FIT;
-            message = no_fit_message(&tally.rejected);
+        let (reason, message) = if fit.is_empty() {
+            (reason::NO_CLUSTER_FIT, no_fit_message(&tally.rejected))
         } else {
             match choose(&request, &fit, term_explanation.as_deref_mut()) {
                 Ok(choice) => {
@@ -189,16 +190,18 @@ pub fn decide(request: SchedulingRequest<'_>, fleet: &[impl Borrow<ClusterView>]
                     }
                     return build_decision(choice, term.name, tally, account);
                 }
-                Err(error) => {
-                    reason = reason::UNSCHEDULABLE;
-                    message = error.to_string();
-                }
+                Err(error) => (reason::UNSCHEDULABLE, error.to_string()),
             }
-        }
+        };
         if let Some(term_explanation) = term_explanation {
             term_explanation.record_failure(&message);
         }
+        // A term that has clusters names the cause, because only its failure is retried when capacity is freed.
+        if reason == reason::UNSCHEDULABLE || failure.0 != reason::UNSCHEDULABLE {
+            failure = (reason, message, tally);
+        }
     }
+    let (reason, mut message, tally) = failure;
     if !standing.is_empty() {
         message = format!("{message} The previous placement is kept.");
     }

@@ -68,16 +68,19 @@ async fn workloads_compete_for_the_capacity_that_is_left() {
         [0]
     );
     let region = fleet.simulate(json!({"without": {"domains": [{"key": "topology.kubernetes.io/region", "value": "region-0"}]}})).await;
-    assert_eq!(unplaced(&region), [0, replicas + 1]);
+    // The second gets the room for five replicas that the first leaves.
+    let short = replicas + 1 - 5;
+    assert_eq!(unplaced(&region), [0, short]);
     let stuck = &region["workloads"][1];
     assert_eq!(
         (&stuck["reason"], &stuck["unplacedRequests"]["cpu"]),
-        (&json!("Unschedulable"), &json!((replicas + 1).to_string()))
+        (&json!("Unschedulable"), &json!(short.to_string()))
     );
     assert_has(
         stuck["message"].as_str().unwrap(),
-        &["Eviction from c3", "on hold"],
+        &["insufficient capacity"],
     );
+    assert_eq!(shares(&stuck["after"]), [("c2".to_owned(), 5)].into());
     assert_eq!(
         shares(&region["workloads"][0]["after"]),
         [("c2".to_owned(), replicas)].into()
@@ -92,10 +95,9 @@ async fn workloads_compete_for_the_capacity_that_is_left() {
         .await
         .unwrap_err();
     let words = printed.split_whitespace().collect::<Vec<_>>().join(" ");
-    let short = replicas + 1;
     let rows = [
         &format!(
-            "region region-0 NO 1 {short} replica(s), cpu={short} Deployment default/b lacks {short}"
+            "region region-0 NO 2 {short} replica(s), cpu={short} Deployment default/b lacks {short}"
         ),
         "region region-1 yes 0",
         "cluster c0 yes 1",
@@ -111,18 +113,18 @@ async fn workloads_compete_for_the_capacity_that_is_left() {
 
     fleet.agents[0].abort();
     fleet.agents[3].abort();
-    eventually("one workload has moved", ARRIVES, async || {
+    eventually("as many replicas have moved as fit", ARRIVES, async || {
         let placements = fleet.placements().await;
         let bindings = fleet
             .hub
             .get("work.karmada.io/v1alpha2/resourcebindings")
             .await
             .to_string();
-        let moved = placements
+        let moved: i64 = placements
             .values()
-            .filter(|shares| shares.contains_key("c2"))
-            .count();
-        (moved == 1 && bindings.contains("Unschedulable"))
+            .filter_map(|shares| shares.get("c2"))
+            .sum();
+        (moved == replicas + 5 && bindings.contains("Unschedulable"))
             .then_some(())
             .ok_or(format!("{placements:?}"))
     })
