@@ -99,7 +99,7 @@ impl Checker {
         }
     }
 
-    /// Promise 1: a claim goes only with its template.
+    /// Promise 1: a claim goes only with its template, or with a replica that a user or an autoscaler takes away.
     pub(super) fn check_claim_deletion(
         &mut self,
         cluster: Cluster,
@@ -107,11 +107,13 @@ impl Checker {
         claim: &str,
         created: Time,
     ) {
-        if self.has_always(
-            app,
-            created.min(self.horizon(cluster)) - DELIVERY,
-            |_, _| true,
-        ) {
+        let start = created.min(self.horizon(cluster)) - DELIVERY;
+        let is_scaled = self.setup.has(Setting::ScalingDeletesClaims)
+            && (self.was_scaled_down(app, start)
+                || self
+                    .intent
+                    .ever(start, |intent| intent.is_autoscaled(app, cluster)));
+        if self.has_always(app, start, |_, _| true) && !is_scaled {
             self.report(
                 Rule::ClaimDeleted,
                 app,
@@ -119,6 +121,16 @@ impl Checker {
                 format!("loses its claim {claim} in {cluster}"),
             );
         }
+    }
+
+    /// Returns the replicas that a template has had from `start` on.
+    fn counts_since(&self, app: &str, start: Time) -> impl Iterator<Item = u32> {
+        (self.intent.since(start))
+            .filter_map(move |intent| Some(intent.apps.get(app)?.app.replicas))
+    }
+
+    fn was_scaled_down(&self, app: &str, start: Time) -> bool {
+        !self.counts_since(app, start).is_sorted()
     }
 
     /// Promise 1: a copy that its policy has always wanted in a healthy cluster is not deleted.
@@ -158,11 +170,6 @@ impl Checker {
         }
         // An eviction or a handover may end a timeout after the order that began it.
         let since = horizon - self.setup.eviction_timeout();
-        let counts: Vec<_> = self
-            .intent
-            .since(since)
-            .filter_map(|intent| Some(intent.apps.get(app)?.app.replicas))
-            .collect();
         let is_unwanted = |intent: &Intent, written: &Written| {
             !written.active.mode.is_divided() && !intent.allows(written, cluster)
         };
@@ -171,7 +178,7 @@ impl Checker {
             (intent.autoscalers.iter())
                 .any(|((name, at), wanted)| name == app && *at != cluster && *wanted < serving)
         };
-        let is_ordered = counts.windows(2).any(|pair| pair[1] < pair[0])
+        let is_ordered = self.was_scaled_down(app, since)
             || self.intent.ever(horizon, is_capped)
             || (self.setup.has(Setting::ForcedDrains)
                 && self
@@ -201,7 +208,7 @@ impl Checker {
                     .unwrap_or(0)
             })
             .sum();
-        let least = counts.iter().copied().min().unwrap_or(0);
+        let least = self.counts_since(app, since).min().unwrap_or(0);
         let needed = if is_autoscaled {
             serving
         } else {

@@ -120,13 +120,16 @@ pub enum Setting {
     OutOfService,
     /// The strategies have `stageFirstRevision`.
     StagedFirstRevision,
+    /// Every StatefulSet has `whenScaled: Delete`.
+    ScalingDeletesClaims,
 }
 
 impl Setting {
-    pub const ALL: [Self; 4] = [
+    pub const ALL: [Self; 5] = [
         Self::Fencing,
         Self::ForcedDrains,
         Self::OutOfService,
         Self::StagedFirstRevision,
+        Self::ScalingDeletesClaims,
     ];
 }

@@ -62,6 +62,9 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
         {
             failover["fencing"] = "Required".into();
         }
+        if object["kind"] == "StatefulSet" && setup.has(Setting::ScalingDeletesClaims) {
+            object["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] = "Delete".into();
+        }
     }
     objects
 }

@@ -34,20 +34,30 @@ fn advance(view: &mut View<'_>, set: &Stored, pods: &BTreeMap<usize, Arc<Stored>
     }
     let mut descending = pods.iter().rev();
     let next = descending.find(|(ordinal, pod)| **ordinal >= desired || pod.hash != set.hash);
-    if let Some((_, pod)) = next.filter(|(_, pod)| !pod.is_terminating()) {
+    if let Some((ordinal, pod)) = next.filter(|(_, pod)| !pod.is_terminating()) {
         pods::delete(view, pod);
+        let policy = &set.object["spec"]["persistentVolumeClaimRetentionPolicy"];
+        if *ordinal >= desired
+            && policy["whenScaled"] == "Delete"
+            && let Some(claim) = find(view, "persistentvolumeclaims", &claim_name(pod.key.name()))
+        {
+            view.remove(&claim);
+        }
     }
+}
+
+fn claim_name(pod: &str) -> String {
+    format!("data-{pod}")
+}
+
+fn find(view: &View<'_>, plural: &str, name: &str) -> Option<Arc<Stored>> {
+    let mut all = view.all(plural).iter();
+    all.find(|one| one.key.name() == name).cloned()
 }
 
 fn create(view: &mut View<'_>, set: &Stored, ordinal: usize) {
     let name = format!("{}-{ordinal}", set.key.name());
-    let claim = format!("data-{name}");
-    let find = |view: &View<'_>, plural, name: &str| {
-        view.all(plural)
-            .iter()
-            .find(|one| one.key.name() == name)
-            .cloned()
-    };
+    let claim = claim_name(&name);
     // The pod of an earlier StatefulSet of this name may still terminate.
     if find(view, "pods", &name).is_some() {
         return;
