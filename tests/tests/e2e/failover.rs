@@ -6,6 +6,7 @@ use evenkeel_tests::{
     harness::{Agent, ControlPlane, Limits, Target, eventually, throughout},
     watch::Watch,
 };
+use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
 
@@ -18,6 +19,18 @@ use crate::e2e::{
 
 fn no_execute_taints() -> Value {
     json!([{"key": "maintenance", "effect": "NoExecute"}])
+}
+
+/// Freezes the controllers of a simulated member, and makes its Deployment report that no replica is available.
+async fn lose_availability(target: &Target) {
+    let switches = &target.member().switches;
+    switches.change(|state| state.frozen = true).unwrap();
+    let status =
+        json!({"status": {"availableReplicas": 0, "readyReplicas": 0, "conditions": null}});
+    kube::Api::<Deployment>::namespaced(target.client.clone(), &target.namespace)
+        .patch_status("web", &PatchParams::default(), &Patch::Merge(status))
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -188,13 +201,7 @@ async fn an_unhealthy_application_fails_over() {
     let works = "/apis/work.karmada.io/v1alpha1/works";
     let mut works = Watch::open(&mut connection, works).await.unwrap();
     let from = &fleet.members[fleet.origin];
-    // With the member's controllers frozen, the next rollout never becomes ready there.
-    from.member()
-        .switches
-        .change(|state| state.frozen = true)
-        .unwrap();
-    let change = json!({"spec": {"template": {"metadata": {"annotations": {"version": "2"}}}}});
-    fleet.patch_template(&change).await;
+    lose_availability(from).await;
     let to = fleet.wait_until_settled(Some(&from.name)).await;
     assert_ne!(to, from.name);
     // The replacement carries the preserved state as a label while the eviction lasts.
@@ -246,12 +253,7 @@ async fn purge_mode_never_keeps_the_workload_until_deletion_is_allowed() {
         may_delete_last: false,
     });
     let from = &fleet.members[fleet.origin];
-    from.member()
-        .switches
-        .change(|state| state.frozen = true)
-        .unwrap();
-    let change = json!({"spec": {"template": {"metadata": {"annotations": {"version": "2"}}}}});
-    fleet.patch_template(&change).await;
+    lose_availability(from).await;
     eventually("the replacement is healthy", ARRIVES * 2, async || {
         let binding = fleet.binding().await?;
         let placed = &binding["spec"]["clusters"][0]["name"];

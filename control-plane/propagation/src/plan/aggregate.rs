@@ -117,7 +117,7 @@ pub(super) fn aggregate_status(
             .chain(&delivery.held)
             .chain(&delivery.staged)
             .filter(|cluster| !has_work(cluster));
-        staying.extend(BTreeSet::from_iter(blocked).into_iter().map(|cluster| {
+        staying.extend(blocked.collect::<BTreeSet<_>>().into_iter().map(|cluster| {
             AggregatedStatusItem {
                 cluster_name: cluster.clone(),
                 applied_message: delivery.errors.get(cluster).cloned().unwrap_or_default(),

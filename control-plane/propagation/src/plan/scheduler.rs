@@ -234,7 +234,7 @@ impl<'a> Scheduler<'a> {
         };
         let mut decision = self.with_group(
             binding,
-            &Vec::from_iter(fleet.iter().filter(is_kept).cloned()),
+            &fleet.iter().filter(is_kept).cloned().collect::<Vec<_>>(),
         );
         if decision.scheduled {
             return decision;
@@ -246,8 +246,9 @@ impl<'a> Scheduler<'a> {
         {
             return self.with_group(binding, fleet);
         }
-        decision.message += &format!(
-            " The workload has recently failed in {}.",
+        decision.message = format!(
+            "{} The workload has recently failed in {}.",
+            decision.message,
             status::join_truncated(avoided.into_keys().collect())
         );
         decision

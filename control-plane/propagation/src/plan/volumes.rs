@@ -44,8 +44,8 @@ pub(super) fn retain_claims(
         .and_then(|status| status.manifest_statuses.first()?.status.as_ref());
     let has_surplus_pods = !current.is_applied()
         || reported.is_some_and(|status| status["replicas"].as_i64() > Some(after));
-    if !is_moved && !(has_surplus_pods && policy(current).is_some_and(|policy| policy == "Retain"))
-    {
+    let is_shrinking = has_surplus_pods && policy(current).is_some_and(|policy| policy == "Retain");
+    if !is_moved && !is_shrinking {
         return None;
     }
     let manifest = next.spec.workload.manifests.first_mut()?;

@@ -83,7 +83,11 @@ fn watch_rollback(draft: &mut Draft, participants: &Participants<'_>) {
         .collect();
     draft.requeue_within(watched().filter_map(|(_, one)| one.untrusted_for).min());
     if !pending.is_empty() {
-        draft.status.message += &format!("{ROLLBACK_PENDING}{}.", join_truncated(pending));
+        draft.status.message = format!(
+            "{}{ROLLBACK_PENDING}{}.",
+            draft.status.message,
+            join_truncated(pending)
+        );
     }
 }
 
@@ -219,7 +223,11 @@ impl Progress<'_> {
         if rolls_back || !was_paused {
             let event = TemplateEvent::warning(reason, &status.message);
             if rolls_back {
-                status.message += &format!("{ROLLBACK_PENDING}{}.", join_truncated(changed));
+                status.message = format!(
+                    "{}{ROLLBACK_PENDING}{}.",
+                    status.message,
+                    join_truncated(changed)
+                );
             }
             self.draft.record(event, "");
         }

@@ -87,7 +87,9 @@ async fn prepare(fixture: &Fixture) -> (ControlPlane, Cloud) {
         "--encryption-key-file={}",
         fixture.path("encryption.key").display()
     );
-    let mut flags = vec!["--failover", "--hosted-refresh-interval=1s"];
+    // The removal that is in progress has to wait for its agent, however slow the machine is.
+    let removal = "--cluster-removal-timeout=10m";
+    let mut flags = vec!["--failover", "--hosted-refresh-interval=1s", removal];
     flags.extend((fixture.release == Release::V0_2).then_some(key_file.as_str()));
     let mut control_plane = ControlPlane::start_with_env(variables(address), TIMINGS, &flags).await;
     control_plane.kill();
@@ -122,7 +124,7 @@ async fn assert_unchanged(fixture: &Fixture, control_plane: &ControlPlane, prefi
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
-/// Lists the recorded values that `current` lacks. New fields are compatible, and so is a change of wording.
+/// Lists the recorded values that `current` lacks. New fields and conditions are compatible, and so is a change of wording.
 fn compare(path: &str, recorded: &Value, current: &Value, differences: &mut Vec<String>) {
     const VOLATILE: [&str; 7] = [
         ".metadata.resourceVersion",
@@ -153,7 +155,13 @@ fn compare(path: &str, recorded: &Value, current: &Value, differences: &mut Vec<
     }
     match (recorded, current) {
         (Value::Object(fields), Value::Object(_)) => {
-            for (name, value) in fields {
+            // A new wording of the condition Scheduled renews that time.
+            let is_reworded =
+                recorded["conditions"][0]["message"] != current["conditions"][0]["message"];
+            for (name, value) in fields
+                .iter()
+                .filter(|(name, _)| !is_reworded || *name != "lastScheduledTime")
+            {
                 compare(
                     &format!("{path}.{name}"),
                     value,
@@ -162,7 +170,10 @@ fn compare(path: &str, recorded: &Value, current: &Value, differences: &mut Vec<
                 );
             }
         }
-        (Value::Array(items), Value::Array(others)) if items.len() == others.len() => {
+        (Value::Array(items), Value::Array(others))
+            if items.len() == others.len()
+                || (path.ends_with(".conditions") && items.len() < others.len()) =>
+        {
             for (index, (item, other)) in items.iter().zip(others).enumerate() {
                 compare(&format!("{path}[{index}]"), item, other, differences);
             }

@@ -137,7 +137,7 @@ impl Presence {
         {
             let members = scopes.entry(one.clone()).or_default();
             members.followers.remove(key);
-            if members.replace(key, workload.clone().filter(|_| now.contains(&one))) {
+            if members.replace(key, workload.as_ref().filter(|_| now.contains(&one))) {
                 affected.extend(members.followers.iter().cloned());
             }
             if workload.is_none() && scope.as_ref() == Some(&one) && !one.0.is_empty() {
@@ -184,13 +184,16 @@ impl Presence {
 
 impl Members {
     /// Replaces a workload. Returns whether it has entered or left a cluster that has no other workloads than Jobs.
-    fn replace(&mut self, key: &TemplateKey, workload: Option<Arc<Workload>>) -> bool {
-        let before = match workload.clone() {
+    fn replace(&mut self, key: &TemplateKey, workload: Option<&Arc<Workload>>) -> bool {
+        let before = match workload.cloned() {
             Some(workload) => self.workloads.insert(key.clone(), workload),
             None => self.workloads.remove(key),
         };
         let mut is_changed = false;
-        for (one, other, change) in [(&workload, &before, 1), (&before, &workload, -1)] {
+        for (one, other, change) in [
+            (workload, before.as_ref(), 1),
+            (before.as_ref(), workload, -1),
+        ] {
             for (cluster, _) in one.iter().flat_map(|one| &one.clusters) {
                 if other
                     .as_ref()
