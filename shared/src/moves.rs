@@ -18,6 +18,8 @@ pub const DRAINED: &str = "Drained";
 pub const MOVING: &str = "Moving";
 /// The `statusAggregation` that is like `Worst`, but leaves out the clusters that are not Ready.
 pub const WORST_READY: &str = "WorstReady";
+/// The reason in a simulation for a move whose replacement is suspended, unapproved or cannot be rendered.
+pub const REPLACEMENT_BLOCKED: &str = "ReplacementBlocked";
 /// The values of `statusAggregation`.
 pub const STATUS_AGGREGATIONS: [&str; 3] = ["Sum", "Worst", WORST_READY];
 

@@ -28,6 +28,10 @@
   seed: 863
   cause: An unchanged total keeps its division, and nothing moves replicas that stay unschedulable.
 - rule: ReplicasPending
+  with: [ByCapacity, LargePods]
+  seed: 2022
+  cause: Nothing moves replicas that stay unschedulable.
+- rule: ReplicasPending
   with: [TopologySpread, LargePods]
   seed: 1097
   cause: Nothing moves replicas that stay unschedulable.
@@ -75,3 +79,12 @@
   with: [TopologySpread]
   seed: 1097
   cause: A simulation does not know in which zones the members will run new pods, so it cannot predict the rebalancing that follows.
+- rule: SimulationWrong
+  with: [StaticAssignment]
+  says: lacks pods
+  seed: 2160
+  cause: Scheduling and simulations do not count the ResourceQuota of a member.
+- rule: SimulationWrong
+  with: [ApplicationFailover, SlowImage]
+  seed: 2172
+  cause: A simulation does not know that new pods take longer to start than the policy's toleration, so it cannot predict that failover.

@@ -6,6 +6,7 @@ use clap::Args;
 use evenkeel_propagation::binding::full_name;
 use evenkeel_shared::{
     binding::TargetCluster,
+    moves::REPLACEMENT_BLOCKED,
     names,
     simulation::{PlacementSimulationStatus, SimulatedWorkload},
     well_known,
@@ -78,15 +79,19 @@ async fn workloads(
 }
 
 /// Says what a drain would do to one object that is in the cluster.
-fn describe(effect: &SimulatedWorkload, cluster: &str) -> String {
+fn describe(effect: &SimulatedWorkload, cluster: &str, is_forced: bool) -> String {
     let SimulatedWorkload {
         before,
         after,
         message,
         ..
     } = effect;
-    if after.iter().any(|target| target.name == cluster) {
+    let is_blocked = effect.reason == REPLACEMENT_BLOCKED;
+    if after.iter().any(|target| target.name == cluster) || (is_blocked && !is_forced) {
         return format!("would block the drain: {message}");
+    }
+    if is_blocked {
+        return format!("would be deleted without a replacement: {message}");
     }
     let gains = |target: &&TargetCluster| {
         before
@@ -105,7 +110,7 @@ fn describe(effect: &SimulatedWorkload, cluster: &str) -> String {
         ),
         (gaining, 0) => format!("would move to {gaining}"),
         (gaining, unplaced) => {
-            format!("would move to {gaining}, where {unplaced} replica(s) do not fit")
+            format!("would move to {gaining}, and lose {unplaced} replica(s): {message}")
         }
     }
 }
@@ -115,6 +120,7 @@ async fn dry_run(
     client: &AdminClient,
     cluster: &str,
     taints: &[Taint],
+    is_forced: bool,
 ) -> Result<String, Box<dyn Error>> {
     let mut object = client.get(&format!("{CLUSTERS}/{cluster}")).await?;
     object["spec"]["taints"] = changed_taints(&object, taints, &[]).into();
@@ -160,7 +166,7 @@ async fn dry_run(
                 resource.kind,
                 full_name((&resource.namespace, &resource.name))
             ),
-            describe(effect, cluster),
+            describe(effect, cluster, is_forced),
         );
     }
     for (name, line) in lines {
@@ -177,7 +183,7 @@ pub async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
     let (client, cluster) = (flags.target.data.open().await?, &flags.target.cluster);
     let taints = [CORDON, if flags.force { FORCED_DRAIN } else { DRAIN }];
     if flags.dry_run {
-        return dry_run(&client, cluster, &taints).await;
+        return dry_run(&client, cluster, &taints, flags.force).await;
     }
     change_taints(&client, cluster, &taints, &[]).await?;
     println!("cluster/{cluster} cordoned");

@@ -14,7 +14,8 @@ use crate::{
     checker::{Checker, Violation},
     fleet::Fleet,
     history::{
-        Action, Cluster, Crash, History, Program, Setting, Setup, Time, intent::Intent, manifests,
+        Action, Cluster, Crash, History, Program, Setting, Setup, Team, Time, intent::Intent,
+        manifests,
     },
     member_admin,
 };
@@ -225,9 +226,18 @@ impl Player<'_> {
         Ok(true)
     }
 
+    /// Approves the rollouts of an application. Its Service has one of its own.
     async fn approve(&mut self, name: &str) -> Result<(), String> {
         let app = &self.intent.apps[name].app;
-        let (rollout, namespace) = (app.binding_name(), app.team());
+        let (workload, team) = (app.binding_name(), app.team());
+        if app.has_service {
+            self.approve_rollout(team, &format!("{name}-service"))
+                .await?;
+        }
+        self.approve_rollout(team, &workload).await
+    }
+
+    async fn approve_rollout(&mut self, namespace: Team, rollout: &str) -> Result<(), String> {
         let base = format!("/apis/rollout.evenkeel.io/v1alpha1/namespaces/{namespace}");
         self.request(async |fleet| {
             let found = fleet.control_plane.get(&format!("{base}/stagedrollouts/{rollout}")).await?;

@@ -14,7 +14,7 @@ use super::{
     graceful_eviction,
     graceful_eviction::EndReason,
     observed::ObservedState,
-    surplus,
+    shares, surplus,
     taint_eviction::{DueEviction, is_out_of_service, purge_mode},
 };
 
@@ -130,6 +130,7 @@ pub(crate) fn finish_unless_needed(
     let mut adjusted = AdjustedDecision::unadjusted(decision);
     adjusted.events = remove_ended_tasks(binding, observed, rules, needed_in);
     surplus::record(binding, observed);
+    shares::record(binding, &[]);
     adjusted.requeue_after = next_check(&binding.spec, observed, rules);
     adjusted
 }

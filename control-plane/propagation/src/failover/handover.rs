@@ -61,7 +61,7 @@ pub fn handover(
             && overridden(target)
                 .is_none_or(|override_replicas| current_replicas > override_replicas)
     };
-    let (sources, others): (Vec<_>, Vec<_>) =
+    let (mut sources, others): (Vec<_>, Vec<_>) =
         spec.clusters.iter().partition(|target| scales_down(target));
     if sources.is_empty() {
         return handover;
@@ -75,6 +75,8 @@ pub fn handover(
         }
     };
     let mut missing: i64 = others.iter().map(unavailable).sum();
+    // Replicas that do not serve stand in for none.
+    sources.sort_by_key(|target| !is_serving_surplus(observed, target));
     let now = condition::whole_second(observed.now);
     for target in sources {
         let since = observed.works.get(&target.name).and_then(since);

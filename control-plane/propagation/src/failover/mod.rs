@@ -10,6 +10,7 @@
 //! - `exit`: whether a copy may go, and otherwise why not
 //! - `backoff`: the clusters in which a workload has failed
 //! - [`state_preservation`], `surplus`: the state and the size that a replacement inherits
+//! - `shares`: the division that cancelling restores
 //! - [`eviction`]: the eviction events of one binding
 //! - [`handover`]: replicas that move between clusters that both keep the workload
 //! - [`limiter`]: the rate limit and the unhealthy-fleet threshold
@@ -31,6 +32,7 @@ pub mod graceful_eviction;
 pub mod handover;
 pub mod limiter;
 pub mod observed;
+pub(crate) mod shares;
 pub mod state_preservation;
 pub(crate) mod surplus;
 pub mod taint_eviction;

@@ -64,6 +64,26 @@ pub(super) fn update_binding(
     plan
 }
 
+/// Returns an item for each copy that an eviction has deleted and whose pods still end. What they use stays as long as that item.
+fn purging(
+    snapshot: &Snapshot<'_>,
+    binding: &ResourceBinding,
+    targets: &BTreeSet<String>,
+) -> impl Iterator<Item = AggregatedStatusItem> {
+    let evicted = (binding.spec.graceful_eviction_tasks.iter()).map(|task| &task.from_cluster);
+    evicted
+        .filter(|cluster| !targets.contains(*cluster))
+        .filter(|cluster| {
+            (snapshot.works.get(*cluster))
+                .is_some_and(|work| work.metadata.deletion_timestamp.is_some())
+        })
+        .map(|cluster| AggregatedStatusItem {
+            cluster_name: cluster.clone(),
+            applied_message: "the copy is being deleted".to_owned(),
+            ..AggregatedStatusItem::default()
+        })
+}
+
 /// Joins the writes to the Works and to the rollout of an unchanged binding with the status updates of the binding and the template.
 pub(super) fn aggregate_status(
     snapshot: &Snapshot<'_>,
@@ -88,7 +108,7 @@ pub(super) fn aggregate_status(
         .into_iter()
         .flatten()
         .min();
-    let items = status::reports(
+    let mut items = status::reports(
         snapshot
             .works
             .iter()
@@ -96,6 +116,8 @@ pub(super) fn aggregate_status(
         &delivery.outdated,
         |name| find_cluster(snapshot.fleet, name),
     );
+    items.extend(purging(snapshot, current, &delivery.targets));
+    items.sort_by(|a, b| a.cluster_name.cmp(&b.cluster_name));
     // Clusters that are being evicted from are left out, so that their replicas do not count twice.
     let leaving = graceful_eviction::clusters_keeping_work(&current.spec).collect::<Vec<_>>();
     let counted = |item: &AggregatedStatusItem| {

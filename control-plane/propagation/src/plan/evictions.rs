@@ -13,7 +13,7 @@ use crate::{
         exit::Moves,
         graceful_eviction,
         observed::ObservedState,
-        state_preservation, surplus,
+        shares, state_preservation, surplus,
         taint_eviction::{self, DueEviction, DueEvictions},
     },
 };
@@ -91,7 +91,7 @@ pub(super) fn adjust(
     snapshot: &Snapshot<'_>,
     scheduler: &Scheduler<'_>,
 ) -> AdjustedDecision {
-    let failover = snapshot.failover;
+    let (failover, before) = (snapshot.failover, binding.spec.clusters.clone());
     let mut adjusted = start_due_evictions(
         binding,
         decision,
@@ -104,6 +104,7 @@ pub(super) fn adjust(
     adjusted.cancel_if_chosen_again(binding);
     adjusted.evict_dropped_clusters(binding, observed, &snapshot.needed_in);
     surplus::record(binding, observed);
+    shares::record(binding, &before);
     let backoff_ends = backoff::update(binding, observed);
     for next in backoff_ends.into_iter().chain(eviction::next_check(
         &binding.spec,
@@ -147,6 +148,7 @@ fn cancel(
 ) -> Option<EvictionEvent> {
     let (mut trial, cluster) = (binding.clone(), task.from_cluster);
     graceful_eviction::cancel(&mut trial.spec, &cluster);
+    shares::restore(&mut trial);
     backoff::forget(&mut trial, |name| name == cluster);
     let terms = (binding.spec.placement.iter()).flat_map(|placement| &placement.cluster_affinities);
     let terms: Vec<_> = [binding::affinity_in_use(binding)]

@@ -29,7 +29,7 @@ pub(super) enum Keep {
     Unrenderable(String),
     /// 6. The Work is as it should be.
     Current,
-    /// 7. A PlacementRestriction forbids the cluster.
+    /// 7. A PlacementRestriction forbids the cluster, and the Work does not shrink.
     Restricted(String),
     /// 8. A quota or a failing script holds the change.
     Held,
@@ -88,9 +88,10 @@ impl WorkRules<'_> {
             .restrictions
             .forbidding(cluster, &self.binding.spec)
         {
-            return Err(Keep::Restricted(format!(
-                "PlacementRestriction {name} does not allow this cluster"
-            )));
+            let why = format!("PlacementRestriction {name} does not allow this cluster");
+            return current
+                .and_then(|current| self.scaled_down(current, &work))
+                .ok_or(Keep::Restricted(why));
         }
         if self.hold.keeps(current, || work::replicas(&work)) {
             if !current.is_some_and(|current| self.is_relief(current, &work)) {
@@ -101,6 +102,21 @@ impl WorkRules<'_> {
                 .map_err(Keep::Unrenderable)?;
         }
         Ok(work)
+    }
+
+    /// Returns the `current` Work with the replicas of the `next` and no other change, if those are fewer.
+    fn scaled_down(&self, current: &Work, next: &Work) -> Option<Work> {
+        let count = work::replicas(next).filter(|count| Some(*count) < work::replicas(current))?;
+        let mut work = Work {
+            status: None,
+            ..current.clone()
+        };
+        let manifest = work.spec.workload.manifests.first_mut()?;
+        self.snapshot
+            .interpreter
+            .revise_replicas(manifest, count.try_into().ok()?)
+            .ok()?;
+        (work.spec != current.spec).then_some(work)
     }
 
     /// Returns whether a Work gets another revision that a quota must not keep away: that of a rollback, or one that requests no more.

@@ -11,6 +11,7 @@ mod last_run;
 mod place;
 pub mod rebalance;
 mod removal;
+pub(crate) mod replacement;
 pub mod schedule;
 pub mod scheduler;
 mod snapshot;

@@ -12,7 +12,7 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 
-use super::{Action, Plan, PlannedAction, Snapshot, find_cluster, step};
+use super::{Action, Plan, PlannedAction, Snapshot, find_cluster, staged, step};
 use crate::{
     binding,
     binding::{annotate, annotation, finalizer},
@@ -153,7 +153,7 @@ pub(super) fn remove_work(
 
 /// Returns the steps that remove all Works of a binding that is gone or being deleted.
 pub(super) fn remove_works(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {
-    if snapshot.works.is_empty() {
+    if snapshot.works.is_empty() || staged::awaits_delivery(snapshot) {
         return Vec::new();
     }
     let (cause, binding) = (

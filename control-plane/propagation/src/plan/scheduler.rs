@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     binding,
-    failover::{APPLICATION_PRODUCER, PLACEMENT_PRODUCER, backoff, taint_eviction},
+    failover::{APPLICATION_PRODUCER, PLACEMENT_PRODUCER, TAINT_PRODUCER, backoff, taint_eviction},
     imported, jobs,
     namespaces::is_placed_in,
     quota, status,
@@ -222,7 +222,7 @@ impl<'a> Scheduler<'a> {
         decision
     }
 
-    /// Schedules without the clusters in which the workload has failed. They are a last resort, unless it is leaving a failure.
+    /// Schedules without the clusters in which the workload has failed. They are a last resort, unless it is leaving only failures of its own.
     fn avoiding_failures(&self, binding: &ResourceBinding, fleet: &[Arc<ClusterView>]) -> Decision {
         let (spec, avoided) = (&binding.spec, backoff::avoided(binding, self.now));
         if avoided.is_empty() {
@@ -239,11 +239,10 @@ impl<'a> Scheduler<'a> {
         if decision.scheduled {
             return decision;
         }
-        if spec
-            .graceful_eviction_tasks
-            .iter()
-            .all(|task| task.producer != APPLICATION_PRODUCER)
-        {
+        let is_evicted_by = |producer: &str| {
+            (spec.graceful_eviction_tasks.iter()).any(|task| task.producer == producer)
+        };
+        if is_evicted_by(TAINT_PRODUCER) || !is_evicted_by(APPLICATION_PRODUCER) {
             return self.with_group(binding, fleet);
         }
         decision.message = format!(
@@ -258,30 +257,37 @@ impl<'a> Scheduler<'a> {
     /// freely, and the others follow it.
     fn with_group(&self, binding: &ResourceBinding, fleet: &[Arc<ClusterView>]) -> Decision {
         let (snapshot, spec) = (self.snapshot, &binding.spec);
-        let attempt = |others: &OtherWorkloads, fleet: &[Arc<ClusterView>]| {
-            let allowed = || {
-                snapshot
-                    .fleet
-                    .iter()
-                    .map(AsRef::as_ref)
-                    .filter(|view| snapshot.restrictions.forbidding(view, spec).is_none())
+        let attempt =
+            |spec: &ResourceBindingSpec, others: &OtherWorkloads, fleet: &[Arc<ClusterView>]| {
+                let allowed = || {
+                    snapshot
+                        .fleet
+                        .iter()
+                        .map(AsRef::as_ref)
+                        .filter(|view| snapshot.restrictions.forbidding(view, spec).is_none())
+                };
+                Attempts {
+                    decide: &|spec, fleet| {
+                        self.with_request(binding, (spec, others), |request| {
+                            decision::decide(request, fleet)
+                        })
+                    },
+                    fleet,
+                    loss: &|| impaired::loss(spec, allowed()),
+                }
+                .schedule(spec)
             };
-            Attempts {
-                decide: &|spec, fleet| {
-                    self.with_request(binding, (spec, others), |request| {
-                        decision::decide(request, fleet)
-                    })
-                },
-                fleet,
-                loss: &|| impaired::loss(spec, allowed()),
-            }
-            .schedule(spec)
-        };
         let Some(near) = &snapshot.others.near else {
-            return attempt(&snapshot.others, fleet);
+            return attempt(spec, &snapshot.others, fleet);
         };
         let lead = || {
+            // Ties between clusters are broken by this field. The choice must not depend on which member comes first.
+            let mut leader = spec.clone();
+            leader.resource.uid = (spec.workload_affinity_groups.iter())
+                .map(|groups| groups.affinity_group.as_str())
+                .collect();
             attempt(
+                &leader,
                 &OtherWorkloads {
                     near: None,
                     ..snapshot.others.clone()
@@ -310,12 +316,12 @@ impl<'a> Scheduler<'a> {
                 .filter(|view| near.contains(view.name.as_str()))
                 .cloned()
                 .collect();
-            let followed = attempt(&snapshot.others, &of_group);
+            let followed = attempt(spec, &snapshot.others, &of_group);
             if followed.scheduled {
                 return followed;
             }
         }
-        match attempt(&snapshot.others, fleet) {
+        match attempt(spec, &snapshot.others, fleet) {
             decision if is_together && decision.reason == decision::reason::NO_CLUSTER_FIT => {
                 lead()
             }
@@ -340,6 +346,8 @@ impl<'a> Scheduler<'a> {
                 let since = taint
                     .time_added
                     .as_ref()
+                    // A simulation dates its taints back to that time.
+                    .filter(|added| added.0 != Timestamp::UNIX_EPOCH)
                     .map(|added| format!(" since {}", added.0));
                 Some(format!(
                     "{} ({}{})",

@@ -104,6 +104,34 @@ impl<'a> StagedRenderer<'a> {
     }
 }
 
+/// Returns whether a deleted dependency has yet to be delivered to a cluster. Its other Works stay until then, because
+/// [`deliver_deleted`] needs one.
+pub(super) fn awaits_delivery(snapshot: &Snapshot<'_>) -> bool {
+    let manifest = (snapshot.works.values()).find_map(|work| work.spec.workload.manifests.first());
+    let Some(info) = manifest
+        .filter(|_| snapshot.template.is_none())
+        .map(TemplateInfo::of)
+    else {
+        return false;
+    };
+    let is_delivered = |name: &String| {
+        snapshot.work_name_taken.contains(name)
+            || (snapshot.works.get(name))
+                .is_some_and(|work| work.metadata.deletion_timestamp.is_none())
+    };
+    let dependents = snapshot.rollout.dependents.iter();
+    dependents.filter(|one| one.has_dropped).any(|dependent| {
+        (dependent.clusters.iter())
+            .filter(|name| !is_delivered(name))
+            .filter_map(|name| find_cluster(snapshot.fleet, name))
+            .any(|view| {
+                view.ready
+                    && !view.terminating
+                    && dependent.rollout.content_for(view, &info).is_some()
+            })
+    })
+}
+
 /// Returns the Works that deliver a deleted dependency from its snapshot, to the clusters that a workload has joined with a revision that
 /// still names it. Another Work of the dependency shows that it is propagated.
 pub(super) fn deliver_deleted(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {

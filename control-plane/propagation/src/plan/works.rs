@@ -20,13 +20,17 @@ use super::{
     Action, Hold, PlannedAction, Snapshot, find_cluster, impaired,
     keep_or_write::{Keep, WorkRules},
     removal::{self, RemovalCause},
+    replacement,
     staged::StagedRenderer,
     step, volumes,
 };
 use crate::{
     binding,
     events::TemplateEvent,
-    failover::{exit::Moves, handover, handover::Handover, observed::ObservedState, surplus},
+    failover::{
+        exit::Moves, handover, handover::Handover, observed::ObservedState, surplus,
+        taint_eviction::is_force_drained,
+    },
     jobs,
     rollout::selection::{Selection, Selector},
     status::Delivery,
@@ -87,10 +91,14 @@ pub(super) fn plan_works(
     }
     let (mut steps, mut errors) = (Vec::new(), snapshot.rejected.clone());
     let (mut outdated, mut held, mut staged) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-    let unapproved = withheld_replacement(snapshot, binding, &selector);
+    let mut obstacles = replacement::obstacles(snapshot, binding, &selector, &renderer);
+    obstacles.retain(|obstacle| obstacle.is_blocking);
     for (cluster, current) in &snapshot.works {
         let mut tasks = binding.spec.graceful_eviction_tasks.iter();
-        let is_kept = unapproved.is_some() && tasks.any(|task| task.from_cluster == *cluster);
+        // `purgeMode: Directly` would delete a copy for a replacement that cannot come.
+        let is_kept = !obstacles.is_empty()
+            && tasks.any(|task| task.from_cluster == *cluster)
+            && !observed.cluster(cluster).is_some_and(is_force_drained);
         if !targets.contains(cluster.as_str()) && !is_kept {
             let cause = match find_cluster(snapshot.fleet, cluster) {
                 Some(view) if !view.terminating => RemovalCause::ClusterNotChosen,
@@ -205,9 +213,7 @@ pub(super) fn plan_works(
         ..observed
     };
     let mut moving = Moves { observed, ..moves }.describe();
-    moving.extend(unapproved.map(|name| {
-        format!("The replacement in {name} waits for the rollout, and nothing is deleted before.")
-    }));
+    moving.extend(obstacles.into_iter().map(|obstacle| obstacle.message));
     let frozen = targets.iter().filter(|name| !rules.desired.contains(*name));
     moving.extend(frozen.map(|name| format!("The copy in {name} is not updated meanwhile.")));
     let shrinking = pending_handover
@@ -238,19 +244,6 @@ pub(super) fn plan_works(
         moving,
         requeue_after: pending_handover.requeue_after,
     }
-}
-
-/// Returns a cluster that is to replace a copy and that the rollout gives no revision yet. `purgeMode: Directly` waits for that.
-fn withheld_replacement<'a>(
-    snapshot: &Snapshot<'_>,
-    binding: &'a ResourceBinding,
-    selector: &Selector<'_>,
-) -> Option<&'a str> {
-    let spec = &binding.spec;
-    spec.graceful_eviction_tasks.first()?;
-    (spec.clusters.iter().map(|target| target.name.as_str())).find(|name| {
-        find_cluster(snapshot.fleet, name).is_some_and(|view| selector.is_withheld(view))
-    })
 }
 
 /// The names that the Works of a binding can have.

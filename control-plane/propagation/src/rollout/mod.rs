@@ -358,7 +358,9 @@ pub(crate) fn plan(
         Some(_) => Vec::new(),
     };
     stages::advance(&mut draft, &selector, strategy_name, &clusters);
-    revisions::drop_unused(&mut draft.status);
+    let may_have_old_pods = before.is_none_or(|before| before.revision != draft.status.revision)
+        || (clusters.values()).any(|one| one.is_available && !one.is_healthy());
+    revisions::drop_unused(&mut draft.status, may_have_old_pods);
 
     let Draft {
         status,

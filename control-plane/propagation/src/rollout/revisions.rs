@@ -14,6 +14,9 @@ use crate::{
     events::TemplateEvent, plan::find_cluster, status::join_truncated, work, work::Renderer,
 };
 
+/// How many superseded revisions may keep their dependencies for old pods.
+const MAX_SUPERSEDED: i64 = 10;
+
 /// An object of the template's present state. Its content is `None` if it does not exist.
 type Present<'a> = (&'a RevisionObject, Option<&'a Content>);
 
@@ -268,11 +271,19 @@ impl Comparison<'_> {
     }
 }
 
-/// Drops the revisions that are neither the latest, nor the stable one, nor in a cluster.
-pub(super) fn drop_unused(status: &mut StagedRolloutStatus) {
+/// Drops the revisions that are neither the latest, nor the stable one, nor in a cluster. While a cluster may have old pods, a recent
+/// revision stays too if it names a dependency that the latest does not.
+pub(super) fn drop_unused(status: &mut StagedRolloutStatus, may_have_old_pods: bool) {
     let (clusters, kept) = (&status.clusters, [status.revision, status.stable_revision]);
-    status.revisions.retain(|Revision { number, .. }| {
+    let (latest, oldest) = (
+        status.objects(status.revision).to_vec(),
+        status.revision - MAX_SUPERSEDED,
+    );
+    let is_dropped =
+        |object: &RevisionObject| !latest.iter().any(|other| other.is_same_object(object));
+    status.revisions.retain(|Revision { number, objects }| {
         kept.contains(number)
+            || (may_have_old_pods && *number >= oldest && objects.iter().any(is_dropped))
             || clusters
                 .iter()
                 .any(|one| one.revision == *number || one.previous_revision == Some(*number))

@@ -17,6 +17,7 @@ use evenkeel_placement::{
 };
 use evenkeel_shared::{
     binding::{ReplicaRequirements, ResourceBinding, TargetCluster},
+    moves::REPLACEMENT_BLOCKED,
     simulation::SimulatedWorkload,
 };
 use jiff::Timestamp;
@@ -24,7 +25,10 @@ use jiff::Timestamp;
 use crate::{
     failover::FailoverState,
     jobs,
-    plan::{self, Placed, Snapshot, find_cluster},
+    plan::{
+        self, Placed, Snapshot, find_cluster,
+        replacement::{Obstacle, obstacles_of},
+    },
     reservation::{ReservationRequest, Reserve, place_and_reserve, with_placement},
     work,
 };
@@ -33,6 +37,8 @@ use crate::{
 const INSUFFICIENT_CAPACITY: &str = "InsufficientCapacity";
 /// The reason for replicas that stay in a lost cluster.
 const CLUSTER_LOST: &str = "ClusterLost";
+/// The reason for replicas that an override takes away from a cluster that replaces another.
+const REPLICAS_OVERRIDDEN: &str = "ReplicasOverridden";
 const MAX_MESSAGE_CHARS: usize = 1024;
 
 /// The state that the templates of one simulation share. `K` identifies a template.
@@ -96,6 +102,9 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             &template,
             |snapshot, placed| {
                 effect = self.effect(stored, placed, wanted, is_finished, &snapshot.others);
+                if let Some((effect, placed)) = effect.as_mut().zip(placed) {
+                    add_obstacles(effect, &obstacles_of(snapshot, &template, &placed.binding));
+                }
                 Reserve::Placed
             },
         );
@@ -306,6 +315,22 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
         });
         (total, full)
     }
+}
+
+/// Adds what keeps the replacements of a move from running.
+fn add_obstacles(effect: &mut SimulatedWorkload, obstacles: &[Obstacle]) {
+    let Some(worst) = obstacles.iter().max_by_key(|one| one.is_blocking) else {
+        return;
+    };
+    let replicas = obstacles.iter().map(|one| one.replicas).sum();
+    effect.unplaced_replicas = effect.unplaced_replicas.max(replicas);
+    let reason = if worst.is_blocking {
+        REPLACEMENT_BLOCKED
+    } else {
+        REPLICAS_OVERRIDDEN
+    };
+    reason.clone_into(&mut effect.reason);
+    effect.message = worst.message.chars().take(MAX_MESSAGE_CHARS).collect();
 }
 
 fn has_reason(binding: &ResourceBinding, reason: &str) -> bool {

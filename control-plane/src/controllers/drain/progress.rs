@@ -51,12 +51,20 @@ fn progress(binding: &ResourceBinding, cluster: &str) -> Option<Progress> {
     };
     let scheduled = message(well_known::SCHEDULED);
     let awaited = message(MOVING).split_once(&format!("The copy in {cluster} waits for "));
-    let awaited = awaited.map(|(_, rest)| {
-        rest.split(". The copy")
-            .next()
-            .unwrap_or(rest)
-            .trim_end_matches('.')
-    });
+    let first_sentence = |text: &str| {
+        let sentence = text.split(". The ").next().unwrap_or(text);
+        sentence.trim_end_matches('.').to_owned()
+    };
+    let awaited = awaited.map(|(_, rest)| first_sentence(rest));
+    if let Some((_, obstacle)) = message(MOVING)
+        .split_once("The replacement in ")
+        .filter(|_| awaited.is_some())
+    {
+        let obstacle = first_sentence(obstacle);
+        return Some(Progress::Leaving(format!(
+            "cannot move: the replacement in {obstacle}"
+        )));
+    }
     let is_target = spec.clusters.iter().any(|target| target.name == cluster);
     let is_evicted = spec
         .graceful_eviction_tasks

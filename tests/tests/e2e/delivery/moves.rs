@@ -8,15 +8,21 @@ use crate::e2e::operations::{assert_has, remote};
 const STATEFUL_SET: &str = "apps/v1/StatefulSet";
 const DB: &str = "apps/v1/statefulsets/db";
 const SERVICE: &str = "v1/services/web";
+const SECRET: &str = "v1/secrets/registry";
 const ONE_CLUSTER: &str =
     "spreadConstraints: [{spreadByField: cluster, minGroups: 1, maxGroups: 1}]";
 
 /// Returns an OverridePolicy with which no pod of a Deployment starts in a cluster.
 fn broken_in(cluster: &str) -> String {
+    replacing(cluster, "/spec/template/spec/containers/0/image", "missing")
+}
+
+/// Returns an OverridePolicy that replaces a field of every Deployment in a cluster.
+fn replacing(cluster: &str, path: &str, value: &str) -> String {
     format!(
         "{{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {{name: broken}}, spec: {{
           resourceSelectors: [{{apiVersion: apps/v1, kind: Deployment}}], overrideRules: [{{targetCluster: {{clusterNames: [{cluster}]}},
-          overriders: {{plaintext: [{{operator: replace, path: /spec/template/spec/containers/0/image, value: missing}}]}}}}]}}}}"
+          overriders: {{plaintext: [{{operator: replace, path: {path}, value: {value}}}]}}}}]}}}}"
     )
 }
 
@@ -98,10 +104,13 @@ async fn the_claims_of_a_stateful_set_go_only_with_its_template() {
 #[tokio::test(flavor = "multi_thread")]
 async fn directly_waits_until_the_old_pods_have_ended() {
     let fleet = Fleet::start(2).await;
-    let directly = "failover: {cluster: {purgeMode: Directly, fencing: Required}}";
+    let directly =
+        "propagateDeps: true, failover: {cluster: {purgeMode: Directly, fencing: Required}}";
+    let pod = format!("{APP}, imagePullSecrets: [{{name: registry}}]");
+    fleet.hub.run("create secret generic registry").await;
     fleet
         .hub
-        .apply(&workload("StatefulSet", "db", "replicas: 1,", APP))
+        .apply(&workload("StatefulSet", "db", "replicas: 1,", &pod))
         .await;
     fleet.apply_policy(STATEFUL_SET, "m1", "", directly).await;
     fleet.m[0].wait_for_object("v1/pods/db-0").await;
@@ -127,9 +136,97 @@ async fn directly_waits_until_the_old_pods_have_ended() {
         "The copy in m1 waits for its pods to end."
     );
     fleet.m[0]
+        .assert_stays(SECRET, "/metadata/name", "registry")
+        .await;
+    fleet.m[0]
         .patch("v1/pods/db-0", json!({"metadata": {"finalizers": null}}))
         .await;
     fleet.m[1].wait_for_object("v1/pods/db-0").await;
+    fleet.m[0].wait_for_deletion(SECRET).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn directly_deletes_nothing_for_a_replacement_that_cannot_be_sent() {
+    let fleet = Fleet::start(2).await;
+    let run = async |arguments| remote(&fleet.control_plane, arguments).await;
+    let (kind, directly) = (
+        "apps/v1/Deployment",
+        "failover: {cluster: {purgeMode: Directly}}",
+    );
+    fleet.hub.apply(&deployment("replicas: 1,", APP)).await;
+    fleet.apply_policy(kind, "m1", ONE_CLUSTER, directly).await;
+    let uid = fleet.m[0].wait_for_object(WEB).await["metadata"]["uid"].clone();
+    let suspended =
+        format!("{directly}, suspension: {{dispatchingOnClusters: {{clusterNames: [m2]}}}}");
+    fleet
+        .apply_policy(kind, "m1, m2", ONE_CLUSTER, &suspended)
+        .await;
+    fleet
+        .hub
+        .wait_for_text(&binding("web-deployment"), "dispatchingOnClusters")
+        .await;
+    assert_has(
+        &run("drain m1 --dry-run").await.unwrap(),
+        &["/web: would block the drain: The replacement in m2 is suspended"],
+    );
+    run("drain m1 --timeout=1s").await.unwrap_err();
+    fleet.m[0]
+        .assert_stays(WEB, "/metadata/uid", uid.clone())
+        .await;
+
+    fleet
+        .hub
+        .apply(&replacing("m2", "/spec/absent/field", "1"))
+        .await;
+    fleet
+        .apply_policy(kind, "m1, m2", ONE_CLUSTER, directly)
+        .await;
+    fleet
+        .hub
+        .wait_for_text(
+            &binding("web-deployment"),
+            "The replacement in m2 cannot be rendered",
+        )
+        .await;
+    fleet.m[0].assert_stays(WEB, "/metadata/uid", uid).await;
+
+    fleet.hub.run("delete overridepolicy broken").await;
+    fleet.m[1].wait_for_object(WEB).await;
+    assert_eq!(fleet.m[0].get(WEB).await, Value::Null);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_aborted_drain_restores_a_division_by_capacity() {
+    let fleet = Fleet::start(2).await;
+    let run = async |arguments| remote(&fleet.control_plane, arguments).await;
+    let by_capacity =
+        "replicaScheduling: {replicaSchedulingType: Divided, replicaDivisionPreference: Weighted,
+        weightPreference: {dynamicWeight: AvailableReplicas}}";
+    let web = binding("web-deployment");
+    fleet.hub.apply(&broken_in("m2")).await;
+    fleet.hub.apply(&deployment("replicas: 6,", APP)).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1, m2", by_capacity, "")
+        .await;
+    fleet.m[1].wait_for_object(WEB).await;
+    let before = fleet.hub.field(&web, "/spec/clusters").await;
+    run("drain m1 --timeout=1s").await.unwrap_err();
+    fleet.m[1].wait_for_value(WEB, "/spec/replicas", 6).await;
+    run("uncordon m1").await.unwrap();
+    fleet
+        .hub
+        .wait_for_value(&web, "/spec/gracefulEvictionTasks", Value::Null)
+        .await;
+    assert_eq!(fleet.hub.field(&web, "/spec/clusters").await, before);
+
+    fleet
+        .hub
+        .apply(&replacing("m2", "/spec/replicas", "4"))
+        .await;
+    assert_has(
+        &run("drain m1 --dry-run").await.unwrap(),
+        &["/web: would move to m2, and lose 2 replica(s): An override"],
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -37,7 +37,7 @@ async fn tightening_a_restriction_moves_a_workload_new_before_old() {
     m1.wait_for_deletion(WEB).await;
     assert_eq!(m2.field(WEB, "/status/readyReplicas").await, 2);
 
-    // All restrictions apply. Where they allow nothing, the workload keeps running, but receives no change.
+    // All restrictions apply. Where they allow nothing, the workload keeps running, but receives no change except a scale-down.
     hub.apply(
         &restriction("clusterAffinity: {clusterNames: [m1]}").replace("name: team", "name: second"),
     )
@@ -47,6 +47,8 @@ async fn tightening_a_restriction_moves_a_workload_new_before_old() {
         .await;
     assert_contains(&message, "PlacementRestriction");
     hub.run("set image deployment/web app=other").await;
+    hub.run("scale deployment/web --replicas=1").await;
+    m2.wait_for_value(WEB, "/spec/replicas", 1).await;
     m2.assert_stays(WEB, "/spec/template/spec/containers/0/image", "app")
         .await;
     hub.run("delete placementrestriction second").await;

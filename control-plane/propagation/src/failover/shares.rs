@@ -1,0 +1,44 @@
+//! Remembers how a workload was divided before its evictions began, so that cancelling them restores that.
+
+use std::collections::BTreeMap;
+
+use evenkeel_shared::binding::{ResourceBinding, TargetCluster};
+
+use crate::binding;
+
+/// On the binding of a divided workload that has eviction tasks: its earlier replicas by cluster, as JSON.
+const ANNOTATION: &str = "failover.evenkeel.io/shares-before";
+
+/// Records `before` when the first eviction begins, and forgets it when the last has ended.
+pub(crate) fn record(binding: &mut ResourceBinding, before: &[TargetCluster]) {
+    let mut shares: BTreeMap<String, i32> = binding::read_json(binding, ANNOTATION);
+    if binding.spec.graceful_eviction_tasks.is_empty() || !binding::is_divided(&binding.spec) {
+        shares.clear();
+    } else if shares.is_empty() {
+        shares.extend(
+            before
+                .iter()
+                .map(|target| (target.name.clone(), target.replicas)),
+        );
+    }
+    binding::write_json(binding, ANNOTATION, &shares);
+}
+
+/// Takes the replicas that a cancelled eviction has returned away from the clusters that had gained them.
+pub(crate) fn restore(binding: &mut ResourceBinding) {
+    let before: BTreeMap<String, i32> = binding::read_json(binding, ANNOTATION);
+    let spec = &mut binding.spec;
+    if before.is_empty() || !binding::is_divided(spec) {
+        return;
+    }
+    let excess = binding::total(&spec.clusters) - i64::from(spec.replicas);
+    let mut excess = i32::try_from(excess).unwrap_or(i32::MAX);
+    spec.clusters.retain_mut(|target| {
+        let gain = target
+            .replicas
+            .saturating_sub(before.get(&target.name).copied().unwrap_or(0));
+        let taken = gain.min(excess).max(0);
+        (target.replicas, excess) = (target.replicas - taken, excess - taken);
+        taken == 0 || target.replicas > 0
+    });
+}

@@ -1,0 +1,99 @@
+//! Finds the replacements that the control plane knows it cannot send, or that an override makes smaller.
+
+use evenkeel_shared::binding::{ResourceBinding, TargetCluster};
+
+use super::{Interpreted, Snapshot, find_cluster, staged::StagedRenderer};
+use crate::{
+    binding,
+    rollout::selection::Selector,
+    work::{self, Renderer, WorkParams},
+};
+
+/// Why a cluster does not get all the replicas that a move gives it.
+pub(crate) struct Obstacle {
+    /// Whether the move waits for it.
+    pub is_blocking: bool,
+    /// The replicas that will not run.
+    pub replicas: i64,
+    pub message: String,
+}
+
+/// Returns the obstacles of a binding that has just been placed.
+pub(crate) fn obstacles_of(
+    snapshot: &Snapshot<'_>,
+    template: &Interpreted<'_>,
+    binding: &ResourceBinding,
+) -> Vec<Obstacle> {
+    let is_moving = !binding.spec.graceful_eviction_tasks.is_empty();
+    let Some((object, info)) = template.template.as_ref().filter(|_| is_moving) else {
+        return Vec::new();
+    };
+    let selector = Selector::new(snapshot, object, info, binding);
+    let latest = Renderer::new(object, info, &snapshot.interpreter, &snapshot.overrides);
+    let views = (binding.spec.clusters.iter())
+        .filter_map(|target| find_cluster(snapshot.fleet, &target.name));
+    obstacles(
+        snapshot,
+        binding,
+        &selector,
+        &StagedRenderer::new(&selector, latest, views),
+    )
+}
+
+pub(super) fn obstacles(
+    snapshot: &Snapshot<'_>,
+    binding: &ResourceBinding,
+    selector: &Selector<'_>,
+    renderer: &StagedRenderer<'_>,
+) -> Vec<Obstacle> {
+    let spec = &binding.spec;
+    if spec.graceful_eviction_tasks.is_empty() {
+        return Vec::new();
+    }
+    let obstacle = |TargetCluster { name, replicas, .. }: &TargetCluster| {
+        let (view, current) = (
+            find_cluster(snapshot.fleet, name)?,
+            snapshot.works.get(name),
+        );
+        let blocked = |replicas, why: &str| {
+            Some(Obstacle {
+                is_blocking: true,
+                replicas,
+                message: format!("The replacement in {name} {why}."),
+            })
+        };
+        if selector.is_withheld(view) {
+            return blocked(0, "waits for the rollout");
+        }
+        let share = i64::from(*replicas);
+        let gain = share - current.and_then(work::replicas).unwrap_or(0);
+        let is_new = (spec.graceful_eviction_tasks.iter())
+            .any(|task| !task.clusters_before_failover.contains(name));
+        if binding::is_suspended(spec, name) && (is_new || binding::is_divided(spec)) {
+            return blocked(gain.max(0), "is suspended");
+        }
+        if current.is_some() && gain <= 0 {
+            return None;
+        }
+        let params = WorkParams {
+            name: binding.name(),
+            completions: None,
+            generation: None,
+            current,
+        };
+        if let Err(error) = renderer.render(selector.select(view), binding, view, params) {
+            let error = error.to_string();
+            return blocked(
+                gain,
+                &format!("cannot be rendered: {}", error.trim_end_matches('.')),
+            );
+        }
+        let runs = renderer.overridden_replicas(binding, view)?;
+        (binding::is_divided(spec) && runs < share).then(|| Obstacle {
+            is_blocking: false,
+            replicas: share - runs,
+            message: format!("An override lowers the replicas in {name} from {share} to {runs}."),
+        })
+    };
+    spec.clusters.iter().filter_map(obstacle).collect()
+}
