@@ -19,6 +19,16 @@
   seed: 1089
   cause: A node counts as the minimum of its grade in the resource models, which is half of it or less.
 - rule: FewerRunThanFit
+  with: [TopologySpread, LargePods]
+  says: no free capacity
+  seed: 2279
+  cause: The scheduler finds no capacity for a large pod that a node could take, probably because a node counts as the minimum of its grade.
+- rule: StaysInLostCluster
+  with: [TopologySpread, LargePods]
+  says: no free capacity
+  seed: 2340
+  cause: The scheduler finds no capacity for a large pod that a node could take, probably because a node counts as the minimum of its grade.
+- rule: FewerRunThanFit
   with: [ByCapacity]
   says: insufficient capacity
   seed: 386
@@ -67,6 +77,10 @@
   with: [HistoryLimit]
   seed: 9
   cause: A Work has the control plane's defaults, and the agent applies them by force.
+- rule: MemberFieldOverwritten
+  with: [Job, Suspend]
+  seed: 2337
+  cause: A Work has the control plane's defaults, and the agent applies them by force.
 
 # 11. Quiet
 - rule: RestartChangesMember
@@ -88,3 +102,7 @@
   with: [ApplicationFailover, SlowImage]
   seed: 2172
   cause: A simulation does not know that new pods take longer to start than the policy's toleration, so it cannot predict that failover.
+- rule: SimulationWrong
+  with: [ApplicationFailover, Autoscaler]
+  seed: 2281
+  cause: A simulation does not know that an autoscaler wants more replicas than fit, so it cannot predict that failover.
