@@ -9,6 +9,12 @@
   seed: 13
   cause: The scheduler drops a cluster that stops serving the template's version, and the agent deletes the object there.
 
+# 4. Applications stay whole
+- rule: DependencyMissing
+  with: [Strategy, BrokenImage, CutOff]
+  seed: 2400
+  cause: A superseded revision is dropped while its pods still serve, probably because their cluster is not Ready at that time.
+
 # 6. Progress
 - rule: ReplicasUnplaced
   with: [ByCapacity, EphemeralStorage]
@@ -106,3 +112,7 @@
   with: [ApplicationFailover, Autoscaler]
   seed: 2281
   cause: A simulation does not know that an autoscaler wants more replicas than fit, so it cannot predict that failover.
+- rule: SimulationWrong
+  with: [AffinityGroup]
+  seed: 2134
+  cause: A group moves to another cluster than was simulated, probably because another of its members chooses first.
