@@ -9,12 +9,6 @@
   seed: 13
   cause: The scheduler drops a cluster that stops serving the template's version, and the agent deletes the object there.
 
-# 4. Applications stay whole
-- rule: DependencyMissing
-  with: [Strategy, BrokenImage, CutOff]
-  seed: 2400
-  cause: A superseded revision is dropped while its pods still serve, probably because their cluster is not Ready at that time.
-
 # 6. Progress
 - rule: ReplicasUnplaced
   with: [ByCapacity, EphemeralStorage]
@@ -96,23 +90,11 @@
 
 # 13. The plan is the deed
 - rule: SimulationWrong
-  with: [TopologySpread]
-  seed: 1097
-  cause: A simulation does not know in which zones the members will run new pods, so it cannot predict the rebalancing that follows.
-- rule: SimulationWrong
   with: [StaticAssignment]
   says: lacks pods
   seed: 2160
   cause: Scheduling and simulations do not count the ResourceQuota of a member.
 - rule: SimulationWrong
-  with: [ApplicationFailover, SlowImage]
-  seed: 2172
-  cause: A simulation does not know that new pods take longer to start than the policy's toleration, so it cannot predict that failover.
-- rule: SimulationWrong
-  with: [ApplicationFailover, Autoscaler]
-  seed: 2281
-  cause: A simulation does not know that an autoscaler wants more replicas than fit, so it cannot predict that failover.
-- rule: SimulationWrong
   with: [AffinityGroup]
   seed: 2134
-  cause: A group moves to another cluster than was simulated, probably because another of its members chooses first.
+  cause: A node counts as the minimum of its grade, so a few new pods halve the capacity that a simulation has only reduced by their requests.

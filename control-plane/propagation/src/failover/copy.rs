@@ -23,6 +23,8 @@ pub(crate) struct CopyView {
     pub serving: i64,
     /// Whether `serving` counts pods.
     pub has_count: bool,
+    /// Whether pods of an earlier revision exist.
+    pub is_updating: bool,
     /// Whether a rolling update runs, and has taken away no more replicas than it may.
     is_updating_safely: bool,
     /// Whether the report describes the present, because the cluster has been Ready for a while.
@@ -37,7 +39,7 @@ pub(crate) struct CopyView {
 }
 
 impl CopyView {
-    fn of(work: &Work, is_fresh: bool) -> Self {
+    pub fn of(work: &Work, is_fresh: bool) -> Self {
         let reported = work
             .status
             .as_ref()
@@ -103,6 +105,7 @@ impl CopyView {
             wanted,
             serving,
             has_count: counted.is_some(),
+            is_updating,
             is_updating_safely: is_updating
                 && serving > 0
                 && (has_minimum || serving >= wanted - (wanted / 4).max(1)),

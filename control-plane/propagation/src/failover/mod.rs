@@ -25,7 +25,7 @@
 
 pub mod application;
 pub(crate) mod backoff;
-mod copy;
+pub(crate) mod copy;
 pub mod eviction;
 pub(crate) mod exit;
 pub mod graceful_eviction;

@@ -19,7 +19,8 @@ use super::{Draft, selection::Selector};
 use crate::{
     binding,
     events::TemplateEvent,
-    failover::{APPLICATION_PRODUCER, observed::ObservedState},
+    failover::{APPLICATION_PRODUCER, copy::CopyView, observed::ObservedState},
+    plan::Snapshot,
     status::Delivery,
     work,
 };
@@ -156,6 +157,14 @@ pub(super) fn observe<'a>(
         .into_iter()
         .filter_map(participant)
         .collect()
+}
+
+/// Returns whether the last report of any cluster shows an update that has not ended. A cluster that is not Ready, or that the workload
+/// is leaving, still runs its old pods.
+pub(super) fn is_any_updating(snapshot: &Snapshot<'_>) -> bool {
+    (snapshot.works.values())
+        .map(|work| CopyView::of(work, false))
+        .any(|copy| copy.is_updating || copy.health == evenkeel_shared::work::Health::Unhealthy)
 }
 
 /// Returns why a Work is not healthy, in the member's words if it has any. `work` is `None` if it lacks the revision.

@@ -359,7 +359,8 @@ pub(crate) fn plan(
     };
     stages::advance(&mut draft, &selector, strategy_name, &clusters);
     let may_have_old_pods = before.is_none_or(|before| before.revision != draft.status.revision)
-        || (clusters.values()).any(|one| one.is_available && !one.is_healthy());
+        || (clusters.values()).any(|one| one.is_available && !one.is_healthy())
+        || health::is_any_updating(snapshot);
     revisions::drop_unused(&mut draft.status, may_have_old_pods);
 
     let Draft {
