@@ -90,10 +90,22 @@
 
 # 13. The plan is the deed
 - rule: SimulationWrong
+  with: [TopologySpread]
+  seed: 1097
+  cause: A simulation does not know in which zones the members will run new pods, so it cannot predict the rebalancing that follows.
+- rule: SimulationWrong
   with: [StaticAssignment]
   says: lacks pods
   seed: 2160
   cause: Scheduling and simulations do not count the ResourceQuota of a member.
+- rule: SimulationWrong
+  with: [ApplicationFailover, SlowImage]
+  seed: 2172
+  cause: A simulation does not know that new pods take longer to start than the policy's toleration, so it cannot predict that failover.
+- rule: SimulationWrong
+  with: [ApplicationFailover, Autoscaler]
+  seed: 2281
+  cause: A simulation does not know that an autoscaler wants more replicas than fit, so it cannot predict that failover.
 - rule: SimulationWrong
   with: [AffinityGroup]
   seed: 2134

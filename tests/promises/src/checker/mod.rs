@@ -50,8 +50,6 @@ pub struct Checker {
     reported: Reported,
     /// The times at which the placement of each application changed.
     moves: BTreeMap<String, Vec<Time>>,
-    /// When each application began to move because of its own pods, and the clusters that it had until then.
-    corrections: BTreeMap<String, Vec<(Time, BTreeSet<Cluster>)>>,
     /// When the copies, the pods, the binding or the rollout of each application last changed.
     changed: BTreeMap<String, Time>,
     /// When the last step was taken, or the readiness of a cluster changed.
@@ -74,7 +72,6 @@ impl Checker {
             steps: Vec::new(),
             reported: Reported::default(),
             moves: BTreeMap::new(),
-            corrections: BTreeMap::new(),
             changed: BTreeMap::new(),
             disturbed: 0,
             is_restarting: false,

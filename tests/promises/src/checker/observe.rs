@@ -240,16 +240,6 @@ impl Checker {
             ));
             self.changed.insert(app.to_owned(), self.now);
             self.moves.entry(app.to_owned()).or_default().push(self.now);
-            let has_failed = |(cluster, (why, _)): (_, &(String, _))| {
-                why == "ApplicationFailure" && !before.evictions.contains_key(cluster)
-            };
-            if after.evictions.iter().any(has_failed)
-                || (after.is_rebalancing && !before.is_rebalancing)
-            {
-                let had = before.clusters.keys().copied().collect();
-                let corrections = self.corrections.entry(app.to_owned()).or_default();
-                corrections.push((self.now, had));
-            }
             self.check_binding_change(app, &before, &after);
         }
     }

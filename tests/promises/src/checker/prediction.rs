@@ -9,14 +9,13 @@ use super::{
     world::{items, text},
 };
 use crate::{
-    history::{Cluster, Time, intent::Written},
+    history::{Cluster, intent::Written},
     kubelet::Pod,
 };
 
 /// What a PlacementSimulation says of one application.
 pub struct Prediction {
     app: String,
-    at: Time,
     clusters: BTreeSet<Cluster>,
     has_unplaced_replicas: bool,
     waits_for_quota: bool,
@@ -44,7 +43,6 @@ impl Checker {
             });
             (is_settled && written.app.kind.serves()).then(|| Prediction {
                 app: name.clone(),
-                at: self.now,
                 waits_for_quota: binding.waits_for_quota,
                 clusters: after.unwrap_or_else(|| binding.clusters.keys().copied().collect()),
                 has_unplaced_replicas: workload
@@ -57,7 +55,6 @@ impl Checker {
     pub fn check_prediction(&mut self, predictions: &[Prediction]) {
         for Prediction {
             app,
-            at,
             clusters,
             has_unplaced_replicas,
             waits_for_quota,
@@ -66,13 +63,7 @@ impl Checker {
             let Some(binding) = self.written(app).and_then(|written| self.binding(written)) else {
                 continue;
             };
-            // An application failover or a rebalancing is a further step. It follows from pods that did not exist when the simulation ran.
-            let mut corrections = self.corrections.get(app).into_iter().flatten();
-            let correction = corrections.find(|(time, _)| time >= at);
-            let actual: BTreeSet<_> = match correction {
-                Some((_, had)) => had.clone(),
-                None => binding.clusters.keys().copied().collect(),
-            };
+            let actual: BTreeSet<_> = binding.clusters.keys().copied().collect();
             let lacks_pods = |cluster: &&Cluster| {
                 let held = self.held(**cluster);
                 held.live(app)
@@ -82,7 +73,7 @@ impl Checker {
                 _ if actual != *clusters => {
                     format!("is in {actual:?}, and was predicted to be in {clusters:?}")
                 }
-                Some(cluster) if !has_unplaced_replicas && correction.is_none() => format!(
+                Some(cluster) if !has_unplaced_replicas => format!(
                     "lacks pods in {cluster}, and was predicted to have no unplaced replica"
                 ),
                 _ => continue,

@@ -150,14 +150,11 @@ pub struct Binding {
     pub complaints: Vec<String>,
     pub healthy: BTreeSet<Cluster>,
     pub waits_for_quota: bool,
-    /// Whether replicas move to restore the topology spread.
-    pub is_rebalancing: bool,
 }
 
 impl Binding {
     pub fn of(object: &Value) -> Self {
         let (spec, status) = (&object["spec"], &object["status"]);
-        let annotations = &object["metadata"]["annotations"];
         let cluster = |name: &Value| Cluster::named(text(name));
         let eviction = |task: &Value| {
             let why = (
@@ -183,8 +180,6 @@ impl Binding {
                 .collect(),
             waits_for_quota: items(&status["conditions"])
                 .any(|one| one["reason"] == "QuotaExceeded"),
-            is_rebalancing: text(&annotations["placement.evenkeel.io/rebalance"])
-                .contains("\"moving\""),
             healthy: healthy
                 .filter_map(|item| cluster(&item["clusterName"]))
                 .collect(),
