@@ -17,6 +17,8 @@ mod compat;
 pub mod condition;
 pub mod customization;
 pub mod decode;
+#[doc(hidden)]
+pub mod delivery;
 pub mod explanation;
 #[expect(
     missing_docs,
@@ -43,6 +45,8 @@ pub mod restriction;
 pub mod rollout;
 pub mod selector;
 pub mod simulation;
+#[doc(hidden)]
+pub mod substitution;
 pub mod taint;
 pub mod topology;
 pub mod validate;

@@ -3,12 +3,6 @@
 # An entry covers the violations of its `rule` that have all circumstances in `with`, and the words of `says` in their message. Keep
 # it as narrow as its cause. `promises shrink SEED RULE` prints its history. Delete an entry together with its cause.
 
-# 1. Data stays
-- rule: CopyDeletedWithoutCause
-  with: [Database, DropsVersion]
-  seed: 13
-  cause: The scheduler drops a cluster that stops serving the template's version, and the agent deletes the object there.
-
 # 6. Progress
 - rule: ReplicasUnplaced
   with: [ByCapacity, EphemeralStorage]
@@ -45,48 +39,6 @@
   with: [TopologySpread, LargePods]
   seed: 1097
   cause: Nothing moves replicas that stay unschedulable.
-
-# 9. Status is true
-- rule: DifferenceUnreported
-  with: [HoldsFinalizer]
-  seed: 1115
-  cause: A copy that is deleted in the member and kept by a finalizer still counts as applied.
-- rule: RemainingCopyUnreported
-  with: [RejectsDeletion]
-  seed: 143
-  cause: The agent reports no status for a deletion that fails, and the binding's status skips terminating Works.
-- rule: RemainingCopyUnreported
-  with: [Hangs]
-  seed: 908
-  cause: The agent reports no status for a deletion that fails, and the binding's status skips terminating Works.
-- rule: RemainingCopyUnreported
-  with: [HoldsFinalizer]
-  seed: 127
-  cause: The agent counts a deletion as done once it is sent.
-- rule: NamespaceLabelUnreported
-  with: [RejectsNamespaceLabel]
-  seed: 14
-  cause: If the Namespace's Work fails, the workload's apply creates a bare namespace, and no binding reports that Work.
-- rule: FightUnreported
-  with: [AddsPullSecret]
-  seed: 33
-  cause: The agent detects a drift loop and reports nothing, and imagePullSecrets has no retention rule.
-
-# 10. Only what was written
-- rule: MemberFieldOverwritten
-  with: [HistoryLimit]
-  seed: 9
-  cause: A Work has the control plane's defaults, and the agent applies them by force.
-- rule: MemberFieldOverwritten
-  with: [Job, Suspend]
-  seed: 2337
-  cause: A Work has the control plane's defaults, and the agent applies them by force.
-
-# 11. Quiet
-- rule: RestartChangesMember
-  with: [MutatesOnCreate]
-  seed: 355
-  cause: The agent knows only in memory what it has applied, so a restart applies everything again and undoes what webhooks did.
 
 # 13. The plan is the deed
 - rule: SimulationWrong

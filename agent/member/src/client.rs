@@ -161,6 +161,21 @@ impl ApiClient {
         self.send(Method::PATCH, &path, kind, encode(body)?).await
     }
 
+    /// Sends a JSON patch.
+    pub(crate) async fn json_patch<B: Serialize>(
+        &self,
+        path: &str,
+        operations: &B,
+    ) -> Result<serde_json::Value, RequestError> {
+        self.send(
+            Method::PATCH,
+            path,
+            "application/json-patch+json",
+            encode(operations)?,
+        )
+        .await
+    }
+
     /// Sends a server-side apply with the agent's field manager.
     pub async fn apply<B: Serialize, T: DeserializeOwned>(
         &self,
@@ -168,10 +183,23 @@ impl ApiClient {
         body: &B,
         force: bool,
     ) -> Result<T, RequestError> {
-        let path = format!(
-            "{path}?fieldManager={}&force={force}",
-            evenkeel_shared::well_known::AGENT_MANAGER
-        );
+        self.apply_as(
+            evenkeel_shared::well_known::AGENT_MANAGER,
+            path,
+            body,
+            force,
+        )
+        .await
+    }
+
+    pub(crate) async fn apply_as<B: Serialize, T: DeserializeOwned>(
+        &self,
+        manager: &str,
+        path: &str,
+        body: &B,
+        force: bool,
+    ) -> Result<T, RequestError> {
+        let path = format!("{path}?fieldManager={manager}&force={force}");
         // JSON is YAML.
         let kind = "application/apply-patch+yaml";
         self.send(Method::PATCH, &path, kind, encode(body)?).await

@@ -98,7 +98,7 @@ impl MemberRuntime {
             census: Arc::clone(&cache),
             counted: synced.clone(),
             asked: Arc::clone(&pod_locations),
-            standing: current,
+            standing: current.clone(),
             period,
         };
         tasks.spawn(reporter.run());
@@ -112,7 +112,15 @@ impl MemberRuntime {
             asked: pod_locations,
             metrics: metrics.clone(),
         };
-        tasks.spawn(engine.run());
+        tasks.spawn(engine.run_for(move || {
+            current
+                .borrow()
+                .cluster
+                .metadata
+                .uid
+                .clone()
+                .unwrap_or_default()
+        }));
         StatusSource {
             cache,
             discovery: served,

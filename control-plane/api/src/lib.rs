@@ -23,6 +23,8 @@
 
 pub mod audit;
 pub mod auth;
+#[doc(hidden)]
+pub mod authorship;
 mod builtin;
 mod by_name;
 pub mod clock;

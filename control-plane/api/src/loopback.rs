@@ -187,7 +187,7 @@ impl Client {
             &request,
             &options,
             object,
-            false,
+            None,
             Some(unchecked),
         ))
         .await

@@ -102,8 +102,8 @@ impl<'a> FilterState<'a> {
 
 /// Checks whether one cluster is eligible for a workload.
 ///
-/// A cluster that already has the workload stays eligible despite taints (failover handles those), an API list that may be
-/// incomplete, and workload affinity. It is still rejected if it does not match the cluster affinity or is being deleted.
+/// A cluster that already has the workload stays eligible despite taints (failover handles those), a kind that it does not
+/// serve, and workload affinity. It is still rejected if it does not match the cluster affinity or is being deleted.
 pub fn admit(
     workload: Workload<'_>,
     affinity: Option<&ClusterAffinity>,
@@ -156,8 +156,7 @@ fn filter_cluster<'a>(
             return Err(Rejection::NotAway);
         }
     }
-    let keeps = is_current && !cluster.apis_complete;
-    if !keeps && !state.is_served(cluster) {
+    if !is_current && !state.is_served(cluster) {
         return Err(Rejection::Api);
     }
     Ok(())

@@ -28,6 +28,7 @@ pub mod explain;
 pub mod failover;
 pub mod history;
 pub mod imported;
+mod in_sync;
 pub mod jobs;
 pub mod lazy;
 pub mod namespaces;
@@ -35,6 +36,8 @@ pub mod overrides;
 pub mod plan;
 pub mod policies;
 pub mod quota;
+#[doc(hidden)]
+pub mod render_inputs;
 pub mod reservation;
 pub mod restriction;
 pub mod rollout;

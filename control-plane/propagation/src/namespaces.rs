@@ -18,6 +18,7 @@ use serde_json::Value;
 use super::{
     overrides,
     overrides::{AppliedOverrides, OverrideError},
+    render_inputs::RenderInputs,
     skipped::SkippedNamespaces,
     work::{derived_id, prune, with_tracking_metadata},
 };
@@ -135,10 +136,11 @@ fn overridden(
 ) -> Option<(Value, AppliedOverrides)> {
     let mut pruned = object.clone();
     prune(&mut pruned);
+    let inputs = RenderInputs::detach(&mut pruned);
     let mut applicable: Vec<&overrides::Policy> = overrides.iter().map(Arc::as_ref).collect();
     loop {
         let mut copy = pruned.clone();
-        let error = match overrides::apply(&mut copy, applicable.iter().copied(), view) {
+        let error = match inputs.render(&mut copy, applicable.iter().copied(), view) {
             Ok(applied) => return Some((copy, applied)),
             Err(error) => error,
         };

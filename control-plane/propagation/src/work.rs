@@ -12,6 +12,7 @@ use evenkeel_interpreter::{
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     binding::{ResourceBinding, ResourceBindingSpec},
+    delivery::AUTHORSHIP_ANNOTATION,
     names,
     policy::ConflictResolution,
     topology::REPORT_CELLS_ANNOTATION,
@@ -28,7 +29,9 @@ use super::{
     template::{TemplateInfo, is_volume},
 };
 use crate::{
+    events::TemplateEvent,
     failover::{graceful_eviction, state_preservation},
+    render_inputs::RenderInputs,
     rollout::content::Content,
 };
 
@@ -83,6 +86,21 @@ pub fn replicas(work: &Work) -> Option<i64> {
     }
 }
 
+/// Gives a Work the recorded replicas of another, after its manifest was scaled to them.
+pub(crate) fn copy_replica_count(from: &Work, to: &mut Work) {
+    if let Some(count) = from
+        .metadata
+        .annotations
+        .as_ref()
+        .and_then(|all| all.get(REPLICAS_ANNOTATION))
+    {
+        to.metadata
+            .annotations
+            .get_or_insert_default()
+            .insert(REPLICAS_ANNOTATION.to_owned(), count.clone());
+    }
+}
+
 /// Returns the generation of the template from which a Work was rendered.
 pub fn template_generation(work: &Work) -> Option<i64> {
     let annotations = &work.spec.workload.manifests.first()?["metadata"]["annotations"];
@@ -116,6 +134,7 @@ pub struct Renderer<'a> {
     metadata: &'a Value,
     /// The template after [`prune`], which gives the same result for hundreds of clusters.
     pruned: Value,
+    inputs: RenderInputs,
     /// The template's replicas.
     replicas: Option<i32>,
     interpreter: &'a Interpreter,
@@ -135,6 +154,7 @@ impl<'a> Renderer<'a> {
         let agent_rules = interpreter.agent_rules(&pruned);
         Self {
             metadata: &template["metadata"],
+            inputs: RenderInputs::detach(&mut pruned),
             pruned,
             replicas: info.replicas,
             interpreter,
@@ -145,8 +165,11 @@ impl<'a> Renderer<'a> {
 
     /// Returns a renderer for an earlier state of the template, with the present number of replicas.
     pub fn for_content(&self, content: &'a Content) -> Result<Self, ScriptError> {
-        let pruned = with_replicas(content, self.interpreter, self.replicas)?;
+        let mut pruned = with_replicas(content, self.interpreter, self.replicas)?;
+        let mut inputs = RenderInputs::detach(&mut pruned);
+        inputs.scale_like(&self.inputs);
         Ok(Self {
+            inputs,
             agent_rules: self.interpreter.agent_rules(&pruned),
             pruned,
             overrides: &content.overrides,
@@ -178,13 +201,29 @@ impl<'a> Renderer<'a> {
     /// Returns a cluster's manifest after overrides and without tracking metadata, or `None` if it cannot be rendered.
     pub fn overridden(&self, binding: &ResourceBinding, cluster: &ClusterView) -> Option<Value> {
         let mut manifest = self.divided(binding, &cluster.name).ok()?;
-        overrides::apply(
-            &mut manifest,
-            self.overrides.iter().map(Arc::as_ref),
+        self.inputs
+            .render(
+                &mut manifest,
+                self.overrides.iter().map(Arc::as_ref),
+                cluster,
+            )
+            .ok()?;
+        Some(manifest)
+    }
+
+    /// Returns a warning if an image overrider has left out images of a rendered Work.
+    pub(crate) fn warn_of_skipped_images(
+        &self,
+        work: &Work,
+        cluster: &ClusterView,
+    ) -> Option<TemplateEvent> {
+        let manifest = work.spec.workload.manifests.first()?;
+        overrides::containers::warn_of_skipped_images(
+            (&self.pruned, manifest),
+            self.overrides,
+            &self.inputs,
             cluster,
         )
-        .ok()?;
-        Some(manifest)
     }
 
     pub fn has_overrides(&self) -> bool {
@@ -223,7 +262,9 @@ impl<'a> Renderer<'a> {
             let labels = metadata_map(&mut copy, "labels");
             labels.extend(state.into_iter().map(|(key, value)| (key, value.into())));
         }
-        let applied = overrides::apply(&mut copy, overrides.iter().map(Arc::as_ref), view)?;
+        let applied = self
+            .inputs
+            .render(&mut copy, overrides.iter().map(Arc::as_ref), view)?;
         let reference = &binding.spec.resource;
         let namespace = names::execution_namespace(cluster);
         let work_id = current
@@ -373,12 +414,15 @@ pub(super) fn with_tracking_metadata(
         managed_labels.into(),
     );
     let own = well_known::MANAGED_ANNOTATIONS_ANNOTATION.to_owned();
-    let managed = joined(annotations.keys().chain(std::iter::once(&own)));
+    let delivered = annotations
+        .keys()
+        .filter(|key| *key != AUTHORSHIP_ANNOTATION);
+    let managed = joined(delivered.chain(std::iter::once(&own)));
     annotations.insert(own, managed.into());
     manifest
 }
 
-fn metadata_map<'a>(manifest: &'a mut Value, field: &str) -> &'a mut Map<String, Value> {
+pub(crate) fn metadata_map<'a>(manifest: &'a mut Value, field: &str) -> &'a mut Map<String, Value> {
     let map = &mut manifest["metadata"][field];
     if !map.is_object() {
         *map = json!({});

@@ -9,6 +9,7 @@ mod policy;
 mod restricted;
 mod secret_references;
 mod token_secrets;
+mod undelivered;
 mod unenforced;
 
 pub use authorship::{PolicyAuthorship, guess_plural};
@@ -19,4 +20,5 @@ pub use policy::PolicyChecks;
 pub use restricted::RestrictionWarnings;
 pub use secret_references::SecretReferences;
 pub use token_secrets::TokenSecrets;
+pub use undelivered::UndeliveredWarnings;
 pub use unenforced::UnenforcedWarnings;

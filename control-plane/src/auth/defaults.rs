@@ -176,7 +176,11 @@ pub fn objects() -> Vec<DefaultObject> {
         .into_iter()
         .chain(rules(WORKLOADS, READ))
         .chain(rules(
-            &[("", &["pods/log"]), ("apps", &["controllerrevisions"])],
+            &[
+                ("", &["pods/log"]),
+                ("apps", &["controllerrevisions"]),
+                ("metrics.k8s.io", &["pods"]),
+            ],
             READ,
         ))
         .chain(rules(

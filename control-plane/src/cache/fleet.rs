@@ -54,6 +54,8 @@ pub struct ClusterSummary {
     pub has_finalizer: bool,
     /// The taints in `spec.taints`.
     pub taints: Vec<k8s_openapi::api::core::v1::Taint>,
+    /// The annotations, which override policies may substitute.
+    pub annotations: BTreeMap<String, String>,
     /// The scheduler's view of the cluster.
     pub view: Arc<ClusterView>,
 }
@@ -75,6 +77,7 @@ impl ClusterSummary {
             terminating,
             has_finalizer,
             taints,
+            annotations,
             view,
         } = self;
         *uid == other.uid
@@ -84,6 +87,7 @@ impl ClusterSummary {
             && *terminating == other.terminating
             && *has_finalizer == other.has_finalizer
             && *taints == other.taints
+            && *annotations == other.annotations
             && view.is_alike(&other.view)
     }
 
@@ -380,6 +384,7 @@ impl Fleet {
                 .iter()
                 .any(|name| name == well_known::CLUSTER_FINALIZER),
             taints: cluster.spec.taints,
+            annotations: partial.metadata.annotations.unwrap_or_default(),
             view: Arc::new(view),
         })
     }
@@ -443,6 +448,7 @@ struct PartialMetadata {
     name: Option<String>,
     uid: Option<String>,
     labels: Option<BTreeMap<String, String>>,
+    annotations: Option<BTreeMap<String, String>>,
     finalizers: Option<Vec<String>>,
     deletion_timestamp: Option<Time>,
 }

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use evenkeel_api::{
     Server,
     auth::Attributes,
+    kind::Kind,
     server::relay::{Relay, RelayRequest},
     status::StatusError,
 };
@@ -89,6 +90,16 @@ impl Relay for Proxy {
         FLEET_PATH
     }
 
+    fn read_only_kinds(&self) -> Vec<Kind> {
+        vec![Kind::new(
+            "metrics.k8s.io",
+            "v1beta1",
+            "PodMetrics",
+            "pods",
+            "",
+        )]
+    }
+
     fn claims(&self, attributes: &Attributes, is_aliased: bool, headers: &HeaderMap) -> bool {
         match (
             attributes.group.as_str(),
@@ -99,6 +110,12 @@ impl Relay for Proxy {
             ("cluster.karmada.io", "v1alpha1", "clusters") => {
                 attributes.namespace.is_empty()
                     && matches!(attributes.subresource.as_str(), "proxy" | "tunnel")
+            }
+            ("", "v1", "events") => is_aliased && fleet::claims_events(attributes),
+            ("metrics.k8s.io", "v1beta1", "pods") => {
+                is_aliased
+                    && attributes.subresource.is_empty()
+                    && matches!(attributes.verb.as_str(), "get" | "list")
             }
             ("", "v1", "pods") if is_aliased => fleet::claims(&self.store, attributes),
             ("", "v1", "pods") => fleet::is_misdirected(&self.store, attributes, headers),

@@ -100,6 +100,9 @@ pub(super) fn build(
         .read_warning(rollouts::failure_warning(store.clone()))
         .admission(Arc::new(operations.simulations.clone()))
         .admission(Arc::new(admission::UnenforcedWarnings))
+        .admission(Arc::new(admission::UndeliveredWarnings(
+            settings.skipped_namespaces.clone(),
+        )))
         .admission(Arc::new(admission::HostedPreview))
         .redaction(auth::redaction::of_works(Arc::clone(&chains.authorizers)));
     if store.is_shared() {
@@ -136,6 +139,9 @@ pub(super) fn build(
         .limits(settings.limits.clone())
         .version(VersionInfo::of(env!("CARGO_PKG_VERSION")))
         .namespaces(namespaces)
+        .record_authorship(|kind| {
+            evenkeel_propagation::template::is_template_kind(kind.group, kind.kind)
+        })
         .openapi(evenkeel_kinds::definitions())
         .lane_of(Arc::new(auth::priority_level))
         .observer(Arc::clone(heartbeats) as Arc<dyn Observer>)

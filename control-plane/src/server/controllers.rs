@@ -354,7 +354,7 @@ impl ControllerContext {
 
         let prober = Prober::new(
             Arc::clone(&self.server),
-            self.store.clone(),
+            Arc::clone(&self.cluster_index),
             self.client.clone(),
             Arc::clone(&kinds.clusters),
             Arc::clone(&self.fleet),

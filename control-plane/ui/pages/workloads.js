@@ -17,10 +17,11 @@ export function workloadLink({ metadata, spec }) {
 
 /** @param {BindingSummary} binding @returns {{tone: Tone, text: string, reason?: string}} */
 export function workloadState(binding) {
-  const [scheduled, applied, degraded] = ["Scheduled", "FullyApplied", "Degraded"].map((type) => conditionOf(binding, type));
+  const [scheduled, applied, degraded, inSync] = ["Scheduled", "FullyApplied", "Degraded", "InSync"].map((type) => conditionOf(binding, type));
   const { clusters, healthy } = binding.summary;
   if (scheduled?.status === "False") return { tone: "bad", text: "Not scheduled", reason: scheduled.message };
   if (degraded?.status === "True") return { tone: "bad", text: "Degraded", reason: degraded.message };
+  if (inSync?.status === "False") return { tone: "warn", text: "Not in sync", reason: inSync.message };
   if (clusters === 0) return { tone: "neutral", text: "In no cluster" };
   if (applied?.status !== "True") return { tone: "warn", text: "Not fully applied", reason: applied?.message };
   return healthy < clusters ? { tone: "warn", text: "Not healthy everywhere" } : { tone: "good", text: "Healthy" };

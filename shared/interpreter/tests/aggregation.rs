@@ -250,3 +250,26 @@ fn a_duplicated_workload_is_observed_once_healthy_or_stuck() {
         );
     }
 }
+
+#[test]
+fn the_current_conditions_of_a_routes_parents_get_the_templates_generation() {
+    let status = "{parents: [{conditions: [{observedGeneration: 2}]}, {conditions: [{observedGeneration: 1}]}]}";
+    let mut route = yaml(
+        "{apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {generation: 7}}",
+    );
+    let interpreter = Interpreter::new(Vec::new(), None, true, now());
+    let aggregated = interpreter.aggregate_status(
+        &route,
+        vec![report("a", "Healthy", 0, status)],
+        &Aggregation::default(),
+    );
+    assert_eq!(
+        aggregated,
+        Ok(Some(yaml(&status.replace('2', "7").replace('1', "0"))))
+    );
+    route["status"] = yaml(status);
+    assert_eq!(
+        interpreter.health(&route),
+        Ok(evenkeel_shared::work::Health::Unhealthy)
+    );
+}

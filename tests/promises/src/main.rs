@@ -33,9 +33,10 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// The seeds that CI plays. They are few, because its build is not optimized, and were chosen to catch the most faults.
 const FIXED_SEEDS: [u64; 8] = [9, 0, 2, 19, 28, 29, 57, 81];
 /// The seeds that have shown a violation whose cause is fixed.
-const REGRESSION_SEEDS: [u64; 41] = [
-    0, 4, 5, 6, 8, 10, 22, 25, 27, 38, 40, 51, 52, 55, 57, 63, 66, 71, 94, 111, 139, 146, 198, 227,
-    235, 248, 260, 336, 339, 371, 517, 1002, 1017, 1040, 2050, 2096, 2101, 2134, 2174, 2176, 2400,
+const REGRESSION_SEEDS: [u64; 57] = [
+    0, 4, 5, 6, 8, 9, 10, 13, 14, 22, 25, 27, 33, 38, 40, 51, 52, 55, 57, 63, 66, 71, 94, 111, 127,
+    139, 143, 146, 198, 227, 235, 248, 260, 336, 339, 355, 371, 517, 908, 1002, 1017, 1040, 1115,
+    2050, 2096, 2101, 2134, 2174, 2176, 2337, 2400, 3001, 3019, 3174, 3365, 3371, 3398,
 ];
 
 /// Checks the promises of delivery over random histories.

@@ -10,7 +10,7 @@ use crate::{
         Action, Behaviour, Cluster, Nodes,
         app::App,
         intent::Intent,
-        manifests::{self, INSTANCE_TYPE_LABEL, ZONE_LABEL},
+        manifests::{self, DELETE_VOLUMES, INSTANCE_TYPE_LABEL, ZONE_LABEL},
     },
 };
 
@@ -133,16 +133,23 @@ pub async fn run_controllers(member: &Member, held: &Held) {
     let has = |behaviour| member.behaviours.borrow().contains(&behaviour);
     let mut patches = Vec::new();
     for copy in held.copies.values() {
-        let has_finalizer = copy.object["metadata"]["finalizers"][0] == FINALIZER;
-        let wants_finalizer =
-            has(Behaviour::HoldsFinalizer) && (has_finalizer || !copy.is_terminating);
-        if has_finalizer != wants_finalizer {
-            let finalizers = Vec::from_iter(wants_finalizer.then_some(FINALIZER));
+        let before = copy.object["metadata"]["finalizers"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default();
+        let (mut finalizers, holds) = (before.clone(), has(Behaviour::HoldsFinalizer));
+        finalizers.retain(|name| {
+            (name != FINALIZER || holds) && (name != DELETE_VOLUMES || !copy.is_terminating)
+        });
+        if holds && !copy.is_terminating && !finalizers.contains(&FINALIZER.into()) {
+            finalizers.push(FINALIZER.into());
+        }
+        if finalizers != before {
             let mut object = copy.object.clone();
             object["apiVersion"] = copy.kind.stable_api_version().into();
             patches.push((
                 manifests::path(&object),
-                json!({"metadata": {"finalizers": finalizers}}),
+                json!({"metadata": {"finalizers": finalizers, "resourceVersion": object["metadata"]["resourceVersion"]}}),
             ));
         }
     }
@@ -150,6 +157,12 @@ pub async fn run_controllers(member: &Member, held: &Held) {
         .all("serviceaccounts")
         .filter(|_| has(Behaviour::AddsPullSecret))
     {
+        if account["automountServiceAccountToken"] == false {
+            patches.push((
+                manifests::path(account),
+                json!({"automountServiceAccountToken": true}),
+            ));
+        }
         let secrets = &account["imagePullSecrets"];
         if !secrets[0].is_null() && secrets[1].is_null() {
             let patch: Value = json!({"imagePullSecrets": [secrets[0], {"name": "member"}]});

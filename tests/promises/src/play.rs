@@ -183,6 +183,17 @@ impl Player<'_> {
             Action::Recreate(name, _) => {
                 let path = manifests::path(&manifests::workload(&self.intent.apps[name].app));
                 self.delete(&path).await?;
+                if self.setup.has(Setting::ManifestFinalizers) {
+                    // The user does not wait for the members.
+                    let patch = json!({"metadata": {"finalizers": null}});
+                    self.request(async |fleet| {
+                        match fleet.control_plane.merge(&path, &patch).await {
+                            Err(error) if !error.is_not_found() => Err(error),
+                            _ => Ok(()),
+                        }
+                    })
+                    .await?;
+                }
                 self.applied
                     .retain(|object| manifests::path(object) != path);
                 self.apply_manifests().await?;

@@ -144,6 +144,18 @@ impl Target {
         self
     }
 
+    /// Returns the agent's requests since the last call, as `METHOD PATH`. Panics without a proxy.
+    pub fn take_requests(&self) -> Vec<String> {
+        std::mem::take(
+            &mut self
+                .proxy
+                .as_ref()
+                .expect("the member has a proxy")
+                .requests
+                .lock(),
+        )
+    }
+
     pub fn is_simulated(&self) -> bool {
         matches!(self.backend, Backend::Simulated(_))
     }

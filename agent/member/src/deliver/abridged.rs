@@ -5,7 +5,10 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-use evenkeel_shared::work::Work;
+use evenkeel_shared::{
+    delivery::{AUTHORSHIP_ANNOTATION, Authorship},
+    work::Work,
+};
 use serde_json::Value;
 
 /// Strings up to this length are kept. It exceeds the length of any object's name.
@@ -42,7 +45,10 @@ fn replace_long_strings(value: &mut Value) {
             *text = format!("{DIGEST_PREFIX}{:016x}", HASHER.hash_one(&*text));
         }
         Value::Array(items) => items.iter_mut().for_each(replace_long_strings),
-        Value::Object(fields) => fields.values_mut().for_each(replace_long_strings),
+        Value::Object(fields) => fields
+            .iter_mut()
+            .filter(|(name, _)| *name != AUTHORSHIP_ANNOTATION)
+            .for_each(|(_, field)| replace_long_strings(field)),
         _ => {}
     }
 }
@@ -57,11 +63,12 @@ pub fn abridge(mut work: Work) -> Work {
         }
     }) >= ABRIDGE_FROM_BYTES
     {
-        work.spec
-            .workload
-            .manifests
-            .iter_mut()
-            .for_each(replace_long_strings);
+        for manifest in &mut work.spec.workload.manifests {
+            let authorship = Authorship::of(manifest);
+            // A long default would not be recognized by its digest.
+            authorship.remove_defaults(manifest);
+            replace_long_strings(manifest);
+        }
     }
     work
 }

@@ -3,22 +3,30 @@
 use evenkeel_interpreter::builtin::retention;
 use evenkeel_shared::{
     moves,
-    well_known::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION},
+    well_known::{
+        AGENT_MANAGER, CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION, RETAIN_REPLICAS_LABEL,
+    },
     work::Work,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{
     autoscaler,
     conflict::{Conflict, conflict},
     duplicate_keys,
     interpreter::{Interpretation, Rules},
-    job, managed_fields,
+    job,
+    lost_field::has_all,
+    managed_fields,
     manifest::{ObjectKey, digest, with_tracking_metadata, without_tracking_metadata},
     member,
     member::{RestMapping, with_effective_namespace},
-    ownership::{Ownership, belongs_to, classify_ownership, owning_work},
+    namespace,
+    ownership::{
+        Ownership, belongs_to, classify_ownership, is_managed, other_cluster, owning_work,
+    },
     reconcile::{AppliedObject, ReconcileOutcome, Reconciler},
+    record::{self, Record},
     redact::redact_secret_error,
     status::ApplyOutcome,
     tombstone,
@@ -55,6 +63,16 @@ impl Reconciler {
             {
                 return Err(outcome);
             }
+            let namespace = self
+                .namespace
+                .as_ref()
+                .filter(|state| state.name == key.namespace);
+            if let Some(why) = namespace
+                .filter(|_| live.is_none())
+                .and_then(|state| state.obstacle(key))
+            {
+                return Err(ApplyOutcome::Failed(why.to_owned()));
+            }
             let claim = self
                 .check_ownership(work, key, live, desired, reconciled)
                 .await?;
@@ -77,8 +95,20 @@ impl Reconciler {
             };
             let path = mapping.path(key);
             attempts -= 1;
+            // Once the agent has seen an object, only an autoscaler leads here without a reason to doubt the Work's status.
+            let trusts_status = reconciled
+                .objects
+                .get(key)
+                .is_none_or(|known| known.autoscaled);
             match self
-                .write(work, key, &path, (&manifest, retained), live, &claim)
+                .write(
+                    (work, trusts_status),
+                    key,
+                    &path,
+                    (&manifest, retained),
+                    live,
+                    &claim,
+                )
                 .await
             {
                 Ok(applied) => {
@@ -90,6 +120,21 @@ impl Reconciler {
                 }
                 Err(failure)
                     if attempts > 0 && failure.is_conflict() && conflict(&failure).is_none() => {}
+                Err(failure)
+                    if namespace.is_some() && namespace::is_missing(&failure, &key.namespace) =>
+                {
+                    reconciled.lacks_namespace = true;
+                    let why = namespace.and_then(|state| state.failure());
+                    return Err(ApplyOutcome::Failed(
+                        why.map_or_else(|| failure.to_string(), str::to_owned),
+                    ));
+                }
+                Err(failure) if shared && conflict(&failure).is_some() => {
+                    reconciled.has_conflicts = true;
+                    return Err(ApplyOutcome::Failed(format!(
+                        "the member keeps values of its own, and the others are applied: {failure}"
+                    )));
+                }
                 Err(failure) => {
                     let own = live.filter(|live| belongs_to(live, work.namespace(), work.name()));
                     let is_known = reconciled.objects.contains_key(key);
@@ -114,6 +159,20 @@ impl Reconciler {
     ) -> Result<Ownership, ApplyOutcome> {
         let claim = classify_ownership(live, desired);
         let holder = live.and_then(|live| owning_work(live, work.namespace()));
+        let other = live.and_then(|live| other_cluster(live, desired, &self.cluster_uid));
+        if let Some(owner) = other.filter(|_| claim == Ownership::Managed) {
+            if key.rank() == 0 {
+                return Ok(Ownership::Shared);
+            }
+            if desired["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION]
+                != CONFLICT_OVERWRITE
+            {
+                reconciled.objects.remove(key);
+                return Err(ApplyOutcome::Failed(format!(
+                    "the object belongs to {owner}; to take it over, set conflictResolution: Overwrite in the propagation policy"
+                )));
+            }
+        }
         let why = match (&claim, holder.filter(|name| *name != work.name())) {
             (Ownership::Terminating, _) => {
                 "the object is being deleted in the member cluster and will be recreated when the deletion completes"
@@ -153,7 +212,7 @@ impl Reconciler {
     /// Writes a manifest, makes the agent the only owner of its fields, and returns the stored object. `retained` is the result of a `Retain` script.
     async fn write(
         &self,
-        work: &Work,
+        (work, trusts_status): (&Work, bool),
         key: &ObjectKey,
         path: &str,
         (manifest, retained): (&Value, Option<Value>),
@@ -161,7 +220,18 @@ impl Reconciler {
         claim: &Ownership,
     ) -> Result<Value, RequestError> {
         if *claim == Ownership::Shared {
-            return self.member.apply(path, manifest, false).await;
+            // Under one field manager, the agents of two Clusters would remove each other's labels.
+            let manager = if live.is_some_and(is_managed) {
+                format!("{AGENT_MANAGER}-{}", self.cluster_uid)
+            } else {
+                AGENT_MANAGER.to_owned()
+            };
+            return match live
+                .filter(|live| trusts_status && work.is_applied() && has_all(manifest, live))
+            {
+                Some(live) => Ok(live.clone()),
+                None => namespace::apply_shared(&self.member, &manager, path, manifest).await,
+            };
         }
         let resolution = &manifest["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION];
         let overwrite = resolution == CONFLICT_OVERWRITE;
@@ -173,7 +243,10 @@ impl Reconciler {
                 tombstone::annotate(&mut retained, work, live);
                 retained
             });
-        let mut live = live.cloned();
+        let (record, mut live) = (
+            Record::new(&self.cluster_uid, work, manifest),
+            live.cloned(),
+        );
         if let Some(found) = live.take() {
             // An object of karmada-agent has the managed label, and is adopted without Overwrite.
             let takeover = *claim == Ownership::Adopt || !managed_fields::was_applied(&found);
@@ -187,13 +260,21 @@ impl Reconciler {
                     inherited["metadata"]["resourceVersion"].clone();
             }
             self.retain(work, key, &mut sent, &inherited).await?;
-            live = Some(inherited);
+            if !takeover && record.holds(&sent, &inherited, trusts_status.then_some(work)) {
+                return Ok(inherited);
+            }
+            live = Some(self.release_rolling_update(path, &sent, inherited).await?);
         }
+        record.annotate(&mut sent);
         let mut stored = self
             .apply_or_patch(path, &sent, live.as_ref(), overwrite)
             .await;
         if let Err(failure) = &stored
-            && is_namespace_missing(failure, &key.namespace)
+            && namespace::is_missing(failure, &key.namespace)
+            && self
+                .namespace
+                .as_ref()
+                .is_none_or(|state| state.name != key.namespace)
         {
             member::create_namespace(&self.member, &key.namespace).await?;
             stored = self.apply_or_patch(path, &sent, None, overwrite).await;
@@ -203,11 +284,50 @@ impl Reconciler {
         {
             stored = self.apply_or_patch(path, &sent, live.as_ref(), true).await;
         }
+        // A Job's pod template is immutable, so what the member has changed in it has to stay.
+        if let (Err(failure), Some(live), Some(_)) = (&stored, &live, &record.pods)
+            && failure.code() == Some(422)
+            && Record::of(live).is_some_and(|earlier| earlier.pods == record.pods)
+        {
+            sent["spec"]["template"] = live["spec"]["template"].clone();
+            stored = self.apply_or_patch(path, &sent, Some(live), true).await;
+        }
         let stored = stored?;
         let entries = managed_fields::inherit(&stored, &sent, false);
         let stored = member::set_managed_fields(&self.member, path, stored, entries).await?;
         let entries = managed_fields::disown_others(&stored, overwrite);
         member::set_managed_fields(&self.member, path, stored, entries).await
+    }
+
+    /// Makes the next apply remove a `rollingUpdate` that the member has defaulted and that the manifest's strategy forbids. An apply
+    /// removes only what the agent owns (<https://github.com/kubernetes/kubernetes/issues/100151>).
+    async fn release_rolling_update(
+        &self,
+        path: &str,
+        sent: &Value,
+        live: Value,
+    ) -> Result<Value, RequestError> {
+        let is_forbidden = |field: &&str| {
+            sent["apiVersion"] == "apps/v1"
+                && sent["kind"] != "DaemonSet"
+                && matches!(
+                    sent["spec"][field]["type"].as_str(),
+                    Some("Recreate" | "OnDelete")
+                )
+                && live["spec"][field]["rollingUpdate"].is_object()
+        };
+        let entries = ["strategy", "updateStrategy"]
+            .into_iter()
+            .find(is_forbidden)
+            .map(|field| {
+                let parameters =
+                    json!({".": {}, "f:maxSurge": {}, "f:maxUnavailable": {}, "f:partition": {}});
+                managed_fields::with_fields(
+                    &live,
+                    &json!({"f:spec": {format!("f:{field}"): {"f:rollingUpdate": parameters}}}),
+                )
+            });
+        member::set_managed_fields(&self.member, path, live, entries).await
     }
 
     /// Adjusts a manifest so that applying it preserves the fields that the member controls.
@@ -220,6 +340,27 @@ impl Reconciler {
     ) -> Result<(), RequestError> {
         retention::retain_job_selector(sent, live);
         let replicas = |object: &Value| object["spec"]["replicas"].as_i64();
+        record::retain_pull_secrets(sent, live);
+        let is_retained = sent["metadata"]["labels"][RETAIN_REPLICAS_LABEL] == "true";
+        if let Some(current) =
+            replicas(live).filter(|_| managed_fields::owns(live, "/f:spec/f:replicas"))
+        {
+            // The template has stopped the workload, so the template starts it.
+            if is_retained && current == 0 {
+                return Ok(());
+            }
+            // Dropping the count from the apply would reset it under an autoscaler that has not written it yet.
+            if replicas(sent).is_none() && sent["spec"].is_object() {
+                let is_scaled = match autoscaler::find(&self.member, key).await {
+                    Err(failure) if failure.is_passing() => return Err(failure),
+                    found => is_retained || matches!(found, Ok(Some(_))),
+                };
+                if is_scaled {
+                    sent["spec"]["replicas"] = current.max(1).into();
+                }
+                return Ok(());
+            }
+        }
         let was_autoscaled = retention::was_autoscaled(sent, live);
         let raise_to = moves::raise_to(work).unwrap_or(0);
         // An autoscaler that is content with the count has never written it, as when a replacement starts at the size that was serving.
@@ -270,17 +411,6 @@ impl Reconciler {
         patch["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone();
         self.member.merge(path, &patch).await
     }
-}
-
-/// Returns whether a request failed because its namespace does not exist.
-fn is_namespace_missing(failure: &RequestError, namespace: &str) -> bool {
-    matches!(failure, RequestError::Refused(status)
-        if status.code == 404
-            && !namespace.is_empty()
-            && status
-                .details
-                .as_ref()
-                .is_some_and(|details| details.kind == "namespaces" && details.name == namespace))
 }
 
 /// Returns whether the member did not handle a request at all. A 500 does not count: kube-apiserver sends it for a manifest

@@ -16,6 +16,9 @@ pub struct CachedWork {
     /// The lowest apply rank of its manifests.
     pub rank: u8,
     pub is_abridged: bool,
+    /// The member's namespace that the first manifest is in, or that it describes.
+    pub namespace: Box<str>,
+    pub is_terminating: bool,
 }
 
 /// Returns a Work without what the agent does not keep: the managedFields, and the data of a large Work.
@@ -36,6 +39,13 @@ impl CachedWork {
     /// Encodes a Work that went through [`trim`].
     pub fn new(work: &Work) -> Self {
         let keys = work.spec.workload.manifests.iter().map(ObjectKey::of);
+        let namespace = keys.clone().flatten().next().map(|key| {
+            if key.rank() == 0 {
+                key.name
+            } else {
+                key.namespace
+            }
+        });
         let json = serde_json::to_vec(work).expect("a Work has only string keys");
         Self {
             // Shrinking the encoder's buffer in place would leave a gap behind each Work.
@@ -44,6 +54,8 @@ impl CachedWork {
             version: work_version(work),
             rank: keys.flatten().map(|key| key.rank()).min().unwrap_or(2),
             is_abridged: is_abridged(work),
+            namespace: namespace.unwrap_or_default().into(),
+            is_terminating: work.metadata.deletion_timestamp.is_some(),
         }
     }
 

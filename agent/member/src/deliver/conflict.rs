@@ -44,7 +44,7 @@ pub fn conflict(failure: &RequestError) -> Option<Conflict> {
 }
 
 /// Returns each conflicting field with the message that names its manager.
-fn conflicting_fields(status: &Status) -> Vec<(&str, &str)> {
+pub fn conflicting_fields(status: &Status) -> Vec<(&str, &str)> {
     let causes = status.details.as_ref().map(|details| &details.causes);
     causes
         .into_iter()

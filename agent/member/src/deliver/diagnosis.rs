@@ -4,6 +4,7 @@
 //! events. An unschedulable pod, an image that cannot be pulled and a crashing container show in the pods. The agent queries
 //! them only while a workload is unhealthy, so healthy workloads cause no requests.
 
+use evenkeel_interpreter::builtin;
 use evenkeel_shared::{job::final_condition, work::Health};
 use serde_json::Value;
 
@@ -37,20 +38,29 @@ impl Cause {
     }
 }
 
-/// Returns whether an object has pods that may not be running.
-pub fn needs_diagnosis(key: &ObjectKey, applied: &AppliedObject) -> bool {
-    if job::is_job(key) {
-        let status = &applied.status.decode().unwrap_or_default();
-        return final_condition(status).is_none() && !job::is_suspended(status);
+/// Returns whether an object has pods that may not be running. One that its controller has not seen yet has nothing to find.
+pub fn needs_diagnosis(live: &Value, health: &Health) -> bool {
+    let status = &live["status"];
+    match builtin::kind(live) {
+        Some("Job") => {
+            let runs = status["ready"].as_i64() >= status["active"].as_i64() && !lacks_pods(live);
+            final_condition(status).is_none() && !job::is_suspended(status) && !runs
+        }
+        Some("Pod") => *health != Health::Healthy,
+        Some(
+            kind @ ("Deployment"
+            | "ReplicaSet"
+            | "StatefulSet"
+            | "DaemonSet"
+            | "ReplicationController"),
+        ) => {
+            // The other controllers may write no status while they fail to create pods.
+            let is_unseen = kind == "Deployment"
+                && status["observedGeneration"] != live["metadata"]["generation"];
+            *health != Health::Healthy && !is_unseen && live["spec"]["replicas"] != 0
+        }
+        _ => false,
     }
-    let has_pods = matches!(
-        (key.api_version.as_str(), key.kind.as_str()),
-        (
-            "apps/v1",
-            "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet"
-        ) | ("v1", "Pod" | "ReplicationController")
-    );
-    has_pods && applied.health != Health::Healthy
 }
 
 /// Queries the member for the reason why an object's pods are not running. Returns `None` if the member reports none.

@@ -3,26 +3,26 @@
 //! One task owns all state, so no locks are needed. A Work has at most one reconcile in flight. Events for its objects that
 //! arrive meanwhile are deferred until that reconcile ends.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
-
-use evenkeel_shared::{
-    names::execution_namespace,
-    well_known::{WORK_NAME_ANNOTATION, WORK_NAMESPACE_ANNOTATION},
-    work::Work,
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
 };
-use serde_json::{Value, json};
+
+use evenkeel_shared::{names::execution_namespace, work::Work};
+use serde_json::Value;
 use tokio::{
     sync::{Notify, mpsc, watch},
-    task::JoinSet,
+    task::{self, JoinSet},
     time::Instant,
 };
 
 use super::{
     autoscaler::{self, AutoscalerSink},
     cached_work::{CachedWork, trim, work_version},
-    entries::{ControllerState, Effect, Observation, observation_effect},
+    entries::{ControllerState, Observation},
     manifest::ObjectKey,
     member::RestMapping,
+    queue::Urgency,
     reconcile::{ReconcileOutcome, Reconciler},
 };
 use crate::{
@@ -33,12 +33,8 @@ use crate::{
     watcher::{Event, Sink, WatchTarget, list_and_watch},
 };
 
-/// The maximum number of Works that are reconciled concurrently.
-const MAX_CONCURRENT_RECONCILES: usize = 8;
 /// The events that may wait for the controller. Each can hold an object of more than a megabyte.
 const CHANNEL_CAPACITY: usize = 4;
-/// Drift that recurs within this time indicates a competing controller, so further corrections back off.
-const DRIFT_LOOP_WINDOW: Duration = Duration::from_secs(10);
 
 /// The controller that applies one cluster's Works to the member.
 pub struct WorkController {
@@ -106,7 +102,12 @@ impl Sink<Value> for ObjectSink {
 
 impl WorkController {
     /// Runs the controller until its task is aborted.
-    pub async fn run(mut self) {
+    pub async fn run(self) {
+        self.run_for(String::new).await;
+    }
+
+    /// Runs the controller for the Cluster whose present UID `cluster_uid` returns.
+    pub(crate) async fn run_for(mut self, cluster_uid: impl Fn() -> String) {
         let (sender, mut events) = mpsc::channel(CHANNEL_CAPACITY);
         let mut watchers = JoinSet::new();
         watchers.spawn(list_and_watch(
@@ -121,35 +122,38 @@ impl WorkController {
         let (autoscaler_sender, mut autoscaler_changes) =
             mpsc::channel::<Option<String>>(CHANNEL_CAPACITY);
         let mut reconciles: JoinSet<(Arc<Work>, ReconcileOutcome)> = JoinSet::new();
-        let mut state = ControllerState::default();
+        let (mut state, mut running) = (ControllerState::default(), HashMap::new());
         loop {
+            state.cluster_uid = cluster_uid();
             state.enqueue_expired(Instant::now());
-            self.start_reconciles(&mut state, &mut reconciles);
+            running.extend(self.start_reconciles(&mut state, &mut reconciles));
             let timer = state.timers.first().map(|(due, _)| *due);
+            let timer = timer.into_iter().chain(state.queue.next_diagnosis()).min();
             tokio::select! {
                 event = events.recv() => match event {
                     Some(ControllerEvent::Work(event)) => state.handle_work_event(event),
                     Some(ControllerEvent::Object(served, event)) => {
                         if let Some((key, uid)) = self.handle_object_event(&mut state, &served, event) {
-                            watchers.spawn(self.reconciler(&state, false).remove_restored(key, uid));
+                            watchers.spawn(self.reconciler(&state).remove_restored(key, uid));
                         }
                     }
                     None => return,
                 },
                 Some(namespace) = autoscaler_changes.recv() => self.autoscalers_changed(&mut state, namespace.as_ref()),
-                Some(done) = reconciles.join_next() => match done {
-                    Ok((work, pass)) => {
-                        self.finish_reconcile(&mut state, &work, pass);
+                Some(done) = reconciles.join_next_with_id() => match done {
+                    Ok((id, (work, outcome))) => {
+                        state.queue.finish(&running.remove(&id).unwrap_or_default());
+                        self.finish_reconcile(&mut state, &work, outcome);
                         self.sync_object_watches(&mut state, &mut watchers, &sender);
                         self.watch_autoscalers(&mut state, &mut watchers, &autoscaler_sender);
                     }
                     Err(error) => {
                         tracing::error!(%error, "Work reconcile task failed");
-                        state.large_reconcile = None;
+                        state.queue.finish(&running.remove(&error.id()).unwrap_or_default());
                     }
                 },
                 // Both senders live as long as the agent.
-                Ok(()) = self.served.changed() => state.retry_all(),
+                Ok(()) = self.served.changed() => self.apis_changed(&mut state),
                 Ok(()) = self.ready.changed() => {
                     if *self.ready.borrow_and_update() {
                         state.retry_all();
@@ -160,55 +164,74 @@ impl WorkController {
         }
     }
 
-    fn reconciler(&self, state: &ControllerState, diagnose: bool) -> Reconciler {
+    fn reconciler(&self, state: &ControllerState) -> Reconciler {
         Reconciler {
             control: self.control.clone(),
             member: self.member.clone(),
             catalogue: Arc::<DiscoveredApis>::clone(&self.served.borrow().catalogue),
             may_remove: state.is_synced(),
-            diagnose,
+            diagnose: false,
+            cluster_uid: state.cluster_uid.clone(),
+            namespace: None,
+            fight: None,
         }
     }
 
+    /// Starts the reconciles that the queue admits, and returns their tasks with the names of their Works.
     fn start_reconciles(
         &self,
         state: &mut ControllerState,
         reconciles: &mut JoinSet<(Arc<Work>, ReconcileOutcome)>,
-    ) {
+    ) -> Vec<(task::Id, String)> {
         // Request paths are unknown until the first API discovery has succeeded.
-        let is_discovered = self.served.borrow().known;
-        let mut postponed = Vec::new();
-        while is_discovered && reconciles.len() < MAX_CONCURRENT_RECONCILES {
-            let Some((rank, name)) = state.queue.pop_first() else {
-                break;
-            };
-            let Some(entry) = state.entries.get_mut(&name) else {
+        let (may_start, now, mut started) = (
+            self.served.borrow().known && state.has_listed,
+            Instant::now(),
+            Vec::new(),
+        );
+        while may_start && let Some(item) = state.queue.start(now) {
+            let mut reconciler = self.reconciler(state);
+            reconciler.namespace = state
+                .namespace_work(&item.name)
+                .and_then(|work| state.namespaces.get(&work).cloned());
+            let Some(entry) = state.entries.get_mut(&item.name) else {
+                state.queue.finish(&item.name);
                 continue;
             };
-            if entry.running {
-                entry.requeue = true;
-                continue;
-            }
-            // An apply holds several copies of its manifest, so large Works are applied one at a time.
-            if entry.work.is_abridged {
-                if state.large_reconcile.is_some() {
-                    postponed.push((rank, name));
-                    continue;
-                }
-                state.large_reconcile = Some(name.clone());
-            }
             entry.running = true;
-            let diagnose = entry.next_diagnosis.take_if(|due| *due <= Instant::now());
+            let diagnosis = entry.next_diagnosis.take_if(|due| {
+                item.urgency != Urgency::Change && *due <= now && state.queue.admit_diagnosis(now)
+            });
+            reconciler.diagnose = diagnosis.is_some();
+            entry
+                .fight
+                .take_if(|fight| fight.report().is_some_and(|(_, end)| end <= now));
+            reconciler.fight = entry
+                .fight
+                .as_ref()
+                .and_then(|fight| Some(fight.report()?.0.to_owned()));
             let (work, objects) = (Arc::new(entry.work.decode()), entry.objects());
-            let reconciler = self.reconciler(state, diagnose.is_some());
-            reconciles.spawn(async move {
+            let task = reconciles.spawn(async move {
                 (
                     Arc::clone(&work),
                     reconciler.run_cached(work, objects).await,
                 )
             });
+            started.push((task.id(), item.name));
         }
-        state.queue.extend(postponed);
+        started
+    }
+
+    /// Retries the failed Works, and reconciles those whose version the member has stopped serving.
+    fn apis_changed(&self, state: &mut ControllerState) {
+        state.retry_all();
+        let catalogue = Arc::clone(&self.served.borrow().catalogue);
+        for (name, _) in state.applied_objects(|key, _| {
+            catalogue.find(&key.api_version, &key.kind).is_none()
+                && catalogue.is_read(key.group_version().0)
+        }) {
+            state.enqueue(&name);
+        }
     }
 
     fn finish_reconcile(
@@ -218,7 +241,6 @@ impl WorkController {
         reconciled: ReconcileOutcome,
     ) {
         let name = work.name();
-        state.large_reconcile.take_if(|running| running == name);
         let works = &self.metrics.works;
         let outcome = match &reconciled.error {
             None => metrics::OK,
@@ -255,6 +277,7 @@ impl WorkController {
             }
             let again = std::mem::take(&mut entry.requeue);
             let retry = reconciled.error.is_some().then(|| entry.backoff.wait());
+            entry.is_failing = retry.is_some();
             if retry.is_none() {
                 entry.backoff.reset();
             }
@@ -265,18 +288,37 @@ impl WorkController {
             } else if entry.next_diagnosis.is_none() {
                 entry.next_diagnosis = Some(now + entry.diagnosis_backoff.wait());
             }
-            let due = retry.map(|wait| now + wait).into_iter();
-            let due = due.chain(entry.next_diagnosis).min();
+            // A retry makes an overdue diagnosis too, and ends a fight that is over.
+            let due = (retry.map(|wait| (now + wait, Urgency::Retry)))
+                .or(entry.next_diagnosis.map(|due| (due, Urgency::Diagnosis)))
+                .or_else(|| Some((entry.fight.as_ref()?.report()?.1, Urgency::Retry)));
             for (key, observation) in std::mem::take(&mut entry.deferred) {
                 self.handle_observation(state, name, &key, observation);
             }
             match due {
                 _ if again => state.enqueue(name),
-                Some(due) => state.schedule(name, due),
+                Some((due, urgency)) => state.schedule(name, due, urgency),
                 None => {}
+            }
+            if reconciled.namespace.is_some() {
+                state.set_namespace(name, reconciled.namespace);
             }
             for key in &added {
                 self.settle_ownership(state, key);
+            }
+        }
+        // A namespace that the member already had is not watched.
+        if reconciled.lacks_namespace
+            && let Some(other) = state.namespace_work(name)
+        {
+            for key in state
+                .entries
+                .get(&other)
+                .map(|entry| entry.objects())
+                .unwrap_or_default()
+                .keys()
+            {
+                self.handle_observation(state, &other, key, Observation::Recheck);
             }
         }
         if reconciled.removal_deferred {
@@ -363,118 +405,6 @@ impl WorkController {
                     ObjectSink(served.clone(), sender.clone()),
                 ));
                 state.watches.insert(served.clone(), watch);
-            }
-        }
-    }
-
-    /// Handles a watch event of the member. Returns the key and uid of an object that the agent deleted and that has reappeared.
-    fn handle_object_event(
-        &self,
-        state: &mut ControllerState,
-        served: &RestMapping,
-        event: Event<Value>,
-    ) -> Option<(ObjectKey, String)> {
-        if !state.watches.contains_key(served) {
-            return None;
-        }
-        if served.kind == "CustomResourceDefinition" {
-            // Both applying and scheduling custom resources wait until discovery lists their kind.
-            self.discover.notify_one();
-        }
-        match event {
-            Event::Restart => {
-                state.seen.insert(served.clone(), HashSet::new());
-            }
-            Event::Synced => {
-                let seen = state.seen.remove(served)?;
-                // A shared namespace lacks the managed label, so the list never includes it.
-                for (shared, observation) in
-                    [(false, Observation::Missing), (true, Observation::Recheck)]
-                {
-                    let unlisted = state.applied_objects(|key, placed| {
-                        placed.mapping == *served && placed.shared == shared && !seen.contains(key)
-                    });
-                    for (name, key) in unlisted {
-                        self.handle_observation(state, &name, &key, observation.clone());
-                    }
-                }
-            }
-            Event::Listed(mut object) => {
-                let (name, key) = self.identify(served, &mut object)?;
-                let uid = object["metadata"]["uid"].as_str().unwrap_or_default();
-                if !state.entries.contains_key(&name) && state.was_deleted(uid) {
-                    return Some((key, uid.to_owned()));
-                }
-                self.handle_observation(state, &name, &key, Observation::Listed(object));
-                state.seen.get_mut(served)?.insert(key);
-            }
-            Event::Changed(mut object) => {
-                let (name, key) = self.identify(served, &mut object)?;
-                self.handle_observation(state, &name, &key, Observation::Changed(object));
-            }
-            Event::Deleted(mut object) => {
-                let (name, key) = self.identify(served, &mut object)?;
-                self.handle_observation(state, &name, &key, Observation::Deleted(object));
-            }
-        }
-        None
-    }
-
-    /// Returns the name of this cluster's Work that owns an object, and the object's key.
-    fn identify(&self, served: &RestMapping, object: &mut Value) -> Option<(String, ObjectKey)> {
-        // List items have no apiVersion or kind.
-        let fields = object.as_object_mut()?;
-        fields.insert("apiVersion".to_owned(), json!(served.api_version));
-        fields.insert("kind".to_owned(), json!(served.kind));
-        let key = ObjectKey::of(object).ok()?;
-        let annotations = &object["metadata"]["annotations"];
-        if annotations[WORK_NAMESPACE_ANNOTATION] != execution_namespace(&self.cluster) {
-            return None;
-        }
-        Some((annotations[WORK_NAME_ANNOTATION].as_str()?.to_owned(), key))
-    }
-
-    /// Acts on an observation of an object of the Work `name`.
-    fn handle_observation(
-        &self,
-        state: &mut ControllerState,
-        name: &str,
-        key: &ObjectKey,
-        observation: Observation,
-    ) {
-        let Some(entry) = state.entries.get_mut(name) else {
-            return;
-        };
-        if entry.running {
-            entry.defer_observation(key, observation);
-            return;
-        }
-        match observation_effect(entry, key, &observation) {
-            Effect::Stale => state.enqueue(name),
-            Effect::Unchanged => {}
-            Effect::StatusChanged => {
-                if key.rank() == 1 {
-                    // A CRD may have become Established, which makes its kind available for scheduling.
-                    self.discover.notify_one();
-                }
-                state.enqueue_status(name, Instant::now());
-            }
-            Effect::Drift => {
-                self.metrics.drift_corrections.inc();
-                let gone = matches!(observation, Observation::Deleted(_) | Observation::Missing);
-                tracing::info!(work = name, object = %key, gone, "drift detected in the member cluster, reapplying object");
-                let now = Instant::now();
-                let is_drift_loop = entry
-                    .last_drift
-                    .replace(now)
-                    .is_some_and(|last| now - last < DRIFT_LOOP_WINDOW);
-                if is_drift_loop {
-                    let due = now + entry.drift_backoff.wait();
-                    state.schedule(name, due);
-                } else {
-                    entry.drift_backoff.reset();
-                    state.enqueue(name);
-                }
             }
         }
     }

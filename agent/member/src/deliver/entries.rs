@@ -6,17 +6,22 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_shared::{coalesce::Coalescer, work::Work};
+use evenkeel_interpreter::builtin::retention::drift_checked_fields;
+use evenkeel_shared::{coalesce::Coalescer, names, work::Work};
 use serde_json::Value;
 use tokio::{task::AbortHandle, time::Instant};
 
 use super::{
     cached_work::{CachedStatus, CachedWork, work_version},
     census::Census,
+    fight::Fight,
     interpreter::Rules,
+    lost_field::LostField,
     manifest::{ObjectKey, with_tracking_metadata},
     member::RestMapping,
+    namespace::NamespaceState,
     projection::projection,
+    queue::{Item, Queue, Urgency},
     reconcile::{AppliedObject, AppliedObjects, version},
 };
 use crate::{backoff::Backoff, status::pod_locations::only_cells_changed, watcher::Event};
@@ -53,14 +58,15 @@ pub struct WorkEntry {
     /// Whether the Work is requeued when the running reconcile ends.
     pub requeue: bool,
     pub backoff: Backoff,
-    due: Option<Instant>,
+    /// Whether the last reconcile failed.
+    pub is_failing: bool,
+    due: Option<(Instant, Urgency)>,
     /// The observations that arrived during the running reconcile.
     pub deferred: HashMap<ObjectKey, Observation>,
     /// The time of the next diagnosis of pods that are not running.
     pub next_diagnosis: Option<Instant>,
     pub diagnosis_backoff: Backoff,
-    pub last_drift: Option<Instant>,
-    pub drift_backoff: Backoff,
+    pub fight: Option<Box<Fight>>,
 }
 
 impl WorkEntry {
@@ -75,8 +81,8 @@ impl WorkEntry {
             deferred: HashMap::new(),
             next_diagnosis: None,
             diagnosis_backoff: Backoff::new(INITIAL_DIAGNOSIS_DELAY, MAX_BACKOFF),
-            last_drift: None,
-            drift_backoff: Backoff::new(Duration::from_secs(1), MAX_BACKOFF),
+            is_failing: false,
+            fight: None,
         }
     }
 
@@ -140,8 +146,8 @@ pub enum Effect {
     Unchanged,
     /// The object's status or health differs from the reported one.
     StatusChanged,
-    /// The object was changed or deleted since it was applied.
-    Drift,
+    /// The object was changed or deleted since it was applied. The text says how, for the case that it recurs.
+    Drift(String),
     /// The object must be read and applied again.
     Stale,
 }
@@ -152,11 +158,13 @@ pub struct ControllerState {
     /// The entries are boxed, because up to half of a map's slots are empty.
     pub entries: HashMap<String, Box<WorkEntry>>,
     pub census: Census,
-    /// The Works that are ready to be reconciled, ordered by apply rank and then by name.
-    pub queue: BTreeSet<(u8, String)>,
+    pub queue: Queue,
     pub timers: BTreeSet<(Instant, String)>,
-    /// The abridged Work that is being reconciled.
-    pub large_reconcile: Option<String>,
+    /// The namespaces that have a Work, by the name of that Work.
+    pub namespaces: HashMap<String, NamespaceState>,
+    /// Whether a list of Works has ever been complete. Until then, the Work of a Namespace may be unseen.
+    pub has_listed: bool,
+    pub cluster_uid: String,
     /// The names of the Works seen so far by the list in progress.
     listing: Option<HashSet<String>>,
     /// The Works whose removals are deferred until the list of Works is complete.
@@ -179,6 +187,16 @@ pub fn observation_effect(
     key: &ObjectKey,
     observation: &Observation,
 ) -> Effect {
+    let is_gone = matches!(observation, Observation::Deleted(_) | Observation::Missing);
+    // The Work may wait for the end of the object.
+    if entry.work.is_terminating || (entry.is_failing && entry.position(key).is_none()) {
+        return if is_gone {
+            Effect::Stale
+        } else {
+            Effect::Unchanged
+        };
+    }
+    let deleted = || Effect::Drift("it keeps being deleted".to_owned());
     let (Some(position), Some(desired)) = (entry.position(key), entry.desired(key)) else {
         return Effect::Unchanged;
     };
@@ -194,9 +212,9 @@ pub fn observation_effect(
         Observation::Deleted(last) => {
             placed.status = CachedStatus::new(placed.rules.interpret(last).status.as_ref());
             placed.deletion_observed = true;
-            return invalidate(placed, Effect::Drift);
+            return invalidate(placed, deleted());
         }
-        Observation::Missing => return invalidate(placed, Effect::Drift),
+        Observation::Missing => return invalidate(placed, deleted()),
         Observation::Recheck => return invalidate(placed, Effect::Stale),
         Observation::Listed(live) if version(live) < placed.version => {
             return invalidate(placed, Effect::Stale);
@@ -211,21 +229,38 @@ pub fn observation_effect(
     if placed.projection.is_none() {
         return Effect::Unchanged;
     }
+    if !live["metadata"]["deletionTimestamp"].is_null() {
+        return invalidate(placed, deleted());
+    }
     if placed.projection != seen.projection {
         // A change that a script retains is no drift.
         let retained = placed.rules.retained(&desired, live).ok().flatten();
         if retained
-            .is_none_or(|retained| projection(&desired, &retained) != projection(&desired, live))
+            .as_ref()
+            .is_none_or(|retained| projection(&desired, retained) != projection(&desired, live))
         {
             placed.projection = None;
-            return Effect::Drift;
+            let lost = LostField::find(
+                &drift_checked_fields(retained.as_ref().unwrap_or(&desired), live),
+                live,
+            );
+            return match lost {
+                Some(field) => Effect::Drift(field.describe(live)),
+                // Another agent writes as the same field manager.
+                None if seen.record_hash != placed.record_hash => {
+                    Effect::Drift("the agent of another Cluster keeps applying it".to_owned())
+                }
+                None => Effect::Stale,
+            };
         }
         placed.projection = seen.projection;
     }
     if placed.status != seen.status
         || placed.health != seen.health
         || placed.script_error != seen.script_error
+        || placed.needs_diagnosis != seen.needs_diagnosis
     {
+        placed.needs_diagnosis = seen.needs_diagnosis;
         placed.script_error = seen.script_error;
         placed.status = seen.status;
         placed.health = seen.health;
@@ -263,6 +298,7 @@ impl ControllerState {
                 let Some(listing) = self.listing.take() else {
                     return;
                 };
+                self.has_listed = true;
                 let lost: Vec<_> = self
                     .entries
                     .keys()
@@ -308,7 +344,10 @@ impl ControllerState {
                     entry.backoff.reset();
                     entry.diagnosis_backoff.reset();
                     entry.next_diagnosis = None;
-                } else if entry.due.is_some() || entry.running || only_cells_changed(&before, work)
+                } else if entry.due.is_some()
+                    || entry.running
+                    || self.queue.contains(&name)
+                    || only_cells_changed(&before, work)
                 {
                     // Only the status or labels changed, usually by the running reconcile. A reconcile depends on neither,
                     // and a pending retry keeps its schedule.
@@ -326,51 +365,100 @@ impl ControllerState {
     pub fn forget(&mut self, name: &str) {
         if let Some(entry) = self.entries.remove(name) {
             self.census.remove(&entry.objects);
-            if let Some(due) = entry.due {
+            if let Some((due, _)) = entry.due {
                 self.timers.remove(&(due, name.to_owned()));
             }
-            self.queue.remove(&(entry.work.rank, name.to_owned()));
+            self.queue.remove(name);
+            self.set_namespace(name, None);
         }
     }
 
+    /// Returns the name of the Work that delivers the namespace of another Work.
+    pub fn namespace_work(&self, name: &str) -> Option<String> {
+        Some(names::work_name(
+            "Namespace",
+            &self.entries.get(name)?.work.namespace,
+            "",
+        ))
+        .filter(|other| other != name)
+    }
+
+    /// Records the state of a Namespace's Work, and enqueues the Works in that namespace if they have something else to report.
+    pub fn set_namespace(&mut self, work: &str, state: Option<NamespaceState>) {
+        let before = self.namespaces.remove(work);
+        let [had, has] = [&before, &state]
+            .map(|state| state.as_ref().and_then(NamespaceState::failure).is_some());
+        if let Some(namespace) = state
+            .as_ref()
+            .or(before.as_ref())
+            .filter(|_| (had || has) && before != state)
+        {
+            let inside = self
+                .entries
+                .iter()
+                .filter(|(name, entry)| *name != work && *entry.work.namespace == namespace.name);
+            for name in inside
+                .map(|(name, _)| name.clone())
+                .collect::<BTreeSet<_>>()
+            {
+                self.enqueue(&name);
+            }
+        }
+        self.namespaces
+            .extend(state.map(|state| (work.to_owned(), state)));
+    }
+
     pub fn enqueue(&mut self, name: &str) {
+        self.enqueue_as(name, Urgency::Change);
+    }
+
+    fn enqueue_as(&mut self, name: &str, urgency: Urgency) {
         let Some(entry) = self.entries.get_mut(name) else {
             return;
         };
-        if let Some(due) = entry.due.take() {
+        if let Some((due, _)) = entry.due.take() {
             self.timers.remove(&(due, name.to_owned()));
         }
         if entry.running {
             entry.requeue = true;
         } else {
-            self.queue.insert((entry.work.rank, name.to_owned()));
+            self.queue.add(Item {
+                name: name.to_owned(),
+                namespace: entry.work.namespace.to_string(),
+                urgency,
+                rank: entry.work.rank,
+                is_large: entry.work.is_abridged,
+                due: entry
+                    .next_diagnosis
+                    .filter(|_| urgency == Urgency::Diagnosis),
+            });
         }
     }
 
     /// Enqueues a Work whose status is to be reported. While many change, it waits for its next changes, to save writes.
     pub fn enqueue_status(&mut self, name: &str, now: Instant) {
+        // The reconcile would repeat the failing write, so it must not count as a change.
+        if self.entries.get(name).is_some_and(|entry| entry.is_failing) {
+            return self.enqueue_as(name, Urgency::Retry);
+        }
         let (coalescer, since) = self
             .status_changes
             .get_or_insert_with(|| (Coalescer::new(IMMEDIATE_REPORTS_PER_SECOND), now));
         match coalescer.delay(now - *since) {
             None => self.enqueue(name),
-            Some(delay) => self.schedule(name, now + delay),
+            Some(delay) => self.schedule(name, now + delay, Urgency::Change),
         }
     }
 
-    pub fn schedule(&mut self, name: &str, due: Instant) {
+    /// Enqueues a Work later. Of two timers, the earlier time and the higher urgency count.
+    pub fn schedule(&mut self, name: &str, due: Instant, urgency: Urgency) {
         let Some(entry) = self.entries.get_mut(name) else {
             return;
         };
-        let due = match entry.due.take() {
-            Some(earlier) => {
-                self.timers.remove(&(earlier, name.to_owned()));
-                earlier.min(due)
-            }
-            None => due,
-        };
-        entry.due = Some(due);
-        self.timers.insert((due, name.to_owned()));
+        let (earlier, before) = entry.due.unwrap_or((due, urgency));
+        self.timers.remove(&(earlier, name.to_owned()));
+        entry.due = Some((earlier.min(due), before.min(urgency)));
+        self.timers.insert((earlier.min(due), name.to_owned()));
     }
 
     /// Enqueues the Works whose timers have expired.
@@ -379,21 +467,19 @@ impl ControllerState {
             && *due <= now
             && let Some((_, name)) = self.timers.pop_first()
         {
-            if let Some(entry) = self.entries.get_mut(&name) {
-                entry.due = None;
+            if let Some((_, urgency)) = self.entries.get(&name).and_then(|entry| entry.due) {
+                self.enqueue_as(&name, urgency);
             }
-            self.enqueue(&name);
         }
     }
 
     /// Enqueues all Works that wait for a retry, after a change that may have unblocked them.
     pub fn retry_all(&mut self) {
-        for (_, name) in std::mem::take(&mut self.timers) {
-            if let Some(entry) = self.entries.get_mut(&name) {
-                entry.due = None;
+        for (_, name) in self.timers.clone() {
+            if let Some(entry) = self.entries.get_mut(&name).filter(|entry| entry.is_failing) {
                 entry.backoff.reset();
+                self.enqueue_as(&name, Urgency::Retry);
             }
-            self.enqueue(&name);
         }
     }
 

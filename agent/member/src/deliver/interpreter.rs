@@ -34,6 +34,10 @@ impl Rules {
         Self(rules.map(|text| text.as_str().into()))
     }
 
+    pub fn text(&self) -> Option<&str> {
+        self.0.as_deref()
+    }
+
     fn interpreter(&self) -> Result<Interpreter, String> {
         Interpreter::from_agent_rules(self.0.as_deref(), clock::now())
     }

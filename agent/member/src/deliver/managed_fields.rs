@@ -18,10 +18,10 @@ const SYSTEM_MANAGERS: [&str; 4] = [
     "kubelet",
     "clusterrole-aggregation-controller",
 ];
-/// Templates never carry these fields of `metadata`, so inheriting them would delete them.
+/// The member's controllers set these fields of `metadata`, and inheriting them would delete them.
 const NOT_INHERITED: [&str; 2] = ["f:finalizers", "f:ownerReferences"];
 
-fn entries(object: &Value) -> &[Value] {
+pub fn entries(object: &Value) -> &[Value] {
     let entries = object["metadata"]["managedFields"].as_array();
     entries.map_or(&[], Vec::as_slice)
 }
@@ -30,8 +30,15 @@ fn is_main_resource(entry: &Value) -> bool {
     entry["subresource"].as_str().is_none_or(str::is_empty)
 }
 
-fn is_agents_apply(entry: &Value) -> bool {
+pub fn is_agents_apply(entry: &Value) -> bool {
     entry["manager"] == AGENT_MANAGER && entry["operation"] == "Apply" && is_main_resource(entry)
+}
+
+/// Returns whether the agent has applied the field at a JSON pointer into its field set.
+pub fn owns(live: &Value, pointer: &str) -> bool {
+    entries(live)
+        .iter()
+        .any(|entry| is_agents_apply(entry) && entry["fieldsV1"].pointer(pointer).is_some())
 }
 
 /// Returns whether the agent has ever applied this object.
@@ -82,6 +89,15 @@ pub fn inherit(live: &Value, manifest: &Value, takeover: bool) -> Option<Vec<Val
     Some(rewritten)
 }
 
+/// Returns the managedFields in which the agent's apply entry also holds `fields`.
+pub fn with_fields(live: &Value, fields: &Value) -> Vec<Value> {
+    let mut all = entries(live).to_vec();
+    for entry in all.iter_mut().filter(|entry| is_agents_apply(entry)) {
+        union_fields(&mut entry["fieldsV1"], fields);
+    }
+    all
+}
+
 /// Returns the managedFields in which no other manager shares a field with the agent, or `None` if none does. Managers that
 /// use server-side apply keep their share unless `overwrite` is set.
 pub fn disown_others(applied: &Value, overwrite: bool) -> Option<Vec<Value>> {
@@ -116,7 +132,7 @@ fn overlaps_fields(fields: &Value, value: &Value) -> bool {
 }
 
 /// Follows one step of a field set: `f:NAME`, `k:KEYS` or `v:VALUE`.
-fn child<'a>(value: &'a Value, step: &str) -> Option<&'a Value> {
+pub fn child<'a>(value: &'a Value, step: &str) -> Option<&'a Value> {
     let (form, text) = step.split_once(':')?;
     if form == "f" {
         return value.get(text);

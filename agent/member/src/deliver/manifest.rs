@@ -3,6 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use evenkeel_shared::{
+    delivery::{APPLIED_ANNOTATION, AUTHORSHIP_ANNOTATION, reduce_to_written},
     well_known::{
         BINDING_ID_LABEL, BINDING_NAME_ANNOTATION, BINDING_NAMESPACE_ANNOTATION,
         CLUSTER_BINDING_ID_LABEL, CLUSTER_BINDING_NAME_ANNOTATION, CONFLICT_RESOLUTION_ANNOTATION,
@@ -98,9 +99,10 @@ fn child<'a>(object: &'a mut Value, name: &str) -> Option<&'a mut Map<String, Va
     child.as_object_mut()
 }
 
-/// Returns the manifest to apply: without status and server-set fields, and with the tracking metadata of its Work.
+/// Returns the manifest to apply: without status, defaults and server-set fields, and with the tracking metadata of its Work.
 pub fn with_tracking_metadata(manifest: &Value, work: &Work) -> Value {
     let mut object = manifest.clone();
+    reduce_to_written(&mut object);
     if let Some(fields) = object.as_object_mut() {
         fields.remove("status");
     }
@@ -142,7 +144,9 @@ pub const TRACKING_LABELS: [&str; 4] = [
     WORK_ID_LABEL,
 ];
 /// The annotations that only record where an object comes from.
-pub const TRACKING_ANNOTATIONS: [&str; 11] = [
+pub const TRACKING_ANNOTATIONS: [&str; 13] = [
+    APPLIED_ANNOTATION,
+    AUTHORSHIP_ANNOTATION,
     WORK_NAMESPACE_ANNOTATION,
     WORK_NAME_ANNOTATION,
     PLACED_BY_ANNOTATION,

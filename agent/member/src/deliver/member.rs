@@ -130,13 +130,16 @@ pub async fn delete(
     live: &Value,
     foreground: bool,
 ) -> Result<(), RequestError> {
-    let options = json!({
+    member.delete(path, &delete_options(live, foreground)).await
+}
+
+pub fn delete_options(live: &Value, foreground: bool) -> Value {
+    json!({
         "apiVersion": "v1",
         "kind": "DeleteOptions",
         "propagationPolicy": if foreground { "Foreground" } else { "Background" },
         "preconditions": { "uid": live["metadata"]["uid"] },
-    });
-    member.delete(path, &options).await
+    })
 }
 
 /// Creates the namespace that an applied object needs. A policy selects workloads rather than their namespace, so the member may

@@ -12,7 +12,9 @@
 //! | Keeping the volumes of a workload that moves | [`claims`] |
 //! | Running a Job only once | [`job`] |
 //! | Keeping many and large Works | [`cached_work`], [`abridged`], [`census`] |
-//! | Drift detection | [`projection`] |
+//! | Drift detection | [`observations`], [`projection`], [`lost_field`], [`fight`] |
+//! | Applying only what differs | [`record`] |
+//! | Fairness, and Namespaces before their workloads | [`queue`], [`namespace`] |
 //! | Status reporting | [`interpreter`], [`diagnosis`], [`redact`] |
 
 mod abridged;
@@ -26,14 +28,20 @@ mod diagnosis;
 mod duplicate_keys;
 mod engine;
 mod entries;
+mod fight;
 mod interpreter;
 mod job;
+mod lost_field;
 mod managed_fields;
 mod manifest;
 mod member;
+mod namespace;
+mod observations;
 mod ownership;
 mod projection;
+mod queue;
 mod reconcile;
+mod record;
 mod redact;
 mod removal;
 mod status;

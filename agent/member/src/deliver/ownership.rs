@@ -6,6 +6,8 @@ use evenkeel_shared::well_known::{
 };
 use serde_json::Value;
 
+use super::record::Record;
+
 /// The ownership of a live object, which determines how a manifest is applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ownership {
@@ -24,11 +26,11 @@ pub enum Ownership {
     Unmanaged,
 }
 
-fn is_managed(object: &Value) -> bool {
+pub fn is_managed(object: &Value) -> bool {
     object["metadata"]["labels"][MANAGED_LABEL] == "true"
 }
 
-/// Returns whether an agent released this object to protect its data. A volume returns only to the template that it came
+/// Returns whether an agent released this object. It returns only to the template that it came
 /// from. A CRD returns to any template, since applying a CRD takes nobody's data.
 fn was_released(live: &Value, desired: &Value) -> bool {
     let template = &live["metadata"]["annotations"][RELEASED_FROM_ANNOTATION];
@@ -64,6 +66,24 @@ pub fn classify_ownership(live: Option<&Value>, desired: &Value) -> Ownership {
     } else {
         Ownership::Unmanaged
     }
+}
+
+/// Describes the owner of a managed object if that is another Cluster than the one with the UID `cluster`, for which `desired` is
+/// meant. A Cluster that has joined again has a new UID, and is recognized by the template.
+pub fn other_cluster(live: &Value, desired: &Value, cluster: &str) -> Option<String> {
+    let [theirs, ours] = [live, desired].map(|object| &object["metadata"]["annotations"]);
+    let namespace = theirs[WORK_NAMESPACE_ANNOTATION]
+        .as_str()
+        .filter(|_| is_managed(live))?;
+    let name = evenkeel_shared::names::cluster_of_namespace(namespace).unwrap_or(namespace);
+    if ours[WORK_NAMESPACE_ANNOTATION] != namespace {
+        return Some(format!("the Cluster {name}"));
+    }
+    let is_other = Record::of(live)?.cluster != cluster
+        && theirs[TEMPLATE_UID_ANNOTATION] != ours[TEMPLATE_UID_ANNOTATION];
+    is_other.then(|| {
+        format!("the Cluster {name} of another control plane, or to an earlier one of that name")
+    })
 }
 
 /// Returns whether the named Work owns the object, so that the object is removed with it.

@@ -6,6 +6,7 @@ use evenkeel_interpreter::builtin::retention::{
     drift_checked_fields, has_own_replicas, was_autoscaled,
 };
 use evenkeel_shared::{
+    delivery::{APPLIED_ANNOTATION, DELETION_BLOCKED},
     rollout::DIGEST_ANNOTATION,
     well_known::EXECUTION_FINALIZER,
     work::{Health, Work, WorkStatus},
@@ -19,6 +20,7 @@ use super::{
     interpreter::{Interpretation, Rules},
     manifest::{ObjectKey, digest, with_tracking_metadata},
     member::{RestMapping, with_effective_namespace},
+    namespace::NamespaceState,
     projection::projection,
     status,
     status::{ApplyOutcome, PodDiagnosis},
@@ -36,6 +38,8 @@ pub struct AppliedObject {
     pub mapping: RestMapping,
     /// The hash of the applied manifest.
     pub manifest_hash: u64,
+    /// The hash of the object's [record](super::record).
+    pub record_hash: u64,
     /// The hash of the manifest's fields in the live object. `None` means that the object has drifted or was deleted.
     pub projection: Option<u64>,
     /// The resourceVersion of the live object that this state was read from.
@@ -52,6 +56,8 @@ pub struct AppliedObject {
     pub autoscaled: bool,
     /// Whether the watch delivered the object's deletion, so that `status` is its final status.
     pub deletion_observed: bool,
+    /// Whether the object has pods that may not be running.
+    pub needs_diagnosis: bool,
 }
 
 impl AppliedObject {
@@ -69,9 +75,11 @@ impl AppliedObject {
         Self {
             mapping: served,
             manifest_hash: digest(desired),
+            record_hash: digest(&live["metadata"]["annotations"][APPLIED_ANNOTATION]),
             projection: Some(projection(&drift_checked_fields(desired, live), live)),
             version: version(live),
             status: CachedStatus::new(status.as_ref()),
+            needs_diagnosis: diagnosis::needs_diagnosis(live, &health),
             health,
             script_error: error,
             rules,
@@ -93,7 +101,7 @@ pub fn version(object: &Value) -> u64 {
 pub type AppliedObjects = HashMap<ObjectKey, AppliedObject>;
 
 /// The result of one reconcile of a Work.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ReconcileOutcome {
     /// The objects that are applied after the reconcile.
     pub objects: AppliedObjects,
@@ -113,20 +121,21 @@ pub struct ReconcileOutcome {
     pub needs_diagnosis: bool,
     /// The kinds and uids of the objects that were deleted.
     pub deleted: Vec<(RestMapping, String)>,
+    /// Why an object that is to be removed stays.
+    pub blocked_deletion: Option<String>,
+    /// The state of the Namespace that the Work delivers.
+    pub namespace: Option<NamespaceState>,
+    /// Whether that Namespace is applied but for the member's own values.
+    pub has_conflicts: bool,
+    /// Whether the member lacks a namespace that another Work delivers.
+    pub lacks_namespace: bool,
 }
 
 impl ReconcileOutcome {
     pub(super) fn new(objects: AppliedObjects) -> Self {
         Self {
             objects,
-            work: None,
-            error: None,
-            needs_discovery: false,
-            unblocks_others: false,
-            finalized: false,
-            removal_deferred: false,
-            needs_diagnosis: false,
-            deleted: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -138,6 +147,7 @@ impl ReconcileOutcome {
     pub(super) fn fail_removal(&mut self, failure: &RequestError, why: String) {
         self.needs_discovery |=
             failure.is_not_found() || matches!(failure, RequestError::Unread(_));
+        self.blocked_deletion = Some(why.clone());
         self.fail(why);
     }
 }
@@ -152,6 +162,11 @@ pub struct Reconciler {
     pub may_remove: bool,
     /// Whether to query the member for the reason why pods are not running.
     pub diagnose: bool,
+    pub cluster_uid: String,
+    /// The state of the Work's namespace, if another Work delivers that.
+    pub namespace: Option<NamespaceState>,
+    /// The cause of a lasting fight over one of the Work's objects.
+    pub fight: Option<String>,
 }
 
 fn work_path(namespace: &str, name: &str) -> String {
@@ -218,16 +233,26 @@ impl Reconciler {
         };
         let results = self.apply_all(&work, &mut reconciled).await;
         self.prune(&work, &results, &mut reconciled).await;
-        for result in &results {
-            if let ApplyOutcome::Failed(why)
-            | ApplyOutcome::Unavailable(why)
-            | ApplyOutcome::Rejected { why, .. } = &result.outcome
-            {
-                reconciled.fail(why.as_str());
-            }
+        for why in results.iter().filter_map(|result| result.outcome.failure()) {
+            reconciled.fail(why);
+        }
+        if let ([manifest], [result]) = (&work.spec.workload.manifests[..], &results[..]) {
+            reconciled.namespace = NamespaceState::of(manifest, result, reconciled.has_conflicts);
         }
         let pods = self.check_pods(&work, &mut reconciled).await;
-        let status = status::after_apply(&work, &results, &pods, clock::now());
+        let mut status = status::after_apply(&work, &results, &pods, clock::now());
+        let differences = [
+            (DELETION_BLOCKED, reconciled.blocked_deletion.as_deref()),
+            ("FieldContested", self.fight.as_deref()),
+            (
+                "NamespaceIncomplete",
+                self.namespace.as_ref().and_then(NamespaceState::difference),
+            ),
+        ];
+        let difference = differences
+            .into_iter()
+            .find_map(|(reason, message)| Some((reason, message?)));
+        status::set_difference(&mut status, &work, difference, clock::now());
         self.write_status(&work, &status, &mut reconciled).await;
         reconciled
     }
@@ -236,7 +261,7 @@ impl Reconciler {
     async fn check_pods(&self, work: &Work, reconciled: &mut ReconcileOutcome) -> PodDiagnosis {
         let suspects = reconciled.objects.iter();
         let mut suspects: Vec<_> = suspects
-            .filter(|(key, applied)| diagnosis::needs_diagnosis(key, applied))
+            .filter(|(_, applied)| applied.needs_diagnosis)
             .collect();
         suspects.sort_by_key(|(key, _)| *key);
         reconciled.needs_diagnosis = !suspects.is_empty();
@@ -327,6 +352,8 @@ impl Reconciler {
             };
             let Some(served) = RestMapping::find(&self.catalogue, &key) else {
                 reconciled.needs_discovery = true;
+                // The object is not watched in this version, so it is read again when the version returns.
+                reconciled.objects.remove(&key);
                 results[index].outcome = ApplyOutcome::Failed(format!(
                     "the member cluster does not serve {} {}",
                     key.api_version, key.kind

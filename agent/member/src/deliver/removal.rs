@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use evenkeel_shared::{
     condition,
+    delivery::{Authorship, DELETION_BLOCKED},
     moves::{CLAIMS_DETACHED, DELETION_ANNOTATION, Deletion},
     well_known::{
         BINDING_NAME_ANNOTATION, EXECUTION_FINALIZER, RELEASED, TEMPLATE_UID_ANNOTATION,
@@ -11,14 +12,14 @@ use evenkeel_shared::{
     },
     work::Work,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{
     claims::OwnedClaims,
-    manifest::ObjectKey,
+    manifest::{ObjectKey, with_tracking_metadata},
     member,
     member::{RestMapping, with_effective_namespace},
-    ownership::{belongs_to, owning_work},
+    ownership::{belongs_to, other_cluster, owning_work},
     reconcile::{AppliedObjects, ReconcileOutcome, Reconciler},
     status, tombstone,
 };
@@ -29,6 +30,11 @@ const CUSTOM_RESOURCE_SAMPLE_SIZE: usize = 20;
 /// The seconds for which the deleted Work of a CRD waits for the deletion of the Works of its custom resources. Then the CRD
 /// is released, because its next Work cannot be created before this one is gone.
 const CRD_WAIT_SECONDS: i64 = 30;
+/// The seconds after which a finalizer that holds a deletion is reported. Most take less.
+const FINALIZER_WAIT_SECONDS: i64 = 10;
+/// The seconds after which any other wait is reported. A pod has 30 to end by default.
+const PODS_WAIT_SECONDS: i64 = 35;
+const FINALIZERS: &str = "its finalizers";
 const PODS_END: &str = "its pods to end";
 const VOLUME_KINDS: [&str; 2] = ["PersistentVolumeClaim", "PersistentVolume"];
 
@@ -43,12 +49,25 @@ enum RemovalCause<'a> {
     Restored(&'a str),
 }
 
-impl RemovalCause<'_> {
+impl<'a> RemovalCause<'a> {
+    fn work(self) -> Option<&'a Work> {
+        match self {
+            Self::WorkDeleted(work) | Self::ManifestDropped(work) => Some(work),
+            Self::Restored(_) => None,
+        }
+    }
+
+    fn manifest(self) -> Option<&'a Value> {
+        self.work()?.spec.workload.manifests.first()
+    }
+
     fn annotation(self, key: &str) -> Option<String> {
-        let (Self::WorkDeleted(work) | Self::ManifestDropped(work)) = self else {
-            return None;
-        };
-        work.metadata.annotations.as_ref()?.get(key).cloned()
+        self.work()?
+            .metadata
+            .annotations
+            .as_ref()?
+            .get(key)
+            .cloned()
     }
 
     fn asks_for(self, deletion: &Deletion) -> bool {
@@ -63,12 +82,12 @@ impl RemovalCause<'_> {
         is_bound && !self.asks_for(&Deletion::WithClaims)
     }
 
-    fn is_overdue(self) -> bool {
+    fn has_lasted(self, seconds: i64) -> bool {
         let Self::WorkDeleted(work) = self else {
             return false;
         };
         let deleted = work.metadata.deletion_timestamp.as_ref();
-        deleted.is_some_and(|at| clock::now().as_second() - at.0.as_second() > CRD_WAIT_SECONDS)
+        deleted.is_some_and(|at| clock::now().as_second() - at.0.as_second() > seconds)
     }
 }
 
@@ -96,22 +115,30 @@ enum Removal {
 
 /// Decides whether an object is deleted in the member. These reasons speak against it, in this order:
 ///
-/// 1. The Work does not own the object.
+/// 1. The Work does not own the object, or another Cluster than the one with the UID `cluster` does.
 /// 2. The Work is older than the object, as after a restore of the control plane ([`tombstone`]).
-/// 3. The object is already being deleted. If a replacement waits for its pods to end, so does the Work.
+/// 3. The object is already being deleted. A deleted Work stays until it is gone.
 /// 4. The Work has `preserveResourcesOnDeletion`. The control plane sets it as the policy asks, on every Namespace, and on
 ///    every PersistentVolumeClaim and PersistentVolume until its template is deleted.
 /// 5. The object is a CRD with custom resources, which Kubernetes would delete with it.
-fn decide(cause: RemovalCause<'_>, live: &Value, instances: Instances) -> Removal {
+fn decide(cause: RemovalCause<'_>, cluster: &str, live: &Value, instances: Instances) -> Removal {
     let is_covered = match cause {
         RemovalCause::WorkDeleted(work) | RemovalCause::ManifestDropped(work) => {
-            belongs_to(live, work.namespace(), work.name()) && tombstone::is_newer(work, live)
+            let other = cause.manifest().and_then(|manifest| {
+                other_cluster(live, &with_tracking_metadata(manifest, work), cluster)
+            });
+            belongs_to(live, work.namespace(), work.name())
+                && other.is_none()
+                && tombstone::is_newer(work, live)
         }
         RemovalCause::Restored(uid) => live["metadata"]["uid"] == uid,
     };
     let is_terminating = !live["metadata"]["deletionTimestamp"].is_null();
-    if is_covered && is_terminating && cause.asks_for(&Deletion::Foreground) {
-        return Removal::Wait(PODS_END);
+    if is_covered
+        && is_terminating
+        && matches!(cause, RemovalCause::WorkDeleted(work) if !work.spec.preserve_resources_on_deletion)
+    {
+        return wait_for_end(live);
     }
     if !is_covered || is_terminating {
         return Removal::Skip;
@@ -132,6 +159,25 @@ fn decide(cause: RemovalCause<'_>, live: &Value, instances: Instances) -> Remova
     }
 }
 
+fn finalizers(live: &Value) -> Vec<&str> {
+    let names = live["metadata"]["finalizers"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    names
+        .filter_map(Value::as_str)
+        .filter(|name| *name != "foregroundDeletion")
+        .collect()
+}
+
+fn wait_for_end(live: &Value) -> Removal {
+    Removal::Wait(if finalizers(live).is_empty() {
+        PODS_END
+    } else {
+        FINALIZERS
+    })
+}
+
 /// Returns whether an object has content that a replacement would lack.
 fn is_never_moved(live: &Value) -> bool {
     let kind = live["kind"].as_str().unwrap_or_default();
@@ -140,11 +186,6 @@ fn is_never_moved(live: &Value) -> bool {
 
 fn is_crd(key: &ObjectKey) -> bool {
     key.group_version().0 == "apiextensions.k8s.io" && key.kind == "CustomResourceDefinition"
-}
-
-/// Returns whether deleting an object deletes data. A later Work may adopt such an object after its release.
-fn holds_data(key: &ObjectKey) -> bool {
-    is_crd(key) || (key.api_version == "v1" && VOLUME_KINDS.contains(&key.kind.as_str()))
 }
 
 impl Reconciler {
@@ -201,6 +242,11 @@ impl Reconciler {
             self.write_status(work, &status, &mut reconciled).await;
         }
         if reconciled.error.is_some() {
+            let latest = reconciled.work.clone().unwrap_or_else(|| work.clone());
+            let mut status = latest.status.clone().unwrap_or_default();
+            let difference = Some(DELETION_BLOCKED).zip(reconciled.blocked_deletion.as_deref());
+            status::set_difference(&mut status, &latest, difference, clock::now());
+            self.write_status(&latest, &status, &mut reconciled).await;
             return reconciled;
         }
         finalizers.retain(|name| name != EXECUTION_FINALIZER);
@@ -282,39 +328,97 @@ impl Reconciler {
             return Ok(Removal::Skip);
         };
         let instances = if is_crd(&key) {
-            self.instances(&live, cause.is_overdue()).await?
+            self.instances(&live, cause.has_lasted(CRD_WAIT_SECONDS))
+                .await?
         } else {
             Instances::None
         };
-        let removal = decide(cause, &live, instances);
+        let removal = decide(cause, &self.cluster_uid, &live, instances);
         tracing::debug!(object = %key, ?removal, "removal decided");
         let metadata = &live["metadata"];
         match removal {
+            Removal::Wait(FINALIZERS) if cause.has_lasted(FINALIZER_WAIT_SECONDS) => {
+                reconciled.blocked_deletion = Some(format!(
+                    "{key} is being deleted, and waits for the finalizers {}",
+                    finalizers(&live).join(", ")
+                ));
+            }
+            Removal::Wait(what) if cause.has_lasted(PODS_WAIT_SECONDS) => {
+                reconciled.blocked_deletion =
+                    Some(format!("{key} is being deleted, and waits for {what}"));
+            }
             Removal::Skip | Removal::Wait(_) => {}
             Removal::Release => {
                 let template = metadata["annotations"][TEMPLATE_UID_ANNOTATION].as_str();
-                let template = template.filter(|_| holds_data(&key));
                 member::release(&self.member, &mapping, &key, template).await?;
             }
             Removal::Delete => {
                 let (path, foreground) =
                     (mapping.path(&key), cause.asks_for(&Deletion::Foreground));
+                let mut options = member::delete_options(&live, foreground);
                 if cause.keeps_claims() {
                     let claims = OwnedClaims::find(&self.member, &key, &path, &live).await?;
                     self.report_claims(cause, &claims.names(), reconciled).await;
                     if !claims.detach(&self.member, &key.namespace).await? {
                         return Ok(Removal::Wait("its claims to be detached"));
                     }
+                    self.withdraw_finalizers(cause, &path, &live, &mut options)
+                        .await?;
                 }
-                member::delete(&self.member, &path, &live, foreground).await?;
+                self.member.delete(&path, &options).await?;
                 let uid = metadata["uid"].as_str().unwrap_or_default();
                 reconciled.deleted.push((mapping, uid.to_owned()));
-                if foreground {
-                    return Ok(Removal::Wait(PODS_END));
+                let may_linger = foreground
+                    || key.kind == "Pod"
+                    || is_crd(&key)
+                    || !finalizers(&live).is_empty();
+                if may_linger && matches!(cause, RemovalCause::WorkDeleted(_)) {
+                    return Ok(wait_for_end(&live));
                 }
             }
         }
         Ok(removal)
+    }
+
+    /// Removes the manifest's finalizers from an object whose template stays. They may order an operator to delete its data, so the
+    /// `options` of the deletion then require that it has not added them again.
+    async fn withdraw_finalizers(
+        &self,
+        cause: RemovalCause<'_>,
+        path: &str,
+        live: &Value,
+        options: &mut Value,
+    ) -> Result<(), RequestError> {
+        let delivered = cause
+            .manifest()
+            .map(Authorship::of)
+            .unwrap_or_default()
+            .finalizers;
+        let present = finalizers(live)
+            .into_iter()
+            .enumerate()
+            .rev()
+            .filter(|(_, name)| delivered.iter().any(|one| one == name));
+        let operations: Vec<_> = present
+            .flat_map(|(index, name)| {
+                let path = format!("/metadata/finalizers/{index}");
+                [
+                    json!({"op": "test", "path": path, "value": name}),
+                    json!({"op": "remove", "path": path}),
+                ]
+            })
+            .collect();
+        if operations.is_empty() {
+            return Ok(());
+        }
+        // An object whose deletion is rejected keeps its finalizers.
+        let mut trial = options.clone();
+        trial["dryRun"] = json!(["All"]);
+        self.member.delete(path, &trial).await?;
+        let patched = self.member.json_patch(path, &operations).await?;
+        options["preconditions"]["resourceVersion"] =
+            patched["metadata"]["resourceVersion"].clone();
+        Ok(())
     }
 
     /// Names the claims that stay in the Work's status, from which the control plane records an event.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use evenkeel_shared::{
     condition,
+    delivery::IN_SYNC,
     well_known::{
         APPLIED, DEGRADED, DISPATCHING, INTERPRETED, REASON_APPLIED_FAILED,
         REASON_APPLIED_SUCCESSFUL, REASON_DISPATCHING, REASON_SCRIPT_FAILED,
@@ -36,6 +37,16 @@ pub enum ApplyOutcome {
     Rejected { why: String, status: Option<Value> },
     /// An API server was unavailable, so the object's current state is unknown.
     Unavailable(String),
+}
+
+impl ApplyOutcome {
+    /// Returns why the manifest is not applied.
+    pub fn failure(&self) -> Option<&str> {
+        match self {
+            Self::Applied { .. } | Self::Uninterpreted { .. } => None,
+            Self::Failed(why) | Self::Rejected { why, .. } | Self::Unavailable(why) => Some(why),
+        }
+    }
 }
 
 /// One manifest's position in its Work, and its outcome.
@@ -74,6 +85,24 @@ fn observed(
     Condition {
         observed_generation: work.metadata.generation,
         ..condition::new(type_, status, reason, &message, now)
+    }
+}
+
+/// Sets `InSync=False` with the reason and the message of a lasting difference, or removes that condition.
+pub fn set_difference(
+    status: &mut WorkStatus,
+    work: &Work,
+    difference: Option<(&str, &str)>,
+    now: Timestamp,
+) {
+    match difference {
+        Some((reason, message)) => {
+            condition::set(
+                &mut status.conditions,
+                observed(work, (IN_SYNC, "False", reason), message, now),
+            );
+        }
+        None => status.conditions.retain(|one| one.type_ != IN_SYNC),
     }
 }
 

@@ -75,6 +75,9 @@ impl Fixture {
             catalogue: Arc::clone(&self.catalogue),
             may_remove: self.synced,
             diagnose: false,
+            cluster_uid: String::new(),
+            namespace: None,
+            fight: None,
         };
         let reconcile = reconciler
             .run(Arc::new(self.work()), self.cached.clone())

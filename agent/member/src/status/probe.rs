@@ -12,14 +12,31 @@ use tokio::time::Instant;
 
 use crate::client::RequestError;
 
-/// Probes `/readyz`, or `/healthz` if that returns 404. Both requests share the timeout.
+/// Probes `/readyz`, or `/healthz` if that returns 404. Those are open to all, so it also checks that the credentials have rights.
+/// All requests share the timeout.
 pub async fn probe(client: &kube::Client, timeout: Duration) -> Observation {
     let end = Instant::now() + timeout;
     let mut response = request_health(client, READYZ_PATH, end, timeout).await;
     if needs_fallback(&response) {
         response = request_health(client, HEALTHZ_PATH, end, timeout).await;
     }
-    classify_response(&response)
+    let observation = classify_response(&response);
+    if !observation.is_healthy() {
+        return observation;
+    }
+    for path in ["/api/v1/namespaces/kube-system", "/api/v1/nodes?limit=1"] {
+        let response = request_health(client, path, end, timeout).await;
+        if !matches!(
+            response,
+            ProbeResponse::Status {
+                code: 401 | 403,
+                ..
+            }
+        ) {
+            return observation;
+        }
+    }
+    Observation::Unreachable("the credentials may read neither the namespace kube-system nor the nodes; restore their roles in the member".to_owned())
 }
 
 async fn request_health(
@@ -36,6 +53,8 @@ async fn request_health(
         let response = client.send(request).await?;
         let code = response.status().as_u16();
         let body = if code == 200 {
+            // An HTTP/1 connection is used again only if the body is read.
+            read_body_prefix(response).await.ok();
             String::new()
         } else {
             read_body_prefix(response).await?

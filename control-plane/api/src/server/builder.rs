@@ -51,6 +51,7 @@ impl ServerBuilder {
                 read_warning: None,
                 downloads: Vec::new(),
                 request_filter: |_, _| None,
+                records_authorship: |_| false,
                 relay: None,
                 classify_priority: Arc::new(|_, _| PriorityLevel::Others),
                 watches: Arc::new(Semaphore::new(limits.max_watches)),
@@ -137,6 +138,14 @@ impl ServerBuilder {
     #[must_use]
     pub fn request_filter(mut self, filter: super::RequestFilter) -> Self {
         self.server.request_filter = filter;
+        self
+    }
+
+    /// Selects the kinds whose [authorship](crate::authorship) is recorded. It is internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn record_authorship(mut self, selects: fn(&crate::kind::Kind) -> bool) -> Self {
+        self.server.records_authorship = selects;
         self
     }
 

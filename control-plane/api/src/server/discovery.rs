@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    kind::{Kind, KindScope, Storage, Subresource, SubresourceKind, Table},
+    kind::{Kind, KindScope, Registry, Storage, Subresource, SubresourceKind, Table},
     request::{accept::DiscoveryFormat, path::Route, version::priority},
 };
 
@@ -77,6 +77,43 @@ impl Cache {
         }
         Some(document)
     }
+}
+
+/// Adds the groups of read-only kinds to the `document` of a route.
+pub(super) fn with_read_only(
+    document: Option<Document>,
+    kinds: Vec<Kind>,
+    route: &Route,
+    form: DiscoveryFormat,
+) -> Option<Document> {
+    fn limit_verbs(value: &mut Value) {
+        match value {
+            Value::Object(fields) if fields.contains_key("verbs") => {
+                fields["verbs"] = json!(["get", "list"]);
+            }
+            Value::Object(fields) => fields.values_mut().for_each(limit_verbs),
+            Value::Array(items) => items.iter_mut().for_each(limit_verbs),
+            _ => {}
+        }
+    }
+    if document.is_some() && *route != Route::Groups {
+        return document;
+    }
+    let form = effective_format(route, form);
+    let mut further = build_document(&Registry::new(kinds).table(), route, form, "")?;
+    limit_verbs(&mut further);
+    if let Some(document) = document {
+        let field = if form == DiscoveryFormat::Plain {
+            "groups"
+        } else {
+            "items"
+        };
+        let mut own: Value = serde_json::from_slice(&document.body).ok()?;
+        further[field]
+            .as_array_mut()?
+            .splice(..0, own[field].as_array_mut()?.drain(..));
+    }
+    Some(encode(&further, form))
 }
 
 /// Returns the format to use: only `/api` and `/apis` have an aggregated one.

@@ -148,6 +148,7 @@ pub struct Server {
     read_warning: Option<ReadWarningFn>,
     downloads: Vec<(String, Arc<dyn Download>)>,
     request_filter: RequestFilter,
+    records_authorship: fn(&crate::kind::Kind) -> bool,
     relay: Option<Arc<dyn relay::Relay>>,
     /// One permit for each watch that may be open.
     watches: Arc<Semaphore>,

@@ -103,9 +103,9 @@ where
     match route {
         Route::Other | Route::Resource(_) => Ok(page_not_found(server)),
         // kube-apiserver returns the group list for any method.
-        Route::Groups => Ok(discovery(server, parts, route)),
+        Route::Groups => Ok(discovery(server, parts, route, info)),
         _ if !read_only => Err(StatusError::method_not_allowed()),
-        route => Ok(discovery(server, parts, route)),
+        route => Ok(discovery(server, parts, route, info)),
     }
 }
 
@@ -121,7 +121,12 @@ fn metrics(server: &Arc<Server>, parts: &Parts) -> Result<Response<Body>, Status
     Ok(response)
 }
 
-fn discovery(server: &Arc<Server>, parts: &Parts, route: &Route) -> Response<Body> {
+fn discovery(
+    server: &Arc<Server>,
+    parts: &Parts,
+    route: &Route,
+    info: &RequestInfo,
+) -> Response<Body> {
     let accept = header_text(&parts.headers, &header::ACCEPT);
     let host = match header_text(&parts.headers, &header::HOST) {
         "" => parts.uri.authority().map_or("", |host| host.as_str()),
@@ -143,7 +148,11 @@ fn discovery(server: &Arc<Server>, parts: &Parts, route: &Route) -> Response<Bod
     let form = negotiated
         .as_ref()
         .map_or(DiscoveryFormat::Plain, |form| *form);
-    let Some(document) = server.discovery.document(&table, route, form, host) else {
+    let mut document = server.discovery.document(&table, route, form, host);
+    if let Some(relay) = server.relay.as_ref().filter(|_| info.is_aliased) {
+        document = super::discovery::with_read_only(document, relay.read_only_kinds(), route, form);
+    }
+    let Some(document) = document else {
         let builtin = matches!(route, Route::GroupVersion { group, .. } if resource::is_builtin(&table, group));
         return if builtin {
             error_response(server, &StatusError::unknown_path())

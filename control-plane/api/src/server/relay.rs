@@ -67,6 +67,12 @@ pub trait Relay: Send + Sync {
     /// Returns a path below which the whole API is served again.
     fn alias(&self) -> &str;
 
+    /// Returns further kinds that discovery lists below the alias, each in a group of its own. It is internal.
+    #[doc(hidden)]
+    fn read_only_kinds(&self) -> Vec<crate::kind::Kind> {
+        Vec::new()
+    }
+
     /// Returns whether this relay answers a request.
     fn claims(&self, attributes: &Attributes, is_aliased: bool, headers: &HeaderMap) -> bool;
 

@@ -6,6 +6,7 @@ pub(crate) mod explanation;
 mod extension;
 mod hosted;
 pub(crate) mod inventory;
+mod overrides;
 mod policy;
 mod rollout;
 pub(crate) mod simulation;
@@ -26,7 +27,7 @@ use evenkeel_shared::{
     cluster::Cluster,
     customization::ResourceInterpreterCustomization,
     openapi::Shape,
-    overrides::{ClusterOverridePolicy, OverridePolicy, OverrideSpec},
+    overrides::{ClusterOverridePolicy, OverridePolicy},
     policy::{
         ClusterPropagationPolicy, ClusterTaintPolicy, ClusterTaintPolicySpec, PropagationPolicy,
     },
@@ -86,8 +87,10 @@ fn shape(kind: &str) -> Option<Value> {
             extension::shape::<ClusterPropagationPolicy>(&policy::EXTENSIONS)
         }
         ResourceInterpreterCustomization::KIND => ResourceInterpreterCustomization::shape(),
-        OverridePolicy::KIND => OverridePolicy::shape(),
-        ClusterOverridePolicy::KIND => ClusterOverridePolicy::shape(),
+        OverridePolicy::KIND => extension::shape::<OverridePolicy>(&overrides::EXTENSIONS),
+        ClusterOverridePolicy::KIND => {
+            extension::shape::<ClusterOverridePolicy>(&overrides::EXTENSIONS)
+        }
         ClusterTaintPolicy::KIND => ClusterTaintPolicy::shape(),
         ClusterTopology::KIND => ClusterTopology::shape(),
         WorkloadRebalancer::KIND => WorkloadRebalancer::shape(),
@@ -190,7 +193,6 @@ fn policy() -> Vec<Kind> {
             age_column(),
         ]
     };
-    let overrides: Typed<OverrideSpec> = typed::OVERRIDES;
     let taints: Typed<ClusterTaintPolicySpec> = typed::TAINTS;
     vec![
         Kind {
@@ -221,7 +223,7 @@ fn policy() -> Vec<Kind> {
         Kind {
             short_names: &["op"],
             columns: vec![age_column()],
-            strategy: Arc::new(overrides),
+            strategy: Arc::new(overrides::OverrideStrategy),
             ..fleet_kind(
                 GROUP,
                 "v1alpha1",
@@ -234,7 +236,7 @@ fn policy() -> Vec<Kind> {
             short_names: &["cop"],
             scope: KindScope::Cluster,
             columns: vec![age_column()],
-            strategy: Arc::new(overrides),
+            strategy: Arc::new(overrides::OverrideStrategy),
             ..fleet_kind(
                 GROUP,
                 "v1alpha1",

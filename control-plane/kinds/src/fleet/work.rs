@@ -193,7 +193,12 @@ fn binding_columns() -> Vec<Column> {
             "WHY-NOT",
             "string",
             "Why the binding is not scheduled or not fully applied, or why its pods are not running.",
-            |object, _| failure_message(object, &["Scheduled", "FullyApplied", "Interpreted"]),
+            |object, _| {
+                failure_message(
+                    object,
+                    &["Scheduled", "InSync", "FullyApplied", "Interpreted"],
+                )
+            },
         ),
         age_column(),
     ]

@@ -1,6 +1,7 @@
 //! The eviction rate limiter, and the unhealthy-fleet threshold that pauses evictions.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, HashMap},
     hash::Hash,
     time::Duration,
@@ -31,6 +32,8 @@ pub struct EvictionLimiter<K> {
     next_ticket: u64,
     entries: HashMap<K, QueueEntry>,
     order: BTreeMap<u64, K>,
+    /// The requesters that have no place in the queue yet, with their priorities, and when the first of them came.
+    gathered: (HashMap<K, i32>, Duration),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +45,8 @@ struct QueueEntry {
 
 /// The longest wait that is returned. Requesters further ahead may withdraw meanwhile.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// The evictions for one cause are requested within this time, because tolerations count whole seconds.
+const GATHERING: Duration = Duration::from_millis(1200);
 /// The head of the queue is dropped if it does not retry within this time.
 const ENTRY_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -54,7 +59,46 @@ impl<K: Clone + Eq + Hash> EvictionLimiter<K> {
             next_ticket: 0,
             entries: HashMap::new(),
             order: BTreeMap::new(),
+            gathered: Default::default(),
         }
+    }
+
+    /// Like [`Self::try_acquire`], but requesters that come together are queued by priority and then by key, as a simulation
+    /// schedules them. It is internal.
+    #[doc(hidden)]
+    pub fn try_acquire_in_order(
+        &mut self,
+        key: &K,
+        priority: i32,
+        now: Duration,
+    ) -> Result<(), Duration>
+    where
+        K: Ord,
+    {
+        if !self.entries.contains_key(key) {
+            let (gathered, since) = &mut self.gathered;
+            if gathered.is_empty() {
+                *since = now;
+            }
+            gathered.insert(key.clone(), priority);
+            let wait = (*since + GATHERING.min(self.interval)).saturating_sub(now);
+            if !wait.is_zero() {
+                return Err(wait);
+            }
+            let mut batch: Vec<_> = gathered
+                .drain()
+                .map(|(key, priority)| (Reverse(priority), key))
+                .collect();
+            batch.sort();
+            if self.entries.is_empty() {
+                // Idle time must not let the batch pass its own head.
+                self.last = self.last.max(now.checked_sub(self.interval));
+            }
+            for (_, key) in batch {
+                self.enqueue(&key, now);
+            }
+        }
+        self.try_acquire(key, now)
     }
 
     /// Admits an eviction, or returns how long to wait before the next try. `now` comes from a monotonic clock.
@@ -81,6 +125,11 @@ impl<K: Clone + Eq + Hash> EvictionLimiter<K> {
             self.last = Some(now);
             return Ok(());
         }
+        self.enqueue(key, now);
+        Err(wait.min(MAX_RETRY_DELAY))
+    }
+
+    fn enqueue(&mut self, key: &K, now: Duration) {
         if let Some(entry) = self.entries.get_mut(key) {
             entry.last_attempt = now;
         } else {
@@ -95,11 +144,11 @@ impl<K: Clone + Eq + Hash> EvictionLimiter<K> {
             );
             self.order.insert(ticket, key.clone());
         }
-        Err(wait.min(MAX_RETRY_DELAY))
     }
 
     /// Removes a requester that has nothing to evict from the queue, so that it delays no other.
     pub fn withdraw(&mut self, key: &K) {
+        self.gathered.0.remove(key);
         if let Some(entry) = self.entries.remove(key) {
             self.order.remove(&entry.ticket);
         }
@@ -107,7 +156,7 @@ impl<K: Clone + Eq + Hash> EvictionLimiter<K> {
 
     /// Returns the length of the queue.
     pub fn waiting(&self) -> usize {
-        self.entries.len()
+        self.entries.len() + self.gathered.0.len()
     }
 }
 

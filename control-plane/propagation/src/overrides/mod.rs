@@ -8,9 +8,12 @@
 //! selectors come first, then those that select by label, then those that select by name; ties are ordered by name. Each rule
 //! that targets the cluster applies its overriders in this order: image, command, args, labels, annotations, fields, plaintext.
 
+pub(crate) mod containers;
+pub(crate) mod default_marks;
 pub mod document;
 pub mod image;
 pub mod patch;
+pub(crate) mod variables;
 
 use std::{borrow::Borrow, collections::BTreeMap};
 
@@ -20,20 +23,22 @@ use evenkeel_placement::{
     fleet::ClusterView,
 };
 use evenkeel_shared::{
-    json::limits::{MAX_WEIGHT, VALUE_WEIGHT},
+    json::limits::MAX_WEIGHT,
     overrides::{
-        CommandArgsOverrider, ImageOverrider, LabelAnnotationOverrider, OverridePolicy,
-        OverrideSpec, OverriderOperator, Overriders, PlaintextOverrider,
+        LabelAnnotationOverrider, OverridePolicy, OverrideSpec, OverriderOperator, Overriders,
+        PlaintextOverrider,
     },
+    placement::ClusterAffinity,
     policy::ResourceSelector,
 };
 use serde_json::{Value, json};
 
 use self::{
+    containers::{images, max_growth, words},
     image::ImageError,
     patch::{Operation, PatchError},
 };
-use super::{binding::full_name, template::group_of};
+use super::{binding::full_name, render_inputs::RenderInputs, template::group_of};
 
 /// On a policy with wildcards or without selectors: the only kinds that those select, because its author may write no others. Each has the form
 /// of [`qualified_kind`], and commas separate them. Only admission sets it.
@@ -66,7 +71,22 @@ pub struct Policy {
     pub limited_to: Option<String>,
 }
 
+fn targets(target: Option<&ClusterAffinity>, cluster: &ClusterView) -> bool {
+    target.is_none_or(|target| affinity::matches(target, cluster))
+}
+
 impl Policy {
+    /// Returns the target and the overriders of each rule. Without rules, the deprecated fields of the spec are one.
+    fn rules(&self) -> impl Iterator<Item = (Option<&ClusterAffinity>, &Overriders)> {
+        let spec = &self.spec;
+        let deprecated = (spec.target_cluster.as_ref(), &spec.overriders);
+        let rules = spec
+            .override_rules
+            .iter()
+            .map(|rule| (rule.target_cluster.as_ref(), &rule.overriders));
+        rules.chain(spec.override_rules.is_empty().then_some(deprecated))
+    }
+
     /// Returns whether the policy may select Namespace objects.
     pub fn is_for_namespaces(&self) -> bool {
         let selectors = &self.spec.resource_selectors;
@@ -137,7 +157,8 @@ pub enum OverriderError {
     Operator(String),
     #[error("the value at {0:?} is not a valid JSON or YAML document: {1}")]
     Document(String, String),
-    #[error("failed to decode the policy: {0}")]
+    /// The policy cannot be decoded, or its variables cannot be substituted.
+    #[error("{0}")]
     Undecodable(String),
     #[error("after the patch at {0:?}, the manifest or its metadata is not an object")]
     NotAnObject(String),
@@ -199,6 +220,16 @@ pub fn apply<'a>(
     policies: impl IntoIterator<Item = &'a Policy>,
     cluster: &ClusterView,
 ) -> Result<AppliedOverrides, OverrideError> {
+    apply_with(object, policies, cluster, &RenderInputs::default())
+}
+
+/// Applies policies like [`apply`], with their options.
+pub(crate) fn apply_with<'a>(
+    object: &mut Value,
+    policies: impl IntoIterator<Item = &'a Policy>,
+    cluster: &ClusterView,
+    inputs: &RenderInputs,
+) -> Result<AppliedOverrides, OverrideError> {
     let mut applied = AppliedOverrides::default();
     let mut budget = MAX_WEIGHT;
     let is_secret = object["kind"] == "Secret";
@@ -208,35 +239,37 @@ pub fn apply<'a>(
             cause,
         };
         if let Some(why) = &policy.decode_error {
-            return Err(failed(OverriderError::Undecodable(why.clone())));
+            return Err(failed(OverriderError::Undecodable(format!(
+                "failed to decode the policy: {why}"
+            ))));
         }
-        let deprecated = policy.spec.override_rules.is_empty();
-        let old = (&policy.spec.target_cluster, &policy.spec.overriders);
-        let rules = policy
-            .spec
-            .override_rules
-            .iter()
-            .map(|rule| (&rule.target_cluster, &rule.overriders))
-            .chain(deprecated.then_some(old));
-        for (target, overriders) in rules {
-            let targets_cluster = target
-                .as_ref()
-                .is_none_or(|target| affinity::matches(target, cluster));
-            if !targets_cluster {
-                continue;
-            }
+        let options = inputs.options_of(policy);
+        for (_, overriders) in policy
+            .rules()
+            .filter(|(target, _)| targets(*target, cluster))
+        {
+            let substituted = options
+                .substitute
+                .then(|| variables::substituted(overriders, inputs, cluster))
+                .transpose()
+                .map_err(failed)?;
+            let overriders = substituted.as_ref().unwrap_or(overriders);
             budget = budget
-                .checked_sub(max_growth(object, overriders))
+                .checked_sub(max_growth(object, overriders, options.all_images))
                 .ok_or_else(|| failed(OverriderError::TooLarge))?;
             let before = identity(object);
-            apply_overriders(object, overriders).map_err(|cause| match cause {
-                // A parser's message may quote the text, and the readers of a binding may not be allowed to read Secrets.
-                OverriderError::Document(path, _) if is_secret => failed(OverriderError::Document(
-                    path,
-                    "details are omitted for a Secret".to_owned(),
-                )),
-                cause => failed(cause),
-            })?;
+            apply_overriders(object, overriders, options.all_images).map_err(
+                |cause| match cause {
+                    // A parser's message may quote the text, and the readers of a binding may not be allowed to read Secrets.
+                    OverriderError::Document(path, _) if is_secret => {
+                        failed(OverriderError::Document(
+                            path,
+                            "details are omitted for a Secret".to_owned(),
+                        ))
+                    }
+                    cause => failed(cause),
+                },
+            )?;
             let mut fields = before.into_iter().zip(identity(object));
             if !policy.namespace.is_empty()
                 && let Some(((field, _), _)) = fields.find(|(before, after)| before != after)
@@ -266,22 +299,13 @@ fn identity(object: &Value) -> [(&'static str, Value); 4] {
     ]
 }
 
-/// Returns an upper bound of the bytes that image, command and args overriders add, since they repeat for each container.
-fn max_growth(object: &Value, overriders: &Overriders) -> usize {
-    let containers = containers_path(object).and_then(|path| object.pointer(path)?.as_array());
-    let words = overriders
-        .command_overrider
-        .iter()
-        .chain(&overriders.args_overrider);
-    let images = overriders.image_overrider.iter().map(|one| &one.value);
-    let texts = words.flat_map(|one| &one.value).chain(images);
-    let each: usize = texts.map(|text| text.len() + VALUE_WEIGHT).sum();
-    each.saturating_mul(containers.map_or(0, Vec::len))
-}
-
-fn apply_overriders(object: &mut Value, overriders: &Overriders) -> Result<(), OverriderError> {
+fn apply_overriders(
+    object: &mut Value,
+    overriders: &Overriders,
+    all_images: bool,
+) -> Result<(), OverriderError> {
     for overrider in &overriders.image_overrider {
-        images(object, overrider)?;
+        images(object, overrider, all_images)?;
     }
     for overrider in &overriders.command_overrider {
         words(object, "command", overrider)?;
@@ -296,79 +320,6 @@ fn apply_overriders(object: &mut Value, overriders: &Overriders) -> Result<(), O
     }
     for overrider in &overriders.plaintext {
         plaintext(object, overrider)?;
-    }
-    Ok(())
-}
-
-/// Returns the JSON pointer to the containers of a kind, or `None` if the kind is not known to have any.
-fn containers_path(object: &Value) -> Option<&'static str> {
-    match object["kind"].as_str()? {
-        "Pod" => Some("/spec/containers"),
-        "Deployment" | "ReplicaSet" | "DaemonSet" | "StatefulSet" | "Job" => {
-            Some("/spec/template/spec/containers")
-        }
-        _ => None,
-    }
-}
-
-fn images(object: &mut Value, overrider: &ImageOverrider) -> Result<(), OverriderError> {
-    if let Some(predicate) = &overrider.predicate {
-        let path = &predicate.path;
-        patch::check_pointer(path)?;
-        let field_value = object.pointer_mut(path);
-        let field_value = field_value.ok_or_else(|| PatchError::Missing(path.clone()))?;
-        let image = field_value
-            .as_str()
-            .ok_or_else(|| OverriderError::NotString(path.clone()))?;
-        let overridden = image::overridden(image, overrider).map_err(|error| match error {
-            ImageError::Image(_) => OverriderError::NotAnImage(path.clone()),
-            error => error.into(),
-        });
-        *field_value = overridden?.into();
-        return Ok(());
-    }
-    let Some(path) = containers_path(object) else {
-        return Ok(());
-    };
-    let containers = object.pointer_mut(path).and_then(Value::as_array_mut);
-    for container in containers.into_iter().flatten() {
-        let image = container["image"].as_str().unwrap_or_default();
-        container["image"] = image::overridden(image, overrider)?.into();
-    }
-    Ok(())
-}
-
-/// Adds words to, or removes them from, a container's `command` or `args`. Other operators change nothing.
-fn words(
-    object: &mut Value,
-    field: &str,
-    overrider: &CommandArgsOverrider,
-) -> Result<(), OverriderError> {
-    let Some(path) = containers_path(object) else {
-        return Ok(());
-    };
-    let containers = object.pointer_mut(path).and_then(Value::as_array_mut);
-    for container in containers.into_iter().flatten() {
-        if container["name"] != overrider.container_name.as_str() {
-            continue;
-        }
-        if container[field].is_null() {
-            container[field] = json!([]);
-        }
-        let not_list = || OverriderError::NotList {
-            container: overrider.container_name.clone(),
-            field: field.to_owned(),
-        };
-        let words = container[field].as_array_mut().ok_or_else(not_list)?;
-        match &overrider.operator {
-            Some(OverriderOperator::Add) => {
-                words.extend(overrider.value.iter().map(|word| word.as_str().into()));
-            }
-            Some(OverriderOperator::Remove) => {
-                words.retain(|word| !overrider.value.iter().any(|gone| word == gone.as_str()));
-            }
-            _ => {}
-        }
     }
     Ok(())
 }
@@ -413,6 +364,7 @@ fn override_metadata_map(
 fn plaintext(object: &mut Value, overrider: &PlaintextOverrider) -> Result<(), OverriderError> {
     let operation = operation(overrider.operator.as_ref(), overrider.value.as_ref())?;
     patch::apply(object, &overrider.path, operation)?;
+    default_marks::remove(object, &overrider.path);
     let metadata = &object["metadata"];
     if !object.is_object() || !(metadata.is_object() || metadata.is_null()) {
         return Err(OverriderError::NotAnObject(overrider.path.clone()));

@@ -66,7 +66,7 @@ pub enum Action {
     },
     /// The template with its new status.
     UpdateTemplateStatus(Value),
-    /// The merge patch that sets the template's claim marks.
+    /// The merge patch that sets the template's claim marks, or removes its delivered finalizers.
     MarkTemplate(Value),
     /// Writes the snapshots, and after them the rollout that refers to them.
     WriteRollout {

@@ -9,7 +9,9 @@ use evenkeel_placement::{
 };
 use evenkeel_shared::{
     binding::{AggregatedStatusItem, ResourceBinding, ResourceBindingStatus},
-    condition, job,
+    condition,
+    delivery::IN_SYNC,
+    job,
     moves::WORST_READY,
     policy::StatusAggregation,
     well_known,
@@ -24,7 +26,8 @@ use crate::{
         eviction::{self, AdjustedDecision},
         graceful_eviction,
     },
-    jobs, quota,
+    in_sync, jobs, quota,
+    render_inputs::RenderInputs,
     rollout::RolloutPlan,
     status,
     template::{TemplateInfo, group_of},
@@ -64,20 +67,24 @@ pub(super) fn update_binding(
     plan
 }
 
-/// Returns an item for each copy that an eviction has deleted and whose pods still end. What they use stays as long as that item.
+/// Returns an item for each copy that is being deleted. What its pods use stays as long as that item. A cluster that is not Ready
+/// counts only until its eviction ends, or if its deletion was blocked.
 fn purging(
     snapshot: &Snapshot<'_>,
     binding: &ResourceBinding,
     targets: &BTreeSet<String>,
 ) -> impl Iterator<Item = AggregatedStatusItem> {
-    let evicted = (binding.spec.graceful_eviction_tasks.iter()).map(|task| &task.from_cluster);
-    evicted
-        .filter(|cluster| !targets.contains(*cluster))
-        .filter(|cluster| {
-            (snapshot.works.get(*cluster))
-                .is_some_and(|work| work.metadata.deletion_timestamp.is_some())
+    (snapshot.works.iter())
+        .filter(|(cluster, work)| {
+            !targets.contains(*cluster) && work.metadata.deletion_timestamp.is_some()
         })
-        .map(|cluster| AggregatedStatusItem {
+        .filter(|(cluster, work)| {
+            find_cluster(snapshot.fleet, cluster).is_some_and(|view| view.ready)
+                || work.current_condition(IN_SYNC).is_some()
+                || (binding.spec.graceful_eviction_tasks.iter())
+                    .any(|task| task.from_cluster == **cluster)
+        })
+        .map(|(cluster, _)| AggregatedStatusItem {
             cluster_name: cluster.clone(),
             applied_message: "the copy is being deleted".to_owned(),
             ..AggregatedStatusItem::default()
@@ -177,6 +184,7 @@ pub(super) fn aggregate_status(
     steps.extend(match aggregated {
         Ok(Some(status)) => {
             let mut object = object.clone();
+            RenderInputs::detach(&mut object);
             object["status"] = status;
             Some(step(
                 Action::UpdateTemplateStatus(object),
@@ -197,6 +205,8 @@ pub(super) fn aggregate_status(
     status::set_moving(&mut status, moving, now);
     plan.problem_events = events::problem_events(before, &status, &problems);
     plan.problem_events.extend(detached);
+    plan.problem_events
+        .extend(in_sync::update(&mut status, &snapshot.works, now));
     // A held eviction is reported when the condition's message changes, not on every reconcile.
     let scheduled_message = |status: Option<&ResourceBindingStatus>| {
         let scheduled = condition::find(&status?.conditions, well_known::SCHEDULED)?;

@@ -1,6 +1,6 @@
 //! Schedules around clusters that are lost or tainted, so that such a cluster costs a workload only what ran there.
 //!
-//! 1. A cluster with an untolerated taint keeps what it has, gains nothing, and shrinks first.
+//! 1. A cluster with an untolerated taint, or without the workload's API version, keeps what it has, gains nothing, and shrinks first.
 //! 2. While an allowed cluster is not Ready, `minGroups` is lowered as far as needed, and as many replicas are placed as fit.
 //! 3. A placement that cannot be satisfied is kept, but never with more replicas than the template has.
 
@@ -43,9 +43,11 @@ pub(super) fn has_tried(decision: &Decision) -> bool {
     .contains(&decision.reason)
 }
 
-/// Returns whether a cluster has a taint that keeps new replicas of a binding away.
+/// Returns whether a taint or a missing API version keeps new replicas of a binding away from a cluster.
 pub(super) fn is_closed(spec: &ResourceBindingSpec, cluster: &ClusterView) -> bool {
     taint::first_untolerated(&cluster.taints, taint_eviction::given_tolerations(spec)).is_some()
+        || (cluster.apis_complete
+            && !cluster.serves(&spec.resource.api_version, &spec.resource.kind))
 }
 
 /// Names the clusters that a placed workload could use and that are not Ready, or that a forced drain takes from it.
@@ -256,7 +258,7 @@ impl Attempts<'_> {
             .filter(|others| others.scheduled || total(&others.clusters) > total(&rest.clusters))
         else {
             let message = format!(
-                "No replicas are added to {names} because of its taints, and no other cluster takes them. The previous placement is kept."
+                "No replicas are added to {names} because of its taints or APIs, and no other cluster takes them. The previous placement is kept."
             );
             return unschedulable(
                 Decision {

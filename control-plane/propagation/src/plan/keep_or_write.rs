@@ -31,7 +31,7 @@ pub(super) enum Keep {
     Current,
     /// 7. A PlacementRestriction forbids the cluster, and the Work does not shrink.
     Restricted(String),
-    /// 8. A quota or a failing script holds the change.
+    /// 8. A quota or a failing script holds the change, and the Work does not shrink.
     Held,
 }
 
@@ -95,7 +95,9 @@ impl WorkRules<'_> {
         }
         if self.hold.keeps(current, || work::replicas(&work)) {
             if !current.is_some_and(|current| self.is_relief(current, &work)) {
-                return Err(Keep::Held);
+                return current
+                    .and_then(|current| self.scaled_down(current, &work))
+                    .ok_or(Keep::Held);
             }
         } else if self.hold == Hold::Growth && !matches!(selection, Selection::Earlier(_)) {
             last_run::substitute(self.snapshot, &self.binding.spec, &cluster.name, &mut work)
@@ -116,6 +118,7 @@ impl WorkRules<'_> {
             .interpreter
             .revise_replicas(manifest, count.try_into().ok()?)
             .ok()?;
+        work::copy_replica_count(next, &mut work);
         (work.spec != current.spec).then_some(work)
     }
 

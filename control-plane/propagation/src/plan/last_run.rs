@@ -1,8 +1,8 @@
 //! Moves a workload whose latest edit a quota holds back, with the manifest that it last ran.
 
 use evenkeel_shared::{
-    binding::ResourceBindingSpec, policy::PurgeMode, rollout::DIGEST_ANNOTATION,
-    well_known::TEMPLATE_GENERATION_ANNOTATION, work::Work,
+    binding::ResourceBindingSpec, delivery::AUTHORSHIP_ANNOTATION, policy::PurgeMode,
+    rollout::DIGEST_ANNOTATION, well_known::TEMPLATE_GENERATION_ANNOTATION, work::Work,
 };
 use serde_json::Value;
 
@@ -65,9 +65,16 @@ pub(super) fn substitute(
     let (source, mut last) = (substitutes.into_iter().find(is_alike))
         .ok_or("a quota holds the latest change back, and the workload has only run with the overrides of other clusters")?;
     let manifest = &mut work.spec.workload.manifests[0];
-    let generation = last["metadata"]["annotations"][TEMPLATE_GENERATION_ANNOTATION].take();
-    last["metadata"] = manifest["metadata"].take();
-    last["metadata"]["annotations"][TEMPLATE_GENERATION_ANNOTATION] = generation;
+    let before = std::mem::replace(&mut last["metadata"], manifest["metadata"].take());
+    let annotations = crate::work::metadata_map(&mut last, "annotations");
+    for key in [TEMPLATE_GENERATION_ANNOTATION, AUTHORSHIP_ANNOTATION] {
+        annotations.remove(key);
+        annotations.extend(
+            before["annotations"]
+                .get(key)
+                .map(|value| (key.to_owned(), value.clone())),
+        );
+    }
     *manifest = last;
     let digest =
         annotation(source, DIGEST_ANNOTATION).map(|digest| (DIGEST_ANNOTATION.to_owned(), digest));

@@ -107,7 +107,7 @@ fn plan_binding(
         };
     };
     if current.metadata.deletion_timestamp.is_some() {
-        return Plan::of(removal::terminating(snapshot, current));
+        return removal::terminating(snapshot, current, template.now);
     }
     let Some((object, info)) = template.template else {
         let deletion = step(Action::DeleteBinding, "the template is gone");

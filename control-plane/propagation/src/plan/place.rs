@@ -16,7 +16,7 @@ pub enum Hold {
     Nothing,
     /// The workload keeps its number of replicas and its manifests, but can still move, for example off a failed cluster.
     Growth,
-    /// The workload stays as and where it is.
+    /// The workload stays as and where it is, but can be scaled down.
     Everything,
 }
 
@@ -36,7 +36,7 @@ impl Hold {
 ///
 /// 1. A placement that fits all quotas, or that needs no more than the current one, is taken.
 /// 2. Otherwise the workload is placed as it last ran, with no more than its current number of replicas, if that fits.
-/// 3. Otherwise nothing changes. This is the case if a duplicated workload gains a cluster.
+/// 3. Otherwise only a scale-down takes effect. This is the case if a duplicated workload gains a cluster.
 pub fn place<'a>(snapshot: &Snapshot<'a>, template: &Interpreted<'a>) -> Option<Placed> {
     let attempt = |hold| {
         Some(adjust_for_evictions(
@@ -73,7 +73,14 @@ pub fn place<'a>(snapshot: &Snapshot<'a>, template: &Interpreted<'a>) -> Option<
         {
             placed = attempt(Hold::Everything)?;
             placed.hold = Hold::Everything;
-            usage.clone_from(&before);
+            usage = usage_of(snapshot, object, info, &placed);
+            // The Works show less than was granted while some are missing, or while a rollback may follow.
+            let is_shown = snapshot.rollout.own.stored.is_none()
+                && (placed.binding.spec.clusters.iter())
+                    .all(|target| snapshot.works.contains_key(&target.name));
+            if !is_shown || quota::grows(&before, &usage) {
+                usage.clone_from(&before);
+            }
         }
         let decision = &mut placed.adjusted.decision;
         (decision.scheduled, decision.reason) = (false, quota::QUOTA_EXCEEDED);

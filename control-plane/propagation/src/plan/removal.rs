@@ -6,16 +6,20 @@ use evenkeel_interpreter::builtin;
 use evenkeel_shared::{
     binding::ResourceBinding,
     condition,
+    delivery::Authorship,
     moves::{DELETION_ANNOTATION, Deletion},
     policy::PurgeMode,
     work::Work,
 };
 use jiff::Timestamp;
+use serde_json::{Value, json};
 
 use super::{Action, Plan, PlannedAction, Snapshot, find_cluster, staged, step};
 use crate::{
     binding,
     binding::{annotate, annotation, finalizer},
+    in_sync,
+    render_inputs::RenderInputs,
     template::{TemplateInfo, is_volume},
     work::targets,
 };
@@ -103,7 +107,8 @@ fn deletion(
         let manifest = work.spec.workload.manifests.first()?;
         let may_own_claims = manifest["metadata"]["namespace"].is_string()
             && matches!(builtin::kind(manifest), None | Some("StatefulSet"));
-        return may_own_claims.then_some(Deletion::WithClaims);
+        let has_finalizers = !Authorship::of(manifest).finalizers.is_empty();
+        return (may_own_claims || has_finalizers).then_some(Deletion::WithClaims);
     }
     let mut tasks = binding?.spec.graceful_eviction_tasks.iter();
     tasks
@@ -167,32 +172,62 @@ pub(super) fn remove_works(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {
         .collect()
 }
 
-/// Returns the steps for a binding that is being deleted. It waits until the agents have removed its objects, but neither for
+/// Returns the plan for a binding that is being deleted. It waits until the agents have removed its objects, but neither for
 /// an unreachable cluster nor while a new template needs its name. A Work that outlives it keeps its own finalizer.
 pub(super) fn terminating(
     snapshot: &Snapshot<'_>,
     existing: &ResourceBinding,
-) -> Vec<PlannedAction> {
-    let steps = remove_works(snapshot);
+    now: Timestamp,
+) -> Plan {
+    let mut plan = Plan::of(remove_works(snapshot));
+    let mut binding = existing.clone();
     let is_ready =
         |cluster: &String| find_cluster(snapshot.fleet, cluster).is_some_and(|view| view.ready);
     let info = snapshot.template.map(TemplateInfo::of);
     let is_name_needed = info.is_some_and(|info| !info.terminating);
-    if !steps.is_empty() || (!is_name_needed && snapshot.works.keys().any(is_ready)) {
-        return steps;
+    if !plan.steps.is_empty() || (!is_name_needed && snapshot.works.keys().any(is_ready)) {
+        let event = binding
+            .status
+            .as_mut()
+            .and_then(|status| in_sync::update(status, &snapshot.works, now));
+        plan.problem_events.extend(event);
+        if binding != *existing {
+            plan.steps.push(step(
+                Action::UpdateBindingStatus(binding),
+                "the state of a deletion changed",
+            ));
+        }
+        return plan;
     }
-    let finalizer = finalizer(existing.namespace());
-    let mut binding = existing.clone();
+    if let Some(patch) = snapshot
+        .template
+        .filter(|_| !is_name_needed)
+        .and_then(without_delivered_finalizers)
+    {
+        return Plan::of([step(
+            Action::MarkTemplate(patch),
+            "the members have acted on its finalizers",
+        )]);
+    }
     let finalizers = binding.metadata.finalizers.get_or_insert_default();
     let before = finalizers.len();
-    finalizers.retain(|name| name != finalizer);
-    if finalizers.len() == before {
-        return Vec::new();
-    }
-    vec![step(
-        Action::UpdateBinding(binding),
-        "its Works are deleted",
-    )]
+    finalizers.retain(|name| name != finalizer(existing.namespace()));
+    let is_changed = finalizers.len() < before;
+    Plan::of(is_changed.then(|| step(Action::UpdateBinding(binding), "its Works are deleted")))
+}
+
+/// Returns the merge patch that removes the finalizers of a template's manifest, if it has any.
+fn without_delivered_finalizers(template: &Value) -> Option<Value> {
+    let (delivered, metadata) = (
+        RenderInputs::of(template).authorship.finalizers,
+        &template["metadata"],
+    );
+    let all = metadata["finalizers"].as_array()?;
+    let kept: Vec<_> = all
+        .iter()
+        .filter(|name| !delivered.iter().any(|one| *name == one))
+        .collect();
+    (kept.len() < all.len()).then(|| json!({"metadata": {"resourceVersion": metadata["resourceVersion"], "finalizers": kept}}))
 }
 
 /// Returns the plan for a binding that no policy claims and no workload needs.

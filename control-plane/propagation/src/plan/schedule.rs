@@ -22,6 +22,8 @@ use crate::{
         eviction, eviction::AdjustedDecision, exit::FENCING_ANNOTATION, observed::ObservedState,
     },
     imported, jobs, lazy,
+    namespaces::is_placed_in,
+    status::join_truncated,
     template::TemplateInfo,
 };
 
@@ -223,7 +225,7 @@ fn schedule_claimed<'a>(
     if let Some(current) =
         current.filter(|current| hold != Hold::Nothing && binding::is_placed(current))
     {
-        let is_scaled_down = hold == Hold::Growth
+        let is_scaled_down = info.error.is_none()
             && info
                 .replicas
                 .is_some_and(|count| count < current.spec.replicas);
@@ -327,7 +329,10 @@ fn keep_placement(
         ),
         _ if is_claimed => (
             reason::SUCCESS,
-            "The Job has finished and is not scheduled again.".to_owned(),
+            format!(
+                "The Job has finished and is not scheduled again.{}",
+                describe_missed(snapshot, current)
+            ),
         ),
         _ => (
             reason::SUCCESS,
@@ -344,4 +349,32 @@ fn keep_placement(
         account: None,
     };
     (binding, decision)
+}
+
+/// Names the clusters in which a duplicated Job was to run, and that were not available before it finished in the others. The text
+/// starts with a space.
+fn describe_missed(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> String {
+    let spec = &binding.spec;
+    let everywhere = spec.placement.as_ref().filter(|placement| {
+        !binding::divides(placement)
+            && placement.spread_constraints.is_empty()
+            && placement.cluster_affinities.is_empty()
+    });
+    let missed: Vec<_> = snapshot
+        .fleet
+        .iter()
+        .filter(|view| everywhere.is_some_and(|placement| is_placed_in(placement, view)))
+        .filter(|view| {
+            snapshot.restrictions.forbidding(view, spec).is_none()
+                && !snapshot.works.contains_key(&view.name)
+        })
+        .map(|view| view.name.clone())
+        .collect();
+    if missed.is_empty() {
+        return String::new();
+    }
+    format!(
+        " It did not run in {}, which could not take it before then.",
+        join_truncated(missed)
+    )
 }

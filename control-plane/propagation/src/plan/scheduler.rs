@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     binding,
-    failover::{APPLICATION_PRODUCER, PLACEMENT_PRODUCER, TAINT_PRODUCER, backoff, taint_eviction},
+    failover::{APPLICATION_PRODUCER, PLACEMENT_PRODUCER, backoff, taint_eviction},
     imported, jobs,
     namespaces::is_placed_in,
     quota, status,
@@ -137,7 +137,11 @@ impl<'a> Scheduler<'a> {
             now,
             may_scale_down: info.replicas.is_some()
                 && info.error.is_none()
-                && hold != Hold::Everything,
+                && (hold != Hold::Everything
+                    || snapshot
+                        .binding
+                        .as_ref()
+                        .is_some_and(|current| current.spec.replicas > 0)),
             movable: movable && retained.is_none_or(|retained| retained != "true"),
         }
     }
@@ -222,7 +226,7 @@ impl<'a> Scheduler<'a> {
         decision
     }
 
-    /// Schedules without the clusters in which the workload has failed. They are a last resort, unless it is leaving only failures of its own.
+    /// Schedules without the clusters in which the workload has failed. They are a last resort, unless its latest eviction is for such a failure.
     fn avoiding_failures(&self, binding: &ResourceBinding, fleet: &[Arc<ClusterView>]) -> Decision {
         let (spec, avoided) = (&binding.spec, backoff::avoided(binding, self.now));
         if avoided.is_empty() {
@@ -239,10 +243,9 @@ impl<'a> Scheduler<'a> {
         if decision.scheduled {
             return decision;
         }
-        let is_evicted_by = |producer: &str| {
-            (spec.graceful_eviction_tasks.iter()).any(|task| task.producer == producer)
-        };
-        if is_evicted_by(TAINT_PRODUCER) || !is_evicted_by(APPLICATION_PRODUCER) {
+        let latest =
+            (spec.graceful_eviction_tasks.iter()).rfind(|task| task.producer != PLACEMENT_PRODUCER);
+        if latest.is_none_or(|task| task.producer != APPLICATION_PRODUCER) {
             return self.with_group(binding, fleet);
         }
         decision.message = format!(

@@ -48,7 +48,7 @@ impl<'a> StagedRenderer<'a> {
         }
     }
 
-    fn renderer(&self, selection: Selection<'_>) -> Result<&Renderer<'a>, RenderError> {
+    pub fn renderer(&self, selection: Selection<'_>) -> Result<&Renderer<'a>, RenderError> {
         match selection {
             Selection::Earlier(content) => match self.earlier.get(content.digest.as_str()) {
                 Some(renderer) => renderer.as_ref().map_err(|error| error.clone().into()),

@@ -174,7 +174,13 @@ pub(super) fn plan_works(
             (work, event) = render(selection, view, current)?;
             Ok(work)
         });
-        events.extend(event.filter(|_| verdict.is_ok()));
+        if let (Ok(work), Ok(renderer)) = (&verdict, renderer.renderer(selection)) {
+            events.extend(event);
+            let skipped = renderer
+                .warn_of_skipped_images(work, view)
+                .filter(|event| !events.contains(event));
+            events.extend(skipped);
+        }
         let is_dispatched = !matches!(
             verdict,
             Err(Keep::Evicting | Keep::AwaitsPurge | Keep::Terminating)

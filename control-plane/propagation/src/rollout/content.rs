@@ -13,7 +13,11 @@ use evenkeel_shared::{
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::{overrides, overrides::Policy, work};
+use crate::{
+    overrides::Policy,
+    render_inputs::{self, RenderInputs},
+    work,
+};
 
 /// A template and its override policies, as they were at one time.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -40,6 +44,9 @@ impl Content {
         {
             // If the script fails, the template's error says so, and no revision starts.
             interpreter.revise_replicas(&mut unscaled, 1).ok();
+            let mut inputs = RenderInputs::detach(&mut unscaled);
+            inputs.scale_like(&RenderInputs::default());
+            inputs.attach(&mut unscaled);
         }
         // Pruning leaves an empty map or none, depending on whether the template has its claim marks yet.
         if let Some(Value::Object(metadata)) = unscaled.get_mut("metadata") {
@@ -103,9 +110,7 @@ impl Content {
 
     /// Returns the object after the overrides for a cluster, or `None` if they fail.
     pub(super) fn overridden(&self, cluster: &ClusterView) -> Option<Value> {
-        let mut object = self.object.clone();
-        overrides::apply(&mut object, self.overrides.iter().map(Arc::as_ref), cluster).ok()?;
-        Some(object)
+        render_inputs::overrider(&self.object, &self.overrides)(cluster)
     }
 
     /// Returns whether a Work was rendered from this content.

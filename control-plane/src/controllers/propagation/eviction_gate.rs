@@ -115,9 +115,9 @@ impl EvictionGate {
     }
 
     /// Admits a template's eviction, or returns how long to wait before the next try.
-    pub fn try_acquire(&self, template: &Key) -> Result<(), Duration> {
+    pub fn try_acquire(&self, template: &Key, priority: i32) -> Result<(), Duration> {
         let mut limiter = self.limiter.lock();
-        let result = limiter.try_acquire(template, self.stopwatch.read());
+        let result = limiter.try_acquire_in_order(template, priority, self.stopwatch.read());
         let waiting = i64::try_from(limiter.waiting()).unwrap_or(i64::MAX);
         self.metrics.waiting.set(waiting);
         result

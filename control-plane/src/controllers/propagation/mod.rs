@@ -128,11 +128,11 @@ impl Scheduler {
         context: &Context,
         now: Timestamp,
     ) -> (Option<Plan>, Option<Duration>) {
-        let gate = &self.inputs.eviction_gate;
+        let (gate, priority) = (&self.inputs.eviction_gate, snapshot.priority.value());
         let plan = |snapshot: &mut Snapshot<'_>| {
             plan_with(snapshot, context.moves, now, |snapshot, template| {
                 self.reservations.place(subject, snapshot, template, || {
-                    gate.try_acquire(subject.key)
+                    gate.try_acquire(subject.key, priority)
                 })
             })
         };

@@ -6,12 +6,14 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_api::kind::{Kind, Storage, Table};
+use evenkeel_api::{
+    authorship,
+    kind::{Kind, Storage, Table},
+};
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_propagation::{
     affected::{AffectedTemplates, affected_templates},
     failover::GateState,
-    overrides,
     policies::Policy,
     template::is_template_kind,
 };
@@ -30,8 +32,8 @@ use serde::Deserialize;
 use super::{
     Scheduler, decode,
     inputs::{
-        dependents::crds, index::TemplateKey, policy_cache::CachedPolicy,
-        snapshot::priority_classes,
+        dependents::crds, index::TemplateKey, overridden::OverridePolicy,
+        policy_cache::CachedPolicy, snapshot::priority_classes,
     },
     pacing::is_status_update,
 };
@@ -78,11 +80,12 @@ impl Scheduler {
         for resource in Policy::resources() {
             handlers.push((resource, Self::policy_changed));
         }
-        for resource in overrides::Policy::resources() {
+        for resource in OverridePolicy::resources() {
             handlers.push((resource, Self::override_policy_changed));
         }
         handlers.push((restrictions::resource(), Self::restriction_changed));
         handlers.push((quotas::resource(), Self::quota_changed));
+        handlers.push((authorship::resource(), Self::authorship_changed));
         handlers.push((rollouts::strategies(), Self::strategy_changed));
         handlers.push((rollouts::snapshots(), Self::snapshot_changed));
         for is_namespaced in [true, false] {
@@ -216,6 +219,14 @@ impl Scheduler {
         }
     }
 
+    /// A request that names a default changes the authorship of a template, and not the template.
+    fn authorship_changed(&self, event: &Event) {
+        if let Some(template) = authorship::subject(&event.object) {
+            self.queue.add_all(self.inputs.staged_dependents(&template));
+            self.queue.add(template);
+        }
+    }
+
     fn restriction_changed(&self, _: &Event) {
         self.enqueue_bound("");
     }
@@ -260,7 +271,7 @@ impl Scheduler {
                 // The policy may select a dependency.
                 self.enqueue_staged(namespace);
                 for policy in before.into_iter().chain(after) {
-                    let selectors = &policy.spec.resource_selectors;
+                    let selectors = &policy.rules.spec.resource_selectors;
                     if selectors.is_empty() {
                         self.enqueue_bound(namespace);
                         if namespace.is_empty() {
@@ -363,6 +374,10 @@ impl Scheduler {
         }
         let mut affected = Vec::from_iter(self.inputs.rollouts.dependents(&template));
         affected.extend(self.inputs.staged_dependents(&template));
+        if !is_status_update(event) {
+            // An override may have changed what the manifest of this cluster references.
+            affected.extend(self.inputs.dependencies.dependencies_of(&template));
+        }
         affected.push(template);
         // At the start, the keys have to be in the queue when the informers have synced.
         let is_new = change == EventKind::Added && self.is_synced();
@@ -403,7 +418,12 @@ impl Scheduler {
             // Templates held by the unhealthy-fleet threshold have to be enqueued when it clears. Those held by the warm-up or
             // the rate limit requeue themselves.
             let before = std::mem::replace(&mut fleet_unhealthy, self.is_fleet_unhealthy());
-            let mut affects_all = before != fleet_unhealthy;
+            // The views do not show the annotations that a policy may substitute.
+            let mut affects_all = before != fleet_unhealthy
+                || self
+                    .inputs
+                    .overrides
+                    .any(|policy| policy.options.substitute);
             for name in names {
                 let view = self
                     .inputs
@@ -427,7 +447,7 @@ impl Scheduler {
                 if self
                     .inputs
                     .overrides
-                    .any(overrides::Policy::is_for_namespaces)
+                    .any(|policy| policy.rules.is_for_namespaces())
                     || self.inputs.policies.any(Policy::is_for_namespaces)
                 {
                     self.enqueue_namespaces();

@@ -5,6 +5,7 @@
 //! - `member` runs the rest of the agent's code for it.
 
 pub mod connection;
+mod identity;
 mod member;
 pub mod prober;
 

@@ -29,11 +29,13 @@ use tokio::time::Instant;
 
 use super::{
     connection::{ConnectionConfig, ConnectionError, Credentials, is_push},
+    identity::IdentityError,
     member::EmbeddedAgent,
 };
 use crate::{
     cache::{fleet, fleet::Fleet},
     clock,
+    controllers::registration::ClusterIndex,
 };
 
 /// The maximum number of concurrent probes. It is high, so that a thousand clusters that time out delay no others.
@@ -94,6 +96,9 @@ pub struct Prober {
     pub fleet: Arc<Fleet>,
     pub config: ProbeConfig,
     pub metrics: Metrics,
+    pub(super) cluster_index: Arc<ClusterIndex>,
+    /// The name and the UID of the Cluster for which each member's ID was first read.
+    pub(super) assigned_ids: Mutex<HashMap<String, (String, String)>>,
     began: Instant,
     states: Mutex<HashMap<Arc<str>, ProbeState>>,
 }
@@ -160,7 +165,7 @@ impl evenkeel_runtime::Controller for Prober {
     async fn reconcile(&self, name: Arc<str>) -> ReconcileResult {
         let found = self.store.get(&Key::new(fleet::resource(), None, &name));
         let cluster = found.as_ref().and_then(|object| read(object));
-        let (Some(object), Some(cluster)) = (found, cluster) else {
+        let Some(cluster) = cluster else {
             self.states.lock().remove(&name);
             return ReconcileResult::Done;
         };
@@ -179,7 +184,7 @@ impl evenkeel_runtime::Controller for Prober {
         let wait = self.wait(&name, &settings, &state);
         let next = if wait.is_zero() {
             state.probed = Some((Instant::now(), settings.clone()));
-            self.probe_cluster(&name, &cluster, &object, settings, &mut state)
+            self.probe_cluster(&name, &cluster, settings, &mut state)
                 .await;
             state.probe_period(self.config.period)
         } else {
@@ -193,7 +198,7 @@ impl evenkeel_runtime::Controller for Prober {
 impl Prober {
     pub fn new(
         server: Arc<Server>,
-        store: Store,
+        cluster_index: Arc<ClusterIndex>,
         client: Client,
         clusters: Arc<Kind>,
         fleet: Arc<Fleet>,
@@ -201,8 +206,10 @@ impl Prober {
         metrics: Metrics,
     ) -> Self {
         Self {
+            store: server.store().clone(),
             server,
-            store,
+            cluster_index,
+            assigned_ids: Mutex::default(),
             client,
             clusters,
             fleet,
@@ -240,13 +247,12 @@ impl Prober {
         &self,
         name: &str,
         cluster: &Cluster,
-        object: &Object,
         settings: Result<ConnectionConfig, ConnectionError>,
         state: &mut ProbeState,
     ) {
         let client = settings.and_then(|settings| self.connect(settings, state));
         let observation = match client {
-            Ok(client) => probe(&client, self.config.timeout).await,
+            Ok(client) => self.observe(cluster, client, state).await,
             Err(error) => Observation::Unreachable(error.to_string()),
         };
         let outcome = if observation.is_healthy() {
@@ -270,8 +276,36 @@ impl Prober {
                 self.metrics.members.clone(),
             ));
         }
-        if let Err(failure) = self.publish(cluster, object, &observation, state).await {
+        // Recording the member's ID changes the Cluster.
+        if let Some(object) = self.store.get(&Key::new(fleet::resource(), None, name))
+            && let Some(cluster) =
+                read(&object).filter(|now| now.metadata.uid == cluster.metadata.uid)
+            && let Err(failure) = self.publish(&cluster, &object, &observation, state).await
+        {
             tracing::warn!(cluster = name, error = %failure.message, "failed to update cluster status");
+        }
+    }
+
+    /// Probes a member, and stops its agent if it is not this Cluster's.
+    async fn observe(
+        &self,
+        cluster: &Cluster,
+        client: kube::Client,
+        state: &mut ProbeState,
+    ) -> Observation {
+        let observation = probe(&client, self.config.timeout).await;
+        if !observation.is_healthy() {
+            return observation;
+        }
+        match self.check_identity(cluster, client).await {
+            Err(IdentityError::Mismatch(why)) => {
+                state.connection = None;
+                Observation::Unreachable(why)
+            }
+            Err(IdentityError::Unknown(why)) if state.agent().is_none() => {
+                Observation::Unreachable(why)
+            }
+            _ => observation,
         }
     }
 

@@ -111,16 +111,22 @@ impl Format {
         }
     }
 
-    /// Names the cluster in an item.
-    pub fn mark(self, item: &mut Value, cluster: &str) {
+    /// Names the cluster in an item's annotations.
+    pub fn annotate(self, item: &mut Value, cluster: &str) {
         let annotations = self
             .metadata_mut(item)
             .map(|metadata| metadata.entry("annotations").or_insert_with(|| json!({})));
         if let Some(Value::Object(annotations)) = annotations {
             annotations.insert(CLUSTER_ANNOTATION.to_owned(), cluster.into());
         }
+    }
+
+    /// Gives a pod its cluster, and the name under which it is shown.
+    pub fn mark(self, item: &mut Value, cluster: &str, name: &str) {
+        self.annotate(item, cluster);
+        self.set(item, "name", name);
         if let Some(Value::Array(cells)) = item.get_mut("cells") {
-            cells.insert(cells.len().min(1), cluster.into());
+            cells.splice(..cells.len().min(1), [name.into(), cluster.into()]);
         }
     }
 

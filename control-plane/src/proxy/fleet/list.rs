@@ -5,7 +5,7 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-use evenkeel_api::{auth::Attributes, status::StatusError};
+use evenkeel_api::status::StatusError;
 use evenkeel_member::proxy::stream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::StatusCode;
@@ -13,60 +13,33 @@ use serde_json::Value;
 
 use super::{
     CONCURRENCY, FleetPods, Outcome, describe, escaped,
-    format::{Format, Versions, digest, encode_versions},
+    format::{Versions, digest, encode_versions},
     placed::{Placements, family},
-    respond, unavailable,
+    respond,
+    selection::Selection,
+    unavailable,
 };
 
 const PAGE_SIZE: usize = 250;
 /// The owners that are looked up at a time in one cluster.
 const OWNER_CONCURRENCY: usize = 8;
 /// The most that one request may hold, over all clusters.
-const MAX_LIST_BYTES: usize = 128 << 20;
+pub const MAX_LIST_BYTES: usize = 128 << 20;
 
-/// The pods that a client asks for.
-pub struct Selection {
-    /// The namespace, which is empty for all.
-    pub namespace: String,
-    /// The path and the query in a member.
-    pub path: String,
-    pub format: Format,
-}
-
-impl Selection {
-    pub fn new(request: &Attributes, format: Format) -> Self {
-        let scope = if request.namespace.is_empty() {
-            String::new()
-        } else {
-            format!("/namespaces/{}", escaped(&request.namespace))
-        };
-        // A name in the path is all that the client is authorized for.
-        let named = (!request.name.is_empty()).then(|| format!("metadata.name={}", request.name));
-        let fields: Vec<_> = named
-            .into_iter()
-            .chain(request.field_selector.clone())
-            .collect();
-        let (labels, fields) = (
-            escaped(request.label_selector.as_deref().unwrap_or_default()),
-            escaped(&fields.join(",")),
-        );
-        let path = format!(
-            "/api/v1{scope}/pods?{}&labelSelector={labels}&fieldSelector={fields}",
-            format.query()
-        );
-        Self {
-            namespace: request.namespace.clone(),
-            path,
-            format,
-        }
-    }
+pub fn too_large() -> StatusError {
+    StatusError::bad_request(format!(
+        "the pods take more than {} MiB; name a namespace or a selector",
+        MAX_LIST_BYTES >> 20
+    ))
 }
 
 /// The visible pods of one cluster.
 #[derive(Default)]
 pub struct Listing {
-    /// The UID and the JSON of each.
-    pub items: Vec<(String, String)>,
+    /// The JSON of each.
+    pub items: Vec<String>,
+    /// The names under which they are shown, by UID.
+    pub names: HashMap<String, String>,
     pub columns: Value,
     pub version: String,
 }
@@ -129,17 +102,16 @@ impl FleetPods {
                 .into_iter()
                 .filter(|item| is_visible[&family(format.metadata(item))])
             {
-                format.mark(&mut item, cluster);
+                let name = selection.name_of(placements, cluster, format.metadata(&item));
+                format.mark(&mut item, cluster, &name);
                 let text = item.to_string();
                 if size.fetch_add(text.len(), Ordering::Relaxed) > MAX_LIST_BYTES {
-                    return Err(StatusError::bad_request(format!(
-                        "the pods take more than {} MiB; name a namespace or a selector",
-                        MAX_LIST_BYTES >> 20
-                    )));
+                    return Err(too_large());
                 }
+                listing.items.push(text);
                 listing
-                    .items
-                    .push((format.metadata(&item)["uid"].to_string(), text));
+                    .names
+                    .insert(format.metadata(&item)["uid"].to_string(), name);
             }
             let text = |field: &str| {
                 page["metadata"][field]
@@ -157,7 +129,7 @@ impl FleetPods {
 
     pub(super) async fn list(&self, selection: &Selection) -> Outcome {
         let placements = &Placements::read(self.server.store(), &selection.namespace);
-        let (clusters, size) = (placements.clusters(), &AtomicUsize::new(0));
+        let (clusters, size) = (selection.clusters(placements), &AtomicUsize::new(0));
         let requests: Vec<_> = clusters
             .iter()
             .map(|cluster| async move {
@@ -177,8 +149,8 @@ impl FleetPods {
         for (cluster, result) in results {
             match result {
                 Ok(listing) => {
-                    let digest = digest(listing.items.iter().map(|(uid, _)| uid));
-                    items.extend(listing.items.into_iter().map(|(_, text)| text));
+                    let digest = digest(listing.names.keys());
+                    items.extend(listing.items);
                     columns = listing.columns;
                     versions.insert(cluster, (listing.version, Some(digest)));
                 }

@@ -5,10 +5,14 @@
 //! - [`list`], [`watch`]: the merged collection
 //! - [`format`]: pods and Table rows, and the merged resourceVersion
 //! - [`single`]: requests for one pod
+//! - [`selection`]: selectors and names, which differ in the members
+//! - [`related`]: the pods' events and metrics
 
 mod format;
 mod list;
 mod placed;
+mod related;
+mod selection;
 mod single;
 mod watch;
 
@@ -25,8 +29,8 @@ use http_body_util::{BodyExt as _, Limited};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
-pub use self::placed::OwnerCache;
-use self::{format::Format, list::Selection, placed::Placements};
+use self::{format::Format, placed::Placements, selection::Selection};
+pub use self::{placed::OwnerCache, related::claims_events};
 use super::{Outcome, members::Members, unavailable};
 
 /// How long one request to a member may take.
@@ -51,6 +55,7 @@ pub fn claims(store: &Store, request: &Attributes) -> bool {
     match (request.verb.as_str(), request.subresource.as_str()) {
         ("get" | "list" | "watch", "")
         | ("get", "log")
+        | ("patch" | "update", "ephemeralcontainers")
         | ("get" | "create", "exec" | "attach" | "portforward") => true,
         ("delete" | "update" | "patch", "") => !is_template(),
         _ => false,
@@ -152,12 +157,14 @@ impl FleetPods {
         }
         let query = Query::parse(call.request.uri().query().unwrap_or_default());
         let format = Format::of(call.request.headers(), &query);
+        let selection = || Selection::new(self.server.store(), &call.attributes, format);
         match call.attributes.verb.as_str() {
-            "list" => self.list(&Selection::new(&call.attributes, format)).await,
-            "watch" => {
-                self.watch(Selection::new(&call.attributes, format), &query)
-                    .await
+            _ if call.attributes.resource == "events" => {
+                self.events(call.user, &call.attributes, format).await
             }
+            _ if !call.attributes.group.is_empty() => self.metrics(&call.attributes).await,
+            "list" => self.list(&selection()).await,
+            "watch" => self.clone().watch(selection(), &query).await,
             _ => self.single(call, format).await,
         }
     }

@@ -26,9 +26,14 @@ const MAX_CACHED_OWNERS: usize = 20_000;
 /// A group, a kind and a name.
 type Name = (String, String, String);
 
-/// The placed objects that may have pods, by cluster and namespace.
+/// The placed objects that may have pods.
 #[derive(Default)]
-pub struct Placements(BTreeMap<String, HashMap<String, HashSet<Name>>>);
+pub struct Placements {
+    /// The objects by cluster and namespace.
+    objects: BTreeMap<String, HashMap<String, HashSet<Name>>>,
+    /// The UID and the name of each Job's template.
+    jobs: Vec<(String, String)>,
+}
 
 fn may_have_pods(group: &str, kind: &str) -> bool {
     match group {
@@ -61,6 +66,11 @@ impl Placements {
                 continue;
             };
             let (group, kind) = (group_of(&spec.resource.api_version), &spec.resource.kind);
+            if group == "batch" && kind == "Job" {
+                placements
+                    .jobs
+                    .push((spec.resource.uid.clone(), spec.resource.name.clone()));
+            }
             let leaving = spec
                 .graceful_eviction_tasks
                 .iter()
@@ -72,7 +82,7 @@ impl Placements {
                 .chain(leaving)
                 .filter(|_| may_have_pods(group, kind))
             {
-                let namespaces = placements.0.entry(cluster.clone()).or_default();
+                let namespaces = placements.objects.entry(cluster.clone()).or_default();
                 let names = namespaces
                     .entry(object.key.namespace().unwrap_or_default().to_owned())
                     .or_default();
@@ -83,11 +93,49 @@ impl Placements {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.objects.is_empty()
     }
 
     pub fn clusters(&self) -> Vec<String> {
-        self.0.keys().cloned().collect()
+        self.objects.keys().cloned().collect()
+    }
+
+    pub fn jobs(self) -> Vec<(String, String)> {
+        self.jobs
+    }
+
+    /// Returns whether a pod's name has no random part, and its workload is in several clusters. The workload of an operator's pod is
+    /// taken to be any custom resource of its namespace.
+    pub fn may_have_namesake(&self, metadata: &Value) -> bool {
+        if metadata["generateName"].is_string()
+            && metadata["labels"]["statefulset.kubernetes.io/pod-name"].is_null()
+        {
+            return false;
+        }
+        let [namespace, name] =
+            ["namespace", "name"].map(|field| metadata[field].as_str().unwrap_or_default());
+        let workload = Origin::of(metadata).owner.map_or_else(
+            || (String::new(), "Pod".to_owned(), name.to_owned()),
+            |owner| {
+                (
+                    group_of(&owner.api_version).to_owned(),
+                    owner.kind,
+                    owner.name,
+                )
+            },
+        );
+        let clusters = || self.objects.values().filter_map(|all| all.get(namespace));
+        match clusters()
+            .filter(|placed| placed.contains(&workload))
+            .take(2)
+            .count()
+        {
+            0 => clusters()
+                .filter(|placed| placed.iter().any(|(group, ..)| group.contains('.')))
+                .nth(1)
+                .is_some(),
+            count => count > 1,
+        }
     }
 }
 
@@ -152,7 +200,7 @@ impl FleetPods {
         let [namespace, name] =
             ["namespace", "name"].map(|field| metadata[field].as_str().unwrap_or_default());
         let Some(placed) = placements
-            .0
+            .objects
             .get(cluster)
             .and_then(|namespaces| namespaces.get(namespace))
         else {

@@ -23,8 +23,7 @@ impl FleetPods {
             ..
         } = call;
         if matches!(*request.method(), Method::PUT | Method::PATCH) {
-            let why =
-                "the pod of a member cannot be edited in the fleet context; edit its workload";
+            let why = "the pod of a member cannot be edited in the fleet context; edit its workload, or use the context of its cluster for kubectl debug";
             return Err(StatusError::new(
                 StatusCode::METHOD_NOT_ALLOWED,
                 "MethodNotAllowed",
@@ -103,9 +102,8 @@ impl FleetPods {
                 .map(serde_json::Value::take)
                 .unwrap_or_default();
             let mut item = format.unwrap(object);
-            format.mark(&mut item, cluster);
             // kubectl makes its further requests with the name in the response.
-            format.set(&mut item, "name", requested);
+            format.mark(&mut item, cluster, requested);
             let mut response = respond(
                 stream::whole(format.wrap(item, &columns).to_string()),
                 &failures,

@@ -1,7 +1,7 @@
 //! Merges the watches of the clusters that hold a workload. A cluster joins when it gets one, and is retried while it is away.
 
 use std::{
-    collections::HashSet,
+    collections::{HashMap, HashSet},
     sync::{Arc, atomic::AtomicUsize},
     time::Duration,
 };
@@ -24,9 +24,11 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{
     CONCURRENCY, FleetPods, MAX_RESPONSE_BYTES, Outcome, escaped,
     format::{Versions, decode_versions, digest, encode_versions},
-    list::{self, Selection},
+    list,
     placed::Placements,
-    respond, unavailable,
+    respond,
+    selection::Selection,
+    unavailable,
 };
 
 /// How often the bindings are read for new clusters, and a cluster that is away is tried again.
@@ -50,8 +52,8 @@ struct Source {
     cluster: String,
     /// The version to resume from, or `None` if the client has none of the cluster's pods.
     version: Option<String>,
-    /// The UIDs of the pods that the client knows. Their owners may be gone when they are deleted.
-    shown: HashSet<String>,
+    /// The names of the pods that the client knows, by UID. Their owners may be gone when they are deleted.
+    shown: HashMap<String, String>,
     /// The digest of `shown`, or `None` if the client may know further pods, whose workload went away before it resumed.
     digest: Option<u64>,
     /// The existing pods that the client has not been sent, in JSON. It is `None` until the cluster has been listed.
@@ -74,7 +76,7 @@ impl Source {
             merged: Arc::clone(merged),
             cluster,
             version,
-            shown: HashSet::new(),
+            shown: HashMap::new(),
             digest: digest.flatten(),
             unsent: None,
             columns: Value::Null,
@@ -92,14 +94,13 @@ impl Source {
             let listing = pods
                 .list_in(&self.cluster, selection, placements, size)
                 .await?;
-            let unsent;
-            (self.shown, unsent) = listing.items.into_iter().unzip();
+            self.shown = listing.names;
             self.unsent = Some(if self.version.is_none() {
-                unsent
+                listing.items
             } else {
                 Vec::new()
             });
-            self.digest = Some(digest(&self.shown))
+            self.digest = Some(digest(self.shown.keys()))
                 .filter(|fresh| self.version.is_none() || self.digest == Some(*fresh));
             self.version.get_or_insert(listing.version);
             self.columns = listing.columns;
@@ -179,39 +180,33 @@ impl Source {
         let mut item = selection.format.unwrap(object);
         let metadata = selection.format.metadata(&item);
         let uid = metadata["uid"].to_string();
-        let was_shown = self.shown.contains(&uid);
-        let is_visible = was_shown
-            || match metadata["namespace"].as_str() {
-                Some(namespace) => {
-                    pods.is_placed(
-                        &Placements::read(pods.server.store(), namespace),
-                        &self.cluster,
-                        metadata,
-                    )
-                    .await?
-                }
-                None => false,
-            };
+        let mut name = self.shown.get(&uid).cloned();
+        let was_shown = name.is_some();
+        if let Some(namespace) = metadata["namespace"].as_str().filter(|_| !was_shown) {
+            let placements = &Placements::read(pods.server.store(), namespace);
+            let is_placed = pods.is_placed(placements, &self.cluster, metadata).await?;
+            name = is_placed.then(|| selection.name_of(placements, &self.cluster, metadata));
+        }
         if let Some(version) = metadata["resourceVersion"].as_str() {
             self.version = Some(version.to_owned());
         }
         let is_deleted = type_ == "DELETED";
-        if !is_visible {
+        let Some(name) = name else {
             return if is_deleted && self.digest.is_none() {
                 Err(expired())
             } else {
                 Ok(())
             };
-        }
+        };
+        selection.format.mark(&mut item, &self.cluster, &name);
         if was_shown == is_deleted {
             self.digest = self.digest.map(|all| all ^ digest([&uid]));
         }
         if is_deleted {
             self.shown.remove(&uid)
         } else {
-            self.shown.insert(uid)
+            self.shown.insert(uid, name)
         };
-        selection.format.mark(&mut item, &self.cluster);
         self.send(
             if type_ == "MODIFIED" && !was_shown {
                 "ADDED"
@@ -268,9 +263,8 @@ async fn supervise(
             () = tokio::time::sleep(pause) => {}
         }
         let started = Instant::now();
-        for cluster in
-            Placements::read(merged.pods.server.store(), &merged.selection.namespace).clusters()
-        {
+        let placements = Placements::read(merged.pods.server.store(), &merged.selection.namespace);
+        for cluster in merged.selection.clusters(&placements) {
             if clusters.insert(cluster.clone()) {
                 sources.spawn(Source::new(&merged, cluster, None).run(None));
             }
@@ -299,7 +293,7 @@ impl FleetPods {
             Duration::from_secs(seconds.into())
         });
         let placements = &Placements::read(self.server.store(), &selection.namespace);
-        let clusters: HashSet<_> = placements.clusters().into_iter().collect();
+        let clusters: HashSet<_> = selection.clusters(placements).into_iter().collect();
         // The client would never hear of the deletion of its pods in a cluster that is no longer asked.
         if versions.keys().any(|cluster| !clusters.contains(cluster)) {
             return Err(expired());
@@ -312,8 +306,9 @@ impl FleetPods {
             lines,
             size: AtomicUsize::new(0),
         });
-        let connections: Vec<_> = placements
-            .clusters()
+        let connections: Vec<_> = merged
+            .selection
+            .clusters(placements)
             .into_iter()
             .map(|cluster| {
                 let version = versions.get(&cluster).cloned();

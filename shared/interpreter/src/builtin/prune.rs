@@ -1,6 +1,6 @@
 //! Prunes a template before it goes into a Work: removes server-owned fields, and fields that each member fills in itself.
 
-use evenkeel_shared::{job::GENERATED_LABELS, well_known};
+use evenkeel_shared::{delivery, job::GENERATED_LABELS, well_known};
 use serde_json::{Map, Value};
 
 const METADATA: &[&str] = &[
@@ -20,6 +20,7 @@ const METADATA: &[&str] = &[
 const ANNOTATIONS: &[&str] = &[
     "kubectl.kubernetes.io/last-applied-configuration",
     well_known::RELEASED_FROM_ANNOTATION,
+    delivery::APPLIED_ANNOTATION,
 ];
 
 /// Removes the fields that must not be in a Work.

@@ -25,6 +25,19 @@ pub fn is_reported(object: &Value) -> bool {
         .is_some_and(|status| !status.iter().all(is_default))
 }
 
+/// The lists in a status whose items have conditions of their own, as in the Gateway API.
+pub(super) const NESTED: [&str; 3] = ["parents", "listeners", "ancestors"];
+
+pub(super) fn nested_conditions(status: &Value) -> impl Iterator<Item = &Value> {
+    let parts = NESTED
+        .iter()
+        .filter_map(|field| status[field].as_array())
+        .flatten();
+    parts
+        .filter_map(|part| part["conditions"].as_array())
+        .flatten()
+}
+
 /// Returns whether the status, or its deciding condition, describes an earlier generation of the object.
 pub fn is_outdated(object: &Value) -> bool {
     let status = &object["status"];
@@ -33,6 +46,7 @@ pub fn is_outdated(object: &Value) -> bool {
         .filter(|condition| condition["type"] == "Ready" || condition["type"] == "Available");
     let observed = deciding
         .chain([status])
+        .chain(nested_conditions(status))
         .filter_map(|part| generation(&part["observedGeneration"]));
     let current = object["metadata"]["generation"]
         .as_i64()

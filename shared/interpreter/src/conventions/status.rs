@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use evenkeel_shared::{binding::AggregatedStatusItem, work::Health};
 use serde_json::{Map, Value};
 
-use super::health::{READY_CONDITIONS, generation};
+use super::health::{NESTED, READY_CONDITIONS, generation, nested_conditions};
 use crate::builtin::aggregate::is_true;
 
 /// Returns the aggregated status, or `None` while nothing was ever reported. `counters` point to the numbers to add up.
@@ -79,6 +79,25 @@ pub fn aggregate(
     set_observed_generation(&mut status, observed.unwrap_or(0));
     for condition in conditions(&mut status) {
         set_observed_generation(condition, observed.unwrap_or(0).max(0));
+    }
+    // In a healthy member object, the newest of these is its generation. A parent that lags behind stays behind.
+    let newest = nested_conditions(&status)
+        .filter_map(|one| generation(&one["observedGeneration"]))
+        .max();
+    for field in NESTED {
+        for condition in status
+            .get_mut(field)
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .flatten()
+            .flat_map(conditions)
+        {
+            let is_current = generation(&condition["observedGeneration"]) == newest;
+            set_observed_generation(
+                condition,
+                observed.filter(|_| is_current).unwrap_or(0).max(0),
+            );
+        }
     }
     status.as_object_mut().map(std::mem::take)
 }

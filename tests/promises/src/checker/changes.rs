@@ -13,6 +13,7 @@ use crate::history::{
     APPLICATION_TOLERATION, Action, Cluster, FAILOVER_TOLERATION, MemberField, Setting, Time,
     app::{Edit, Kind, Mode, Strategy},
     intent::{Intent, Written},
+    manifests::DELETE_VOLUMES,
 };
 use crate::kubelet::Pod;
 
@@ -54,6 +55,12 @@ impl Checker {
         if let Some(before) = before.filter(|_| !is_drift) {
             if same.is_none() {
                 self.check_cause_of_deletion(cluster, app, before);
+                if before.object["metadata"]["finalizers"]
+                    .to_string()
+                    .contains(DELETE_VOLUMES)
+                {
+                    self.check_claim_deletion(cluster, app, DELETE_VOLUMES, before.created);
+                }
             }
             if before.kind.serves() {
                 self.check_service_stays(

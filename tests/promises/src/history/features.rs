@@ -122,14 +122,23 @@ pub enum Setting {
     StagedFirstRevision,
     /// Every StatefulSet has `whenScaled: Delete`.
     ScalingDeletesClaims,
+    /// The manifest of every Database has a finalizer, which orders its operator to delete its volumes.
+    ManifestFinalizers,
+    /// Overrides take their registry from variables, and have `allImages`.
+    Substitution,
+    /// The controller that adds pull secrets also keeps changing a field that the manifest sets.
+    Fights,
 }
 
 impl Setting {
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 8] = [
         Self::Fencing,
         Self::ForcedDrains,
         Self::OutOfService,
         Self::StagedFirstRevision,
         Self::ScalingDeletesClaims,
+        Self::ManifestFinalizers,
+        Self::Substitution,
+        Self::Fights,
     ];
 }

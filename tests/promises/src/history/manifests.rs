@@ -12,6 +12,8 @@ use super::{
 pub const OVERRIDDEN_REGISTRY: &str = "regional.example";
 pub const INSTANCE_TYPE_LABEL: &str = "node.kubernetes.io/instance-type";
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+/// The finalizer with which a Database's operator deletes its volumes.
+pub const DELETE_VOLUMES: &str = "example.com/delete-volumes";
 const KARMADA_POLICY: &str = "policy.karmada.io/v1alpha1";
 const BULK_SIZE: usize = 32;
 
@@ -53,6 +55,19 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
     }
     objects.extend(intent.apps.values().flat_map(application));
     for object in &mut objects {
+        if object["kind"] == "Database" && setup.has(Setting::ManifestFinalizers) {
+            object["metadata"]["finalizers"] = json!([DELETE_VOLUMES]);
+        }
+        if object["kind"] == "ServiceAccount" && setup.has(Setting::Fights) {
+            object["automountServiceAccountToken"] = false.into();
+        }
+        if object["kind"] == "OverridePolicy" && setup.has(Setting::Substitution) {
+            let spec = &mut object["spec"];
+            (spec["substitute"], spec["allImages"]) = (true.into(), true.into());
+            spec["overrideRules"][0]["overriders"]["imageOverrider"][0]["value"] =
+                format!("${{cluster.name}}.${{cluster.labels.registry:={OVERRIDDEN_REGISTRY}}}")
+                    .into();
+        }
         if object["kind"] == "RolloutStrategy" && setup.has(Setting::StagedFirstRevision) {
             object["spec"]["stageFirstRevision"] = true.into();
         }

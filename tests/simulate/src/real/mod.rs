@@ -5,6 +5,7 @@
 //! - [`cleanup`]: deletes what a test created in a cluster that outlives the test
 //! - [`objects`]: an untyped client that addresses objects by API path
 //! - [`proxy`]: a fault injection proxy in front of a cluster
+//! - [`webhook`]: a mutating admission webhook
 
 pub mod cleanup;
 mod kubelet;
@@ -13,6 +14,7 @@ pub mod objects;
 pub mod proxy;
 mod spdy;
 mod streams;
+pub mod webhook;
 
 pub use cleanup::Cleanup;
 pub use kubernetes::Kubernetes;

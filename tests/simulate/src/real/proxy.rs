@@ -44,6 +44,8 @@ pub struct FaultProxy {
     pub address: SocketAddr,
     pub switches: Switches,
     pub token: String,
+    /// The method and the path of each forwarded request.
+    pub requests: Arc<parking_lot::Mutex<Vec<String>>>,
     ca: TestCa,
     shutdown: CancellationToken,
 }
@@ -63,8 +65,9 @@ impl FaultProxy {
             client: client_of(kubeconfig).await,
             switches: switches.clone(),
             token: format!("{:032x}", rand::random::<u128>()),
+            requests: Arc::default(),
         };
-        let token = handler.token.clone();
+        let (token, requests) = (handler.token.clone(), Arc::clone(&handler.requests));
         tokio::spawn(front::run(
             outer,
             behind,
@@ -76,6 +79,7 @@ impl FaultProxy {
             address,
             switches,
             token,
+            requests,
             ca,
             shutdown,
         })
@@ -105,6 +109,7 @@ struct Handler {
     client: kube::Client,
     switches: Switches,
     token: String,
+    requests: Arc<parking_lot::Mutex<Vec<String>>>,
 }
 
 async fn serve(
@@ -171,6 +176,9 @@ impl Handler {
     ) -> Result<Response<Body>, Box<dyn std::error::Error + Send + Sync>> {
         let (parts, body) = request.into_parts();
         let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
+        self.requests
+            .lock()
+            .push(format!("{} {path}", parts.method));
         let mut onward =
             Request::builder()
                 .method(parts.method)

@@ -7,7 +7,7 @@ use evenkeel_tests::{
         Agent, ControlPlane, Kubectl, Target, Timings, eventually, kubectl::KubectlOutput,
         throughout,
     },
-    real::objects::Objects,
+    real::{objects::Objects, webhook},
 };
 use serde_json::{Value, json};
 
@@ -339,6 +339,60 @@ impl Fleet {
             control_plane,
             members,
         }
+    }
+
+    /// Gives the first member a webhook for the agent's writes to the namespace and in it, and waits until that is in force.
+    pub async fn install_webhook<F: Future<Output = Value> + Send + 'static>(
+        &self,
+        judge: fn(Value) -> F,
+    ) {
+        let (member, objects) = (&self.members[0], &self.m[0].objects);
+        let name = &member.namespace;
+        member.delete_on_drop(&format!("{}/{name}", webhook::CONFIGURATIONS));
+        let condition = format!(
+            "(has(request.namespace) ? request.namespace : has(request.name) ? request.name : '') == '{name}'"
+        );
+        let judge = move |request: Value| async move {
+            if request["dryRun"] == true {
+                json!({"allowed": false})
+            } else {
+                judge(request).await
+            }
+        };
+        tokio::spawn(
+            webhook::install(objects, name, &condition, judge)
+                .await
+                .unwrap(),
+        );
+        let agent = Kubectl::new(&member.kubeconfig, self.control_plane.folder.path());
+        eventually("the webhook is in force", SETTLE_TIMEOUT, async || {
+            let printed = agent
+                .run_with(&["create", "namespace", name, "--dry-run=server"], "")
+                .await;
+            printed
+                .stderr
+                .contains("denied")
+                .then_some(())
+                .ok_or(printed.stderr)
+        })
+        .await;
+    }
+
+    /// Joins the first member in push mode, with the rights of its agent.
+    pub async fn join_in_push_mode(&self, name: &str) {
+        let kubeconfig: Value =
+            serde_saphyr::from_str(&std::fs::read_to_string(&self.members[0].kubeconfig).unwrap())
+                .unwrap();
+        let (server, token) = (
+            &kubeconfig["clusters"][0]["cluster"],
+            &kubeconfig["users"][0]["user"]["token"],
+        );
+        self.hub.apply(&format!(
+            "{{apiVersion: v1, kind: Secret, metadata: {{name: {name}}}, stringData: {{token: {token}}}, data: {{caBundle: {}}}}}\n---\n
+            {{apiVersion: cluster.karmada.io/v1alpha1, kind: Cluster, metadata: {{name: {name}}},
+              spec: {{syncMode: Push, apiEndpoint: {}, secretRef: {{namespace: $NS, name: {name}}}}}}}",
+            server["certificate-authority-data"], server["server"]
+        )).await;
     }
 
     /// Applies the PropagationPolicy `p`, and returns the warnings. `kinds` are `API_VERSION/KIND`, separated by spaces.

@@ -209,3 +209,20 @@ async fn a_recreated_job_does_not_report_the_result_of_its_terminating_namesake(
         .await;
     fleet.hub.wait_for_value(JOB, "/status/active", 1).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_says_that_it_is_suspended_and_which_cluster_it_has_missed() {
+    let fleet = Fleet::start(2).await;
+    let (hub, job) = (&fleet.hub, "batch/v1/jobs/task");
+    fleet.control_plane.command(&["cordon", "m2"]);
+    fleet.apply_policy("batch/v1/Job", "m1, m2", "", "").await;
+    hub.apply("{apiVersion: batch/v1, kind: Job, metadata: {name: task},
+        spec: {suspend: true, template: {spec: {restartPolicy: Never, containers: [{name: app, image: app}]}}}}").await;
+    hub.wait_for_condition(job, "Suspended", "True").await;
+    hub.patch(job, serde_json::json!({"spec": {"suspend": false}}))
+        .await;
+    hub.wait_for_condition(job, "Complete", "True").await;
+    fleet.control_plane.command(&["uncordon", "m2"]);
+    hub.wait_for_text(&binding("task-job"), "It did not run in m2")
+        .await;
+}

@@ -1,10 +1,15 @@
 //! Delivery to real Kubernetes members, by agents with the RBAC permissions of the shipped manifest.
 
+mod admission;
+mod authorship;
 mod data;
 pub mod fixture;
 mod jobs;
+mod load;
 mod moves;
 mod outages;
+mod overrides;
+mod ownership;
 mod policies;
 mod round_trip;
 mod status;

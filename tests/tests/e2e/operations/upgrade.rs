@@ -126,6 +126,19 @@ async fn a_running_fleet_is_upgraded_without_a_trace() {
     }
     tokio::time::sleep(grace * 2).await;
     assert_eq!(fingerprint(&hub, &members).await, before, "the new agents");
+    // A replacement of the template takes its defaults out of the apply.
+    hub.run_with("replace -f -", &deployment("replicas: 6,", APP))
+        .await;
+    for member in &members {
+        member
+            .wait_until(WEB, "the agent owns no default", |web| {
+                !web["metadata"]["managedFields"]
+                    .to_string()
+                    .contains("f:dnsPolicy")
+            })
+            .await;
+    }
+    assert_eq!(fingerprint(&hub, &members).await, before, "the defaults");
     hub.run("scale deployment web --replicas=2").await;
     hub.wait_for_value(WEB, "/status/readyReplicas", 2).await;
 }

@@ -165,3 +165,60 @@ async fn a_resumed_watch_misses_no_deletion() {
             .await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn everyday_commands_reach_jobs_events_metrics_and_pods_of_one_name() {
+    let fleet = Fleet::start(2).await;
+    fleet.hub.grant("ann", "edit").await;
+    fleet
+        .apply_policy("apps/v1/StatefulSet batch/v1/Job", "m1, m2", "", "")
+        .await;
+    fleet
+        .hub
+        .apply(&workload("StatefulSet", "db", "serviceName: db,", APP))
+        .await;
+    fleet.hub.run("create job task --image=app").await;
+    fleet
+        .hub
+        .wait_for_value("apps/v1/statefulsets/db", "/status/readyReplicas", 2)
+        .await;
+    let (ann, member) = (fleet.person("--user=ann"), &fleet.m[0]);
+    member.run("run stray --image=app").await;
+    member.wait_for_text("v1/events", "stray").await;
+    // A CRD stands in for metrics-server.
+    fleet.members[0].delete_on_drop(
+        "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/pods.metrics.k8s.io",
+    );
+    member.apply("{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition,
+        metadata: {name: pods.metrics.k8s.io, annotations: {api-approved.kubernetes.io: unapproved}},
+        spec: {group: metrics.k8s.io, scope: Namespaced, names: {kind: PodMetrics, plural: pods}, versions: [{name: v1beta1,
+          served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}}").await;
+    member
+        .run("wait --for=condition=Established crd/pods.metrics.k8s.io")
+        .await;
+    for name in ["db-0", "stray"] {
+        member.apply(&format!("{{apiVersion: metrics.k8s.io/v1beta1, kind: PodMetrics, metadata: {{name: {name}}},
+            containers: [{{name: app, usage: {{cpu: 123m, memory: 1Mi}}}}]}}")).await;
+    }
+    for (command, expected) in [
+        ("wait --for=condition=Ready pod/db-0@m1", "condition met"),
+        (
+            "wait --for=condition=Ready pods -l app=db",
+            "db-0@m2 condition met",
+        ),
+        ("logs -l app=db", "/db-0"),
+        ("describe pods -l app=db", "Successfully assigned"),
+        ("events --for pod/db-0@m2", "Successfully assigned"),
+        ("get events", "Successfully assigned"),
+        ("get events", "ScheduleBindingSucceed"),
+        ("logs job/task", "/task-"),
+        ("top pods", "123m"),
+        ("top pods", "install metrics-server"),
+        ("top pod db-0@m1", "123m"),
+    ] {
+        let printed = ann
+            .sees(&format!("--context=fleet {command}"), expected)
+            .await;
+        assert!(!printed.contains("stray"), "{printed}");
+    }
+}

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use base64::{Engine as _, prelude::BASE64_STANDARD};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{Person, wait_for_metric};
@@ -108,22 +107,17 @@ async fn kubectl_works_in_a_member_through_its_agent() {
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_works_in_a_push_mode_member() {
     let mut fleet = Fleet::start(1).await;
+    fleet.hub.run("delete cluster m1").await;
     fleet.agents.clear();
-    let kubeconfig: serde_json::Value =
-        serde_saphyr::from_str(&std::fs::read_to_string(&fleet.members[0].kubeconfig).unwrap())
-            .unwrap();
-    let (server, token) = (
-        &kubeconfig["clusters"][0]["cluster"],
-        kubeconfig["users"][0]["user"]["token"].as_str().unwrap(),
-    );
-    fleet.hub.apply(&format!(
-        "{{apiVersion: v1, kind: Secret, metadata: {{name: pushed}}, data: {{token: {}, caBundle: {}}}}}\n---\n
-        {{apiVersion: cluster.karmada.io/v1alpha1, kind: Cluster, metadata: {{name: pushed}},
-          spec: {{syncMode: Push, apiEndpoint: {}, secretRef: {{namespace: $NS, name: pushed}}}}}}",
-        BASE64_STANDARD.encode(token), server["certificate-authority-data"], server["server"]
-    )).await;
+    fleet.join_in_push_mode("pushed").await;
     fleet.run_web("pushed").await;
-    let admin = fleet.person("--cluster=pushed");
+    let admin = Person::new(
+        &fleet.control_plane,
+        &format!(
+            "--cluster=pushed --namespace={}",
+            fleet.members[0].namespace
+        ),
+    );
     use_streams(&admin, "pushed", &fleet.control_plane.folder).await;
     assert_contains(&admin.ok("--context=fleet get pods").await, " pushed ");
 }

@@ -1,12 +1,13 @@
 //! The create verb.
 
 use evenkeel_shared::json::parse::Path;
-use evenkeel_store::{Change, CommitError, Precondition};
+use evenkeel_store::{Change, CommitError, Precondition, Write};
 use http::StatusCode;
 use serde_json::{Value, value::RawValue};
 
 use super::{ObjectResponse, ResourceRequest, managed, write};
 use crate::{
+    authorship::{self, Sent},
     clock,
     object::{encode, meta, names, validate},
     request::{body::DecodedBody, query::WriteOptions},
@@ -39,7 +40,7 @@ pub(crate) async fn create(
     let created = if generated {
         create_with_generated_name(server, request, options, &object).await
     } else {
-        insert(server, request, options, object, false).await
+        insert(server, request, options, object, None).await
     };
     match created {
         Err(status_error) => Err(status_error.with_warnings(warnings)),
@@ -61,7 +62,7 @@ async fn create_with_generated_name(
         let mut candidate = object.clone();
         let name = names::generate(meta::text(object, "generateName"));
         meta::set(&mut candidate, "name", name);
-        match insert(server, request, options, candidate, false).await {
+        match insert(server, request, options, candidate, None).await {
             Err(status_error)
                 if attempt < MAX_NAME_ATTEMPTS && status_error.reason == "AlreadyExists" => {}
             outcome => return outcome,
@@ -70,15 +71,15 @@ async fn create_with_generated_name(
     unreachable!("the last attempt returns")
 }
 
-/// Creates a named object. `tracked` means that server-side apply has already set its managedFields.
+/// Creates a named object. `applied` is given if server-side apply has already set its managedFields and its defaults.
 pub(crate) async fn insert(
     server: &Server,
     request: &ResourceRequest,
     options: &WriteOptions,
     object: Value,
-    tracked: bool,
+    applied: Option<Sent>,
 ) -> Result<ObjectResponse, StatusError> {
-    insert_with_unchecked(server, request, options, object, tracked, None).await
+    insert_with_unchecked(server, request, options, object, applied, None).await
 }
 
 /// Creates an object like [`insert`]. Once it has passed all checks, `unchecked` replaces the value at its path.
@@ -87,7 +88,7 @@ pub(crate) async fn insert_with_unchecked(
     request: &ResourceRequest,
     options: &WriteOptions,
     mut object: Value,
-    tracked: bool,
+    applied: Option<Sent>,
     unchecked: Option<(Path, Box<RawValue>)>,
 ) -> Result<ObjectResponse, StatusError> {
     let kind = &request.kind;
@@ -96,6 +97,8 @@ pub(crate) async fn insert_with_unchecked(
     if request.is_external || !options.dry_run {
         write::check_namespace(server, request, &name)?;
     }
+    let tracked = applied.is_some();
+    let sent = applied.unwrap_or_else(|| write::sent(server, request, &object, Value::default));
     let mut context = request.context(options.dry_run);
     context.labelled = if tracked {
         managed::has_labels(&object)
@@ -165,8 +168,17 @@ pub(crate) async fn insert_with_unchecked(
         path
     });
     let change = Change::Put(encode::encode_sparse(&object, kind, verbatim.as_slice()));
-    drop(object);
-    match write::commit(server, request, key, Precondition::Absent, change).await {
+    let is_recorded = request.is_external && sent.object.is_some();
+    let record = is_recorded
+        .then(|| authorship::update(server.store(), (kind, &key), &sent, None, &object))
+        .flatten();
+    drop((object, sent));
+    let write = Write {
+        key,
+        precondition: Precondition::Absent,
+        change,
+    };
+    match write::commit_with_record(server, request, write, record).await {
         Ok(object) => Ok(ObjectResponse {
             code: StatusCode::CREATED,
             warnings,

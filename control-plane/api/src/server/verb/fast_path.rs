@@ -100,7 +100,12 @@ pub(super) async fn change(
         put(&mut new, path, text.clone())?;
         put(&mut old, path, text)?;
     }
-    let states = ObjectUpdate { old, new, verbatim };
+    let states = ObjectUpdate {
+        old,
+        new,
+        verbatim,
+        sent: candidate.sent,
+    };
     match write::store(server, request, options, &current, states).await {
         Ok(AttemptResult::Done(response)) => Some(Ok(ObjectResponse {
             warnings: [candidate.warnings, warnings].concat(),

@@ -166,6 +166,9 @@ pub(crate) async fn patch(
             |mismatch: &_, object: &_| parsed_patch.decode_error(&request.kind, mismatch, object);
         let warnings =
             check_patched_object(request, options, &mut object, &patch_errors, &decode_error)?;
+        let sent = write::sent(server, request, &object, || {
+            serde_json::from_slice(text).unwrap_or_default()
+        });
         write::set_defaults(&mut object, &request.kind);
         if part == WriteTarget::Custom {
             object = update::apply_custom_subresource(request, options, &object, old)?;
@@ -174,6 +177,7 @@ pub(crate) async fn patch(
             object,
             tracked: false,
             warnings,
+            sent,
         })
     })
     .await
@@ -200,11 +204,15 @@ async fn try_fast_merge_patch(
         let warnings = check_patched_object(request, options, &mut object, &[], &|mismatch, _| {
             write::decode_error(kind, &mismatch.to_string())
         })?;
+        let sent = write::sent(server, request, &object, || {
+            serde_json::from_slice(text).unwrap_or_default()
+        });
         write::set_defaults(&mut object, kind);
         Ok(Candidate {
             object,
             tracked: false,
             warnings,
+            sent,
         })
     })
     .await
@@ -341,9 +349,12 @@ async fn apply(
                 ));
             }
             let Candidate {
-                object, warnings, ..
-            } = apply_candidate(request, options, None, &config)?;
-            match create::insert(server, request, options, object, true).await {
+                object,
+                warnings,
+                sent,
+                ..
+            } = apply_candidate(server, request, options, None, &config)?;
+            match create::insert(server, request, options, object, Some(sent)).await {
                 Err(status_error) if status_error.reason == "AlreadyExists" => continue,
                 Err(status_error) => return Err(status_error.with_warnings(warnings)),
                 Ok(mut response) => {
@@ -354,7 +365,7 @@ async fn apply(
                 }
             }
         }
-        let next = |old: &Value| apply_candidate(request, options, Some(old), &config);
+        let next = |old: &Value| apply_candidate(server, request, options, Some(old), &config);
         let changed = match fast_path::change(
             server,
             request,
@@ -384,21 +395,24 @@ async fn apply(
 
 /// Returns the result of applying a configuration. As in every write, it is decoded as its kind before it is defaulted.
 fn apply_candidate(
+    server: &Server,
     request: &ResourceRequest,
     options: &WriteOptions,
     live: Option<&Value>,
     config: &Value,
 ) -> Result<Candidate, StatusError> {
-    let checked = Cell::new(Ok(Vec::new()));
+    let (checked, sent) = (Cell::new(Ok(Vec::new())), Cell::default());
     let object = managed::apply_configuration(request, options, live, config, &|object| {
         let decode_error = |mismatch: &_, _: &_| conversion_error(request, config, mismatch);
         let warnings = check_patched_object(request, options, object, &[], &decode_error);
+        sent.set(write::sent(server, request, object, || config.clone()));
         checked.set(warnings.inspect(|_| write::set_defaults_after_apply(object, &request.kind)));
     })?;
     Ok(Candidate {
         object,
         tracked: true,
         warnings: checked.into_inner()?,
+        sent: sent.into_inner(),
     })
 }
 

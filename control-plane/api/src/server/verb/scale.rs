@@ -363,9 +363,8 @@ pub(crate) async fn apply(
             meta::copy(&mut object, &config, "resourceVersion");
             clear_scale_entry_time(&mut object);
             Ok(Candidate {
-                object,
                 tracked: true,
-                warnings: Vec::new(),
+                ..Candidate::new(object)
             })
         },
     )

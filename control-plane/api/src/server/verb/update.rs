@@ -8,6 +8,7 @@ use super::{
     write::{self, AttemptResult, ObjectUpdate},
 };
 use crate::{
+    authorship::Sent,
     kind::SubresourceKind,
     object::{encode, meta, validate},
     request::{body::DecodedBody, query::WriteOptions},
@@ -43,6 +44,7 @@ pub(crate) struct Candidate {
     /// Whether server-side apply has already set the object's managedFields.
     pub tracked: bool,
     pub warnings: Vec<String>,
+    pub sent: Sent,
 }
 
 impl Candidate {
@@ -51,6 +53,7 @@ impl Candidate {
             object,
             tracked: false,
             warnings: Vec::new(),
+            sent: Sent::default(),
         }
     }
 }
@@ -70,6 +73,14 @@ pub(crate) async fn update(
     {
         return Err(status_error.with_warnings(warnings));
     }
+    // A body with a UID was read from this server, with its defaults.
+    let sent = write::sent(server, request, &object, || {
+        if meta::uid(&object).is_empty() {
+            object.clone()
+        } else {
+            Value::Null
+        }
+    });
     write::set_defaults(&mut object, &request.kind);
     let part = match request.subresource.as_deref() {
         None => WriteTarget::Main,
@@ -84,6 +95,7 @@ pub(crate) async fn update(
         && write::expected_revision(&object)?.is_none()
     {
         super::create::authorize_create(server, request)?;
+        let mut object = sent.object.unwrap_or(object);
         meta::remove(&mut object, "uid");
         return super::create::create(server, request, options, object.into()).await;
     }
@@ -103,7 +115,10 @@ pub(crate) async fn update(
             WriteTarget::Custom => apply_custom_subresource(request, options, &body, old)?,
             _ => body,
         };
-        Ok(Candidate::new(object))
+        Ok(Candidate {
+            sent: sent.clone(),
+            ..Candidate::new(object)
+        })
     })
     .await;
     match response {
@@ -172,6 +187,7 @@ pub(crate) async fn change(
             old,
             new: candidate.object,
             verbatim: Vec::new(),
+            sent: candidate.sent,
         };
         if let AttemptResult::Done(mut response) =
             write::store(server, request, options, &current, states).await?
@@ -247,6 +263,10 @@ pub(super) fn prepare(
     let kind = &request.kind;
     let new = &mut candidate.object;
     keep_metadata(new, old);
+    let replicas = super::scale::replicas_pointer(kind).filter(|_| part == WriteTarget::Scale);
+    if let Some(path) = replicas {
+        candidate.sent.named = json!([{"op": "replace", "path": path}]);
+    }
     let mut warnings = Vec::from_iter(validate::dedup_owners(new));
     // The manager owns the fields that it sent and their defaults, but not those that the strategy sets below.
     match part {
@@ -258,7 +278,7 @@ pub(super) fn prepare(
         WriteTarget::Main | WriteTarget::Custom | WriteTarget::Scale => {}
     }
     meta::drop_empty(new);
-    match super::scale::replicas_pointer(kind).filter(|_| part == WriteTarget::Scale) {
+    match replicas {
         _ if candidate.tracked => {}
         Some(path) => managed::track_scale(request, options, path, old, new),
         None => managed::track(request, options, Some(old), new),

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::{ObjectResponse, Payload, ResourceRequest, read};
 use crate::{
+    authorship::{self, Sent},
     builtin,
     builtin::TypeMismatch,
     kind::Kind,
@@ -330,6 +331,22 @@ pub(crate) fn commit_error(error: CommitError) -> StatusError {
     }
 }
 
+/// Keeps what a request has sent, if the authorship of its kind is recorded. `object` must not be defaulted yet.
+pub(crate) fn sent(
+    server: &Server,
+    request: &ResourceRequest,
+    object: &Value,
+    named: impl FnOnce() -> Value,
+) -> Sent {
+    if request.subresource.is_some() || !(server.records_authorship)(&request.kind) {
+        return Sent::default();
+    }
+    Sent {
+        object: Some(object.clone()),
+        named: named(),
+    }
+}
+
 /// Commits one change.
 pub(crate) async fn commit(
     server: &Server,
@@ -338,13 +355,35 @@ pub(crate) async fn commit(
     precondition: Precondition,
     change: Change,
 ) -> Result<Arc<Object>, CommitError> {
-    let write = Write {
-        key,
-        precondition,
-        change,
-    };
-    let leader = request.leader.as_ref();
-    let mut objects = server.store().commit_as(leader, vec![write]).await?;
+    let has_record = matches!(change, Change::Delete) && (server.records_authorship)(&request.kind);
+    let record = has_record
+        .then(|| authorship::deletion(server.store(), &key))
+        .flatten();
+    commit_with_record(
+        server,
+        request,
+        Write {
+            key,
+            precondition,
+            change,
+        },
+        record,
+    )
+    .await
+}
+
+/// Commits a write together with that of its [authorship].
+pub(crate) async fn commit_with_record(
+    server: &Server,
+    request: &ResourceRequest,
+    write: Write,
+    record: Option<Write>,
+) -> Result<Arc<Object>, CommitError> {
+    let writes = record.into_iter().chain([write]).collect();
+    let mut objects = server
+        .store()
+        .commit_as(request.leader.as_ref(), writes)
+        .await?;
     objects
         .pop()
         .ok_or_else(|| CommitError::Unavailable("the commit returned no object".into()))
@@ -380,6 +419,7 @@ pub(crate) struct ObjectUpdate {
     pub new: Value,
     /// The paths at which both objects hold raw JSON strings. See [`encode::decode_sparse`].
     pub verbatim: Vec<Path>,
+    pub sent: Sent,
 }
 
 /// Stores the new state of an object, or deletes the object if it is terminating and has no finalizers left.
@@ -391,7 +431,12 @@ pub(crate) async fn store(
     request: &ResourceRequest,
     options: &WriteOptions,
     current: &Arc<Object>,
-    ObjectUpdate { old, new, verbatim }: ObjectUpdate,
+    ObjectUpdate {
+        old,
+        new,
+        verbatim,
+        sent,
+    }: ObjectUpdate,
 ) -> Result<AttemptResult, StatusError> {
     let kind = &request.kind;
     let should_delete = meta::is_terminating(&new)
@@ -417,9 +462,33 @@ pub(crate) async fn store(
             Err(error) => Err(commit_error(error)),
         };
     }
+    let is_recorded = (server.records_authorship)(kind)
+        && (kind.custom || request.subresource.as_deref() != Some("status"));
+    let record = is_recorded
+        .then(|| {
+            authorship::update(
+                server.store(),
+                (kind, &current.key),
+                &sent,
+                Some((current, &old)),
+                &new,
+            )
+        })
+        .flatten();
+    drop(sent);
     if is_no_op(&new, &old) {
         if server.store().is_shared() && !is_latest(server, current).await? {
             return Ok(AttemptResult::Conflict);
+        }
+        // The request may have named a default.
+        match server
+            .store()
+            .commit_as(request.leader.as_ref(), Vec::from_iter(record))
+            .await
+        {
+            Ok(_) => {}
+            Err(CommitError::Conflict { .. }) => return Ok(AttemptResult::Conflict),
+            Err(error) => return Err(commit_error(error)),
         }
         return Ok(AttemptResult::Done(ObjectResponse::stored(Arc::clone(
             current,
@@ -431,14 +500,12 @@ pub(crate) async fn store(
     let outcome = if volatile {
         server.store().renew_from(current, body)
     } else {
-        commit(
-            server,
-            request,
-            current.key.clone(),
+        let write = Write {
+            key: current.key.clone(),
             precondition,
-            Change::Put(body),
-        )
-        .await
+            change: Change::Put(body),
+        };
+        commit_with_record(server, request, write, record).await
     };
     match outcome {
         Ok(object) => Ok(AttemptResult::Done(ObjectResponse {

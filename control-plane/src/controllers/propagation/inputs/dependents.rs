@@ -7,16 +7,18 @@ use evenkeel_interpreter::Interpreter;
 use evenkeel_propagation::{
     binding::{InheritedSettings, is_bound_to, propagates_dependencies},
     failover::graceful_eviction,
+    render_inputs,
     template::TemplateInfo,
 };
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding, TargetCluster},
+    delivery::Authorship,
     work::{Health, Work},
 };
 use evenkeel_store::{Key, Resource};
 use serde_json::Value;
 
-use super::{Inputs, decode, index::TemplateKey};
+use super::{Inputs, decode, index::TemplateKey, references::in_namespace_of};
 
 /// The workloads that depend on a template, and the settings that it inherits from them.
 #[derive(Default)]
@@ -70,7 +72,7 @@ impl Inputs {
             let Some((object, kind)) = object.zip(table.find_resource(&dependent.resource)) else {
                 continue;
             };
-            let workload = decode::<Value>(&object.json)?;
+            let mut workload = decode::<Value>(&object.json)?;
             let info = TemplateInfo::of(&workload);
             let (keys, binding) = self.locate(kind, &dependent)?;
             let Some(binding) = binding.filter(|binding| {
@@ -87,32 +89,50 @@ impl Inputs {
                 continue;
             }
             let (_, interpreter) = self.interpreter(kind, &workload);
-            let clusters = if staged.contains(&dependent)
-                || self.may_reference(&interpreter, &workload, key)
-            {
-                let mut clusters = clusters_of(&binding);
-                self.withhold_dependency(
-                    (kind, &dependent, &binding),
-                    template,
-                    works,
-                    &mut clusters,
-                )?;
-                clusters
-            } else {
-                let works = self.works(&keys)?.own;
-                let before = listed.iter().filter(|known| known.name == binding.name());
-                let mut clusters: Vec<_> =
-                    before.flat_map(|known| known.clusters.clone()).collect();
-                clusters.retain(|target| {
-                    works
-                        .get(&target.name)
-                        .is_some_and(|work| self.may_still_use(&interpreter, work, key))
-                });
-                found
-                    .rollouts
-                    .extend((!clusters.is_empty()).then_some(dependent));
-                clusters
+            let overrides = self.attach_render_inputs(&mut workload, Authorship::default());
+            let overridden =
+                (!overrides.is_empty()).then(|| render_inputs::overrider(&workload, &overrides));
+            let is_in_template = self.may_reference(&interpreter, &workload, key);
+            let is_referenced = |target: &TargetCluster| {
+                let Some(overridden) = &overridden else {
+                    return is_in_template || staged.contains(&dependent);
+                };
+                let is_in = |manifest| {
+                    self.may_reference(&interpreter, &in_namespace_of(&workload, manifest), key)
+                };
+                let cluster = self.fleet.get(&target.name);
+                cluster
+                    .and_then(|cluster| overridden(&cluster.view))
+                    .is_some_and(is_in)
             };
+            let (mut clusters, others): (Vec<_>, Vec<_>) =
+                clusters_of(&binding).into_iter().partition(is_referenced);
+            let may_have_former_users = clusters.is_empty() || !others.is_empty();
+            self.withhold_dependency((kind, &dependent, &binding), template, works, &mut clusters)?;
+            if may_have_former_users {
+                let before = listed.iter().filter(|known| known.name == binding.name());
+                let before: Vec<_> = before.flat_map(|known| &known.clusters).collect();
+                for (name, work) in self.works(&keys)?.own {
+                    let had = before.iter().copied().find(|had| had.name == name);
+                    let names_it = |manifest: &Value| {
+                        self.may_reference(
+                            &interpreter,
+                            &in_namespace_of(&workload, manifest.clone()),
+                            key,
+                        )
+                    };
+                    // Old pods may use what the manifest has dropped.
+                    let is_used = || {
+                        (had.is_some() && !is_rolled_out(&work))
+                            || work.spec.workload.manifests.iter().any(names_it)
+                    };
+                    if clusters.iter().all(|target| target.name != name) && is_used() {
+                        clusters.push(had.cloned().unwrap_or_else(|| target(&name)));
+                        found.rollouts.insert(dependent.clone());
+                    }
+                }
+                clusters.sort_by(|a, b| a.name.cmp(&b.name));
+            }
             if !clusters.is_empty() {
                 found.inherited.add(&binding.spec);
                 found.required_by.push(BindingSnapshot {
@@ -140,18 +160,6 @@ impl Inputs {
     ) -> bool {
         let references = self.references_of(interpreter, object).ok();
         references.is_none_or(|references| references.keys.contains(dependency))
-    }
-
-    /// Returns whether pods of a Work may still use a dependency that the template no longer names.
-    fn may_still_use(
-        &self,
-        interpreter: &Interpreter,
-        work: &Work,
-        dependency: &TemplateKey,
-    ) -> bool {
-        let mut manifests = work.spec.workload.manifests.iter();
-        manifests.any(|manifest| self.may_reference(interpreter, manifest, dependency))
-            || !is_rolled_out(work)
     }
 
     /// Keeps a CRD in the clusters that have it while custom resources of its kind are placed there. One of those stands for

@@ -8,6 +8,7 @@ pub(super) mod keys;
 mod matches;
 mod namespace;
 pub(super) mod overlay;
+pub(super) mod overridden;
 pub(super) mod policy_cache;
 pub(super) mod presence;
 mod references;
@@ -22,7 +23,7 @@ use std::{
 
 use evenkeel_api::kind::{Kind, Registry};
 use evenkeel_placement::topology_spread::defaults::Defaults;
-use evenkeel_propagation::{overrides, policies::Policy, skipped::SkippedNamespaces};
+use evenkeel_propagation::{policies::Policy, skipped::SkippedNamespaces};
 use evenkeel_shared::policy::StatusAggregation;
 use evenkeel_store::{Resource, Store};
 use parking_lot::{Mutex, RwLock};
@@ -62,7 +63,7 @@ pub(crate) struct Inputs {
     defaults: Arc<Defaults>,
     status_aggregation: StatusAggregation,
     pub(super) policies: Arc<PolicyCache<Policy>>,
-    pub(super) overrides: Arc<PolicyCache<overrides::Policy>>,
+    pub(super) overrides: Arc<PolicyCache<overridden::OverridePolicy>>,
     restrictions: Arc<RestrictionCache>,
     interpreters: Arc<Interpreters>,
     pub(super) index: Arc<Index>,

@@ -7,7 +7,7 @@ use std::{
 
 use evenkeel_api::status::StatusError;
 use evenkeel_interpreter::builtin;
-use evenkeel_propagation::{binding::Claim, overrides, policies::Policy};
+use evenkeel_propagation::{binding::Claim, policies::Policy};
 use evenkeel_shared::{
     binding::ResourceBinding,
     placement::Placement,
@@ -21,6 +21,7 @@ use super::{
     Inputs, decode,
     index::TemplateKey,
     keys::{BindingKeys, TemplateWorks},
+    overridden::OverridePolicy,
     policy_cache::PolicyCache,
 };
 
@@ -31,7 +32,7 @@ pub(crate) struct Overlay {
     /// All propagation policies, if any is replaced.
     pub policies: Option<PolicyCache<Policy>>,
     /// All override policies, if any is replaced.
-    pub overrides: Option<PolicyCache<overrides::Policy>>,
+    pub overrides: Option<PolicyCache<OverridePolicy>>,
 }
 
 /// The parts of a Work that topology spreading reads.

@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_propagation::{
     binding::Claim,
-    overrides,
     policies::{self, ClaimState},
     template::TemplateInfo,
 };
@@ -12,6 +11,8 @@ use evenkeel_shared::binding::ResourceBinding;
 use evenkeel_store::{Event, EventKind, Object, Resource};
 use parking_lot::RwLock;
 use serde_json::Value;
+
+use super::overridden::OverridePolicy;
 
 /// A decoded policy that the cache can hold.
 pub trait CachedPolicy: Sized + PartialEq {
@@ -37,7 +38,7 @@ impl CachedPolicy for policies::Policy {
     }
 }
 
-impl CachedPolicy for overrides::Policy {
+impl CachedPolicy for OverridePolicy {
     fn resources() -> [Resource; 2] {
         ["overridepolicies", "clusteroverridepolicies"]
             .map(|plural| Resource::new("policy.karmada.io", plural))
@@ -50,7 +51,7 @@ impl CachedPolicy for overrides::Policy {
             key.name(),
             &object.json,
         );
-        if let Some(error) = &policy.decode_error {
+        if let Some(error) = &policy.rules.decode_error {
             tracing::error!(policy = ?key, %error, "failed to decode an override policy; the Works that it may select are not updated");
         }
         policy
@@ -75,7 +76,7 @@ impl PolicyCache<policies::Policy> {
     }
 }
 
-impl PolicyCache<overrides::Policy> {
+impl PolicyCache<OverridePolicy> {
     /// Returns a policy's `dependentOverrides` that do not exist. They are looked up in the policy's own scope.
     pub fn missing(&self, claim: &Claim) -> Vec<String> {
         let by_namespace = self.by_namespace.read();
@@ -91,11 +92,6 @@ impl PolicyCache<overrides::Policy> {
             .filter(|name| !exists(name))
             .cloned()
             .collect()
-    }
-
-    /// Returns the policies that select a template, in the order in which they apply.
-    pub fn selecting(&self, info: &TemplateInfo) -> Vec<Arc<overrides::Policy>> {
-        overrides::in_order(self.in_namespace(&info.namespace), info.selectable())
     }
 }
 

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use evenkeel_api::{kind::KindScope, status::StatusError};
 use evenkeel_interpreter::{Interpreter, builtin::dependencies::Dependency, script::ScriptError};
-use evenkeel_placement::selector;
+use evenkeel_placement::{fleet::ClusterView, selector};
 use evenkeel_propagation::{
+    namespaces::is_placed_in,
     plan::Snapshot,
-    rollout,
+    render_inputs, rollout,
     template::{group_of, is_template_kind},
+    work,
 };
 use evenkeel_runtime::WorkQueue;
 use evenkeel_store::{Key, ListQuery, Object, Scope};
@@ -42,7 +44,8 @@ impl Inputs {
         let template = snapshot
             .template
             .filter(|_| is_staged || snapshot.propagates_dependencies());
-        let references = template.map(|object| self.references_of(&snapshot.interpreter, object));
+        let references =
+            template.map(|object| self.references_after_overrides(snapshot, object, is_staged));
         if let Ok(references) = references.unwrap_or_else(|| Ok(References::default())) {
             queue.add_all(self.dependencies.set(key, &references.keys));
             if snapshot.propagates_dependencies() {
@@ -51,6 +54,44 @@ impl Inputs {
         }
         snapshot.rollout.dependencies = self.read_rollout_dependencies(key, snapshot)?;
         Ok(())
+    }
+
+    /// Returns the references of a template and those that overrides add in its clusters. A staged template counts all clusters that
+    /// its placement allows, so that a move starts no revision.
+    fn references_after_overrides(
+        &self,
+        snapshot: &Snapshot<'_>,
+        template: &Value,
+        is_staged: bool,
+    ) -> Result<References, ScriptError> {
+        let mut references = self.references_of(&snapshot.interpreter, template)?;
+        let Some(binding) = snapshot
+            .binding
+            .as_ref()
+            .filter(|_| !snapshot.overrides.is_empty())
+        else {
+            return Ok(references);
+        };
+        let (targets, allowed) = (
+            work::targets(&binding.spec),
+            binding.spec.placement.as_ref().filter(|_| is_staged),
+        );
+        let clusters = snapshot
+            .fleet
+            .iter()
+            .map(AsRef::as_ref)
+            .filter(|cluster: &&ClusterView| {
+                targets.contains(cluster.name.as_str())
+                    || allowed.is_some_and(|placement| is_placed_in(placement, cluster))
+            });
+        for manifest in clusters.filter_map(render_inputs::overrider(template, &snapshot.overrides))
+        {
+            references.keys.extend(
+                self.references_of(&snapshot.interpreter, &in_namespace_of(template, manifest))?
+                    .keys,
+            );
+        }
+        Ok(references)
     }
 
     pub(crate) fn references_of(
@@ -117,4 +158,10 @@ impl Inputs {
         }
         Ok(keys)
     }
+}
+
+/// Undoes an override of a manifest's namespace. Its dependencies are templates of the template's namespace.
+pub(super) fn in_namespace_of(template: &Value, mut manifest: Value) -> Value {
+    manifest["metadata"]["namespace"] = template["metadata"]["namespace"].clone();
+    manifest
 }

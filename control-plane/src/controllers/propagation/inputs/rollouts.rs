@@ -202,15 +202,11 @@ impl Inputs {
             else {
                 continue;
             };
-            let object = self
-                .store
-                .get(referenced)
-                .map(|object| decode::<Value>(&object.json))
-                .transpose()?;
-            let mut content = object.map(|object| {
-                let overrides = self.overrides.selecting(&TemplateInfo::of(&object));
-                Content::of(&object, &self.interpreter(kind, &object).1, &overrides)
-            });
+            let mut content = self
+                .read_for_rendering(referenced)?
+                .map(|(object, overrides)| {
+                    Content::of(&object, &self.interpreter(kind, &object).1, &overrides)
+                });
             // A first revision is not staged, so it must not carry a change that the dependency's own rollout holds back.
             if snapshot.rollout.own.stored.is_none() && content.is_some() {
                 content = self.stable_content(kind, referenced)?.or(content);

@@ -21,7 +21,9 @@ use evenkeel_shared::moves::Fencing;
 use evenkeel_store::{Key, Resource};
 use serde_json::Value;
 
-use super::{Inputs, decode, index::TemplateKey, keys::BindingKeys, rollouts::id_of};
+use super::{
+    Inputs, decode, index::TemplateKey, keys::BindingKeys, overridden::Overrides, rollouts::id_of,
+};
 use crate::{
     cache::{fleet::Views, interpreters::stored_kind, quotas, rollouts},
     controllers::history,
@@ -33,6 +35,7 @@ pub(crate) struct Subject<'a> {
     /// The template's kind, in the version in which it is stored.
     pub kind: Arc<Kind>,
     template: Option<Value>,
+    overrides: Overrides,
     interpreter: Interpreter,
     /// The fleet and its change counter. They are read after all else, so that they are as fresh as can be.
     fleet: OnceLock<(Views, u64)>,
@@ -63,7 +66,7 @@ impl Inputs {
         kind: &Arc<Kind>,
         key: &'a TemplateKey,
     ) -> Result<Subject<'a>, StatusError> {
-        let template = self.read_template(key)?;
+        let (template, overrides) = self.read_for_rendering(key)?.unzip();
         let (kind, interpreter) = match &template {
             Some(template) => self.interpreter(kind, template),
             None => (Arc::clone(kind), Interpreter::default()),
@@ -73,6 +76,7 @@ impl Inputs {
             kind,
             template,
             interpreter,
+            overrides: overrides.unwrap_or_default(),
             fleet: OnceLock::new(),
         })
     }
@@ -142,10 +146,7 @@ impl Inputs {
                 .zip(claim.as_ref())
                 .is_some_and(|(template, claim)| self.is_selected_by_service(template, claim)),
             claim,
-            overrides: info
-                .as_ref()
-                .map(|info| self.overrides.selecting(info))
-                .unwrap_or_default(),
+            overrides: subject.overrides.clone(),
             rollout,
             restrictions: self.restrictions.of_namespace(&self.store, namespace),
             quotas: Quotas {

@@ -6,7 +6,6 @@ use evenkeel_api::{kind::Kind, status::StatusError};
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_propagation::{
     affected::{AffectedTemplates, affected_templates},
-    overrides,
     policies::Policy,
     simulation::losses::{self, Nodes},
     template::is_template_kind,
@@ -26,6 +25,7 @@ use crate::{
         inputs::{
             index::TemplateKey,
             overlay::Overlay,
+            overridden::OverridePolicy,
             policy_cache::{CachedPolicy, PolicyCache},
         },
     },
@@ -53,7 +53,7 @@ pub(super) fn is_supported(kind: &Kind) -> bool {
         || (kind.group, kind.kind) == ("", "Namespace")
         || resource == fleet::resource()
         || Policy::resources().contains(&resource)
-        || overrides::Policy::resources().contains(&resource)
+        || OverridePolicy::resources().contains(&resource)
 }
 
 impl Assumptions {
@@ -100,8 +100,8 @@ impl Assumptions {
                         .selected_by(namespace, &policy.spec.resource_selectors),
                 );
             }
-        } else if overrides::Policy::resources().contains(&key.resource) {
-            let policy = Arc::new(overrides::Policy::decode(namespace, key.name(), &json()));
+        } else if OverridePolicy::resources().contains(&key.resource) {
+            let policy = Arc::new(OverridePolicy::decode(namespace, key.name(), &json()));
             self.overlay
                 .overrides
                 .get_or_insert_with(|| PolicyCache::clone(&scheduler.inputs.overrides))

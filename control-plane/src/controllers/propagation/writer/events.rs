@@ -134,10 +134,10 @@ impl Writer {
     /// Marks the current version of a ClusterOverridePolicy as reported. Returns whether it was not marked before.
     fn mark_reported(&self, name: &str) -> bool {
         let policies = self.inputs.overrides.in_namespace("");
-        let Some(policy) = policies.iter().find(|policy| policy.name == name) else {
+        let Some(policy) = policies.iter().find(|policy| policy.rules.name == name) else {
             return false;
         };
-        let policy = Arc::downgrade(policy);
+        let policy = Arc::downgrade(&policy.rules);
         let mut reported = self.reported_override_failures.lock();
         reported.retain(|_, policy| policy.strong_count() > 0);
         let before = reported.insert(name.to_owned(), policy.clone());

@@ -82,8 +82,17 @@ impl Writer {
         if let Some(template) = snapshot.template.filter(|_| plan.expired) {
             self.delete_template(&subject.kind, template).await?;
         }
+        // This warning stands in for a gate, so a crash after the rollout's write must not lose it.
+        let unstaged = plan
+            .rollout_events
+            .extract_if(.., |one| one.event.reason == "RolloutUnstaged")
+            .collect::<Vec<_>>();
+        if !unstaged.is_empty() {
+            Box::pin(self.record_rollout_events(snapshot, &unstaged)).await;
+        }
         // Deliver the Namespace first, so that no agent has to wait for it.
-        Box::pin(self.ensure_namespace(key.namespace().unwrap_or_default(), &steps)).await?;
+        let without_namespace =
+            Box::pin(self.ensure_namespace(key.namespace().unwrap_or_default(), &steps)).await?;
         let (rejected, has_rollout) = (Mutex::new(BTreeMap::new()), AtomicBool::new(false));
         let result = apply_all(steps, template_bytes, |step: PlannedAction| {
             let action = step.action.name();
@@ -98,8 +107,12 @@ impl Writer {
             let is_rollout = matches!(step.action, Action::WriteRollout { .. });
             let (rejected, has_rollout) = (&rejected, &has_rollout);
             let written = self.apply_action(&subject.kind, keys, snapshot, step.action);
+            let obstacle = without_namespace.get(&cluster);
             async move {
-                let written = written.await;
+                let written = match obstacle {
+                    Some(why) => Err(StatusError::bad_request(why.as_str())),
+                    None => written.await,
+                };
                 has_rollout.fetch_or(is_rollout && written.is_ok(), Ordering::Relaxed);
                 written.inspect_err(|failure| {
                     if notices::is_permanent(failure) {

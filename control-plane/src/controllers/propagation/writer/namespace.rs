@@ -7,26 +7,26 @@ use std::{
 
 use evenkeel_api::status::StatusError;
 use evenkeel_propagation::{
+    events::TemplateEvent,
     namespaces,
     namespaces::NamespacePlan,
     plan::{Action, PlannedAction},
-    template::TemplateInfo,
 };
-use evenkeel_shared::{names, work::Work};
+use evenkeel_shared::{delivery::Authorship, names, well_known::APPLIED, work::Work};
 use futures::FutureExt as _;
 
 use super::{Writer, apply::apply_all, decode};
 
 impl Writer {
     /// Creates the Namespace's Work in clusters that are about to get their first object in it. Updates and deletions are left
-    /// to the Namespace's own reconcile, which reads all of its bindings.
+    /// to the Namespace's own reconcile, which reads all of its bindings. Returns why clusters cannot get the Namespace.
     pub(super) async fn ensure_namespace(
         &self,
         name: &str,
         steps: &[PlannedAction],
-    ) -> Result<(), StatusError> {
+    ) -> Result<BTreeMap<String, String>, StatusError> {
         if !namespaces::is_propagated(name, &self.inputs.skipped) {
-            return Ok(());
+            return Ok(BTreeMap::new());
         }
         let mut missing: BTreeSet<String> = steps
             .iter()
@@ -38,10 +38,24 @@ impl Writer {
         let work_name = names::work_name("Namespace", name, "");
         missing.retain(|cluster| !self.inputs.index.has_work(&work_name, cluster));
         if missing.is_empty() {
-            return Ok(());
+            return Ok(BTreeMap::new());
         }
         let desired = self.plan_namespace(name, missing, &BTreeMap::new())?;
-        self.write_namespace(name, desired, &BTreeMap::new()).await
+        let failures = desired
+            .failures
+            .iter()
+            .filter(|failure| !failure.skipped_policy);
+        let failures = failures
+            .map(|failure| {
+                (
+                    failure.cluster.clone(),
+                    format!("Namespace {name} cannot be rendered: {}", failure.error),
+                )
+            })
+            .collect();
+        self.write_namespace(name, desired, &BTreeMap::new())
+            .await?;
+        Ok(failures)
     }
 
     /// Delivers a Namespace to the clusters that need it, and deletes its Works in all others.
@@ -64,6 +78,21 @@ impl Writer {
                 works.insert(cluster.to_string(), work);
             }
         }
+        for (cluster, work) in &works {
+            if let Some(failed) = work
+                .current_condition(APPLIED)
+                .filter(|one| one.status == "False")
+                && let Some(namespace) = self.inputs.namespace(name)?
+            {
+                let message = format!("Not applied in {cluster} ({})", failed.message);
+                self.record_once(
+                    &namespace,
+                    &TemplateEvent::warning("ApplyFailed", &message),
+                    &message,
+                )
+                .await;
+            }
+        }
         let desired = self.inputs.clusters_of_namespace(name)?;
         let desired = self.plan_namespace(name, desired, &works)?;
         self.write_namespace(name, desired, &works).await
@@ -76,9 +105,11 @@ impl Writer {
         desired: BTreeSet<String>,
         works: &BTreeMap<String, Work>,
     ) -> Result<NamespacePlan, StatusError> {
-        let namespace = self.inputs.namespace(name)?;
-        let overrides = namespace.as_ref().map(TemplateInfo::of);
-        let overrides = overrides.map(|info| self.inputs.overrides.selecting(&info));
+        let mut namespace = self.inputs.namespace(name)?;
+        let overrides = namespace.as_mut().map(|namespace| {
+            self.inputs
+                .attach_render_inputs(namespace, Authorship::default())
+        });
         let desired = desired
             .into_iter()
             .filter_map(|name| {

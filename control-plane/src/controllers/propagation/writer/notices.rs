@@ -69,7 +69,18 @@ impl Writer {
             };
             serde_json::json!({"apiVersion": "work.karmada.io/v1alpha2", "kind": kind.kind, "metadata": binding.metadata})
         });
-        for object in snapshot.template.into_iter().chain(&binding) {
+        // Users look for the cause of a blocked deletion under the name of the deleted template.
+        let deleted = snapshot.binding.as_ref().map(|binding| {
+            let resource = serde_json::json!(binding.spec.resource);
+            let (version, kind) = (&resource["apiVersion"], &resource["kind"]);
+            serde_json::json!({"apiVersion": version, "kind": kind, "metadata": resource})
+        });
+        for object in snapshot
+            .template
+            .or(deleted.as_ref())
+            .into_iter()
+            .chain(&binding)
+        {
             self.record(object, notice, notice.reason).await;
         }
     }
@@ -127,7 +138,23 @@ impl Writer {
         let namespace = metadata["namespace"].as_str();
         let is_skipped = namespace.filter(|name| self.inputs.skipped.contains(name));
         let notice = match (is_skipped, &snapshot.claim, deferred) {
-            _ if !metadata["deletionTimestamp"].is_null() => return None,
+            _ if !metadata["deletionTimestamp"].is_null() => {
+                let finalizers =
+                    evenkeel_api::authorship::read(&self.inputs.store, template).finalizers;
+                finalizers.first()?;
+                // A controller of the control plane may remove them.
+                let deleted: Timestamp = metadata["deletionTimestamp"].as_str()?.parse().ok()?;
+                if let Ok(left @ 1..) =
+                    u64::try_from(UNSELECTED_AGE.start - (now.as_second() - deleted.as_second()))
+                {
+                    return Some(Duration::from_secs(left));
+                }
+                let message = format!(
+                    "No cluster has this object, so no member removes its finalizers {}. Remove them to end the deletion.",
+                    finalizers.join(", ")
+                );
+                TemplateEvent::warning(evenkeel_shared::delivery::DELETION_BLOCKED, &message)
+            }
             // A cluster-wide policy for a kind is not meant for the fleet's own Secrets and ConfigMaps.
             (Some(namespace), Some(claim), _)
                 if !claim.namespace.is_empty() || !names::is_reserved_namespace(namespace) =>
@@ -165,16 +192,23 @@ impl Writer {
             }
             _ => return None,
         };
-        let name = note(template, &notice, notice.reason).event_name();
+        self.record_once(template, &notice, notice.reason).await;
+        None
+    }
+
+    /// Records an event, unless one with this `key` exists.
+    pub(super) async fn record_once(&self, object: &Value, notice: &TemplateEvent, key: &str) {
+        let namespace = object["metadata"]["namespace"]
+            .as_str()
+            .or(Some(event::NAMESPACE));
         let event = Key::new(
             self.events.resource(),
-            namespace.or(Some(event::NAMESPACE)),
-            &name,
+            namespace,
+            &note(object, notice, key).event_name(),
         );
         if self.inputs.store.get(&event).is_none() {
-            self.record(template, &notice, notice.reason).await;
+            self.record(object, notice, key).await;
         }
-        None
     }
 
     /// Records an event for each object of a template that was left behind.

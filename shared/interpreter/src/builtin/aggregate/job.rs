@@ -90,6 +90,12 @@ pub(super) fn job(
             );
         }
     }
+    let is_suspended = |status: &Value| is_true(status, "Suspended");
+    if reported().any(|(_, status)| is_suspended(status))
+        && all(&|status| is_suspended(status) || final_condition_type(status) == Some("Complete"))
+    {
+        condition("Suspended", "JobSuspended", "Job suspended".into());
+    }
     if !conditions.is_empty() {
         status.insert("conditions".to_owned(), conditions.into());
     }

@@ -20,6 +20,8 @@ const CPU_SHARE_TARGET: f64 = 0.15;
 /// The targets for the agent: its memory per Work, and how much more a Work costs among ten times as many.
 const KILOBYTES_TARGET: f64 = 5.0;
 const GROWTH_TARGET: f64 = 1.3;
+/// The target for how much longer three times as many Deployments take.
+const BURST_TARGET: f64 = 3.5;
 
 #[derive(clap::Args)]
 pub struct Flags {
@@ -91,7 +93,7 @@ pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
         Target::dedicated("north").await,
         Target::dedicated("south").await,
     ];
-    let each = deliver(&mut members, flags.workloads).await?;
+    let (each, _) = deliver(&mut members, flags.workloads, is_healthy).await?;
     let share = each.control_plane_ms / each.api_servers_ms;
     println!("{} Deployments to two real members, each:", flags.workloads);
     println!(
@@ -121,10 +123,39 @@ pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
     )]))
 }
 
+/// Delivers a small and a large burst, each to two new real members.
+pub async fn run_burst(flags: &Flags) -> Result<MissedTargets, LoadError> {
+    let mut seconds = Vec::new();
+    for workloads in [flags.workloads / 3, flags.workloads] {
+        let mut members = [
+            Target::dedicated("north").await,
+            Target::dedicated("south").await,
+        ];
+        let (each, took) = deliver(&mut members, workloads, |item| item["applied"] == true).await?;
+        println!(
+            "{workloads} Deployments are applied in two real members after {took:.0?}; each costs their API servers {:.1} ms and an agent {:.1} kB",
+            each.api_servers_ms, each.agent_kilobytes
+        );
+        seconds.push(took.as_secs_f64());
+    }
+    let ratio = seconds[1] / seconds[0];
+    println!("  the larger burst takes {ratio:.2} times as long");
+    Ok(missed([(
+        "the time of the larger burst",
+        ratio,
+        BURST_TARGET,
+    )]))
+}
+
 /// Delivers few and many Deployments to a simulated member.
 pub async fn run_agent(flags: &AgentFlags) -> Result<MissedTargets, LoadError> {
     let measure = async |works: usize| {
-        let each = deliver(&mut [Target::simulated("north", "eu-west-1").await], works).await?;
+        let (each, _) = deliver(
+            &mut [Target::simulated("north", "eu-west-1").await],
+            works,
+            is_healthy,
+        )
+        .await?;
         println!(
             "{works} Works, each: agent {:.2} ms, {:.1} kB; control plane {:.2} ms",
             each.agent_ms, each.agent_kilobytes, each.control_plane_ms
@@ -160,9 +191,13 @@ fn missed<const N: usize>(figures: [(&str, f64, f64); N]) -> MissedTargets {
         .collect()
 }
 
-/// Creates the Deployments one after the other, and waits until every member has reported the status of each. They have no
-/// replicas, so that the members spend nothing on pods.
-async fn deliver(members: &mut [Target], workloads: usize) -> Result<Usage, LoadError> {
+/// Creates the Deployments one after the other, and waits until every member's report of each `is_done`. They have no replicas, so that
+/// the members spend nothing on pods.
+async fn deliver(
+    members: &mut [Target],
+    workloads: usize,
+    is_done: fn(&Value) -> bool,
+) -> Result<(Usage, Duration), LoadError> {
     let mut control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
     let mut agents: Vec<_> = members
         .iter()
@@ -198,25 +233,47 @@ async fn deliver(members: &mut [Target], workloads: usize) -> Result<Usage, Load
         let body = objects::deployment(&format!("web-{number}"), "small", 0);
         objects::create(&mut connection, &objects::deployments(), &body).await?;
     }
-    loop {
-        wait_until_idle(&control_plane).await;
-        let after = Usage::read(&control_plane, &processes).await;
-        let reported = count_reported(&control_plane.object(&objects::bindings()).await?);
-        if reported == workloads * members.len() {
-            return Ok(after.increase_for_each(&before, workloads));
-        }
-        if started.elapsed() > TIMEOUT {
-            return Err(format!("only {reported} Works have a status after {TIMEOUT:?}").into());
+    let count_done = |binding: &Value| {
+        let items = binding["status"]["aggregatedStatus"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        items.filter(|item| is_done(item)).count()
+    };
+    // Polling all bindings would be a load of its own, so the last one comes first.
+    let last = format!(
+        "{}/web-{}-deployment",
+        objects::bindings(),
+        workloads.saturating_sub(1)
+    );
+    while started.elapsed() < TIMEOUT {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        if control_plane
+            .object(&last)
+            .await
+            .is_ok_and(|binding| count_done(&binding) == members.len())
+        {
+            let (after, took) = (
+                Usage::read(&control_plane, &processes).await,
+                started.elapsed(),
+            );
+            let bindings = control_plane.object(&objects::bindings()).await?;
+            if bindings["items"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(count_done)
+                .sum::<usize>()
+                == workloads * members.len()
+            {
+                return Ok((after.increase_for_each(&before, workloads), took));
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
         }
     }
+    Err(format!("some Works have no status after {TIMEOUT:?}").into())
 }
 
-/// Counts the pairs of binding and cluster that are healthy.
-fn count_reported(bindings: &Value) -> usize {
-    let bindings = bindings["items"].as_array().into_iter().flatten();
-    let items = bindings.filter_map(|binding| binding["status"]["aggregatedStatus"].as_array());
-    items
-        .flatten()
-        .filter(|item| item["health"] == "Healthy")
-        .count()
+fn is_healthy(item: &Value) -> bool {
+    item["health"] == "Healthy"
 }

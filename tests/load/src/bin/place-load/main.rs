@@ -29,6 +29,8 @@ enum Benchmark {
     Delivery(delivery::Flags),
     /// Measure the processor time, the reconciles and the writes for many Deployments that go to two real members.
     Cost(cost::Flags),
+    /// Compare the time in which many Deployments reach two real members with that of a third as many.
+    Burst(cost::Flags),
     /// Measure the agent's memory and processor time for each Work, with few and with many Works.
     Agent(cost::AgentFlags),
     /// Measure the initial placement of many workloads on many clusters, and the reconciles that one failed cluster causes.
@@ -42,6 +44,7 @@ async fn main() -> ExitCode {
     let outcome = match Flags::parse().what {
         Benchmark::Delivery(flags) => delivery::run(&flags).await,
         Benchmark::Cost(flags) => cost::run(&flags).await,
+        Benchmark::Burst(flags) => cost::run_burst(&flags).await,
         Benchmark::Agent(flags) => cost::run_agent(&flags).await,
         Benchmark::Scale(flags) => scale::run(&flags).await,
         Benchmark::Simulation(flags) => simulation::run(&flags).await,

@@ -1,0 +1,79 @@
+//! The requests that an agent makes of its member.
+
+use std::time::Duration;
+
+use evenkeel_tests::harness::Target;
+
+use super::fixture::{APP, Fleet, binding, workload};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_takes_three_requests_an_object_and_neither_rest_nor_a_restart_writes() {
+    const COUNT: usize = 60;
+    let mut fleet =
+        Fleet::with_members(vec![Target::real("m1", 0).await.with_proxy().await], &[]).await;
+    fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
+    let requests = || {
+        let mut all = fleet.members[0].take_requests();
+        let is_probe = |path: &str| {
+            [
+                "/readyz",
+                "/version",
+                "/api",
+                "/apis",
+                "/api/v1/namespaces/kube-system",
+            ]
+            .contains(&path)
+        };
+        all.retain(|request| {
+            !request.contains("watch=") && !request.strip_prefix("GET ").is_some_and(is_probe)
+        });
+        all
+    };
+    requests();
+    let manifests: Vec<_> = (0..COUNT)
+        .map(|index| {
+            workload(
+                "Deployment",
+                &format!("a{index}"),
+                &format!("replicas: {}", u8::from(index < 3)),
+                APP,
+            )
+        })
+        .collect();
+    fleet
+        .hub
+        .run_with("create -f -", &manifests.join("\n---\n"))
+        .await;
+    for index in 0..COUNT {
+        fleet
+            .hub
+            .wait_for_value(
+                &binding(&format!("a{index}-deployment")),
+                "/status/aggregatedStatus/0/health",
+                "Healthy",
+            )
+            .await;
+    }
+    let burst = requests();
+    assert!((COUNT..=3 * COUNT).contains(&burst.len()), "{burst:#?}");
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    assert_eq!(requests(), [""; 0]);
+
+    fleet.agents[0].kill();
+    fleet.agents[0].restart();
+    // The queue is in order, so this Work comes last.
+    fleet
+        .hub
+        .apply(&workload("Deployment", "z", "replicas: 0", APP))
+        .await;
+    fleet.m[0].wait_for_object("apps/v1/deployments/z").await;
+    let writes: Vec<_> = requests()
+        .into_iter()
+        .filter(|request| {
+            !request.starts_with("GET ")
+                && !request.contains("/z?")
+                && !request.ends_with("reviews")
+        })
+        .collect();
+    assert_eq!(writes, [""; 0]);
+}
