@@ -208,8 +208,9 @@ counted() {
 }
 
 # The stage "schedules" runs these tests, and the stage "test" does not.
-long=(hosted::crash::every_step_of_every_operation hosted::load::two_thousand failover::schedules::invariants_hold
-    rollout::schedules:: failover::spread::the_spread_is_restored_after_random_faults)
+long=(hosted::crash::every_step_of_every_operation hosted::crash::every_step_of_creation_and_deletion hosted::load::two_thousand
+    hosted::launch_templates::template_operations_survive_a_crash_at_every_step failover::schedules::invariants_hold rollout::schedules::
+    failover::spread::the_spread_is_restored_after_random_faults e2e::simulation::property::)
 
 run_tests() {
     local name skip=()
@@ -247,12 +248,13 @@ models() {
     fi
     if ! [ -d "$work/traffic" ]; then
         mkdir "$work/traffic"
-        EVENKEEL_CLOUD_TRAFFIC=$work/traffic counted cargo test --locked --test integration -- hosted:: --skip e2e:: --skip "${long[0]}" --skip "${long[1]}"
+        EVENKEEL_CLOUD_TRAFFIC=$work/traffic counted cargo test --locked --test integration -- hosted:: --skip e2e:: "${long[@]/#/--skip=}"
     fi
     python3 -B tests/cloud-models/validate.py "$folder" "$work/traffic"
 }
 
 schedules() {
+    build
     EVENKEEL_SCHEDULES=5000 counted cargo test --locked --test integration -- failover::schedules:: model::
     EVENKEEL_SCHEDULES=500 counted cargo test --locked --test integration -- rollout::schedules::
     counted cargo test --locked --test integration -- "${long[@]}"
