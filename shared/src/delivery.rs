@@ -15,6 +15,8 @@ pub const DELETION_BLOCKED: &str = "DeletionBlocked";
 pub const AUTHORSHIP_ANNOTATION: &str = "work.evenkeel.io/authorship";
 /// On a member object: the agent's record of its last apply.
 pub const APPLIED_ANNOTATION: &str = "work.evenkeel.io/applied";
+/// On an imported binding and its Works: the UID that the template had in the control plane from which it was imported.
+pub const FORMER_UID_ANNOTATION: &str = "placement.evenkeel.io/former-uid";
 
 /// Says which parts of an object its users have written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,7 +14,7 @@ use crate::{
 /// On a binding: it was imported, and has not been scheduled here yet.
 pub const ANNOTATION: &str = "propagation.evenkeel.io/imported";
 /// On a binding: the UID that its template had in Karmada. It breaks the ties of a division, which the new UID might break otherwise.
-pub const FORMER_UID_ANNOTATION: &str = "placement.evenkeel.io/former-uid";
+pub const FORMER_UID_ANNOTATION: &str = evenkeel_shared::delivery::FORMER_UID_ANNOTATION;
 /// The reason of the Scheduled condition of such a binding.
 pub const AWAITING_TAKEOVER: &str = "AwaitingTakeover";
 

@@ -12,7 +12,7 @@ use evenkeel_interpreter::{
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     binding::{ResourceBinding, ResourceBindingSpec},
-    delivery::AUTHORSHIP_ANNOTATION,
+    delivery::{AUTHORSHIP_ANNOTATION, FORMER_UID_ANNOTATION},
     names,
     policy::ConflictResolution,
     topology::REPORT_CELLS_ANNOTATION,
@@ -317,6 +317,10 @@ impl<'a> Renderer<'a> {
             .and_then(|_| self.replicas_in(&copy));
         for (key, value) in [
             (RULES_ANNOTATION, self.agent_rules.clone()),
+            (
+                FORMER_UID_ANNOTATION,
+                crate::binding::annotation(binding, FORMER_UID_ANNOTATION).map(str::to_owned),
+            ),
             (REPLICAS_ANNOTATION, replicas.map(|count| count.to_string())),
         ] {
             work_annotations.remove(key);

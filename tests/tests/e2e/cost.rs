@@ -152,12 +152,21 @@ async fn a_manifest_is_held_once_however_many_clusters_get_it() {
         },
     )
     .await;
-    let works = control_plane
-        .object("/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-c7/works")
-        .await
-        .unwrap();
-    let works = works["items"].as_array().unwrap().iter();
-    let manifests = works.map(|work| &work["spec"]["workload"]["manifests"][0]);
+    // The stored bytes include metadata, so the last Works may still be missing.
+    let works = eventually("a cluster has all its Works", TIMEOUT, async || {
+        let mut list = control_plane
+            .object("/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-c7/works")
+            .await?;
+        let works = std::mem::take(list["items"].as_array_mut().unwrap());
+        let count = works.len();
+        (count == MAPS)
+            .then_some(works)
+            .ok_or(format!("{count} Works"))
+    })
+    .await;
+    let manifests = works
+        .iter()
+        .map(|work| &work["spec"]["workload"]["manifests"][0]);
     let is_whole = |manifest: &&Value| {
         let number = manifest["metadata"]["name"]
             .as_str()

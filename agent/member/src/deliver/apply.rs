@@ -3,9 +3,7 @@
 use evenkeel_interpreter::builtin::retention;
 use evenkeel_shared::{
     moves,
-    well_known::{
-        AGENT_MANAGER, CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION, RETAIN_REPLICAS_LABEL,
-    },
+    well_known::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION, RETAIN_REPLICAS_LABEL},
     work::Work,
 };
 use serde_json::{Value, json};
@@ -22,9 +20,7 @@ use super::{
     member,
     member::{RestMapping, with_effective_namespace},
     namespace,
-    ownership::{
-        Ownership, belongs_to, classify_ownership, is_managed, other_cluster, owning_work,
-    },
+    ownership::{Ownership, belongs_to, classify_ownership, other_cluster, owning_work},
     reconcile::{AppliedObject, ReconcileOutcome, Reconciler},
     record::{self, Record},
     redact::redact_secret_error,
@@ -159,19 +155,17 @@ impl Reconciler {
     ) -> Result<Ownership, ApplyOutcome> {
         let claim = classify_ownership(live, desired);
         let holder = live.and_then(|live| owning_work(live, work.namespace()));
-        let other = live.and_then(|live| other_cluster(live, desired, &self.cluster_uid));
-        if let Some(owner) = other.filter(|_| claim == Ownership::Managed) {
+        let other = live.and_then(|live| other_cluster(live, work, desired, &self.cluster_uid));
+        let overwrites = desired["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION]
+            == CONFLICT_OVERWRITE;
+        if let Some(owner) = other.filter(|_| claim == Ownership::Managed && !overwrites) {
             if key.rank() == 0 {
                 return Ok(Ownership::Shared);
             }
-            if desired["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION]
-                != CONFLICT_OVERWRITE
-            {
-                reconciled.objects.remove(key);
-                return Err(ApplyOutcome::Failed(format!(
-                    "the object belongs to {owner}; to take it over, set conflictResolution: Overwrite in the propagation policy"
-                )));
-            }
+            reconciled.objects.remove(key);
+            return Err(ApplyOutcome::Failed(format!(
+                "the object belongs to {owner}; to take it over, set conflictResolution: Overwrite in the propagation policy"
+            )));
         }
         let why = match (&claim, holder.filter(|name| *name != work.name())) {
             (Ownership::Terminating, _) => {
@@ -220,12 +214,7 @@ impl Reconciler {
         claim: &Ownership,
     ) -> Result<Value, RequestError> {
         if *claim == Ownership::Shared {
-            // Under one field manager, the agents of two Clusters would remove each other's labels.
-            let manager = if live.is_some_and(is_managed) {
-                format!("{AGENT_MANAGER}-{}", self.cluster_uid)
-            } else {
-                AGENT_MANAGER.to_owned()
-            };
+            let manager = namespace::shared_manager(live, &self.cluster_uid);
             return match live
                 .filter(|live| trusts_status && work.is_applied() && has_all(manifest, live))
             {
@@ -353,7 +342,7 @@ impl Reconciler {
             if replicas(sent).is_none() && sent["spec"].is_object() {
                 let is_scaled = match autoscaler::find(&self.member, key).await {
                     Err(failure) if failure.is_passing() => return Err(failure),
-                    found => is_retained || matches!(found, Ok(Some(_))),
+                    found => is_retained || !matches!(found, Ok(None)),
                 };
                 if is_scaled {
                     sent["spec"]["replicas"] = current.max(1).into();

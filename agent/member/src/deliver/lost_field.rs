@@ -65,11 +65,12 @@ fn search(manifest: &Value, live: &Value, owned: Option<&Value>) -> Option<LostF
         (Value::Object(fields), _) => fields.iter().find_map(|(name, field)| {
             let step = format!("f:{name}");
             let owned = steps.and_then(|steps| steps.get(&step));
-            // Other objects without owned fields may have lost them all.
-            let is_atomic = ["nodeSelector", "selector"].contains(&name.as_str())
-                && owned
-                    .and_then(Value::as_object)
-                    .is_some_and(serde_json::Map::is_empty);
+            // An object without owned fields is owned as a whole, or has lost them all.
+            let is_atomic = owned
+                .and_then(Value::as_object)
+                .is_some_and(serde_json::Map::is_empty)
+                && (["nodeSelector", "selector"].contains(&name.as_str())
+                    || has_all(field, &live[name]));
             Some(
                 search(field, &live[name], owned)
                     .filter(|_| !is_atomic)?
@@ -106,5 +107,28 @@ pub fn has_all(manifest: &Value, live: &Value) -> bool {
                     .all(|(item, other)| has_all(item, other))
         }
         _ => manifest.is_null() || manifest == live,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_default_in_an_atomic_object_is_no_loss_and_a_changed_value_is() {
+        let manifest = json!({"match": {"rules": [{"verb": "a"}]}});
+        for (rule, is_lost) in [
+            (json!({"verb": "a", "scope": "*"}), false),
+            (json!({"verb": "b"}), true),
+        ] {
+            let live = json!({"match": {"rules": [rule]}});
+            assert_eq!(
+                search(&manifest, &live, Some(&json!({"f:match": {}}))).is_some(),
+                is_lost,
+                "{live}"
+            );
+        }
     }
 }

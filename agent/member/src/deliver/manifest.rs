@@ -171,6 +171,10 @@ pub fn without_tracking_metadata(mut object: Value) -> Value {
             map.retain(|name, _| !tracking_keys.contains(&name.as_str()));
         }
     }
+    // An apply owns an empty map as a whole, and would conflict with another that has one.
+    if let Some(metadata) = object["metadata"].as_object_mut() {
+        metadata.retain(|_, field| field.as_object().is_none_or(|map| !map.is_empty()));
+    }
     object
 }
 
@@ -228,7 +232,7 @@ mod tests {
         );
         let bare = without_tracking_metadata(object);
         assert_eq!(bare["metadata"]["labels"], json!({"app": "x"}));
-        assert_eq!(bare["metadata"]["annotations"], json!({}));
+        assert_eq!(bare["metadata"].get("annotations"), None);
     }
 
     #[test]

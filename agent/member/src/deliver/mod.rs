@@ -9,7 +9,7 @@
 //! | Object and field ownership | [`ownership`], [`conflict`], [`managed_fields`] |
 //! | Fields that the member controls | [`interpreter`], [`autoscaler`] |
 //! | Manifests that server-side apply rejects | [`duplicate_keys`] |
-//! | Keeping the volumes of a workload that moves | [`claims`] |
+//! | Keeping the volumes of a workload that moves | [`claims`], [`finalizers`] |
 //! | Running a Job only once | [`job`] |
 //! | Keeping many and large Works | [`cached_work`], [`abridged`], [`census`] |
 //! | Drift detection | [`observations`], [`projection`], [`lost_field`], [`fight`] |
@@ -29,6 +29,7 @@ mod duplicate_keys;
 mod engine;
 mod entries;
 mod fight;
+mod finalizers;
 mod interpreter;
 mod job;
 mod lost_field;

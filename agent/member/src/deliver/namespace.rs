@@ -1,10 +1,13 @@
 //! Keeps workloads out of a namespace that lacks its labels, on which Pod Security, meshes and network policies depend.
 
+use evenkeel_shared::well_known::AGENT_MANAGER;
 use serde_json::Value;
 
 use super::{
     conflict::conflicting_fields,
+    managed_fields,
     manifest::{ObjectKey, without_tracking_metadata},
+    ownership::is_managed,
     status::{ApplyOutcome, ManifestResult},
 };
 use crate::client::{ApiClient, RequestError};
@@ -59,6 +62,24 @@ impl NamespaceState {
         };
         self.failure()
             .filter(|_| self.is_bare && may_run_pods && key.namespace == self.name)
+    }
+}
+
+/// Returns the field manager for a shared namespace. Under the same one, the agents of two Clusters would remove each other's labels.
+/// An agent goes on with the plain name if that has applied the namespace before, so that it can change what it wrote then.
+pub fn shared_manager(live: Option<&Value>, cluster_uid: &str) -> String {
+    let own = format!("{AGENT_MANAGER}-{cluster_uid}");
+    let has_plain_name = live.is_some_and(|live| {
+        !is_managed(live)
+            && managed_fields::was_applied(live)
+            && managed_fields::entries(live)
+                .iter()
+                .all(|entry| entry["manager"] != own)
+    });
+    if has_plain_name {
+        AGENT_MANAGER.to_owned()
+    } else {
+        own
     }
 }
 

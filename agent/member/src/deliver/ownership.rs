@@ -1,8 +1,13 @@
 //! Determines who owns an object in the member, and whether a Work may apply it.
 
-use evenkeel_shared::well_known::{
-    CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION, MANAGED_LABEL, RELEASED_FROM_ANNOTATION,
-    TEMPLATE_UID_ANNOTATION, WORK_NAME_ANNOTATION, WORK_NAMESPACE_ANNOTATION,
+use evenkeel_shared::{
+    delivery::FORMER_UID_ANNOTATION,
+    well_known::{
+        CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION, MANAGED_LABEL,
+        RELEASED_FROM_ANNOTATION, TEMPLATE_UID_ANNOTATION, WORK_NAME_ANNOTATION,
+        WORK_NAMESPACE_ANNOTATION,
+    },
+    work::Work,
 };
 use serde_json::Value;
 
@@ -68,9 +73,9 @@ pub fn classify_ownership(live: Option<&Value>, desired: &Value) -> Ownership {
     }
 }
 
-/// Describes the owner of a managed object if that is another Cluster than the one with the UID `cluster`, for which `desired` is
-/// meant. A Cluster that has joined again has a new UID, and is recognized by the template.
-pub fn other_cluster(live: &Value, desired: &Value, cluster: &str) -> Option<String> {
+/// Describes the owner of a managed object if that is another Cluster than the one with the UID `cluster`, for which `work` has
+/// the manifest `desired`. A Cluster that has joined again or was imported has a new UID, and is recognized by the template.
+pub fn other_cluster(live: &Value, work: &Work, desired: &Value, cluster: &str) -> Option<String> {
     let [theirs, ours] = [live, desired].map(|object| &object["metadata"]["annotations"]);
     let namespace = theirs[WORK_NAMESPACE_ANNOTATION]
         .as_str()
@@ -79,7 +84,13 @@ pub fn other_cluster(live: &Value, desired: &Value, cluster: &str) -> Option<Str
     if ours[WORK_NAMESPACE_ANNOTATION] != namespace {
         return Some(format!("the Cluster {name}"));
     }
+    let former = work
+        .metadata
+        .annotations
+        .as_ref()
+        .and_then(|all| all.get(FORMER_UID_ANNOTATION));
     let is_other = Record::of(live)?.cluster != cluster
+        && former.is_none_or(|uid| theirs[TEMPLATE_UID_ANNOTATION] != *uid)
         && theirs[TEMPLATE_UID_ANNOTATION] != ours[TEMPLATE_UID_ANNOTATION];
     is_other.then(|| {
         format!("the Cluster {name} of another control plane, or to an earlier one of that name")

@@ -86,6 +86,8 @@ impl Record {
                     one.observed_generation.or(Some(1)) == work.metadata.generation
                 }) && has_same(TEMPLATE_GENERATION_ANNOTATION)
                     && (live["metadata"]["generation"].is_number() || has_all(sent, live))
+                    // Once the member has changed the list, only a record tells its entries from the manifest's.
+                    && (self.pull_secrets.is_empty() || managed_fields::owns(live, "/f:imagePullSecrets"))
             }),
         };
         was_applied

@@ -7,15 +7,16 @@ use evenkeel_shared::{
     delivery::{Authorship, DELETION_BLOCKED},
     moves::{CLAIMS_DETACHED, DELETION_ANNOTATION, Deletion},
     well_known::{
-        BINDING_NAME_ANNOTATION, EXECUTION_FINALIZER, RELEASED, TEMPLATE_UID_ANNOTATION,
-        WORK_NAMESPACE_ANNOTATION,
+        BINDING_NAME_ANNOTATION, CLUSTER_BINDING_NAME_ANNOTATION, EXECUTION_FINALIZER, RELEASED,
+        TEMPLATE_UID_ANNOTATION, WORK_NAMESPACE_ANNOTATION,
     },
     work::Work,
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{
     claims::OwnedClaims,
+    finalizers,
     manifest::{ObjectKey, with_tracking_metadata},
     member,
     member::{RestMapping, with_effective_namespace},
@@ -75,11 +76,35 @@ impl<'a> RemovalCause<'a> {
             && self.annotation(DELETION_ANNOTATION).as_deref() == Some(deletion.as_str())
     }
 
-    /// Returns whether the object's claims have to outlive it. They do not if a user has deleted the template, or a Work of their own.
-    fn keeps_claims(self) -> bool {
-        let is_bound =
-            matches!(self, Self::Restored(_)) || self.annotation(BINDING_NAME_ANNOTATION).is_some();
-        is_bound && !self.asks_for(&Deletion::WithClaims)
+    /// Returns whether the object comes from a template, and not from a Work that a user has written.
+    fn is_bound(self) -> bool {
+        matches!(self, Self::Restored(_))
+            || [BINDING_NAME_ANNOTATION, CLUSTER_BINDING_NAME_ANNOTATION]
+                .iter()
+                .any(|key| self.annotation(key).is_some())
+    }
+
+    /// Returns whether the object's data has to outlive it. It does not if a user has deleted the template, or a Work of their own.
+    fn keeps_data(self) -> bool {
+        self.is_bound() && !self.asks_for(&Deletion::WithClaims)
+    }
+
+    /// Returns the delivered finalizers that must not act: all of them, except those with which the template is being deleted.
+    fn unwanted_finalizers(self, live: &Value) -> Vec<&str> {
+        let listed = self
+            .manifest()
+            .map(Authorship::of)
+            .unwrap_or_default()
+            .finalizers;
+        let mut names = finalizers::of(live);
+        names.retain(|name| {
+            if listed.iter().any(|one| one == name) {
+                self.keeps_data()
+            } else {
+                self.is_bound() && finalizers::is_delivered(live, name)
+            }
+        });
+        names
     }
 
     fn has_lasted(self, seconds: i64) -> bool {
@@ -125,7 +150,7 @@ fn decide(cause: RemovalCause<'_>, cluster: &str, live: &Value, instances: Insta
     let is_covered = match cause {
         RemovalCause::WorkDeleted(work) | RemovalCause::ManifestDropped(work) => {
             let other = cause.manifest().and_then(|manifest| {
-                other_cluster(live, &with_tracking_metadata(manifest, work), cluster)
+                other_cluster(live, work, &with_tracking_metadata(manifest, work), cluster)
             });
             belongs_to(live, work.namespace(), work.name())
                 && other.is_none()
@@ -159,19 +184,8 @@ fn decide(cause: RemovalCause<'_>, cluster: &str, live: &Value, instances: Insta
     }
 }
 
-fn finalizers(live: &Value) -> Vec<&str> {
-    let names = live["metadata"]["finalizers"]
-        .as_array()
-        .into_iter()
-        .flatten();
-    names
-        .filter_map(Value::as_str)
-        .filter(|name| *name != "foregroundDeletion")
-        .collect()
-}
-
 fn wait_for_end(live: &Value) -> Removal {
-    Removal::Wait(if finalizers(live).is_empty() {
+    Removal::Wait(if finalizers::of(live).is_empty() {
         PODS_END
     } else {
         FINALIZERS
@@ -219,8 +233,8 @@ impl Reconciler {
     /// Removes all objects of a Work that is being deleted, and then the agent's finalizer.
     pub(super) async fn finalize(&self, work: &Work, cached: AppliedObjects) -> ReconcileOutcome {
         let mut reconciled = ReconcileOutcome::new(cached);
-        let mut finalizers = work.metadata.finalizers.clone().unwrap_or_default();
-        if !finalizers.iter().any(|name| name == EXECUTION_FINALIZER) {
+        let mut own = work.metadata.finalizers.clone().unwrap_or_default();
+        if !own.iter().any(|name| name == EXECUTION_FINALIZER) {
             reconciled.finalized = true;
             return reconciled;
         }
@@ -249,9 +263,9 @@ impl Reconciler {
             self.write_status(&latest, &status, &mut reconciled).await;
             return reconciled;
         }
-        finalizers.retain(|name| name != EXECUTION_FINALIZER);
+        own.retain(|name| name != EXECUTION_FINALIZER);
         let latest = reconciled.work.as_ref().unwrap_or(work);
-        match self.set_finalizers(latest, &finalizers).await {
+        match self.set_finalizers(latest, &own).await {
             Ok(_) => reconciled.finalized = true,
             Err(failure) if failure.is_not_found() => reconciled.finalized = true,
             Err(failure) => {
@@ -335,12 +349,20 @@ impl Reconciler {
         };
         let removal = decide(cause, &self.cluster_uid, &live, instances);
         tracing::debug!(object = %key, ?removal, "removal decided");
-        let metadata = &live["metadata"];
+        let (metadata, path, unwanted) = (
+            &live["metadata"],
+            mapping.path(&key),
+            cause.unwanted_finalizers(&live),
+        );
         match removal {
+            // The finalizer has left the template during the deletion. One that was to move is left to the operator that has begun.
+            Removal::Wait(FINALIZERS) if !unwanted.is_empty() && !cause.keeps_data() => {
+                finalizers::withdraw(&self.member, &path, &live, &unwanted).await?;
+            }
             Removal::Wait(FINALIZERS) if cause.has_lasted(FINALIZER_WAIT_SECONDS) => {
                 reconciled.blocked_deletion = Some(format!(
                     "{key} is being deleted, and waits for the finalizers {}",
-                    finalizers(&live).join(", ")
+                    finalizers::of(&live).join(", ")
                 ));
             }
             Removal::Wait(what) if cause.has_lasted(PODS_WAIT_SECONDS) => {
@@ -353,17 +375,24 @@ impl Reconciler {
                 member::release(&self.member, &mapping, &key, template).await?;
             }
             Removal::Delete => {
-                let (path, foreground) =
-                    (mapping.path(&key), cause.asks_for(&Deletion::Foreground));
+                let foreground = cause.asks_for(&Deletion::Foreground);
                 let mut options = member::delete_options(&live, foreground);
-                if cause.keeps_claims() {
+                if cause.keeps_data() {
                     let claims = OwnedClaims::find(&self.member, &key, &path, &live).await?;
                     self.report_claims(cause, &claims.names(), reconciled).await;
                     if !claims.detach(&self.member, &key.namespace).await? {
                         return Ok(Removal::Wait("its claims to be detached"));
                     }
-                    self.withdraw_finalizers(cause, &path, &live, &mut options)
-                        .await?;
+                }
+                if !unwanted.is_empty() {
+                    finalizers::withdraw_before(
+                        &mut options,
+                        &self.member,
+                        &path,
+                        &live,
+                        &unwanted,
+                    )
+                    .await?;
                 }
                 self.member.delete(&path, &options).await?;
                 let uid = metadata["uid"].as_str().unwrap_or_default();
@@ -371,54 +400,13 @@ impl Reconciler {
                 let may_linger = foreground
                     || key.kind == "Pod"
                     || is_crd(&key)
-                    || !finalizers(&live).is_empty();
+                    || !finalizers::of(&live).is_empty();
                 if may_linger && matches!(cause, RemovalCause::WorkDeleted(_)) {
                     return Ok(wait_for_end(&live));
                 }
             }
         }
         Ok(removal)
-    }
-
-    /// Removes the manifest's finalizers from an object whose template stays. They may order an operator to delete its data, so the
-    /// `options` of the deletion then require that it has not added them again.
-    async fn withdraw_finalizers(
-        &self,
-        cause: RemovalCause<'_>,
-        path: &str,
-        live: &Value,
-        options: &mut Value,
-    ) -> Result<(), RequestError> {
-        let delivered = cause
-            .manifest()
-            .map(Authorship::of)
-            .unwrap_or_default()
-            .finalizers;
-        let present = finalizers(live)
-            .into_iter()
-            .enumerate()
-            .rev()
-            .filter(|(_, name)| delivered.iter().any(|one| one == name));
-        let operations: Vec<_> = present
-            .flat_map(|(index, name)| {
-                let path = format!("/metadata/finalizers/{index}");
-                [
-                    json!({"op": "test", "path": path, "value": name}),
-                    json!({"op": "remove", "path": path}),
-                ]
-            })
-            .collect();
-        if operations.is_empty() {
-            return Ok(());
-        }
-        // An object whose deletion is rejected keeps its finalizers.
-        let mut trial = options.clone();
-        trial["dryRun"] = json!(["All"]);
-        self.member.delete(path, &trial).await?;
-        let patched = self.member.json_patch(path, &operations).await?;
-        options["preconditions"]["resourceVersion"] =
-            patched["metadata"]["resourceVersion"].clone();
-        Ok(())
     }
 
     /// Names the claims that stay in the Work's status, from which the control plane records an event.

@@ -84,6 +84,7 @@ pub(crate) fn update(
     sent: &Sent,
     old: Option<(&Object, &Value)>,
     new: &Value,
+    is_unchanged: bool,
 ) -> Option<Write> {
     let key = key(meta::uid(new));
     let record = store.get(&key);
@@ -100,10 +101,16 @@ pub(crate) fn update(
         known.extend(stored.defaults(old, None));
     }
     let old = old.map(|(_, old)| old);
-    let authorship = Authorship {
+    let mut authorship = Authorship {
         defaults: sent.defaults(new, old.zip(Some(&known))),
         finalizers: finalizers(&before.finalizers, old, new),
     };
+    // An atomic field is defaulted anew by each apply, which must not make a revision of an object that stays as it is.
+    if is_unchanged {
+        authorship
+            .defaults
+            .retain(|pointer, _| before.defaults.contains_key(pointer));
+    }
     if authorship == before {
         return None;
     }

@@ -160,7 +160,9 @@ async fn delete_content(
     let mut remains = RemainingContent::default();
     let table = client.server().registry().table();
     let mut seen = Vec::new();
-    for kind in &table.kinds {
+    // Custom resources go first. The server's own kinds may say what the deletion of an object entails, as a binding does.
+    let (custom, built_in): (Vec<_>, Vec<_>) = table.kinds.iter().partition(|kind| kind.custom);
+    for kind in custom.into_iter().chain(built_in) {
         let resource = kind.resource();
         if kind.scope != KindScope::Namespaced
             || !matches!(kind.storage, Storage::Stored)

@@ -6,7 +6,7 @@ use evenkeel_interpreter::builtin;
 use evenkeel_shared::{
     binding::ResourceBinding,
     condition,
-    delivery::Authorship,
+    delivery::{AUTHORSHIP_ANNOTATION, Authorship},
     moves::{DELETION_ANNOTATION, Deletion},
     policy::PurgeMode,
     work::Work,
@@ -168,8 +168,53 @@ pub(super) fn remove_works(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {
     let works = snapshot.works.iter();
     works
         .filter(|(cluster, _)| !snapshot.rollout.keeps_deleted(cluster))
-        .filter_map(|(cluster, work)| remove_work(cluster, work, cause, binding))
+        .filter_map(|(cluster, work)| {
+            withdraw_finalizers(snapshot, cluster, work, cause)
+                .or_else(|| remove_work(cluster, work, cause, binding))
+        })
         .collect()
+}
+
+/// Returns the step that takes the finalizers out of a Work that its deleted template has lost, so that they do not act in the member.
+/// The Work of a cluster that is away keeps those that left the template because the other clusters were done.
+fn withdraw_finalizers(
+    snapshot: &Snapshot<'_>,
+    cluster: &str,
+    existing: &Work,
+    cause: RemovalCause,
+) -> Option<PlannedAction> {
+    let binding = snapshot
+        .binding
+        .as_ref()
+        .filter(|_| cause == RemovalCause::TemplateDeleted)?;
+    let is_ready = find_cluster(snapshot.fleet, cluster).is_some_and(|view| view.ready);
+    let mut authorship = Authorship::of(existing.spec.workload.manifests.first()?);
+    let template = snapshot
+        .template
+        .filter(|template| binding::is_bound_to(binding, &TemplateInfo::of(template)));
+    let kept = template.and_then(|template| template["metadata"]["finalizers"].as_array());
+    let before = authorship.finalizers.len();
+    authorship
+        .finalizers
+        .retain(|name| kept.is_some_and(|kept| kept.iter().any(|one| one == name)));
+    if authorship.finalizers.len() == before
+        || (existing.metadata.deletion_timestamp.is_some() && !is_ready)
+    {
+        return None;
+    }
+    let mut work = Work {
+        status: None,
+        ..existing.clone()
+    };
+    work.spec.workload.manifests[0]["metadata"]["annotations"][AUTHORSHIP_ANNOTATION] =
+        json!(authorship).to_string().into();
+    Some(step(
+        Action::UpdateWork {
+            cluster: cluster.to_owned(),
+            work,
+        },
+        "a finalizer has left the template",
+    ))
 }
 
 /// Returns the plan for a binding that is being deleted. It waits until the agents have removed its objects, but neither for

@@ -2,10 +2,14 @@
 
 use evenkeel_member::client::ApiClient;
 use evenkeel_shared::{cluster::Cluster, well_known::CONTROL_PLANE_MANAGER};
+use evenkeel_store::Key;
 use serde_json::{Value, json};
 
-use super::prober::Prober;
-use crate::controllers::registration::approver::ClusterLookup as _;
+use super::{connection::is_push, prober::Prober};
+use crate::{cache::fleet, controllers::registration::approver::ClusterLookup as _};
+
+/// On a push-mode Cluster: the ID of the member that it first led to. `spec.id` may be an administrator's own choice.
+const MEMBER_ID_ANNOTATION: &str = "cluster.evenkeel.io/member-id";
 
 /// Why a member is not served.
 pub(super) enum IdentityError {
@@ -16,7 +20,7 @@ pub(super) enum IdentityError {
 }
 
 impl Prober {
-    /// Compares the member's ID, which is the UID of its kube-system namespace, with `spec.id`, and records it there at first.
+    /// Compares the member's ID, which is the UID of its kube-system namespace, with the recorded one, and records it at first.
     pub(super) async fn check_identity(
         &self,
         cluster: &Cluster,
@@ -35,61 +39,86 @@ impl Prober {
             // Credentials that were narrowed before the ID was read keep working.
             Err(_) => return Ok(()),
         };
-        let (name, recorded) = (cluster.name(), &cluster.spec.id);
-        let Some(id) = namespace["metadata"]["uid"]
-            .as_str()
-            .filter(|id| id != recorded)
-        else {
+        let Some(id) = namespace["metadata"]["uid"].as_str() else {
             return Ok(());
         };
-        // Karmada may have taken an ID of another form from a ClusterProperty.
-        if recorded.parse::<uuid::Uuid>().is_ok() {
+        let annotations = cluster.metadata.annotations.as_ref();
+        let known = annotations.and_then(|all| all.get(MEMBER_ID_ANNOTATION));
+        if let Some(known) = known.filter(|known| *known != id) {
             return Err(IdentityError::Mismatch(format!(
-                "spec.apiEndpoint leads to the member with the ID {id}, and spec.id is {recorded}; correct the endpoint, or delete this Cluster and join the new member"
+                "spec.apiEndpoint leads to the member with the ID {id}, and has led to {known}; correct the endpoint, or delete this Cluster and join the new member"
             )));
         }
-        // The index lags behind the write below, so the IDs that were recorded here count too.
-        let holder = self.cluster_index.cluster_with_id(id).unwrap_or_else(|| {
+        let holder = if cluster.spec.id == id {
+            self.rival(cluster)
+        } else {
+            Some(self.holder(cluster, id))
+        };
+        if let Some(holder) = holder.filter(|holder| holder != cluster.name()) {
+            return Err(IdentityError::Mismatch(format!(
+                "the member is already registered as {holder}, which holds its workloads; delete this Cluster"
+            )));
+        }
+        if known.is_none() || cluster.spec.id.is_empty() {
+            self.record_id(cluster, id).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the Cluster with the same `spec.id` that goes first: one with an agent, or else the oldest.
+    fn rival(&self, cluster: &Cluster) -> Option<String> {
+        let rank = |one: &Cluster| {
+            (
+                is_push(&one.spec),
+                one.metadata.creation_timestamp.clone(),
+                one.name().to_owned(),
+            )
+        };
+        let names = self.cluster_index.all_with_id(&cluster.spec.id);
+        names
+            .iter()
+            .filter(|name| ***name != *cluster.name())
+            .filter_map(|name| self.store.get(&Key::new(fleet::resource(), None, name)))
+            .filter_map(|object| serde_json::from_slice::<Cluster>(&object.json).ok())
+            .find(|other| rank(other) < rank(cluster))
+            .map(|other| other.name().to_owned())
+    }
+
+    /// Returns the Cluster that a member belongs to, which is `cluster` if it comes first. The index lags behind [`Self::record_id`].
+    fn holder(&self, cluster: &Cluster, id: &str) -> String {
+        self.cluster_index.cluster_with_id(id).unwrap_or_else(|| {
             let mut assigned = self.assigned_ids.lock();
-            let own = (
-                name.to_owned(),
-                cluster.metadata.uid.clone().unwrap_or_default(),
-            );
             let (holder, uid) = assigned.entry(id.to_owned()).or_default();
             if self
                 .fleet
                 .get(holder)
                 .is_none_or(|cluster| *cluster.uid != **uid)
             {
-                (*holder, *uid) = own;
+                cluster.name().clone_into(holder);
+                *uid = cluster.metadata.uid.clone().unwrap_or_default();
             }
             holder.clone()
-        });
-        if holder != name {
-            return Err(IdentityError::Mismatch(format!(
-                "the member is already registered as {holder}; delete one of the two Clusters"
-            )));
+        })
+    }
+
+    async fn record_id(&self, cluster: &Cluster, id: &str) -> Result<(), IdentityError> {
+        let mut patch = json!({"metadata": {"uid": cluster.metadata.uid, "annotations": {MEMBER_ID_ANNOTATION: id}}});
+        if cluster.spec.id.is_empty() {
+            patch["spec"] = json!({"id": id});
         }
-        if recorded.is_empty() {
-            let patch = json!({"metadata": {"uid": cluster.metadata.uid}, "spec": {"id": id}});
-            let written = self
-                .client
-                .patch_merge(
-                    &self.clusters,
-                    None,
-                    name,
-                    None,
-                    &patch,
-                    CONTROL_PLANE_MANAGER,
-                )
-                .await;
-            written.map_err(|error| {
-                IdentityError::Unknown(format!(
-                    "failed to record the member's ID: {}",
-                    error.message
-                ))
-            })?;
-        }
-        Ok(())
+        let written = self.client.patch_merge(
+            &self.clusters,
+            None,
+            cluster.name(),
+            None,
+            &patch,
+            CONTROL_PLANE_MANAGER,
+        );
+        written.await.map(drop).map_err(|error| {
+            IdentityError::Unknown(format!(
+                "failed to record the member's ID: {}",
+                error.message
+            ))
+        })
     }
 }

@@ -115,6 +115,13 @@ impl ClusterIndex {
         (view, sync_task)
     }
 
+    /// Returns the names of all Clusters with this `spec.id`. An administrator may have written it into several.
+    pub(crate) fn all_with_id(&self, id: &str) -> Vec<Arc<str>> {
+        let state = self.state.read();
+        let holders = state.ids.iter().filter(|(_, other)| ***other == *id);
+        holders.map(|(name, _)| Arc::clone(name)).collect()
+    }
+
     /// Returns the record of removed clusters.
     pub fn removals(&self) -> &Removals {
         &self.removals

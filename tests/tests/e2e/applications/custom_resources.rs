@@ -268,10 +268,10 @@ async fn a_crd_with_a_conversion_webhook_is_delivered_and_only_a_conversion_is_r
         })
         .await;
     assert_eq!(terminating["spec"]["size"], 2);
-    m1.wait_for_deletion(WIDGET).await;
-    hub.run("delete crd widgets.$NS.test --wait=false").await;
-    hub.patch(WIDGET, json!({"metadata": {"finalizers": null}}))
+    m1.wait_for_text(WIDGET, "deletionTimestamp").await;
+    m1.patch(WIDGET, json!({"metadata": {"finalizers": null}}))
         .await;
+    hub.run("delete crd widgets.$NS.test --wait=false").await;
     hub.wait_for_deletion(WIDGET_CRD).await;
     let without_webhook = converted.replace("clientConfig:", "other:");
     assert_contains(

@@ -145,3 +145,27 @@ async fn a_custom_resource_outlives_skew_and_its_finalizer_acts_only_on_its_dele
     hub.wait_for_deletion(WIDGET).await;
     hub.wait_for_deletion(rb).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_changes_no_template_changes_no_member() {
+    let fleet = Fleet::start(1).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[0]);
+    fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
+    // The version counts as written, as every field of a template does that an earlier release has stored.
+    let mut versions = Vec::new();
+    for written in ["apiVersion: v1,", ""] {
+        let pod = format!(
+            "containers: [{{name: app, image: app, env: [{{name: POD, valueFrom: {{fieldRef: {{{written} fieldPath: metadata.name}}}}}}]}}]"
+        );
+        hub.run_with("apply --server-side -f -", &deployment("replicas: 0", &pod))
+            .await;
+        versions.push(member.wait_for_object(WEB).await["metadata"]["annotations"]["work.evenkeel.io/applied"].take());
+    }
+    member
+        .assert_stays(
+            WEB,
+            "/metadata/annotations/work.evenkeel.io~1applied",
+            versions.remove(0),
+        )
+        .await;
+}

@@ -25,7 +25,9 @@ async fn a_burst_takes_three_requests_an_object_and_neither_rest_nor_a_restart_w
             .contains(&path)
         };
         all.retain(|request| {
-            !request.contains("watch=") && !request.strip_prefix("GET ").is_some_and(is_probe)
+            !request.contains("watch=")
+                && !request.ends_with("/selfsubjectrulesreviews")
+                && !request.strip_prefix("GET ").is_some_and(is_probe)
         });
         all
     };
@@ -69,11 +71,7 @@ async fn a_burst_takes_three_requests_an_object_and_neither_rest_nor_a_restart_w
     fleet.m[0].wait_for_object("apps/v1/deployments/z").await;
     let writes: Vec<_> = requests()
         .into_iter()
-        .filter(|request| {
-            !request.starts_with("GET ")
-                && !request.contains("/z?")
-                && !request.ends_with("reviews")
-        })
+        .filter(|request| !request.starts_with("GET ") && !request.contains("/z?"))
         .collect();
     assert_eq!(writes, [""; 0]);
 }

@@ -3,6 +3,7 @@
 mod admission;
 mod authorship;
 mod data;
+mod finalizers;
 pub mod fixture;
 mod jobs;
 mod load;

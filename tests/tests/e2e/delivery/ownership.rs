@@ -37,6 +37,17 @@ async fn a_member_is_one_cluster_and_a_released_object_returns_to_its_template()
             .field("/v1/namespaces/kube-system", "/metadata/uid")
             .await
     );
+
+    // A copy of the Cluster has the ID from the start.
+    let copy = json!({"apiVersion": "cluster.karmada.io/v1alpha1", "kind": "Cluster", "metadata": {"name": "second"},
+        "spec": hub.field(pushed, "/spec").await});
+    hub.apply(&copy.to_string()).await;
+    hub.wait_for_text(
+        "/cluster.karmada.io/v1alpha1/clusters/second",
+        "already registered as pushed",
+    )
+    .await;
+    hub.wait_for_condition(pushed, "Ready", "True").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,6 +114,46 @@ async fn a_second_control_plane_neither_changes_nor_deletes_an_object() {
     other.run("delete configmap web").await;
     other.wait_for_deletion(rb).await;
     assert_eq!(fleet.m[0].get(MAP).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_control_planes_keep_their_labels_on_a_namespace_of_the_member() {
+    let (fleet, second) = tokio::join!(
+        Fleet::start(1),
+        ControlPlane::start_with(Timings::SHORT, &[])
+    );
+    let _agent = Agent::join(&second, &fleet.members[0]);
+    let other = ApiServer::for_control_plane(&second, &fleet.members[0].namespace).await;
+    let (member, namespace) = (&fleet.m[0], "/v1/namespaces/$NS");
+    for server in [member, &other] {
+        server.run("create namespace $NS").await;
+    }
+    for (hub, name) in [(&fleet.hub, "first"), (&other, "second")] {
+        hub.run(&format!("label namespace $NS {name}=yes")).await;
+        hub.apply(&policy(
+            "PropagationPolicy",
+            "p",
+            "v1/ConfigMap",
+            "m1",
+            "",
+            "",
+        ))
+        .await;
+        hub.run(&format!("create configmap {name}")).await;
+        member
+            .wait_for_value(namespace, &format!("/metadata/labels/{name}"), "yes")
+            .await;
+    }
+    assert_eq!(
+        member.field(namespace, "/metadata/labels/first").await,
+        "yes"
+    );
+    other
+        .run("label namespace $NS second=edited --overwrite")
+        .await;
+    member
+        .wait_for_value(namespace, "/metadata/labels/second", "edited")
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

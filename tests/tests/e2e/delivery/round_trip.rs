@@ -224,6 +224,12 @@ async fn every_built_in_kind_makes_the_round_trip() {
         fleet.m[0]
             .wait_for_value("v1/persistentvolumeclaims/x", "/status/phase", "Bound")
             .await;
+        let checked = "/admissionregistration.k8s.io/v1/validatingadmissionpolicies/$NS";
+        fleet.m[0]
+            .wait_until(checked, "its types are checked", |policy| {
+                policy["status"]["observedGeneration"] == policy["metadata"]["generation"]
+            })
+            .await;
         let before = wait_until_stable(&fleet.m[0], &addresses).await;
         if stage == Stage::Delivered {
             fleet.hub.apply(&manifests).await;

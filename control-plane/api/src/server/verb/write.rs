@@ -462,6 +462,7 @@ pub(crate) async fn store(
             Err(error) => Err(commit_error(error)),
         };
     }
+    let is_unchanged = is_no_op(&new, &old);
     let is_recorded = (server.records_authorship)(kind)
         && (kind.custom || request.subresource.as_deref() != Some("status"));
     let record = is_recorded
@@ -472,11 +473,12 @@ pub(crate) async fn store(
                 &sent,
                 Some((current, &old)),
                 &new,
+                is_unchanged,
             )
         })
         .flatten();
     drop(sent);
-    if is_no_op(&new, &old) {
+    if is_unchanged {
         if server.store().is_shared() && !is_latest(server, current).await? {
             return Ok(AttemptResult::Conflict);
         }
