@@ -12,6 +12,11 @@
   with: [ByCapacity, LargePods]
   seed: 1089
   cause: A node counts as the minimum of its grade in the resource models, which is half of it or less.
+- rule: StaysInLostCluster
+  with: [ByCapacity, LargePods]
+  says: insufficient capacity
+  seed: 1089
+  cause: A node counts as the minimum of its grade, so the trial before an eviction finds no capacity for a large pod.
 - rule: FewerRunThanFit
   with: [TopologySpread, LargePods]
   says: no free capacity
