@@ -103,6 +103,7 @@ fn child<'a>(object: &'a mut Value, name: &str) -> Option<&'a mut Map<String, Va
 pub fn with_tracking_metadata(manifest: &Value, work: &Work) -> Value {
     let mut object = manifest.clone();
     reduce_to_written(&mut object);
+    super::aliases::resolve(&mut object);
     if let Some(fields) = object.as_object_mut() {
         fields.remove("status");
     }

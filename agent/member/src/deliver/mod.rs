@@ -13,11 +13,12 @@
 //! | Running a Job only once | [`job`] |
 //! | Keeping many and large Works | [`cached_work`], [`abridged`], [`census`] |
 //! | Drift detection | [`observations`], [`projection`], [`lost_field`], [`fight`] |
-//! | Applying only what differs | [`record`] |
+//! | Applying only what differs, and all of that | [`record`], [`aliases`] |
 //! | Fairness, and Namespaces before their workloads | [`queue`], [`namespace`] |
 //! | Status reporting | [`interpreter`], [`diagnosis`], [`redact`] |
 
 mod abridged;
+mod aliases;
 mod apply;
 mod autoscaler;
 mod cached_work;

@@ -3,15 +3,15 @@
 use evenkeel_shared::{
     delivery::FORMER_UID_ANNOTATION,
     well_known::{
-        CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION, MANAGED_LABEL,
-        RELEASED_FROM_ANNOTATION, TEMPLATE_UID_ANNOTATION, WORK_NAME_ANNOTATION,
-        WORK_NAMESPACE_ANNOTATION,
+        AGENT_MANAGER, CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION, MANAGED_LABEL,
+        PLACED_BY_ANNOTATION, RELEASED_FROM_ANNOTATION, TEMPLATE_UID_ANNOTATION,
+        WORK_NAME_ANNOTATION, WORK_NAMESPACE_ANNOTATION,
     },
     work::Work,
 };
 use serde_json::Value;
 
-use super::record::Record;
+use super::{managed_fields, record::Record};
 
 /// The ownership of a live object, which determines how a manifest is applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +44,17 @@ fn was_released(live: &Value, desired: &Value) -> bool {
             || *template == desired["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION])
 }
 
+/// Returns whether an object has the marks of another Work although no agent has written it, as when an operator copies the metadata
+/// of a parent to its children.
+fn has_copied_marks(live: &Value, desired: &Value) -> bool {
+    let [theirs, ours] = [live, desired].map(|object| &object["metadata"]["annotations"]);
+    theirs[PLACED_BY_ANNOTATION].is_string()
+        && theirs[WORK_NAME_ANNOTATION] != ours[WORK_NAME_ANNOTATION]
+        && managed_fields::entries(live)
+            .iter()
+            .all(|entry| entry["manager"] != AGENT_MANAGER)
+}
+
 /// Returns the name of the Work in `namespace` that owns an object.
 pub fn owning_work<'a>(live: &'a Value, namespace: &str) -> Option<&'a str> {
     let annotations = &live["metadata"]["annotations"];
@@ -60,7 +71,8 @@ pub fn classify_ownership(live: Option<&Value>, desired: &Value) -> Ownership {
     };
     if !live["metadata"]["deletionTimestamp"].is_null() {
         Ownership::Terminating
-    } else if is_managed(live) || was_released(live, desired) {
+    } else if (is_managed(live) && !has_copied_marks(live, desired)) || was_released(live, desired)
+    {
         Ownership::Managed
     } else if desired["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION]
         == CONFLICT_OVERWRITE

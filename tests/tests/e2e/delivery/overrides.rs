@@ -111,3 +111,30 @@ async fn a_substituted_value_stays_text_and_its_change_waits_for_an_approval() {
     .await;
     member.wait_for_value(WEB, NOTE, text).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_an_override_sets_through_an_alias_leaves_with_it() {
+    let fleet = Fleet::start(1).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[0]);
+    let (secret, account) = ("v1/secrets/web", "/spec/template/spec/serviceAccountName");
+    hub.apply(&policy(
+        "",
+        &format!("plaintext: [{{operator: add, path: {account}, value: mighty}}]"),
+    ))
+    .await;
+    hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {name: key}, spec: {resourceSelectors: [{apiVersion: v1, kind: Secret}],
+        overrideRules: [{overriders: {plaintext: [{operator: add, path: /stringData, value: {added: x}}]}}]}}").await;
+    fleet
+        .apply_policy("apps/v1/Deployment v1/Secret", "m1", "", "")
+        .await;
+    hub.apply(&deployment("replicas: 0", APP)).await;
+    hub.run("create secret generic web --from-literal=own=x")
+        .await;
+    member.wait_for_value(WEB, account, "mighty").await;
+    member.wait_for_value(secret, "/data/added", "eA==").await;
+    hub.run("delete overridepolicies --all").await;
+    member.wait_for_value(WEB, account, Value::Null).await;
+    member
+        .wait_for_value(secret, "/data", json!({"own": "eA=="}))
+        .await;
+}

@@ -206,3 +206,23 @@ async fn added_pull_secrets_stay_and_a_fight_names_its_field_and_manager() {
     hub.run("scale deployment web --replicas=1").await;
     member.wait_for_value(WEB, "/spec/replicas", 1).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn marks_that_an_operator_has_copied_own_nothing() {
+    let fleet = Fleet::start(1).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[0]);
+    fleet.apply_policy("v1/ConfigMap", "m1", "", "").await;
+    hub.run("create configmap web").await;
+    let marks = &member.wait_for_object(MAP).await["metadata"];
+    let child = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"by": "operator"},
+        "metadata": {"name": "child", "labels": marks["labels"], "annotations": marks["annotations"]}});
+    member.run_with("create -f -", &child.to_string()).await;
+    hub.run("create configmap child --from-literal=by=user")
+        .await;
+    hub.wait_for_text(&binding("child-configmap"), "is not managed by Evenkeel")
+        .await;
+    assert_eq!(
+        member.field("v1/configmaps/child", "/data/by").await,
+        "operator"
+    );
+}

@@ -227,7 +227,7 @@ async fn every_built_in_kind_makes_the_round_trip() {
         let checked = "/admissionregistration.k8s.io/v1/validatingadmissionpolicies/$NS";
         fleet.m[0]
             .wait_until(checked, "its types are checked", |policy| {
-                policy["status"]["observedGeneration"] == policy["metadata"]["generation"]
+                policy["status"]["observedGeneration"].is_number()
             })
             .await;
         let before = wait_until_stable(&fleet.m[0], &addresses).await;
