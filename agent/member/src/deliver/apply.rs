@@ -226,6 +226,7 @@ impl Reconciler {
         let overwrite = resolution == CONFLICT_OVERWRITE;
         let mut sent = manifest.clone();
         tombstone::annotate(&mut sent, work, live);
+        let has_script = retained.is_some();
         let retained = retained
             .filter(|retained| retained != manifest)
             .map(|mut retained| {
@@ -244,7 +245,9 @@ impl Reconciler {
             // Retention depends on who owns the replicas now: the apply removes an inherited field that it does not name.
             if let Some(retained) = retained {
                 retention::apply_retained(&mut sent, &retained, &inherited);
-                // The retained values must still be the live ones.
+            }
+            if has_script {
+                // The values that the script has read must still be the live ones, also if it has changed nothing.
                 sent["metadata"]["resourceVersion"] =
                     inherited["metadata"]["resourceVersion"].clone();
             }

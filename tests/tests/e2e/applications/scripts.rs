@@ -1,8 +1,12 @@
 //! The Lua scripts of ResourceInterpreterCustomizations, in the control plane and in the agent.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use serde_json::json;
+use tokio::sync::Notify;
 
 use super::{ONE_TO_TWO, STATUS, WIDGET, WIDGETS, crd, customization, widget};
 use crate::e2e::{
@@ -128,6 +132,40 @@ async fn scripts_divide_retain_and_aggregate_a_kind() {
         (&item["status"], &item["health"]),
         (&json!({"fed": 2}), &json!("Unknown"))
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_that_changes_during_an_apply_is_retained() {
+    static APPLYING: Notify = Notify::const_new();
+    static CHANGED: Notify = Notify::const_new();
+    static HAS_WAITED: AtomicBool = AtomicBool::new(false);
+    let fleet = Fleet::start(1).await;
+    let (hub, m1) = (&fleet.hub, &fleet.m[0]);
+    fleet.install(&crd("")).await;
+    fleet
+        .install_webhook(|request| async move {
+            if request["object"]["spec"]["colour"] == "blue"
+                && !HAS_WAITED.swap(true, Ordering::Relaxed)
+            {
+                APPLYING.notify_one();
+                CHANGED.notified().await;
+            }
+            json!({"allowed": true})
+        })
+        .await;
+    let retain = "function Retain(desired, observed) desired.spec.gate = observed.spec.gate; return desired end";
+    hub.apply(&customization("gate", &[("retention", retain)]))
+        .await;
+    hub.apply(&widget("gate: open, colour: red")).await;
+    fleet.apply_policy(WIDGETS, "m1", "", "").await;
+    m1.wait_for_object(WIDGET).await;
+
+    hub.apply(&widget("gate: open, colour: blue")).await;
+    APPLYING.notified().await;
+    m1.patch(WIDGET, json!({"spec": {"gate": "ajar"}})).await;
+    CHANGED.notify_one();
+    m1.wait_for_value(WIDGET, "/spec/colour", "blue").await;
+    assert_eq!(m1.field(WIDGET, "/spec/gate").await, "ajar");
 }
 
 #[tokio::test(flavor = "multi_thread")]
