@@ -2,9 +2,9 @@
 # Runs the checks and installs what they need. Ends with the time of each stage and the count of tests.
 #
 #   ./tests/run.sh            format, lints, licences, unit, property and end-to-end tests, the promises and the demo; CI runs this
-#   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, the promises on more seeds and on real members, semver, the demo on real members, installs and upgrades
+#   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, the promises on more seeds and on real members, semver, the demo on real members, installs, upgrades and the accuracy of the capacity estimate
 #   ./tests/run.sh STAGE…     some stages: format licences build clients scripts test models promises demo lint;
-#                             moto fuzz schedules known-violations real-promises semver real-demo install upgrade
+#                             moto fuzz schedules known-violations real-promises semver real-demo install upgrade accuracy
 #   ./tests/run.sh benchmarks the scale benchmarks beside 0.1.0, in release builds
 #
 # A test that cannot run on this machine is listed as skipped. With CI=true a missing program fails the run.
@@ -433,6 +433,12 @@ upgrade() {
     done
 }
 
+# The capacity estimate against the real kube-scheduler.
+accuracy() {
+    build
+    counted cargo test --locked --test integration -- --ignored --show-output e2e::capacity::accuracy::
+}
+
 stage() {
     local name=$1 start=$SECONDS
     shift
@@ -444,7 +450,7 @@ stage() {
 }
 
 default=(format licences build clients scripts test models promises demo lint)
-all=("${default[@]}" real-demo install upgrade moto schedules known-violations real-promises semver fuzz)
+all=("${default[@]}" real-demo install upgrade accuracy moto schedules known-violations real-promises semver fuzz)
 case $* in
     "") chosen=("${default[@]}") ;;
     --full) chosen=("${all[@]}") ;;

@@ -11,6 +11,8 @@
 
 pub mod backoff;
 pub mod binding;
+#[doc(hidden)]
+pub mod capacity;
 pub mod cluster;
 pub mod coalesce;
 mod compat;
@@ -41,6 +43,8 @@ pub mod proxy;
 pub mod quantity;
 pub mod quota;
 pub mod rebalancer;
+#[doc(hidden)]
+pub mod requests;
 pub mod restriction;
 pub mod rollout;
 pub mod selector;

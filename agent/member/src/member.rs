@@ -16,6 +16,7 @@ use crate::{
     metrics::Metrics,
     status::{
         cache::NodePodCache,
+        capacity::{CapacityInputs, QuotaSink},
         items::{NodeItem, PodItem},
         pod_locations::PodLocationIndex,
         report,
@@ -49,6 +50,7 @@ pub struct StatusSource {
     cache: Arc<Mutex<NodePodCache>>,
     discovery: watch::Receiver<DiscoveryState>,
     synced: watch::Receiver<bool>,
+    capacity: Arc<CapacityInputs>,
     metrics: Metrics,
 }
 
@@ -89,6 +91,13 @@ impl MemberRuntime {
             metrics.clone(),
             PodSink(count),
         ));
+        let capacity = Arc::new(CapacityInputs::default());
+        tasks.spawn(list_and_watch(
+            member.client().clone(),
+            watch_all("/api/v1/resourcequotas"),
+            metrics.clone(),
+            QuotaSink::new(Arc::clone(&capacity)),
+        ));
         tasks.spawn(run_discovery(member.clone(), sender, Arc::clone(&discover)));
         let pod_locations = Arc::new(PodLocationIndex::default());
         let reporter = TopologyReporter {
@@ -101,7 +110,7 @@ impl MemberRuntime {
             standing: current.clone(),
             period,
         };
-        tasks.spawn(reporter.run());
+        tasks.spawn(reporter.run_with(Arc::clone(&capacity)));
         let engine = WorkController {
             cluster,
             control,
@@ -125,6 +134,7 @@ impl MemberRuntime {
             cache,
             discovery: served,
             synced,
+            capacity,
             metrics,
         }
     }
@@ -153,6 +163,7 @@ impl StatusSource {
         self.metrics.nodes.set(count(cache.node_count()));
         self.metrics.pods.set(count(cache.pod_count()));
         let synced = cache.is_complete();
+        self.capacity.status_reported.notify_one();
         StatusReport {
             ready: None,
             complete: served

@@ -16,7 +16,7 @@ use evenkeel_shared::{
 use k8s_openapi::api::core::v1::Taint;
 
 use crate::{
-    capacity::{self, Amounts},
+    capacity::{self, Amounts, nodes::NodeCapacity},
     topology::Topology,
 };
 
@@ -37,6 +37,12 @@ pub struct Resources {
     pub(crate) pods: i64,
     /// The number of nodes in each resource model grade.
     pub(crate) nodes: Box<[AllocatableModeling]>,
+    /// Whether a user has written the resource models.
+    pub(crate) has_own_models: bool,
+    /// The free resources of the nodes, if the agent reports them.
+    pub(crate) reported: Option<Arc<NodeCapacity>>,
+    /// For a cell of one instance type: the allocatable resources of one node, and the number of nodes.
+    pub(crate) node_size: Option<(Amounts, i64)>,
 }
 
 impl Resources {
@@ -57,6 +63,9 @@ impl Resources {
             .map(|(name, &amount)| (name.as_str(), capacity::units(name, amount)))
             .filter(|(_, amount)| *amount != 0);
         Self {
+            has_own_models: capacity::models::are_own(&models),
+            reported: None,
+            node_size: None,
             models,
             free: free.collect(),
             pending: pending.collect(),
@@ -176,6 +185,20 @@ impl ClusterView {
             }
     }
 
+    /// Returns the free resources of the nodes, if the agent reports them. It is internal.
+    #[doc(hidden)]
+    pub fn node_capacity(&self) -> Option<&Arc<NodeCapacity>> {
+        self.resources.as_ref()?.reported.as_ref()
+    }
+
+    /// Sets the free resources of the nodes, unless the cluster has no resource summary. It is internal.
+    #[doc(hidden)]
+    pub fn set_node_capacity(&mut self, nodes: Option<Arc<NodeCapacity>>) {
+        if let Some(resources) = &mut self.resources {
+            Arc::make_mut(resources).reported = nodes;
+        }
+    }
+
     /// Returns whether the cluster serves a kind.
     pub fn serves(&self, api_version: &str, kind: &str) -> bool {
         self.apis
@@ -207,9 +230,9 @@ pub fn prefetch(fleet: &[Arc<ClusterView>]) {
         ));
         black_box(
             resources
-                .nodes
-                .iter()
-                .fold(0, |all, nodes| all | nodes.count),
+                .reported
+                .as_ref()
+                .map(|nodes| nodes.first_amount()),
         );
     }
 }

@@ -79,6 +79,13 @@ struct Reservation {
 }
 
 impl Reservation {
+    fn observe(&mut self, seen: i64, now: i64) {
+        if seen != self.seen {
+            (self.seen, self.observed_at) = (seen, now);
+            self.counted = self.counted.min(seen);
+        }
+    }
+
     /// Releases replicas that the summary includes by now, or all on expiry. `reported` is when the summary last changed.
     fn release(&mut self, now: i64, reported: Option<i64>) {
         let is_new =
@@ -116,6 +123,7 @@ fn groups(namespace: &str, groups: Option<&WorkloadAffinityGroups>) -> Vec<Affin
 /// The reservations and group memberships of one workload.
 #[derive(Clone, Debug, Default)]
 pub struct WorkloadReservations {
+    namespace: Box<str>,
     requirements: Option<ReplicaRequirements>,
     reservations: BTreeMap<Arc<str>, Reservation>,
     groups: Vec<AffinityGroup>,
@@ -123,6 +131,19 @@ pub struct WorkloadReservations {
     clusters: BTreeSet<Arc<str>>,
     /// The value of [`ReservationTracker::moves`] when the workload last left a cluster, or 0.
     moved_at: u64,
+}
+
+impl WorkloadReservations {
+    /// Records the replicas that agents have observed since the last decision. The next one would otherwise assume that the
+    /// resource summaries include them. It is internal.
+    #[doc(hidden)]
+    pub fn observe(&mut self, copies: &[ClusterReplicas<'_>], now: i64) {
+        for copy in copies {
+            if let Some(reservation) = self.reservations.get_mut(copy.cluster) {
+                reservation.observe(copy.seen, now);
+            }
+        }
+    }
 }
 
 /// The reservations of all workloads, by key. The state is derived from bindings, their status and resource summaries.
@@ -175,7 +196,7 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
         for (cluster, reservation) in &held.reservations {
             self.adjust_reserved(
                 cluster,
-                &replica,
+                (&held.namespace, &replica),
                 reservation.counted - reservation.replicas,
             );
         }
@@ -238,6 +259,27 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
         others
     }
 
+    /// Returns the capacity that is reserved for replicas that no agent has observed. It is internal.
+    #[doc(hidden)]
+    pub fn unobserved(&self) -> Arc<ByCluster<ReservedCapacity>> {
+        let mut taken = ByCluster::<ReservedCapacity>::default();
+        for held in self.workloads.values() {
+            let replica = ReplicaRequests::new(held.requirements.as_ref());
+            for (cluster, reservation) in held
+                .reservations
+                .iter()
+                .filter(|(_, one)| one.replicas > one.seen)
+            {
+                (taken.entry(Arc::clone(cluster)).or_default()).add_in(
+                    &held.namespace,
+                    &replica,
+                    reservation.replicas - reservation.seen,
+                );
+            }
+        }
+        Arc::new(taken)
+    }
+
     /// Returns whether a workload has a reservation or belongs to a group.
     pub fn remembers(&self, key: &K) -> bool {
         self.workloads.contains_key(key)
@@ -277,6 +319,7 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
             ..
         } = before;
         let mut held = WorkloadReservations {
+            namespace: placement.namespace.into(),
             requirements: placement.requirements.cloned(),
             groups: groups(placement.namespace, placement.groups),
             ..WorkloadReservations::default()
@@ -305,11 +348,7 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
             }
             scaled_down |= copy.replicas < reservation.replicas;
             reservation.replicas = copy.replicas;
-            if copy.seen != reservation.seen {
-                reservation.seen = copy.seen;
-                reservation.observed_at = now;
-                reservation.counted = reservation.counted.min(copy.seen);
-            }
+            reservation.observe(copy.seen, now);
             if !reservation.is_released() {
                 held.reservations.insert(cluster, reservation);
             }
@@ -334,7 +373,7 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
         for (cluster, reservation) in &held.reservations {
             self.adjust_reserved(
                 cluster,
-                &replica,
+                (&held.namespace, &replica),
                 reservation.replicas - reservation.counted,
             );
         }
@@ -356,7 +395,7 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
         self.last_release = now;
         let mut freed = Vec::new();
         self.workloads.retain(|_, held| {
-            let requirements = held.requirements.as_ref();
+            let (namespace, requirements) = (&held.namespace, held.requirements.as_ref());
             held.reservations.retain(|cluster, reservation| {
                 let before = reservation.counted;
                 // The summary matters only if some observed replicas are not counted yet.
@@ -364,17 +403,22 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
                 reservation.release(now, reported.flatten());
                 if reservation.counted != before {
                     let replicas = before - reservation.counted;
-                    freed.push((Arc::clone(cluster), requirements.cloned(), replicas));
+                    freed.push((
+                        Arc::clone(cluster),
+                        namespace.clone(),
+                        requirements.cloned(),
+                        replicas,
+                    ));
                 }
                 !reservation.is_released()
             });
             !held.reservations.is_empty() || !held.groups.is_empty()
         });
         self.freed += u64::from(!freed.is_empty());
-        for (cluster, requirements, replicas) in freed {
+        for (cluster, namespace, requirements, replicas) in freed {
             self.adjust_reserved(
                 &cluster,
-                &ReplicaRequests::new(requirements.as_ref()),
+                (&namespace, &ReplicaRequests::new(requirements.as_ref())),
                 replicas,
             );
         }
@@ -385,12 +429,12 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
     fn adjust_reserved(
         &mut self,
         cluster: &Arc<str>,
-        replica: &ReplicaRequests<'_>,
+        (namespace, replica): (&str, &ReplicaRequests<'_>),
         replicas: i64,
     ) {
         let all = Arc::make_mut(&mut self.taken);
         let taken = all.entry(Arc::clone(cluster)).or_default();
-        taken.add(replica, replicas);
+        taken.add_in(namespace, replica, replicas);
         if taken.is_nothing() {
             all.remove(cluster);
         }

@@ -5,7 +5,7 @@ use evenkeel_shared::{
 };
 use k8s_openapi::api::core::v1::Taint;
 
-use crate::{fleet::Resources, topology_spread::Labels};
+use crate::{capacity, fleet::Resources, topology_spread::Labels};
 
 /// The taint of a cordoned node.
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
@@ -84,11 +84,18 @@ impl Cell {
             allocated: cell.requested.clone(),
             ..ResourceSummary::default()
         };
+        let mut resources = Resources::new([].into(), &summary);
+        let count = i64::from(cell.ready);
+        if count > 0 && cell.labels.contains_key("node.kubernetes.io/instance-type") {
+            let each = (cell.allocatable.iter())
+                .map(|(name, all)| (name.as_str(), capacity::units(name, *all) / count));
+            resources.node_size = Some((each.collect(), count));
+        }
         Self {
             name: cell.name.clone(),
             labels: cell.labels.clone(),
             taints,
-            resources: Resources::new([].into(), &summary),
+            resources,
             ready: cell.ready > 0,
             potential: 0,
         }

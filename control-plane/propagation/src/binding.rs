@@ -255,6 +255,11 @@ pub(crate) fn total(clusters: &[TargetCluster]) -> i64 {
         .sum()
 }
 
+/// Returns the replicas of one among some clusters.
+pub(crate) fn share(clusters: &[TargetCluster], name: &str) -> i32 {
+    (clusters.iter().find(|target| target.name == name)).map_or(0, |target| target.replicas)
+}
+
 /// Returns whether a binding's template runs pods, as opposed to a Service, a ConfigMap or another object that pods may need.
 pub fn runs_pods(spec: &ResourceBindingSpec) -> bool {
     const KINDS: [&str; 8] = [

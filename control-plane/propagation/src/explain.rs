@@ -22,7 +22,7 @@ use jiff::Timestamp;
 use super::{
     binding::{claiming_policy, full_name},
     failover::{backoff, taint_eviction},
-    plan::Snapshot,
+    plan::{Snapshot, capacity, find_cluster},
     status,
     work::targets,
 };
@@ -271,6 +271,33 @@ pub fn add_unconsidered(
                 names,
             }
         }));
+}
+
+/// Replaces the groups of clusters without capacity by groups that name what they lack. It is internal.
+#[doc(hidden)]
+pub fn add_shortages(
+    status: &mut ExplanationStatus,
+    snapshot: &Snapshot<'_>,
+    binding: &ResourceBinding,
+) {
+    let full = outcome_reason(&ClusterOutcome::Full);
+    let tried = status.tried.iter_mut().map(|term| &mut term.clusters);
+    for groups in tried.chain([&mut status.others]) {
+        let is_complete =
+            |group: &ClusterGroup| group.reason == full && group.count == count(group.names.len());
+        let Some(at) = groups.iter().position(is_complete) else {
+            continue;
+        };
+        let clusters =
+            (groups[at].names.iter()).filter_map(|name| find_cluster(snapshot.fleet, name));
+        let causes = capacity::shortages(snapshot, binding, clusters).into_iter();
+        let split = causes.map(|(cause, names)| ClusterGroup {
+            reason: format!("{full} ({cause})"),
+            count: count(names.len()),
+            names,
+        });
+        groups.splice(at..=at, split);
+    }
 }
 
 /// Adds to an explanation why pods do not run in the chosen clusters.

@@ -4,7 +4,7 @@
 //! 2. The binding records the clusters in which a Job has finished, so that the result outlives the Work and the cluster.
 //!    Neither that cluster nor a replacement runs that part again.
 //! 3. The completions of an existing Work never change: Kubernetes rejects that. A cluster that leaves the placement hands
-//!    its unfinished share to the clusters that join. If none joins, it keeps its Work.
+//!    its unfinished share to the clusters that join. If none joins, it keeps its Work, unless it is preempted.
 //! 4. An Indexed Job is never divided, because every part would count its indexes from zero.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 
 use super::{
     binding::{annotate, annotation},
+    plan::preemption::is_preempted_in,
     work::{desired_clusters, prune},
 };
 
@@ -264,7 +265,7 @@ pub fn assign(
     let mut rest = covered.fold(total, i64::saturating_sub).max(0);
     if joining.is_empty() {
         for (name, share) in leaving {
-            if rest > 0 {
+            if rest > 0 && !is_preempted_in(binding, &name) {
                 rest = rest.saturating_sub(share).max(0);
                 assignment.kept.insert(name);
             }

@@ -3,13 +3,14 @@
 use std::{hash::Hash, sync::Arc};
 
 use evenkeel_placement::{
-    capacity::ReplicaRequests,
+    capacity::{ReplicaRequests, requirements_of_set},
     reservations::{ClusterReplicas, OtherWorkloads, ReservationTracker, WorkloadPlacement},
 };
 use evenkeel_shared::binding::{ReplicaRequirements, ResourceBinding};
 
 use crate::{
     binding,
+    failover::copy::CopyView,
     plan::{self, Interpreted, Placed, Snapshot},
     status,
 };
@@ -29,6 +30,8 @@ pub struct ReservationRequest<'a, K> {
 pub enum Reserve {
     Placed,
     Current,
+    /// The binding that a preemptor will have once its victims have left.
+    Nominated(Box<ResourceBinding>),
 }
 
 /// Withdraws a template's reservation, places the template beside the reservations of all others, and reserves for the binding that
@@ -41,12 +44,17 @@ pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
     request: &ReservationRequest<'_, K>,
     snapshot: &mut Snapshot<'a>,
     template: &Interpreted<'a>,
-    choose: impl FnOnce(&Snapshot<'a>, Option<&Placed>) -> Reserve,
+    choose: impl FnOnce(&Snapshot<'a>, Option<&mut Placed>, &ReservationTracker<K>) -> Reserve,
 ) -> (Option<Placed>, Vec<K>) {
     let claimed = template.info().zip(snapshot.claim.as_ref());
     let groups = claimed.and_then(|(info, claim)| binding::groups(info, &claim.spec.placement));
     let namespace = template.info().map_or("", |info| &info.namespace);
-    let held = tracker.withdraw(request.key);
+    let mut held = tracker.withdraw(request.key);
+    if let Some(binding) = &snapshot.binding {
+        with_placement(binding, |placement| {
+            held.observe(placement.copies, request.moment)
+        });
+    }
     snapshot.others = tracker.others(&held, namespace, groups.as_ref());
     for (cluster, requirements, replicas) in request.released {
         let taken = Arc::make_mut(&mut snapshot.others.taken)
@@ -54,20 +62,43 @@ pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
             .or_default();
         taken.add(&ReplicaRequests::new(requirements.as_ref()), -replicas);
     }
-    let placed = plan::place(snapshot, template);
-    let choice = choose(snapshot, placed.as_ref());
+    let mut placed = plan::place(snapshot, template);
+    let choice = choose(snapshot, placed.as_mut(), tracker);
     // The snapshot shares the reservations, which would be copied on the next write.
     snapshot.others = OtherWorkloads::default();
-    let reserved = match choice {
+    let reserved = match &choice {
         Reserve::Placed => placed.as_ref().map(|placed| &placed.binding),
         Reserve::Current => snapshot.binding.as_ref(),
+        Reserve::Nominated(binding) => Some(&**binding),
     };
     let affected = reserved.map(|binding| {
         with_placement(binding, |placement| {
-            tracker.put(request.key, held, placement, request.moment)
+            let copies: Vec<_> = placement
+                .copies
+                .iter()
+                .map(|copy| as_autoscaled(*copy, snapshot))
+                .collect();
+            let placement = WorkloadPlacement {
+                copies: &copies,
+                ..*placement
+            };
+            tracker.put(request.key, held, &placement, request.moment)
         })
     });
     (placed, affected.unwrap_or_default())
+}
+
+/// Returns a copy without the replicas that an autoscaler in its member does not want. They will not be created.
+fn as_autoscaled<'a>(copy: ClusterReplicas<'a>, snapshot: &Snapshot<'_>) -> ClusterReplicas<'a> {
+    let wanted = (snapshot.works.get(copy.cluster))
+        .filter(|_| copy.seen < copy.replicas)
+        .map(|work| CopyView::of(work, true))
+        .filter(|view| view.is_applied && view.has_count && view.assigned == copy.replicas)
+        .map_or(copy.replicas, |view| view.wanted);
+    ClusterReplicas {
+        replicas: copy.replicas.min(wanted),
+        ..copy
+    }
 }
 
 /// Calls `record` with the replicas and requirements for which a binding reserves capacity.
@@ -79,11 +110,14 @@ pub fn with_placement<T>(
     let created = binding.status.as_ref();
     let created = created.map(|status| status::created_replicas(&spec.resource.kind, status));
     let created = created.unwrap_or_default();
+    // All components together count as one replica.
+    let set = (spec.replicas == 0 && !spec.components.is_empty())
+        .then(|| requirements_of_set(&spec.components));
     let copies: Vec<ClusterReplicas<'_>> = spec
         .clusters
         .iter()
         .map(|target| {
-            let replicas = i64::from(target.replicas);
+            let replicas = i64::from(target.replicas).max(set.is_some().into());
             let seen = created.get(target.name.as_str());
             ClusterReplicas {
                 cluster: &target.name,
@@ -96,7 +130,7 @@ pub fn with_placement<T>(
     record(&WorkloadPlacement {
         namespace: binding.namespace(),
         groups: spec.workload_affinity_groups.as_ref(),
-        requirements: spec.replica_requirements.as_ref(),
+        requirements: set.as_ref().or(spec.replica_requirements.as_ref()),
         copies: &copies,
     })
 }

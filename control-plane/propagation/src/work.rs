@@ -12,6 +12,7 @@ use evenkeel_interpreter::{
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     binding::{ResourceBinding, ResourceBindingSpec},
+    capacity::PREEMPTIBLE_ANNOTATION,
     delivery::{AUTHORSHIP_ANNOTATION, FORMER_UID_ANNOTATION},
     names,
     policy::ConflictResolution,
@@ -321,6 +322,10 @@ impl<'a> Renderer<'a> {
                 FORMER_UID_ANNOTATION,
                 crate::binding::annotation(binding, FORMER_UID_ANNOTATION).map(str::to_owned),
             ),
+            (
+                PREEMPTIBLE_ANNOTATION,
+                crate::binding::annotation(binding, PREEMPTIBLE_ANNOTATION).map(str::to_owned),
+            ),
             (REPLICAS_ANNOTATION, replicas.map(|count| count.to_string())),
         ] {
             work_annotations.remove(key);
@@ -337,7 +342,7 @@ impl<'a> Renderer<'a> {
             !placement.topology_spread_constraints.is_empty()
                 || placement.inherit_topology_spread_constraints
         });
-        if spreads {
+        if spreads || crate::plan::stuck::is_stuck_in(binding, cluster) {
             work_annotations.insert(REPORT_CELLS_ANNOTATION.to_owned(), "true".to_owned());
         } else {
             work_annotations.remove(REPORT_CELLS_ANNOTATION);

@@ -12,7 +12,10 @@ use evenkeel_store::Store;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use crate::cache::{fleet::Fleet, restrictions::RestrictionCache};
+use crate::cache::{
+    fleet::Fleet,
+    restrictions::{RestrictionCache, allowed_priority_classes},
+};
 
 /// The maximum number of clusters that a warning names.
 const MAX_NAMED_CLUSTERS: usize = 5;
@@ -59,6 +62,18 @@ impl RestrictionWarnings {
         {
             warnings.push(format!(
                 "spec.conflictResolution: {denies} Overwrite, so Abort applies"
+            ));
+        }
+        let class = spec
+            .schedule_priority
+            .as_ref()
+            .map(|priority| &priority.priority_class_name);
+        if let Some((class, allowed)) =
+            class.zip(allowed_priority_classes(&self.store, &restriction.name))
+            && !allowed.contains(class)
+        {
+            warnings.push(format!(
+                "spec.schedulePriority: {denies} this PriorityClass, so the priority is at most 0"
             ));
         }
         warnings

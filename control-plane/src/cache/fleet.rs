@@ -14,6 +14,7 @@ use std::{
 };
 
 use evenkeel_placement::{
+    capacity::nodes::NodeCapacity,
     fleet::{Apis, ClusterView},
     topology::Topology,
 };
@@ -109,6 +110,9 @@ const MAX_INTERNED_MODELS: usize = 32;
 /// The scheduler's view of every cluster, sorted by name.
 pub type Views = Arc<[Arc<ClusterView>]>;
 
+/// The topology of a cluster, and the free resources of its nodes if those are reported.
+type ReportedNodes = (Arc<Topology>, Option<Arc<NodeCapacity>>);
+
 /// The cache of all Clusters, by name.
 #[derive(Default)]
 pub struct Fleet {
@@ -127,7 +131,7 @@ pub struct Fleet {
     /// When each cluster's resource summary last changed.
     capacity_reported: Mutex<HashMap<Arc<str>, Instant>>,
     /// The node topology of each cluster, by name. A topology may arrive before its Cluster.
-    topologies: RwLock<HashMap<Arc<str>, Arc<Topology>>>,
+    topologies: RwLock<HashMap<Arc<str>, ReportedNodes>>,
     /// Interned API lists, by the hash of their JSON. Most clusters serve the same APIs.
     apis: Mutex<HashMap<u64, Arc<Apis>>>,
     /// Interned resource model lists, at most [`MAX_INTERNED_MODELS`]. Most clusters have the same list.
@@ -238,13 +242,25 @@ impl Fleet {
 
     /// Sets the node topology of a cluster. `None` means that no agent reports one.
     pub fn set_topology(&self, name: &str, topology: Option<Topology>) {
-        let mut topologies = self.topologies.write();
-        let known = topologies.get(name).map(Arc::as_ref);
-        if known == topology.as_ref() {
+        self.set_nodes(name, topology, None);
+    }
+
+    /// Like [`Self::set_topology`], with the free resources of the nodes.
+    pub(crate) fn set_nodes(
+        &self,
+        name: &str,
+        topology: Option<Topology>,
+        nodes: Option<NodeCapacity>,
+    ) {
+        let (mut topologies, new) = (
+            self.topologies.write(),
+            topology.map(|topology| (Arc::new(topology), nodes.map(Arc::new))),
+        );
+        if topologies.get(name) == new.as_ref() {
             return;
         }
-        match topology {
-            Some(topology) => topologies.insert(name.into(), Arc::new(topology)),
+        match new {
+            Some(new) => topologies.insert(name.into(), new),
             None => topologies.remove(name),
         };
         drop(topologies);
@@ -274,10 +290,10 @@ impl Fleet {
                 return;
             };
             // Reading the topology under the write lock ensures that the last writer sees both the latest summary and topology.
-            let topology = self.topologies.read().get(name).cloned();
-            if summary.view.topology != topology {
-                Arc::make_mut(&mut summary.view).topology = topology;
-            }
+            let (topology, nodes) = self.topologies.read().get(name).cloned().unzip();
+            let view = Arc::make_mut(&mut summary.view);
+            view.topology = topology;
+            view.set_node_capacity(nodes.flatten());
             let summary = Arc::new(summary);
             let before = clusters.insert(Arc::clone(name), Arc::clone(&summary));
             *self.views.lock() = None;
@@ -296,8 +312,15 @@ impl Fleet {
             }
             (before, summary, is_alike, capacity_changed)
         };
-        let resources = before.as_ref().and_then(|one| one.view.resources.as_ref());
-        if resources != summary.view.resources.as_ref() {
+        // Reservations end when the report that the estimate reads has changed.
+        let earlier = before.as_ref().map(|one| &one.view);
+        let is_reported = match summary.view.node_capacity() {
+            None => {
+                earlier.and_then(|view| view.resources.as_ref()) != summary.view.resources.as_ref()
+            }
+            nodes => earlier.and_then(|view| view.node_capacity()) != nodes,
+        };
+        if is_reported {
             let mut reported = self.capacity_reported.lock();
             reported.insert(Arc::clone(name), Instant::now());
         }

@@ -4,9 +4,16 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_hosted::cells::{self, cells};
-use evenkeel_placement::topology::{Cell, Topology};
+use evenkeel_placement::{
+    capacity::nodes::NodeCapacity,
+    topology::{Cell, Topology},
+};
 use evenkeel_runtime::Runtime;
-use evenkeel_shared::{hosted::Provider, topology::ClusterTopologySpec};
+use evenkeel_shared::{
+    capacity::{CapacityReport, TopologyExtensions},
+    hosted::Provider,
+    topology::ClusterTopologySpec,
+};
 use evenkeel_store::{Event, Key, Object, Resource, Store};
 use serde::Deserialize;
 use serde_json::Value;
@@ -49,21 +56,30 @@ impl Topologies {
     /// Rebuilds a cluster's topology from the store.
     fn refresh(&self, name: &str) {
         let read = |resource| self.store.get(&Key::new(resource, None, name));
-        let spec = read(self::resource()).and_then(|object| spec_of(&object));
+        let (spec, report) = read(self::resource())
+            .and_then(|object| spec_of(&object))
+            .unzip();
+        let nodes = (spec.as_ref().zip(report.flatten()))
+            .and_then(|(spec, report)| NodeCapacity::of(spec, report));
         let pools = read(hosted()).map(|object| pools_of(&object));
         let topology = spec.map(|spec| merge_empty_pools(&spec, &pools.unwrap_or_default()));
-        self.fleet.set_topology(name, topology);
+        self.fleet.set_nodes(name, topology, nodes);
     }
 }
 
 /// Returns the spec of a ClusterTopology, or `None` if it cannot be decoded, which validation prevents.
-fn spec_of(object: &Object) -> Option<ClusterTopologySpec> {
+fn spec_of(object: &Object) -> Option<(ClusterTopologySpec, Option<CapacityReport>)> {
     #[derive(Deserialize)]
-    struct PartialTopology {
-        spec: ClusterTopologySpec,
+    struct PartialTopology<T> {
+        spec: T,
     }
-    let partial: PartialTopology = serde_json::from_slice(&object.json).ok()?;
-    Some(partial.spec)
+    let released: PartialTopology<ClusterTopologySpec> =
+        serde_json::from_slice(&object.json).ok()?;
+    let added = serde_json::from_slice::<PartialTopology<TopologyExtensions>>(&object.json);
+    Some((
+        released.spec,
+        added.ok().and_then(|added| added.spec.capacity),
+    ))
 }
 
 /// Returns the node pools of a HostedCluster, as last read from its cloud.

@@ -367,7 +367,8 @@ pub struct ServeFlags {
     )]
     pub failover_min_ready_percent: Option<usize>,
 
-    /// Move replicas between clusters when running pods violate their policy's topology spread constraints [default: true]
+    /// Move replicas between clusters when they are stuck, or when running pods violate their policy's topology spread constraints
+    /// [default: true]
     #[arg(
         long,
         env = "EVENKEEL_REBALANCE",
@@ -378,7 +379,7 @@ pub struct ServeFlags {
     )]
     pub rebalance: Option<bool>,
 
-    /// How long topology spread constraints must be violated before replicas are moved [default: 5m]
+    /// How long replicas must be stuck, or topology spread constraints violated, before replicas are moved [default: 5m]
     #[arg(
         long,
         env = "EVENKEEL_REBALANCE_AFTER",
@@ -386,6 +387,17 @@ pub struct ServeFlags {
         help_heading = "Placement"
     )]
     pub rebalance_after: Option<Span>,
+
+    /// Let a workload that fits nowhere evict workloads of lower priority, if its PriorityClass allows that [default: false]
+    #[arg(
+        long,
+        env = "EVENKEEL_PREEMPTION",
+        value_name = "BOOL",
+        num_args = 0..=1,
+        default_missing_value = "true",
+        help_heading = "Placement"
+    )]
+    pub preemption: Option<bool>,
 
     /// YAML file with the default topology spread constraints, for workloads that have none. It holds defaultingType and
     /// defaultConstraints, as in kube-scheduler's PodTopologySpreadArgs
@@ -626,7 +638,7 @@ impl ServeFlags {
             etcd_password_file etcd_compaction cluster_monitor_period cluster_monitor_grace_period
             cluster_startup_grace_period cluster_status_update_frequency probe_timeout
             cluster_success_threshold cluster_failure_threshold failover failover_toleration
-            graceful_eviction_timeout failover_interval failover_min_ready_percent rebalance rebalance_after topology_spread_defaults
+            graceful_eviction_timeout failover_interval failover_min_ready_percent rebalance rebalance_after preemption topology_spread_defaults
             skipped_propagating_namespaces hosted_refresh_interval hosted_ca agent_image max_connections max_requests_in_flight
             max_requests_in_flight_per_identity max_request_rate_per_identity max_watches max_request_body
             request_timeout shutdown_timeout log_format log_level audit_log audit_level audit_max_size

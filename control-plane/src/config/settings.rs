@@ -90,6 +90,7 @@ pub struct Settings {
     pub push: push::ProbeConfig,
     pub failover: failover::FailoverConfig,
     pub failover_min_ready_percent: usize,
+    pub preemption: bool,
     /// The topology spread constraints of workloads that have none.
     pub spread_defaults: Defaults,
     /// The namespaces whose objects are not propagated.
@@ -148,6 +149,7 @@ impl Settings {
             storage: Storage::resolve(&flags)?,
             failover: failover(&flags, liveness)?,
             failover_min_ready_percent: placement::min_ready_percent(&flags)?,
+            preemption: flags.preemption.unwrap_or(false),
             spread_defaults: placement::defaults(&flags)?,
             skipped_namespaces: placement::skipped_namespaces(&flags)?,
             status_aggregation: placement::status_aggregation(&flags)?,

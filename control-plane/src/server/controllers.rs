@@ -474,6 +474,7 @@ impl ControllerContext {
                 defaults: self.settings.spread_defaults.clone(),
                 status_aggregation: self.settings.status_aggregation.clone(),
                 skipped: self.settings.skipped_namespaces.clone(),
+                preempts: self.settings.preemption,
             },
         );
         let scheduler = Arc::new(Scheduler::new(inputs, placement));

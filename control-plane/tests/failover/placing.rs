@@ -206,15 +206,10 @@ fn regions_without_capacity_are_reported_as_unschedulable() {
         {"spreadByField": "cluster", "minGroups": 2, "maxGroups": 4}],
         "replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Aggregated"}}});
     let world = World::new(4, 100_000, &spec);
-    assert_eq!(world.placement(), Vec::<String>::new());
+    assert_eq!(world.shares(), [1000; 4]);
     let (scheduled, message) = world.scheduled();
     assert_eq!(scheduled, "False");
-    assert!(!message.is_empty());
-    let (applied, message) = world.condition("FullyApplied");
-    assert_eq!(
-        (applied.as_str(), message.as_str()),
-        ("False", "Not scheduled to any cluster")
-    );
+    assert!(message.contains("96000 more do not fit"), "{message}");
 }
 
 /// Users must be able to move a workload back after a recovery (Karmada issues 1189 and 5206), and that rescheduling must start

@@ -49,16 +49,39 @@ impl Interpreter {
             return result.map(Some);
         }
         let count = replicas::replicas(object).or_else(|| {
-            let count = object
-                .pointer(&self.scale.as_ref()?.spec_replicas)?
-                .as_u64()?;
-            i32::try_from(count).ok()
+            let count = object.pointer(&self.scale.as_ref()?.spec_replicas)?;
+            replicas::count(count).filter(|count| *count >= 0)
         });
         let requirements = || Self::pod_template(object).and_then(replicas::pod_requirements);
         Ok(count.map(|count| Replicas {
             count,
             requirements: requirements(),
         }))
+    }
+
+    /// Returns what in a manifest keeps its replicas or their requests from being counted. It is internal.
+    #[doc(hidden)]
+    pub fn uncountable(&self, manifest: &Value) -> Option<String> {
+        if let Err(error) = self
+            .replicas(manifest)
+            .and_then(|_| self.components(manifest))
+        {
+            return Some(error.to_string());
+        }
+        let fields: &[&str] = match (builtin::kind(manifest), &self.scale) {
+            (Some("Job"), _) => &["/spec/parallelism", "/spec/completions"],
+            (Some(_), _) => &["/spec/replicas"],
+            (None, Some(scale)) => &[&scale.spec_replicas],
+            (None, None) => &[],
+        };
+        let count = fields.iter().find_map(|field| {
+            let value = manifest.pointer(field).filter(|value| !value.is_null())?;
+            (replicas::count(value).is_none_or(|count| count < 0))
+                .then(|| format!("{field} is {:.100}", value.to_string()))
+        });
+        count.or_else(|| {
+            builtin::resources::pod_resources(&Self::pod_template(manifest)?["spec"]).unreadable
+        })
     }
 
     /// Returns the template of a workload's pods, if it has exactly one.

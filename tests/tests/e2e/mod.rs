@@ -4,6 +4,7 @@
 
 mod applications;
 mod audit;
+mod capacity;
 mod certificates;
 mod clients;
 mod cluster_health;

@@ -70,7 +70,7 @@ impl Hash for ResourceAmounts {
 }
 
 /// A parsed UUID, or the hash of a UID in any other format.
-type Uid = [u8; 16];
+pub(super) type Uid = [u8; 16];
 
 #[derive(Clone, Copy, Debug)]
 struct Pod {
@@ -83,13 +83,15 @@ struct Pod {
     phase: Phase,
 }
 
-const UNSCHEDULED: u32 = u32::MAX;
+pub(super) const UNSCHEDULED: u32 = u32::MAX;
 
 #[derive(Clone, Copy, Debug)]
 struct Node {
     allocatable: u32,
     /// An id in [`NodePodCache::profiles`].
     profile: u32,
+    /// The id of its [pool profile](NodeItem::pool_profile) there.
+    pool: u32,
     round: u8,
     ready: bool,
 }
@@ -268,18 +270,21 @@ impl NodePodCache {
         let ready = item.is_ready();
         let looks = item.looks(self.labels());
         let looks = self.profiles.intern(looks);
+        let pool = self.profiles.intern(item.pool_profile());
         let allocatable = self.amounts.intern(ResourceAmounts::from(
             item.status.allocatable.unwrap_or_default(),
         ));
         let node = Node {
             allocatable,
             profile: looks,
+            pool,
             round: self.node_round.current,
             ready,
         };
         if let Some(old) = self.nodes.insert(id, node) {
             self.amounts.release(old.allocatable);
             self.profiles.release(old.profile);
+            self.profiles.release(old.pool);
             self.names.release(id);
         }
     }
@@ -294,6 +299,7 @@ impl NodePodCache {
         if let Some(old) = self.nodes.remove(&id) {
             self.amounts.release(old.allocatable);
             self.profiles.release(old.profile);
+            self.profiles.release(old.pool);
             self.names.release(id);
         }
     }
@@ -319,16 +325,29 @@ impl NodePodCache {
         self.amounts.get(id)
     }
 
+    /// Returns a node's name, and its [pool profile](NodeItem::pool_profile) with the id of that.
+    pub(super) fn pool_of(&self, node: u32) -> Option<(&str, u32, &NodeProfile)> {
+        let pool = self.nodes.get(&node)?.pool;
+        Some((self.names.get(node)?, pool, self.profiles.get(pool)?))
+    }
+
     /// Returns the pods that are bound to a node and have not terminated, in arbitrary order.
     pub fn residents(&self) -> impl Iterator<Item = BoundPod> {
-        let pods = self.pods.values();
-        pods.filter(|pod| pod.phase != Phase::Finished && pod.node != UNSCHEDULED)
-            .map(|pod| BoundPod {
+        (self.live_pods().map(|(_, pod)| pod)).filter(|pod| pod.node != UNSCHEDULED)
+    }
+
+    /// Returns the pods that have not terminated, in arbitrary order. The node of a pending one is [`UNSCHEDULED`].
+    pub(super) fn live_pods(&self) -> impl Iterator<Item = (Uid, BoundPod)> {
+        let pods = (self.pods.iter()).filter(|(_, pod)| pod.phase != Phase::Finished);
+        pods.map(|(uid, pod)| {
+            let pod = BoundPod {
                 node: pod.node,
                 requests: pod.requests,
                 subject: pod.subject,
                 phase: pod.phase,
-            })
+            };
+            (*uid, pod)
+        })
     }
 
     /// Returns the nodes in arbitrary order.

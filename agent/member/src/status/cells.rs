@@ -36,6 +36,14 @@ pub fn compute_topology(
     cache: &NodePodCache,
     is_requested: impl Fn(WorkloadId) -> bool,
 ) -> TopologySnapshot {
+    compute_with_cells(cache, is_requested).0
+}
+
+/// Like [`compute_topology`], and also returns the index of the cell for each node profile id.
+pub(super) fn compute_with_cells(
+    cache: &NodePodCache,
+    is_requested: impl Fn(WorkloadId) -> bool,
+) -> (TopologySnapshot, HashMap<u32, usize>) {
     let mut sizes = HashMap::<u32, usize>::new();
     for node in cache.nodes() {
         *sizes.entry(node.looks).or_default() += 1;
@@ -89,14 +97,15 @@ pub fn compute_topology(
         });
         (subject, counts.collect())
     });
-    TopologySnapshot {
+    let snapshot = TopologySnapshot {
         pods: pods.collect(),
         topology: ClusterTopologySpec {
             node_labels: labels,
             cells,
             omitted_nodes: i32::try_from(omitted).unwrap_or(i32::MAX),
         },
-    }
+    };
+    (snapshot, cell_of_profile)
 }
 
 struct Grouping {

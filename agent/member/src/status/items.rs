@@ -6,6 +6,7 @@ use std::{
 };
 
 use evenkeel_shared::{
+    capacity::is_unreported_label,
     cluster::ResourceList,
     well_known::{NO_EXECUTE, NO_SCHEDULE},
 };
@@ -184,6 +185,26 @@ impl NodeItem {
     pub fn is_ready(&self) -> bool {
         let mut conditions = self.status.conditions.iter().flatten();
         conditions.any(|condition| condition.r#type == "Ready" && condition.status == "True")
+    }
+
+    /// Returns what distinguishes nodes within a cell: all labels that can be reported, and the taints for node conditions.
+    pub(super) fn pool_profile(&self) -> NodeProfile {
+        let labels = self.metadata.labels.iter().flatten();
+        let conditions = self.spec.taints.iter().flatten().filter(|taint| {
+            taint.effect == NO_SCHEDULE
+                && taint.key != "node.kubernetes.io/unschedulable"
+                && (CONDITION_TAINT_PREFIXES.iter()).any(|prefix| taint.key.starts_with(prefix))
+        });
+        NodeProfile {
+            labels: labels
+                .filter(|(key, _)| !is_unreported_label(key))
+                .map(|(key, value)| (key.clone(), value.clone()))
+                .collect(),
+            taints: conditions
+                .map(|taint| (taint.key.clone(), String::new(), taint.effect.clone()))
+                .collect(),
+            unschedulable: false,
+        }
     }
 
     /// Returns the node's profile, restricted to these labels.

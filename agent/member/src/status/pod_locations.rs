@@ -1,6 +1,6 @@
 //! An index of the Works that request pod counts per cell, with the counts that their status currently has.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use evenkeel_shared::{
     topology::REPORT_CELLS_ANNOTATION,
@@ -8,7 +8,7 @@ use evenkeel_shared::{
 };
 use parking_lot::Mutex;
 
-use super::items::WorkloadId;
+use super::{capacity::PreemptibleWorks, items::WorkloadId};
 use crate::watcher::Event;
 
 /// One Work's request for pod locations.
@@ -21,11 +21,15 @@ pub struct PodLocationRequest {
 
 /// The requests by Work name. The Work controller's watch keeps them current.
 #[derive(Debug, Default)]
-pub struct PodLocationIndex(Mutex<BTreeMap<String, PodLocationRequest>>);
+pub struct PodLocationIndex(
+    Mutex<BTreeMap<String, PodLocationRequest>>,
+    Mutex<PreemptibleWorks>,
+);
 
 impl PodLocationIndex {
     /// Updates the index from a Work event.
     pub fn see(&self, event: &Event<Work>) {
+        self.1.lock().see(event);
         let mut questions = self.0.lock();
         match event {
             Event::Restart => questions.clear(),
@@ -49,6 +53,11 @@ impl PodLocationIndex {
         self.0.lock().clone()
     }
 
+    /// Returns the Work of each preemptible workload. It is `None` for one whose Work has just been deleted.
+    pub(super) fn preemptible(&self) -> HashMap<WorkloadId, Option<String>> {
+        self.1.lock().by_workload()
+    }
+
     /// Records the value that was written to a Work's `status.cells`.
     pub fn told(&self, work: &str, cells: &[CellPods]) {
         if let Some(request) = self.0.lock().get_mut(work) {
@@ -57,23 +66,24 @@ impl PodLocationIndex {
     }
 }
 
+/// Returns the workload of a Work's first manifest.
+pub(super) fn subject_of(work: &Work) -> Option<WorkloadId> {
+    let manifest = work.spec.workload.manifests.first()?;
+    let text = |field: &str| manifest["metadata"][field].as_str();
+    Some(WorkloadId::new(
+        text("namespace").unwrap_or_default(),
+        manifest["kind"].as_str()?,
+        text("name")?,
+    ))
+}
+
 fn request(work: &Work) -> Option<PodLocationRequest> {
     let annotations = work.metadata.annotations.as_ref()?;
     let is_requested = annotations.get(REPORT_CELLS_ANNOTATION)? == "true";
-    let manifest = work
-        .spec
-        .workload
-        .manifests
-        .first()
-        .filter(|_| is_requested)?;
-    let text = |field: &str| manifest["metadata"][field].as_str();
+    let subject = subject_of(work).filter(|_| is_requested)?;
     let reported_cells = work.status.as_ref().map(|status| status.cells.clone());
     Some(PodLocationRequest {
-        subject: WorkloadId::new(
-            text("namespace").unwrap_or_default(),
-            manifest["kind"].as_str()?,
-            text("name")?,
-        ),
+        subject,
         told: reported_cells.unwrap_or_default(),
     })
 }

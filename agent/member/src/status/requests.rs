@@ -1,10 +1,6 @@
-//! Computes a pod's effective resource requests as kube-scheduler does.
-//!
-//! Containers and sidecars run together, and an init container runs with the sidecars that were started before it. For each
-//! resource, the request is the largest of these sums. Pod-level requests (cpu, memory, huge pages) replace that value, and the
-//! pod overhead is added.
+//! Reads a pod's effective resource requests.
 
-use evenkeel_shared::cluster::ResourceList;
+use evenkeel_shared::{cluster::ResourceList, requests};
 use serde::Deserialize;
 
 /// The fields of a PodSpec that determine the pod's node and requests.
@@ -31,13 +27,8 @@ pub struct Resources {
     pub requests: Option<ResourceList>,
 }
 
-fn requests(
-    resources: Option<&Resources>,
-) -> impl Iterator<Item = (&String, &evenkeel_shared::quantity::Quantity)> {
-    resources
-        .and_then(|resources| resources.requests.as_ref())
-        .into_iter()
-        .flatten()
+fn requests_of(resources: Option<&Resources>) -> Option<&ResourceList> {
+    resources?.requests.as_ref()
 }
 
 /// Adds quantities to `sum`, resource by resource.
@@ -55,46 +46,23 @@ pub fn add<'a>(
     }
 }
 
-fn raise_to_max(peak: &mut ResourceList, other: &ResourceList) {
-    for (name, amount) in other {
-        match peak.get_mut(name) {
-            Some(current) if *current >= *amount => {}
-            Some(current) => *current = *amount,
-            None => {
-                peak.insert(name.clone(), *amount);
-            }
-        }
-    }
-}
-
 /// Returns the pod's effective resource requests.
 pub fn pod_requests(pod: &PodSpec) -> ResourceList {
-    let mut running = ResourceList::new();
-    for container in &pod.containers {
-        add(&mut running, requests(container.resources.as_ref()));
-    }
-    let mut sidecars = ResourceList::new();
-    let mut peak = ResourceList::new();
-    for container in pod.init_containers.iter().flatten() {
-        let own = requests(container.resources.as_ref());
-        if container.restart_policy.as_deref() == Some("Always") {
-            add(&mut running, requests(container.resources.as_ref()));
-            add(&mut sidecars, own);
-            raise_to_max(&mut peak, &sidecars);
-        } else {
-            let mut step = sidecars.clone();
-            add(&mut step, own);
-            raise_to_max(&mut peak, &step);
-        }
-    }
-    raise_to_max(&mut running, &peak);
-    for (name, amount) in requests(pod.resources.as_ref()) {
-        if name == "cpu" || name == "memory" || name.starts_with("hugepages-") {
-            running.insert(name.clone(), *amount);
-        }
-    }
-    add(&mut running, pod.overhead.iter().flatten());
-    running
+    let init_containers = pod
+        .init_containers
+        .iter()
+        .flatten()
+        .filter_map(|container| {
+            let is_sidecar = container.restart_policy.as_deref() == Some("Always");
+            Some((requests_of(container.resources.as_ref())?, is_sidecar))
+        });
+    let containers =
+        (pod.containers.iter()).filter_map(|container| requests_of(container.resources.as_ref()));
+    requests::of_pod(
+        requests::of_containers(containers, init_containers),
+        requests_of(pod.resources.as_ref()),
+        pod.overhead.as_ref(),
+    )
 }
 
 #[cfg(test)]

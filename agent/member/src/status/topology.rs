@@ -2,7 +2,10 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use evenkeel_shared::topology::{ClusterTopology, ClusterTopologySpec};
+use evenkeel_shared::{
+    capacity::CapacityReport,
+    topology::{ClusterTopology, ClusterTopologySpec},
+};
 use parking_lot::Mutex;
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -13,7 +16,8 @@ use tokio::{
 
 use super::{
     cache::NodePodCache,
-    cells::{TopologySnapshot, compute_topology, is_significant_change},
+    capacity::{CapacityInputs, Estimates},
+    cells::{TopologySnapshot, compute_with_cells, is_significant_change},
     pod_locations::PodLocationIndex,
     watchers::ClusterState,
 };
@@ -21,6 +25,9 @@ use crate::client::{ApiClient, RequestError};
 
 /// The interval at which the topology is written even if it has not changed.
 const RESYNC_PERIOD: Duration = Duration::from_mins(5);
+/// After a write that takes this long, or gets 429, small changes of the free capacity wait for some periods.
+const SLOW_WRITE: Duration = Duration::from_secs(2);
+const PAUSED_PERIODS: u32 = 6;
 const TOPOLOGIES_PATH: &str = "/apis/topology.evenkeel.io/v1alpha1/clustertopologies";
 
 /// The task that reports one member's topology.
@@ -39,34 +46,58 @@ pub struct TopologyReporter {
 
 impl TopologyReporter {
     /// Reports every `period` until the task is aborted.
-    pub async fn run(mut self) {
-        let mut written = None::<(ClusterTopologySpec, Instant)>;
+    pub async fn run(self) {
+        self.run_with(Arc::default()).await;
+    }
+
+    /// Like [`Self::run`], with the quotas, and in step with the Cluster's status.
+    pub(crate) async fn run_with(mut self, inputs: Arc<CapacityInputs>) {
+        let mut written = None::<(ClusterTopologySpec, CapacityReport, Instant)>;
+        let (mut estimates, mut paused_until) = (Estimates::default(), Instant::now());
         let mut tick = tokio::time::interval(self.period);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 _ = tick.tick() => {}
                 Ok(()) = self.counted.changed() => {}
+                // The next status comes first, and so the timer fires only while no status is reported.
+                () = inputs.status_reported.notified() => tick.reset_after(self.period + self.period / 10),
             }
             if self.standing.borrow().removed {
                 continue;
             }
             let requests = self.asked.questions();
             let workloads: HashSet<_> = requests.values().map(|one| one.subject).collect();
-            let snapshot = {
+            let (preemptible, now) = (self.asked.preemptible(), Instant::now());
+            let (snapshot, mut capacity) = {
                 let census = self.census.lock();
                 if !census.is_complete() {
                     continue;
                 }
-                compute_topology(&census, |subject| workloads.contains(&subject))
+                let (snapshot, cells) =
+                    compute_with_cells(&census, |subject| workloads.contains(&subject));
+                let capacity =
+                    estimates.report(&census, (&snapshot.topology, &cells), &preemptible, now);
+                (snapshot, capacity)
             };
+            capacity.quotas = inputs.quotas();
             let TopologySnapshot { topology, mut pods } = snapshot;
-            let is_current = written.as_ref().is_some_and(|(before, at)| {
-                at.elapsed() < RESYNC_PERIOD && !is_significant_change(before, &topology)
+            let is_current = written.as_ref().is_some_and(|(before, free, at)| {
+                at.elapsed() < RESYNC_PERIOD
+                    && (*free == capacity || now < paused_until)
+                    && !is_significant_change(before, &topology)
             });
             if !is_current {
-                match self.write(&topology).await {
-                    Ok(()) => written = Some((topology, Instant::now())),
+                let result = self.write(&topology, &capacity).await;
+                if now.elapsed() > SLOW_WRITE
+                    || result
+                        .as_ref()
+                        .is_err_and(|failure| failure.code() == Some(429))
+                {
+                    paused_until = Instant::now() + self.period * PAUSED_PERIODS;
+                }
+                match result {
+                    Ok(()) => written = Some((topology, capacity, now)),
                     Err(failure) => {
                         tracing::warn!(error = %failure, "failed to update ClusterTopology");
                         // Pod counts refer to cells, so they wait until the topology is written.
@@ -93,9 +124,20 @@ impl TopologyReporter {
         }
     }
 
-    async fn write(&self, spec: &ClusterTopologySpec) -> Result<(), RequestError> {
+    async fn write(
+        &self,
+        spec: &ClusterTopologySpec,
+        capacity: &CapacityReport,
+    ) -> Result<(), RequestError> {
         let path = format!("{TOPOLOGIES_PATH}/{}", self.cluster);
-        let patch = json!({ "spec": spec });
+        let mut spec = json!(spec);
+        spec["capacity"] = json!(capacity);
+        let mut patch = json!({ "spec": spec });
+        // An empty list is omitted, and a merge patch removes only what it names.
+        patch["spec"]["cells"] = spec["cells"].clone();
+        for list in ["labels", "unknownLabels", "pools", "quotas", "occupants"] {
+            patch["spec"]["capacity"][list] = spec["capacity"][list].clone();
+        }
         match self.control.merge::<_, IgnoredAny>(&path, &patch).await {
             Err(failure) if failure.is_not_found() => {
                 let owner = self.standing.borrow().cluster.metadata.uid.clone();

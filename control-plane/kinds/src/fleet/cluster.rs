@@ -7,6 +7,7 @@ use evenkeel_api::{
     status::StatusError,
 };
 use evenkeel_shared::{
+    capacity::{DEFAULT_GRADE_CPUS, DEFAULT_GRADE_GIBIBYTES},
     cluster::{ClusterSpec, ClusterStatus, NodeSummary, ResourceSummary},
     condition::whole_second,
     decode,
@@ -14,7 +15,9 @@ use evenkeel_shared::{
     hosted::{HOSTED_PHASE, HOSTED_PROVIDER, HOSTED_VERSION},
     identity::AGENT_VERSION_ANNOTATION,
     json::parse::Path,
-    moves, validate, well_known,
+    moves,
+    quantity::{Format, Quantity},
+    validate, well_known,
 };
 use jiff::Timestamp;
 use serde::Deserialize as _;
@@ -293,16 +296,18 @@ impl Strategy for ClusterStrategy {
 
 /// Returns Karmada's nine default resource model grades.
 fn default_models() -> Value {
-    const UNBOUNDED: &str = "9223372036854775807";
-    const CPU: [&str; 10] = ["0", "1", "2", "4", "8", "16", "32", "64", "128", UNBOUNDED];
-    const MEMORY: [&str; 10] = [
-        "0", "4Gi", "16Gi", "32Gi", "64Gi", "128Gi", "256Gi", "512Gi", "1Ti", UNBOUNDED,
-    ];
-    (0..CPU.len() - 1)
+    let cpu = |grade: usize| DEFAULT_GRADE_CPUS.get(grade).copied();
+    let memory = |grade: usize| DEFAULT_GRADE_GIBIBYTES.get(grade).map(|size| size << 30);
+    let bound = |amount: Option<i64>, format: Format| {
+        amount.map_or(Quantity::from_units(i64::MAX), |amount| {
+            Quantity::from_units(amount).with_format(format)
+        })
+    };
+    (0..DEFAULT_GRADE_CPUS.len())
         .map(|grade| {
             json!({"grade": grade, "ranges": [
-                {"name": "cpu", "min": CPU[grade], "max": CPU[grade + 1]},
-                {"name": "memory", "min": MEMORY[grade], "max": MEMORY[grade + 1]},
+                {"name": "cpu", "min": bound(cpu(grade), Format::Decimal), "max": bound(cpu(grade + 1), Format::Decimal)},
+                {"name": "memory", "min": bound(memory(grade), Format::Binary), "max": bound(memory(grade + 1), Format::Binary)},
             ]})
         })
         .collect::<Vec<_>>()

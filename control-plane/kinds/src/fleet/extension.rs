@@ -1,7 +1,11 @@
 //! Fields that Evenkeel has added to a spec whose Rust type is released, and therefore cannot take them.
 
-use evenkeel_shared::{field::FieldError, openapi::Shape};
+use evenkeel_api::kind::Strategy;
+use evenkeel_shared::{decode, field::FieldError, openapi::Shape};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
+
+use super::typed::Typed;
 
 /// The fields of one struct, as part of the object at `path`.
 pub struct Extension {
@@ -60,6 +64,44 @@ pub fn prune(
         }
     }
     dropped
+}
+
+/// The strategy of a kind without a status, whose spec has the fields of `S` and those of `E`.
+pub struct Extended<S, E> {
+    pub released: Typed<S>,
+    pub extensions: &'static [Extension],
+    pub validate: fn(&E) -> Vec<FieldError>,
+}
+
+impl<S, E> Strategy for Extended<S, E>
+where
+    S: DeserializeOwned + Shape + Send + Sync + 'static,
+    E: DeserializeOwned + 'static,
+{
+    fn prune(&self, object: &mut Value) -> Vec<String> {
+        prune(self.extensions, object, |object| {
+            self.released.prune(object)
+        })
+    }
+
+    fn default(&self, object: &mut Value) {
+        Strategy::default(&self.released, object);
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        let mut errors = self.released.validate(object);
+        if object["spec"].is_object() {
+            match decode::read::<E>(&object["spec"], "spec") {
+                Ok(decoded) => errors.extend((self.validate)(&decoded.value)),
+                Err(error) => errors.push(error),
+            }
+        }
+        errors
+    }
+
+    fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
+        self.released.warnings(new, old)
+    }
 }
 
 /// Returns an error if the field at a dotted path is set to none of the `known` values.

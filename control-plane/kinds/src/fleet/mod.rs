@@ -92,9 +92,11 @@ fn shape(kind: &str) -> Option<Value> {
             extension::shape::<ClusterOverridePolicy>(&overrides::EXTENSIONS)
         }
         ClusterTaintPolicy::KIND => ClusterTaintPolicy::shape(),
-        ClusterTopology::KIND => ClusterTopology::shape(),
+        ClusterTopology::KIND => extension::shape::<ClusterTopology>(&topology::EXTENSIONS),
         WorkloadRebalancer::KIND => WorkloadRebalancer::shape(),
-        PlacementRestriction::KIND => PlacementRestriction::shape(),
+        PlacementRestriction::KIND => {
+            extension::shape::<PlacementRestriction>(&tenancy::EXTENSIONS)
+        }
         FederatedResourceQuota::KIND => FederatedResourceQuota::shape(),
         RolloutStrategy::KIND => extension::shape::<RolloutStrategy>(&rollout::EXTENSIONS),
         StagedRollout::KIND => StagedRollout::shape(),

@@ -4,6 +4,10 @@ use std::{marker::PhantomData, sync::Arc};
 
 use evenkeel_api::kind::{Kind, KindScope};
 use evenkeel_shared::{
+    capacity::RestrictionExtensions,
+    field::FieldError,
+    names,
+    openapi::Shape,
     quota::{
         FederatedResourceQuota, FederatedResourceQuotaSpec, FederatedResourceQuotaStatus,
         requested_resource,
@@ -13,7 +17,12 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::{age_column, computed, fleet_kind, typed::Typed};
+use super::{
+    age_column, computed,
+    extension::{Extended, Extension},
+    fleet_kind,
+    typed::Typed,
+};
 use crate::status;
 
 const RESTRICTION: Typed<PlacementRestrictionSpec> = Typed {
@@ -22,6 +31,26 @@ const RESTRICTION: Typed<PlacementRestrictionSpec> = Typed {
     warn: None,
     status: None,
 };
+
+pub const EXTENSIONS: [Extension; 1] = [Extension {
+    path: &["spec"],
+    shape: RestrictionExtensions::shape,
+    fields: &["allowedPriorityClasses"],
+}];
+
+fn validate_classes(added: &RestrictionExtensions) -> Vec<FieldError> {
+    (added.allowed_priority_classes.iter().flatten().enumerate())
+        .filter(|(_, name)| !names::is_valid(name))
+        .map(|(index, name)| {
+            let path = format!("spec.allowedPriorityClasses[{index}]");
+            FieldError::invalid(
+                path,
+                &name.as_str().into(),
+                "must be the name of a PriorityClass",
+            )
+        })
+        .collect()
+}
 
 const QUOTA: Typed<FederatedResourceQuotaSpec, FederatedResourceQuotaStatus> = Typed {
     default: |_| {},
@@ -56,7 +85,11 @@ pub fn kinds() -> [Kind; 2] {
         Kind {
             scope: KindScope::Cluster,
             columns: vec![age_column()],
-            strategy: Arc::new(RESTRICTION),
+            strategy: Arc::new(Extended {
+                released: RESTRICTION,
+                extensions: &EXTENSIONS,
+                validate: validate_classes,
+            }),
             ..Kind::new(
                 "policy.evenkeel.io",
                 "v1alpha1",

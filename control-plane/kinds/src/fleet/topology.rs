@@ -3,11 +3,18 @@
 use std::sync::Arc;
 
 use evenkeel_api::kind::{Cell, Column, Kind, KindScope};
-use evenkeel_shared::topology::{self, ClusterTopology, ClusterTopologySpec};
+use evenkeel_shared::{
+    capacity::{self, TopologyExtensions},
+    openapi::Shape,
+    topology::{self, ClusterTopology, ClusterTopologySpec},
+};
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::typed::Typed;
+use super::{
+    extension::{Extended, Extension},
+    typed::Typed,
+};
 use crate::{
     column::{CREATED, custom},
     json::{items, text},
@@ -22,11 +29,23 @@ const TOPOLOGY: Typed<ClusterTopologySpec> = Typed {
     status: None,
 };
 
+pub const EXTENSIONS: [Extension; 1] = [Extension {
+    path: &["spec"],
+    shape: TopologyExtensions::shape,
+    fields: &["capacity"],
+}];
+
 pub fn kind() -> Kind {
     Kind {
         scope: KindScope::Cluster,
         columns: columns(),
-        strategy: Arc::new(TOPOLOGY),
+        strategy: Arc::new(Extended {
+            released: TOPOLOGY,
+            extensions: &EXTENSIONS,
+            validate: |added: &TopologyExtensions| {
+                added.capacity.iter().flat_map(capacity::validate).collect()
+            },
+        }),
         ..Kind::new(
             "topology.evenkeel.io",
             "v1alpha1",

@@ -35,6 +35,12 @@ impl Amounts {
         }
     }
 
+    /// Adds to the amount of a resource, and removes the resource if the sum is zero.
+    pub fn add(&mut self, name: &str, amount: i64) {
+        let sum = self.get(name).unwrap_or(0).saturating_add(amount);
+        self.set(name, (sum != 0).then_some(sum));
+    }
+
     pub fn is_empty(&self) -> bool {
         self.cpu.is_none() && self.memory.is_none() && self.others.is_empty()
     }

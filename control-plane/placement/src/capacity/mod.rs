@@ -1,10 +1,19 @@
-//! Capacity estimation: how many more replicas fit in a cluster, according to its resource summary.
+//! Capacity estimation: how many more replicas fit in a cluster.
 //!
-//! If the cluster reports node counts per resource model ([`models`]), replicas are fitted node by node, which accounts for
-//! fragmentation. Otherwise the cluster-wide totals are used. A cluster without a resource summary has no capacity.
+//! The functions here estimate from the resource summary: from its totals, and from resource models ([`models`]) that a user has
+//! written. The scheduler uses the internal module `estimate`, which prefers the free resources that agents report for their nodes. A
+//! cluster without a resource summary has no capacity.
 
 mod amounts;
+#[doc(hidden)]
+pub mod estimate;
+pub(crate) mod fit;
+mod member_quota;
 pub mod models;
+#[doc(hidden)]
+pub mod nodes;
+#[doc(hidden)]
+pub mod shortage;
 
 use std::collections::BTreeMap;
 
@@ -41,6 +50,23 @@ impl<'a> ReplicaRequests<'a> {
             fits: FitCache::default(),
         }
     }
+
+    /// Returns the pod slots that one replica occupies.
+    fn pods(&self) -> i64 {
+        (self.needs.as_ref().and_then(|needs| needs.get(PODS))).map_or(1, |pods| *pods)
+    }
+
+    /// Adds the other requests of some replicas to a sum.
+    fn add_to(&self, sum: &mut Amounts, replicas: i64) {
+        for (name, amount) in self
+            .needs
+            .iter()
+            .flatten()
+            .filter(|(name, _)| **name != PODS)
+        {
+            sum.add(name, amount.saturating_mul(replicas));
+        }
+    }
 }
 
 /// Returns how many more replicas with these requirements fit in the cluster; without requirements, its free pod slots.
@@ -60,8 +86,23 @@ pub fn available(resources: Option<&Resources>, replica: &mut ReplicaRequests<'_
     }
     let available = match &replica.needs {
         None => pods,
-        Some(needs) if models::are_reported(resources) => replica.fits.replicas(resources, needs),
-        Some(needs) => replicas_by_totals(resources, needs),
+        Some(needs) if models::are_reported(resources) => {
+            let ungraded = needs
+                .iter()
+                .filter(|(name, _)| !models::is_graded(resources, name));
+            let by_totals = ungraded
+                .map(|(name, amount)| resources.free.get(name).unwrap_or(0).max(0) / amount);
+            by_totals.fold(replica.fits.replicas(resources, needs), i64::min)
+        }
+        Some(needs) => {
+            let by_size = resources.node_size.as_ref().map(|(size, nodes)| {
+                let each = needs
+                    .iter()
+                    .map(|(name, amount)| size.get(name).unwrap_or(0) / amount);
+                each.min().unwrap_or(pods).saturating_mul(*nodes)
+            });
+            replicas_by_totals(resources, needs).min(by_size.unwrap_or(i64::MAX))
+        }
     };
     available.min(pods).min(i64::from(i32::MAX))
 }
@@ -71,17 +112,46 @@ pub fn available(resources: Option<&Resources>, replica: &mut ReplicaRequests<'_
 pub struct ReservedCapacity {
     pods: i64,
     amounts: Amounts,
+    /// The part of each namespace, with its pods. It counts against that namespace's ResourceQuotas.
+    namespaces: BTreeMap<Box<str>, Amounts>,
 }
 
 impl ReservedCapacity {
     /// Reserves capacity for `replicas` replicas, or releases it if the count is negative.
     pub fn add(&mut self, replica: &ReplicaRequests<'_>, replicas: i64) {
-        self.pods = self.pods.saturating_add(replicas);
-        for (&name, &amount) in replica.needs.iter().flatten() {
-            let more = amount.saturating_mul(replicas);
-            let all = self.amounts.get(name).unwrap_or(0).saturating_add(more);
-            self.amounts.set(name, (all != 0).then_some(all));
+        self.pods = self
+            .pods
+            .saturating_add(replica.pods().saturating_mul(replicas));
+        replica.add_to(&mut self.amounts, replicas);
+    }
+
+    /// Like [`Self::add`], for a workload in a namespace. It is internal.
+    #[doc(hidden)]
+    pub fn add_in(&mut self, namespace: &str, replica: &ReplicaRequests<'_>, replicas: i64) {
+        self.add(replica, replicas);
+        let (namespace, mut part) = (self.namespaces.remove_entry(namespace))
+            .unwrap_or_else(|| (namespace.into(), Amounts::default()));
+        replica.add_to(&mut part, replicas);
+        part.add(PODS, replica.pods().saturating_mul(replicas));
+        if !part.is_empty() {
+            self.namespaces.insert(namespace, part);
         }
+    }
+
+    fn amount(&self, resource: &str) -> i64 {
+        if resource == PODS {
+            self.pods
+        } else {
+            self.amounts.get(resource).unwrap_or(0)
+        }
+    }
+
+    fn amount_in(&self, namespace: &str, resource: &str) -> i64 {
+        (self
+            .namespaces
+            .get(namespace)
+            .and_then(|part| part.get(resource)))
+        .unwrap_or(0)
     }
 
     /// Returns the number of reserved pod slots.
@@ -91,7 +161,7 @@ impl ReservedCapacity {
 
     /// Returns whether nothing is reserved.
     pub fn is_nothing(&self) -> bool {
-        self.pods == 0 && self.amounts.is_empty()
+        self.pods == 0 && self.amounts.is_empty() && self.namespaces.is_empty()
     }
 }
 
@@ -110,39 +180,33 @@ pub fn unreserved(
     if reserved.is_none() && resources.pending.is_empty() {
         return room;
     }
-    let free = |name: &str| resources.free.get(name);
-    let reserved_amount = |name: &str| reserved?.amounts.get(name);
-    let pods = resources
-        .pods
-        .saturating_sub(reserved.map_or(0, ReservedCapacity::pods));
-    // With resource models, the nodes that reserved replicas will run on are unknown, so the totals decide how many replicas
-    // they displace. The same applies to pending pods, because the node counts per model do not include their requests.
-    let fewer = if !resources.pending.is_empty() && models::are_reported(resources) {
-        let pending = |name: &str| resources.pending.get(name).unwrap_or(0);
-        displaced_replicas(
-            needs,
-            |name| Some(free(name)?.saturating_add(pending(name))),
-            |name| pending(name).saturating_add(reserved_amount(name).unwrap_or(0)),
-        )
-    } else {
-        displaced_replicas(needs, free, |name| reserved_amount(name).unwrap_or(0))
+    let reserved_amount = |name: &str| reserved.map_or(0, |reserved| reserved.amount(name));
+    // The node counts of resource models do not include the requests of pending pods.
+    let is_graded = models::are_reported(resources);
+    let pending = |name: &str| {
+        resources
+            .pending
+            .get(name)
+            .filter(|_| is_graded)
+            .unwrap_or(0)
     };
-    room.saturating_sub(fewer).min(pods).max(0)
-}
-
-/// Returns how many fewer replicas fit, by cluster-wide totals, after `reserved` is subtracted from `free`.
-fn displaced_replicas(
-    needs: &ResourceRequests<'_>,
-    free: impl Fn(&str) -> Option<i64>,
-    reserved: impl Fn(&str) -> i64,
-) -> i64 {
-    let fewer = |(&name, &amount): (&&str, &i64)| {
-        let free = free(name)?;
+    let counts = needs.iter().map(|(&name, &amount)| {
+        let free = resources.free.get(name).unwrap_or(0);
         // What is left may be negative, because resource models can promise more than the totals do.
-        let left = free.saturating_sub(reserved(name)).div_euclid(amount);
-        Some((free.max(0) / amount).saturating_sub(left))
-    };
-    needs.iter().filter_map(fewer).max().unwrap_or(0)
+        let left = free
+            .saturating_sub(reserved_amount(name))
+            .div_euclid(amount);
+        (free.saturating_add(pending(name)).max(0) / amount, left)
+    });
+    // The nodes of reserved replicas are unknown, so they take as many places as they use of the scarcest resource.
+    let displaced =
+        (counts.clone().min()).map_or(0, |(before, after)| before.saturating_sub(after));
+    let pods = resources.pods.saturating_sub(reserved_amount(PODS));
+    (counts
+        .filter(|(before, after)| after < before)
+        .map(|(_, after)| after))
+    .fold(room.saturating_sub(displaced).min(pods), i64::min)
+    .max(0)
 }
 
 /// Returns how many more complete sets of components, each component with all its replicas, fit in the cluster.
@@ -173,6 +237,15 @@ pub fn sets(resources: Option<&Resources>, components: &[Component]) -> i64 {
     let max_sets = (pods / pods_per_set).min(replicas_by_totals(resources, &all));
     let fit = Models::of(resources).map_or(max_sets, |models| models.sets(&each, max_sets));
     fit.min(i64::from(i32::MAX))
+}
+
+/// Returns the requirements of all pods of some components together. It is internal.
+#[doc(hidden)]
+pub fn requirements_of_set(components: &[Component]) -> ReplicaRequirements {
+    ReplicaRequirements {
+        resource_request: estimate::requests_of_set(components),
+        ..ReplicaRequirements::default()
+    }
 }
 
 /// Converts requests to integer units and drops those that are zero.

@@ -1,10 +1,15 @@
 //! Capacity estimation from resource models. Every node of a grade is assumed to have that grade's minimum free.
+//!
+//! The default models are not used: they would count a node as half of what it has, or less.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use evenkeel_shared::cluster::ResourceModel;
+use evenkeel_shared::{
+    capacity::{DEFAULT_GRADE_CPUS, DEFAULT_GRADE_GIBIBYTES},
+    cluster::ResourceModel,
+};
 
-use super::{PODS, ResourceRequests, units};
+use super::{CPU, MEMORY, PODS, ResourceRequests, units};
 use crate::fleet::Resources;
 
 /// The assumed pod limit of a node (the kubelet's default), because resource models do not include one.
@@ -47,7 +52,8 @@ impl<'a> NodeGroup<'a> {
             .map(|(&name, &amount)| match self.free.get(name) {
                 Some(free) => free / amount,
                 None if name == PODS => self.pods / amount,
-                None => 0,
+                // The totals decide on a resource that the models do not have.
+                None => i64::MAX,
             })
             .fold(self.pods, i64::min)
     }
@@ -62,10 +68,33 @@ impl<'a> NodeGroup<'a> {
     }
 }
 
-/// Returns whether a cluster has resource models and reports valid (non-negative) node counts for them.
+/// Returns whether a user has written these resource models, as opposed to their being absent or the default.
+pub(crate) fn are_own(models: &[ResourceModel]) -> bool {
+    let defaults = DEFAULT_GRADE_CPUS.iter().zip(DEFAULT_GRADE_GIBIBYTES);
+    let is_default = |(model, (cpus, gibibytes)): (&ResourceModel, (&i64, i64))| {
+        let bounds =
+            (model.ranges.iter()).map(|range| (range.name.as_str(), units(&range.name, range.min)));
+        bounds.eq([(CPU, cpus * 1000), (MEMORY, gibibytes << 30)])
+    };
+    !models.is_empty()
+        && (models.len() != defaults.len() || !models.iter().zip(defaults).all(is_default))
+}
+
+/// Returns whether the resource models of a cluster have a range for a resource.
+pub(super) fn is_graded(resources: &Resources, name: &str) -> bool {
+    (resources
+        .models
+        .iter()
+        .take(1)
+        .flat_map(|model| &model.ranges))
+    .any(|range| range.name == name)
+}
+
+/// Returns whether a cluster has resource models of its own and reports valid (non-negative) node counts for them.
 pub(super) fn are_reported(resources: &Resources) -> bool {
     let counts = &resources.nodes;
-    !resources.models.is_empty()
+    resources.has_own_models
+        && !resources.models.is_empty()
         && !counts.is_empty()
         && counts.iter().all(|count| count.count >= 0)
 }

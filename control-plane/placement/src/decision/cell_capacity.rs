@@ -225,7 +225,9 @@ impl CellTable {
         let (mut free_capacities, mut open) = (Vec::new(), Vec::new());
         let start = self.exclusions.len();
         for (cell, _) in &cells {
-            let accepted = node_filter.accepts(topology, cell);
+            let nodes = cluster.node_capacity().filter(|_| cell.potential == 0);
+            let accepted = (nodes.and_then(|nodes| node_filter.selects_in_cell(nodes, &cell.name)))
+                .unwrap_or_else(|| node_filter.accepts(topology, cell));
             let taint = node_filter.taint(cell);
             self.there.push(cell.potential == 0);
             self.accepted.push(accepted);
@@ -236,17 +238,17 @@ impl CellTable {
                 Some(Exclusion::Affinity)
             };
             open.push(excluded.is_none() && (cell.ready || cell.potential > 0));
-            let free_capacity = if excluded.is_none() {
-                node_filter.room_of(cell)
-            } else {
-                0
+            let free_capacity = match nodes {
+                _ if excluded.is_some() => 0,
+                Some(nodes) => node_filter.fit(nodes, Some(&cell.name), (&[], 0)),
+                None => node_filter.room_of(cell),
             };
             free_capacities.push(u64::try_from(free_capacity).unwrap_or(0));
             self.exclusions.push(excluded);
         }
         let seen: Vec<u64> = cells.iter().map(|(_, seen)| *seen).collect();
         let previous = locate_replicas(own, &seen, &open);
-        // The cluster-wide estimate uses resource models and reservations, so it caps the sum over the cells.
+        // The cluster-wide estimate knows quotas and reservations, so it caps the sum over the cells.
         let fresh = available.saturating_sub(own);
         let whole = free_capacities.iter().fold(0, |sum: u64, &free_capacity| {
             sum.saturating_add(free_capacity)

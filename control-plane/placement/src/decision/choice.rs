@@ -10,11 +10,11 @@ use evenkeel_shared::{
 use super::{
     SchedulingRequest, cells,
     cells::{Constraints, UnplacedReplicas},
-    eligible_nodes::NodeFilter,
     explanation::TermResult,
 };
 pub use crate::compat::decision_choice::*;
 use crate::{
+    capacity::estimate::{Bounds, Estimator},
     cluster_spread::{
         extend::extend,
         order::{Candidate, CapacityNeed},
@@ -45,8 +45,7 @@ pub enum AssignmentError {
 fn describe(error: &DivisionError) -> String {
     match error {
         DivisionError::NotEnough { available, .. } => format!(
-            "insufficient capacity: the free CPU, memory and other requested resources of the eligible clusters hold only \
-             {available} of the replicas to be placed."
+            "insufficient capacity: the eligible clusters hold only {available} of the replicas to be placed."
         ),
         other => other.to_string(),
     }
@@ -74,13 +73,22 @@ pub(super) const UNLIMITED_CAPACITY: i64 = i32::MAX as i64;
 pub fn choose(
     request: &SchedulingRequest<'_>,
     eligible: &[(&ClusterView, u32)],
+    term_explanation: Option<&mut TermResult>,
+) -> Result<Assignment, AssignmentError> {
+    choose_within(request, &Bounds::default(), eligible, term_explanation)
+}
+
+pub(super) fn choose_within(
+    request: &SchedulingRequest<'_>,
+    bounds: &Bounds,
+    eligible: &[(&ClusterView, u32)],
     mut term_explanation: Option<&mut TermResult>,
 ) -> Result<Assignment, AssignmentError> {
     let SelectedClusters {
         demand,
         clusters: chosen,
         constraints,
-    } = SelectedClusters::new(request, eligible, term_explanation.as_deref_mut())?;
+    } = SelectedClusters::new(request, bounds, eligible, term_explanation.as_deref_mut())?;
     if !constraints.list.is_empty() {
         return cells::spread(demand, &chosen, &constraints, request, term_explanation);
     }
@@ -117,6 +125,7 @@ impl<'a> SelectedClusters<'a> {
     /// Selects clusters according to the placement's `spreadConstraints`.
     pub fn new(
         request: &SchedulingRequest<'a>,
+        bounds: &Bounds,
         eligible: &[(&'a ClusterView, u32)],
         term_explanation: Option<&mut TermResult>,
     ) -> Result<Self, SelectError> {
@@ -139,23 +148,13 @@ impl<'a> SelectedClusters<'a> {
                 std::hint::black_box((name.bytes().next(), taken.pods()));
             }
         }
-        let mut node_filter = NodeFilter::new(binding.replica_requirements.as_ref());
-        // Available capacity is the reported capacity minus the replicas, of this or other workloads, that the report does not
-        // include yet. With topology spread, it also includes nodes that an autoscaler would add.
+        let mut estimator = Estimator::new(binding, bounds, request.others);
         let mut capacity = |cluster: &ClusterView| {
             if !needs_estimate {
                 return UNLIMITED_CAPACITY;
             }
-            let name = cluster.name.as_str();
-            let taken = request.others.and_then(|others| others.taken.get(name));
-            let capacity = node_filter.room(cluster, taken);
-            let unreported = request
-                .others
-                .and_then(|others| others.unreported.get(name));
-            let seen = seen.get(name).copied().unwrap_or(0) - unreported.copied().unwrap_or(0);
-            let fresh = (capacity - (own(cluster).unwrap_or(0) - seen).max(0)).max(0);
-            let topology = cluster.topology.as_ref().filter(|_| spreads);
-            fresh.saturating_add(topology.map_or(0, |topology| topology.potential()))
+            let seen = seen.get(cluster.name.as_str()).copied().unwrap_or(0);
+            estimator.additional(cluster, (own(cluster).unwrap_or(0), seen), spreads)
         };
         let candidates: Vec<Candidate<'_>> = eligible
             .iter()
@@ -197,7 +196,9 @@ impl<'a> SelectedClusters<'a> {
     }
 }
 
-fn divides_by_capacity(placement: &Placement) -> bool {
+/// Returns whether a placement divides by dynamic weights, or packs. It is internal.
+#[doc(hidden)]
+pub fn divides_by_capacity(placement: &Placement) -> bool {
     placement
         .replica_scheduling
         .as_ref()

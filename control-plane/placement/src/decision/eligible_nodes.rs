@@ -1,7 +1,6 @@
 //! Filters a cluster's cells by node selector, node affinity and taints, and estimates the capacity of those that pass.
 //!
-//! An agent reports only a few node labels. A requirement on any other label never excludes a cell, and is left to the
-//! member's scheduler.
+//! A requirement on a label that the agent does not report excludes no node, and is left to the member's scheduler.
 
 use evenkeel_shared::{binding::ReplicaRequirements, taint};
 use k8s_openapi::api::core::v1::{
@@ -10,7 +9,7 @@ use k8s_openapi::api::core::v1::{
 
 use crate::{
     capacity,
-    capacity::{ReplicaRequests, ReservedCapacity},
+    capacity::{ReplicaRequests, ReservedCapacity, fit::Needs},
     fleet::ClusterView,
     topology::{Cell, Topology},
     topology_spread::affinity::NodeAffinity,
@@ -20,7 +19,8 @@ use crate::{
 #[derive(Debug)]
 pub struct NodeFilter<'a> {
     requirements: Option<&'a ReplicaRequirements>,
-    replica: ReplicaRequests<'a>,
+    pub(crate) replica: ReplicaRequests<'a>,
+    pub(crate) needs: Needs<'a>,
     tolerations: &'a [Toleration],
     /// The label keys used by the node selector and the required node affinity.
     labels: Vec<&'a str>,
@@ -46,6 +46,7 @@ impl<'a> NodeFilter<'a> {
         Self {
             requirements: needs,
             replica: ReplicaRequests::new(needs),
+            needs: Needs::new(needs.map(|needs| &needs.resource_request)),
             tolerations: claim.map_or(&[], |claim| &claim.tolerations),
             labels,
             affinity_cache: Vec::new(),
@@ -54,10 +55,22 @@ impl<'a> NodeFilter<'a> {
 
     /// Returns whether a cell's labels, as far as they are reported, match the node selector and node affinity.
     pub fn accepts(&mut self, topology: &Topology, cell: &Cell) -> bool {
+        self.matches(
+            |label| topology.is_unknown(cell, label),
+            |label| cell.labels.get(label),
+        )
+    }
+
+    /// Returns whether nodes match the node selector and node affinity, as far as their labels are known.
+    pub(crate) fn matches<'b>(
+        &mut self,
+        is_unknown: impl Fn(&str) -> bool,
+        value: impl Fn(&str) -> Option<&'b String>,
+    ) -> bool {
         if self.labels.is_empty() {
             return true;
         }
-        let unknown = |label: &&str| topology.is_unknown(cell, label);
+        let unknown = |label: &&str| is_unknown(label);
         let unknown: Vec<&str> = self.labels.iter().copied().filter(unknown).collect();
         let index = self
             .affinity_cache
@@ -68,7 +81,9 @@ impl<'a> NodeFilter<'a> {
             self.affinity_cache.push((unknown, affinity));
             self.affinity_cache.len() - 1
         });
-        self.affinity_cache[index].1.accepts(&cell.labels)
+        let labels =
+            (self.labels.iter()).filter_map(|key| Some(((*key).to_owned(), value(key)?.clone())));
+        self.affinity_cache[index].1.accepts(&labels.collect())
     }
 
     /// Builds the node affinity without the requirements on the `unknown` label keys.
@@ -106,7 +121,11 @@ impl<'a> NodeFilter<'a> {
 
     /// Returns the first taint of a cell that the pods do not tolerate.
     pub fn taint<'b>(&self, cell: &'b Cell) -> Option<&'b Taint> {
-        taint::first_untolerated(&cell.taints, self.tolerations)
+        self.first_untolerated(&cell.taints)
+    }
+
+    pub(crate) fn first_untolerated<'b>(&self, taints: &'b [Taint]) -> Option<&'b Taint> {
+        taint::first_untolerated(taints, self.tolerations)
     }
 
     /// Returns how many replicas fit in a cell: on its Ready nodes, plus on nodes that an autoscaler would add.
@@ -114,16 +133,17 @@ impl<'a> NodeFilter<'a> {
         capacity::available(Some(&cell.resources), &mut self.replica).saturating_add(cell.potential)
     }
 
-    /// Returns how many replicas fit on the eligible nodes of a cluster, after subtracting the capacity that is reserved for
-    /// other workloads.
+    /// Returns how many replicas fit on the eligible nodes of a cluster by its totals, after subtracting the capacity that is
+    /// reserved for other workloads.
     pub fn room(&mut self, cluster: &ClusterView, reserved: Option<&ReservedCapacity>) -> i64 {
         let cluster_capacity =
             capacity::unreserved(cluster.resources.as_deref(), &mut self.replica, reserved);
         let Some(topology) = &cluster.topology else {
             return cluster_capacity;
         };
-        let may_differ =
-            !self.labels.is_empty() || topology.cells.iter().any(|cell| !cell.taints.is_empty());
+        let may_differ = !self.labels.is_empty()
+            || (topology.cells.iter())
+                .any(|cell| !cell.taints.is_empty() || cell.resources.node_size.is_some());
         if cluster_capacity == 0 || !may_differ {
             return cluster_capacity;
         }
@@ -132,6 +152,14 @@ impl<'a> NodeFilter<'a> {
             if self.taint(cell).is_none() && self.accepts(topology, cell) {
                 eligible_capacity = eligible_capacity.saturating_add(self.room_of(cell));
             }
+        }
+        // Pods that may use every node meet all reserved ones.
+        if reserved.is_some()
+            && self.labels.is_empty()
+            && topology.cells.iter().all(|cell| cell.taints.is_empty())
+        {
+            let all = capacity::available(cluster.resources.as_deref(), &mut self.replica);
+            eligible_capacity = (eligible_capacity - (all - cluster_capacity)).max(0);
         }
         cluster_capacity.min(eligible_capacity)
     }

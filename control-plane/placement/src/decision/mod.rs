@@ -27,12 +27,13 @@ use self::{
     balance::Balance,
     cell_capacity::ReportedPods,
     cells::{CellLayout, PodTemplateInfo},
-    choice::{Assignment, SelectedClusters, choose},
+    choice::{Assignment, SelectedClusters, choose_within},
     explanation::DecisionExplanation,
 };
 pub use crate::compat::decision::*;
 use crate::{
     candidates::{Workload, candidates, no_fit_message},
+    capacity::estimate::Bounds,
     fleet::ClusterView,
     reservations,
     topology_spread::defaults::{Defaults, NONE},
@@ -99,6 +100,16 @@ impl<'a> SchedulingRequest<'a> {
 /// 4. If no term succeeds, the current clusters are kept, so that a running workload is never left without a cluster.
 /// 5. In every case, a cluster that is deleted or being deleted is dropped.
 pub fn decide(request: SchedulingRequest<'_>, fleet: &[impl Borrow<ClusterView>]) -> Decision {
+    decide_within(request, &Bounds::default(), fleet)
+}
+
+/// Like [`decide`], with all inputs of the estimate. It is internal.
+#[doc(hidden)]
+pub fn decide_within(
+    request: SchedulingRequest<'_>,
+    bounds: &Bounds,
+    fleet: &[impl Borrow<ClusterView>],
+) -> Decision {
     let SchedulingRequest {
         binding,
         affinity_in_use,
@@ -161,7 +172,20 @@ pub fn decide(request: SchedulingRequest<'_>, fleet: &[impl Borrow<ClusterView>]
         String::new(),
         FilterCounts::default(),
     );
-    for term in terms_to_try(placement, affinity_in_use, request.fresh) {
+    let terms = terms_to_try(placement, affinity_in_use, request.fresh);
+    // If no term takes all replicas, a last round returns to the one that takes the most.
+    let mut fullest: Option<(usize, u64)> = None;
+    for round in 0..=terms.len() {
+        let Some(term) = terms.get(round).or_else(|| {
+            let (index, _) = fullest?;
+            if let Some(account) = &mut account {
+                account.terms.remove(index);
+            }
+            terms.get(index)
+        }) else {
+            break;
+        };
+        let has_alternatives = terms.len() > 1 && round < terms.len();
         let mut term_explanation = account
             .as_mut()
             .map(|account| account.begin_term(term.name));
@@ -183,7 +207,15 @@ pub fn decide(request: SchedulingRequest<'_>, fleet: &[impl Borrow<ClusterView>]
         let (reason, message) = if fit.is_empty() {
             (reason::NO_CLUSTER_FIT, no_fit_message(&tally.rejected))
         } else {
-            match choose(&request, &fit, term_explanation.as_deref_mut()) {
+            match choose_within(&request, bounds, &fit, term_explanation.as_deref_mut()) {
+                Ok(Assignment {
+                    short: Some(short), ..
+                }) if has_alternatives => {
+                    if fullest.is_none_or(|(_, unplaced)| short.unplaced < unplaced) {
+                        fullest = Some((round, short.unplaced));
+                    }
+                    (reason::UNSCHEDULABLE, short.to_string())
+                }
                 Ok(choice) => {
                     if let Some(term_explanation) = term_explanation {
                         term_explanation.record_assignment(&choice.clusters);
@@ -246,6 +278,17 @@ pub fn balance(
     fleet: &[impl Borrow<ClusterView>],
     max_moves: u64,
 ) -> Balance {
+    balance_within(request, &Bounds::default(), fleet, max_moves)
+}
+
+/// Like [`balance()`], with all inputs of the estimate. It is internal.
+#[doc(hidden)]
+pub fn balance_within(
+    request: SchedulingRequest<'_>,
+    bounds: &Bounds,
+    fleet: &[impl Borrow<ClusterView>],
+    max_moves: u64,
+) -> Balance {
     let binding = request.binding;
     let Some(placement) = &binding.placement else {
         return Balance::Unknown;
@@ -267,7 +310,7 @@ pub fn balance(
     let fleet = fleet.iter().map(Borrow::borrow);
     let tolerations = &placement.cluster_tolerations;
     let (fit, _) = candidates(workload, &term.tiers, tolerations, fleet, |_, _| {});
-    let Ok(chosen) = SelectedClusters::new(&request, &fit, None) else {
+    let Ok(chosen) = SelectedClusters::new(&request, bounds, &fit, None) else {
         return Balance::Unknown;
     };
     let is_selected = |target: &TargetCluster| {

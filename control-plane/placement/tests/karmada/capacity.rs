@@ -7,6 +7,14 @@ use serde_json::{Value, json};
 
 use crate::karmada::{Outcome, check, from};
 
+fn requests_ungraded_resource(input: &Value) -> bool {
+    let requests = input["replicaRequirements"]["resourceRequest"].as_object();
+    let ranges = input["cluster"]["spec"]["resourceModels"][0]["ranges"].as_array();
+    requests.zip(ranges).is_some_and(|(requests, ranges)| {
+        (requests.keys()).any(|name| ranges.iter().all(|range| range["name"] != *name))
+    })
+}
+
 #[test]
 fn capacity_estimates_match_karmada() {
     check("estimator", |case| {
@@ -28,6 +36,8 @@ fn capacity_estimates_match_karmada() {
         } else if got == i64::from(i32::MAX) && case["expect"][field].as_i64() != Some(got) {
             // Karmada truncates larger counts to 32 bits, whereas Evenkeel saturates at `i32::MAX`.
             Outcome::Deviates("the count is cut to 32 bits")
+        } else if case["expect"][field] == 0 && requests_ungraded_resource(input) {
+            Outcome::Deviates("a resource that the resource models lack fits 0 times")
         } else {
             Outcome::Wrong(Value::from(got).to_string())
         }

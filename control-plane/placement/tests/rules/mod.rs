@@ -5,4 +5,5 @@ mod cells;
 mod contention;
 mod decision;
 mod division;
+mod estimate;
 mod groups;

@@ -12,7 +12,7 @@ use crate::binding;
 /// On a binding: the [`Backoff`] of each cluster, as JSON.
 const ANNOTATION: &str = "failover.evenkeel.io/avoided";
 const FIRST: SignedDuration = SignedDuration::from_mins(30);
-const LONGEST: SignedDuration = SignedDuration::from_hours(24);
+pub(crate) const LONGEST: SignedDuration = SignedDuration::from_hours(24);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Backoff {
@@ -22,6 +22,11 @@ struct Backoff {
 
 fn read(binding: &ResourceBinding) -> BTreeMap<String, Backoff> {
     binding::read_json(binding, ANNOTATION)
+}
+
+/// Returns the end of a backoff that begins after some earlier `failures`.
+pub(crate) fn end(now: Timestamp, failures: u32) -> Timestamp {
+    (now.checked_add(LONGEST.min(FIRST * (1 << failures.min(8))))).unwrap_or(now)
 }
 
 /// Returns the clusters that are avoided, each with the end of its backoff.
@@ -54,9 +59,7 @@ pub(crate) fn update(binding: &mut ResourceBinding, observed: ObservedState<'_>)
         if task.producer == APPLICATION_PRODUCER && known.is_none_or(|backoff| backoff.until <= now)
         {
             let failures = known.map_or(0, |backoff| backoff.failures);
-            let until = now
-                .checked_add(LONGEST.min(FIRST * (1 << failures.min(8))))
-                .unwrap_or(now);
+            let until = end(now, failures);
             all.insert(
                 task.from_cluster.clone(),
                 Backoff {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_placement::decision::Decision;
 use evenkeel_shared::{
-    binding::{GracefulEvictionTask, ResourceBinding, ResourceBindingSpec},
+    binding::{GracefulEvictionTask, ResourceBinding, ResourceBindingSpec, TargetCluster},
     policy::PurgeMode,
 };
 
@@ -17,6 +17,7 @@ use super::{
     shares, surplus,
     taint_eviction::{DueEviction, is_out_of_service, purge_mode},
 };
+use crate::binding;
 
 /// A change in the state of an eviction or of a rebalancing move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -211,7 +212,7 @@ impl AdjustedDecision {
     }
 
     /// Starts a graceful eviction from each cluster that the decision drops after a fleet or policy change. If no cluster
-    /// gains replicas and the workload serves in a remaining one, only the clusters in `needed_in` get a task, and the others lose it at once.
+    /// gains replicas, all are placed, and the workload serves in a remaining one, only the clusters in `needed_in` get a task, and the others lose it at once.
     ///
     /// The health of the old member object is ignored: its report may be out of date, and it may be the last healthy one.
     ///
@@ -235,13 +236,11 @@ impl AdjustedDecision {
         let purge = purge_mode(&binding.spec);
         let directly = purge == PurgeMode::Directly;
         let is_replaced = gaining.peek().is_some();
-        let is_spare = || {
-            !is_replaced
-                && (directly
-                    || clusters
-                        .iter()
-                        .any(|target| observed.serves_fully(&target.name)))
-        };
+        let is_complete = !binding::is_divided(&binding.spec)
+            || binding::total(clusters) >= binding.spec.replicas.into();
+        let serves = |target: &TargetCluster| observed.serves_fully(&target.name);
+        let is_spare =
+            || !is_replaced && (directly || (is_complete && clusters.iter().any(serves)));
         let dropped: Vec<String> = before
             .iter()
             .map(|target| &target.name)

@@ -1,5 +1,5 @@
-//! The one exit of every move: whether a copy may go, and otherwise why not. Failover, application failover, a drain and a policy edit
-//! differ only in why they begin an eviction task. [`super::handover`] and rebalancing shrink a copy by the same count.
+//! The one exit of every move: whether a copy may go, and otherwise why not. Failover, application failover, a drain, a policy edit and
+//! preemption differ only in why they begin an eviction task. [`super::handover`] and rebalancing shrink a copy by the same count.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,10 +13,10 @@ use evenkeel_shared::{
 };
 
 use super::{
-    FailoverRules, TAINT_PRODUCER,
+    FailoverRules, PREEMPTION_PRODUCER, TAINT_PRODUCER,
     graceful_eviction::{EndReason, remaining_seconds},
     observed::ObservedState,
-    surplus, taint_eviction,
+    shares, surplus, taint_eviction,
 };
 use crate::{binding, overrides, status::join_truncated, work};
 
@@ -89,6 +89,7 @@ impl<'a> Moves<'a> {
     /// 2. A cluster that has just returned is not judged before its reports count, because the eviction may be cancelled.
     /// 3. A copy goes when its replacements serve fully, or when a user orders it.
     /// 4. After the timeout it goes if as many serve in its place as it does. If it is unreachable, one is enough.
+    /// 5. A preempted copy waits only for the replacements that have found a cluster, and only until the timeout.
     pub fn exit(&self, task: &GracefulEvictionTask) -> Result<EndReason, String> {
         let (from, observed) = (task.from_cluster.as_str(), self.observed);
         let Some(cluster) = observed
@@ -113,9 +114,14 @@ impl<'a> Moves<'a> {
                 || self
                     .binding
                     .is_some_and(|binding| surplus::read(binding).contains_key(from));
+            // The task would keep a victim from returning.
+            let is_over = task.producer == PREEMPTION_PRODUCER
+                && remaining_seconds(task, observed, self.rules) <= 0;
             return match self.awaited_purge(task) {
                 Some(why) => Err(why),
-                None if is_needed && !replacements.is_complete => Err(replacements.describe()),
+                None if is_needed && !is_over && !replacements.is_complete => {
+                    Err(replacements.describe())
+                }
                 None => Ok(EndReason::Purged),
             };
         }
@@ -132,7 +138,12 @@ impl<'a> Moves<'a> {
         if replacements.is_complete {
             return Ok(EndReason::Replaced);
         }
-        if taint_eviction::is_force_drained(cluster)
+        let is_preempted = task.producer == PREEMPTION_PRODUCER
+            && (replacements.lacking.is_empty()
+                || remaining_seconds(task, observed, self.rules) <= 0
+                || (observed.copy(from)).is_some_and(|copy| copy.is_fresh && copy.serving == 0));
+        if is_preempted
+            || taint_eviction::is_force_drained(cluster)
             || (task.suppress_deletion == Some(false) && replacements.gained > 0)
         {
             return Ok(EndReason::Released);
@@ -277,8 +288,13 @@ impl<'a> Moves<'a> {
         let is_reachable = observed
             .cluster(&task.from_cluster)
             .is_some_and(|view| view.ready);
-        let unplaced = (i64::from(spec.replicas) - binding::total(&spec.clusters)).max(0)
-            * i64::from(is_reachable);
+        // Replicas that had no cluster before the move are not waited for.
+        let due = self
+            .binding
+            .and_then(shares::total_before)
+            .unwrap_or(i64::MAX)
+            .min(spec.replicas.into());
+        let unplaced = (due - binding::total(&spec.clusters)).max(0) * i64::from(is_reachable);
         let missing = lacking.values().sum::<i64>() + unplaced;
         let size = source.map_or(0, |copy| copy.assigned.max(copy.wanted));
         Replacements {
@@ -303,16 +319,18 @@ impl<'a> Moves<'a> {
     }
 
     /// Returns whether the eviction from a cluster is to be cancelled, if the scheduler agrees. Its cause is gone, and the copy is
-    /// available, was only drained, or has had the whole timeout. `is_failing` says that the application has not recovered there.
+    /// available, was only drained, or has had the whole timeout. `is_failing` says that the application has not recovered there,
+    /// or that its preemptor still needs the capacity.
     pub fn may_cancel(&self, task: &GracefulEvictionTask, is_failing: bool) -> bool {
         let from = task.from_cluster.as_str();
         let is_cause_gone = match task.producer.as_str() {
             TAINT_PRODUCER => self.tolerates(from),
-            super::APPLICATION_PRODUCER => !is_failing,
+            super::APPLICATION_PRODUCER | PREEMPTION_PRODUCER => !is_failing,
             _ => false,
         };
         let should_stay = self.observed.availability(from) == Some(Health::Healthy)
             || task.message.contains(well_known::TAINT_DRAIN)
+            || task.producer == PREEMPTION_PRODUCER
             || self.needed_in.contains(from)
             || remaining_seconds(task, self.observed, self.rules) <= 0;
         is_cause_gone

@@ -26,7 +26,7 @@ pub enum EndReason {
     TimedOut,
     /// With `purgeMode: Directly`, the old pods have ended, or their unreachable cluster was given up.
     Purged,
-    /// A user set `suppressDeletion` to false, or forced a drain.
+    /// A user set `suppressDeletion` to false or forced a drain, or the copy is preempted.
     Released,
     /// The cluster was deleted or is terminating.
     ClusterGone,
@@ -129,11 +129,13 @@ pub fn cancellable_clusters(
         let is_tolerated = |view: &ClusterView| {
             taint::eviction(&view.taints, tolerations, observed.now) != Eviction::Now
         };
-        moves.may_cancel(task, timers.contains_key(&task.from_cluster))
-            && (task.producer != TAINT_PRODUCER
-                || observed
-                    .cluster(&task.from_cluster)
-                    .is_some_and(is_tolerated))
+        moves.may_cancel(
+            task,
+            task.producer == super::PREEMPTION_PRODUCER || timers.contains_key(&task.from_cluster),
+        ) && (task.producer != TAINT_PRODUCER
+            || observed
+                .cluster(&task.from_cluster)
+                .is_some_and(is_tolerated))
     };
     let tasks = spec.graceful_eviction_tasks.iter().filter(is_over);
     tasks.map(|task| task.from_cluster.clone()).collect()

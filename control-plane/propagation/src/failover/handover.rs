@@ -75,14 +75,22 @@ pub fn handover(
         }
     };
     let mut missing: i64 = others.iter().map(unavailable).sum();
+    // A cluster that was taking replicas over is a source too once its share is lowered, although it still lacks them.
+    let is_behind = |target: &&&TargetCluster| !is_serving_surplus(observed, target);
+    let mut behind: i64 = sources.iter().filter(is_behind).map(unavailable).sum();
     // Replicas that do not serve stand in for none.
     sources.sort_by_key(|target| !is_serving_surplus(observed, target));
     let now = condition::whole_second(observed.now);
     for target in sources {
         let since = observed.works.get(&target.name).and_then(since);
+        let surplus = current_replicas(target) - i64::from(target.replicas);
+        if since.is_some() && is_serving_surplus(observed, target) {
+            let covered = behind.min(surplus - missing).max(0);
+            (missing, behind) = (missing + covered, behind - covered);
+        }
         let since = since.unwrap_or(now).min(now);
         let remaining = rules.timeout - (now.as_second() - since.as_second());
-        let mut kept = missing.min(current_replicas(target) - i64::from(target.replicas));
+        let mut kept = missing.min(surplus);
         if kept <= 0 {
             continue;
         }

@@ -17,7 +17,8 @@
 //!
 //! The rules:
 //!
-//! 1. An eviction from a Ready cluster starts only together with a placement that takes all evicted replicas, unless it is forced.
+//! 1. An eviction from a Ready cluster starts only together with a placement that takes all evicted replicas, unless it is forced or
+//!    a preemption.
 //! 2. A workload is evicted from a cluster that is not Ready if another cluster joins the placement or gains replicas.
 //! 3. When a change of the fleet or the policy replaces a cluster, that is an eviction too. Choosing the cluster again cancels it.
 //! 4. Cancelling is considered before finishing, and `exit` alone finishes an eviction.
@@ -51,6 +52,9 @@ pub const APPLICATION_REASON: &str = "ApplicationFailure";
 pub const PLACEMENT_PRODUCER: &str = "Placement";
 /// The task's `reason` when the placement changed.
 pub const PLACEMENT_REASON: &str = "Rescheduled";
+
+/// The `producer` of eviction tasks for a workload of higher priority.
+pub(crate) const PREEMPTION_PRODUCER: &str = "Preemption";
 
 /// The reason of rebalancing moves: topology spread constraints are violated.
 pub const SPREAD_REASON: &str = "SpreadViolated";

@@ -24,6 +24,12 @@ pub(crate) fn record(binding: &mut ResourceBinding, before: &[TargetCluster]) {
     binding::write_json(binding, ANNOTATION, &shares);
 }
 
+/// Returns how many replicas were placed before the evictions began, if that is known.
+pub(crate) fn total_before(binding: &ResourceBinding) -> Option<i64> {
+    let before: BTreeMap<String, i64> = binding::read_json(binding, ANNOTATION);
+    (!before.is_empty()).then(|| before.values().sum())
+}
+
 /// Takes the replicas that a cancelled eviction has returned away from the clusters that had gained them.
 pub(crate) fn restore(binding: &mut ResourceBinding) {
     let before: BTreeMap<String, i32> = binding::read_json(binding, ANNOTATION);

@@ -2,13 +2,12 @@
 
 use evenkeel_placement::decision::Decision;
 use evenkeel_shared::binding::{GracefulEvictionTask, ResourceBinding, TargetCluster};
-use jiff::Timestamp;
 
-use super::{Snapshot, scheduler::Scheduler};
+use super::{Snapshot, preemption, scheduler::Scheduler, stuck};
 use crate::{
     binding::{self, total},
     failover::{
-        FailoverState, GateState, application, backoff,
+        FailoverState, GateState, PREEMPTION_PRODUCER, application, backoff,
         eviction::{self, AdjustedDecision, EvictionEvent, Transition},
         exit::Moves,
         graceful_eviction,
@@ -34,7 +33,6 @@ pub(super) fn observe(
     binding: &mut ResourceBinding,
     observed: ObservedState<'_>,
     snapshot: &Snapshot<'_>,
-    hold_ended: Option<Timestamp>,
     scheduler: &Scheduler<'_>,
 ) -> PendingEvictions {
     let (rules, needed_in) = (snapshot.failover.rules, &snapshot.needed_in);
@@ -47,8 +45,17 @@ pub(super) fn observe(
         backoff::forget(binding, |_| true);
     }
     let moves = Moves::of(binding, observed, rules, needed_in);
+    let preemption = &scheduler.inputs.preemption;
+    let has_cause = |task: &GracefulEvictionTask| match task.producer.as_str() {
+        // After a start, the preemptor may not have been reconciled yet.
+        PREEMPTION_PRODUCER => {
+            snapshot.failover.gate == GateState::WarmingUp
+                || preemption.preemptors.contains_key(&task.from_cluster)
+        }
+        _ => timers.contains_key(&task.from_cluster),
+    };
     let recovered = (moves.spec.graceful_eviction_tasks.iter())
-        .filter(|task| moves.may_cancel(task, timers.contains_key(&task.from_cluster)));
+        .filter(|task| moves.may_cancel(task, has_cause(task)));
     let recovered: Vec<_> = recovered.cloned().collect();
     let mut finished: Vec<_> = recovered
         .into_iter()
@@ -64,7 +71,12 @@ pub(super) fn observe(
     }
     application::write(binding, &timers);
 
-    let mut due = taint_eviction::due_evictions_since(&binding.spec, observed, rules, hold_ended);
+    let mut due = taint_eviction::due_evictions_since(
+        &binding.spec,
+        observed,
+        rules,
+        scheduler.inputs.hold_ended,
+    );
     let applications = application::due_evictions(&timers, &binding.spec, observed);
     if let Some(next) = applications.requeue_after {
         due.requeue_within(next);
@@ -77,6 +89,11 @@ pub(super) fn observe(
         {
             due.now.push(eviction);
         }
+    }
+    // Unlike the others, a preemption begins without a replacement.
+    for eviction in preemption::due_evictions(binding, preemption) {
+        due.now.retain(|other| other.cluster != eviction.cluster);
+        due.now.push(eviction);
     }
     PendingEvictions { finished, due }
 }
@@ -100,6 +117,9 @@ pub(super) fn adjust(
         failover,
         scheduler,
     );
+    stuck::adjust(binding, &mut adjusted, observed, scheduler);
+    preemption::need::record(binding, scheduler);
+    preemption::forget_if_placed(binding, &adjusted.decision, scheduler);
     adjusted.events.splice(..0, pending.finished);
     adjusted.cancel_if_chosen_again(binding);
     adjusted.evict_dropped_clusters(binding, observed, &snapshot.needed_in);
@@ -149,6 +169,7 @@ fn cancel(
     let (mut trial, cluster) = (binding.clone(), task.from_cluster);
     graceful_eviction::cancel(&mut trial.spec, &cluster);
     shares::restore(&mut trial);
+    preemption::cancel(&mut trial, &cluster);
     backoff::forget(&mut trial, |name| name == cluster);
     let terms = (binding.spec.placement.iter()).flat_map(|placement| &placement.cluster_affinities);
     let terms: Vec<_> = [binding::affinity_in_use(binding)]
@@ -187,9 +208,10 @@ fn start_due_evictions(
         let policy_has_failover = binding.spec.failover.is_some();
         let due_count = evictions.now.len();
         evictions.now.retain(|due| {
-            observed
-                .cluster(&due.cluster)
-                .is_some_and(|view| taint_eviction::is_drained(view, &binding.spec, observed.now))
+            due.producer == PREEMPTION_PRODUCER
+                || observed.cluster(&due.cluster).is_some_and(|view| {
+                    taint_eviction::is_drained(view, &binding.spec, observed.now)
+                })
         });
         if policy_has_failover || evictions.now.len() < due_count {
             let off = " Failover is disabled; start the control plane with --failover.";
@@ -216,6 +238,8 @@ fn start_due_evictions(
         }
         match state_preservation::read_state(&binding.spec, &due, observed) {
             Ok(state) => due.state = state,
+            // A victim must not be able to keep its preemptor waiting.
+            Err(_) if due.producer == PREEMPTION_PRODUCER => {}
             Err(error) => {
                 held.push((due, error.to_string()));
                 continue;
@@ -276,6 +300,7 @@ fn schedule_trial(
     for due in evictions {
         graceful_eviction::start(&mut trial.spec, due, observed);
     }
+    preemption::record(&mut trial);
     let decision = scheduler.schedule(&trial);
     let before = &binding.spec.clusters;
     let is_gain = |target: &TargetCluster| {
@@ -288,6 +313,22 @@ fn schedule_trial(
             .iter()
             .filter_map(|due| observed.cluster(&due.cluster))
     };
+    if evictions
+        .iter()
+        .all(|due| due.producer == PREEMPTION_PRODUCER)
+    {
+        // Without a replacement there is nothing to wait for.
+        let started = trial
+            .spec
+            .graceful_eviction_tasks
+            .iter_mut()
+            .rev()
+            .take(evictions.len());
+        for task in started.filter(|_| !has_gain && binding.spec.resource.kind != "Job") {
+            task.grace_period_seconds = Some(1);
+        }
+        return Ok((trial, decision));
+    }
     let is_ordered = evictions.iter().all(|due| due.is_forced);
     if is_ordered && views().all(taint_eviction::is_force_drained) {
         return Ok((trial, decision));

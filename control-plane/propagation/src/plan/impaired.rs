@@ -1,7 +1,8 @@
 //! Schedules around clusters that are lost or tainted, so that such a cluster costs a workload only what ran there.
 //!
 //! 1. A cluster with an untolerated taint, or without the workload's API version, keeps what it has, gains nothing, and shrinks first.
-//! 2. While an allowed cluster is not Ready, `minGroups` is lowered as far as needed, and as many replicas are placed as fit.
+//! 2. While an allowed cluster is not Ready, `minGroups` is lowered as far as needed. As many replicas are placed as fit,
+//!    except that a Job is placed in part only to make up for such a cluster.
 //! 3. A placement that cannot be satisfied is kept, but never with more replicas than the template has.
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -16,10 +17,10 @@ use evenkeel_shared::{
     taint,
 };
 
-use super::find_cluster;
+use super::{capacity::is_indivisible, find_cluster};
 use crate::{
-    binding::{self, is_divided, total},
-    failover::taint_eviction,
+    binding::{self, is_divided, share, total},
+    failover::{PREEMPTION_PRODUCER, taint_eviction},
     namespaces::is_placed_in,
     status::join_truncated,
 };
@@ -71,13 +72,6 @@ pub(super) fn loss<'a>(
     (!lost.is_empty()).then(|| join_truncated(lost))
 }
 
-fn share(clusters: &[TargetCluster], name: &str) -> i32 {
-    clusters
-        .iter()
-        .find(|target| target.name == name)
-        .map_or(0, |target| target.replicas)
-}
-
 fn unschedulable(decision: Decision, message: String) -> Decision {
     Decision {
         scheduled: false,
@@ -107,11 +101,20 @@ impl Attempts<'_> {
     /// Schedules by rules 1 and 2.
     pub fn schedule(&self, spec: &ResourceBindingSpec) -> Decision {
         let strict = self.around_closed(spec);
-        let Some(lost) = (!strict.scheduled && has_tried(&strict))
-            .then(self.loss)
-            .flatten()
-        else {
+        if strict.scheduled || !has_tried(&strict) {
             return strict;
+        }
+        let is_preempted =
+            (spec.graceful_eviction_tasks.iter()).any(|task| task.producer == PREEMPTION_PRODUCER);
+        let Some(lost) = (self.loss)().filter(|_| !is_preempted || !is_indivisible(spec)) else {
+            // A topology spread places as many as fit by itself.
+            let is_short =
+                strict.message.contains("insufficient capacity") && !is_indivisible(spec);
+            return if is_short {
+                self.in_part(spec, strict, "")
+            } else {
+                strict
+            };
         };
         let mut relaxed = spec.clone();
         // A constraint over more groups than there are clusters needs no attempt for each of them.
@@ -133,7 +136,13 @@ impl Attempts<'_> {
                 return unschedulable(decision, message);
             }
         }
-        // Search for the most replicas that fit. Usually not even one more does, so that is tried first.
+        self.in_part(&relaxed, strict, &format!(" without {lost}"))
+    }
+
+    /// Searches for the most replicas that fit, if those are no fewer than `strict` has.
+    fn in_part(&self, spec: &ResourceBindingSpec, strict: Decision, without: &str) -> Decision {
+        // Usually not even one more does, so that is tried first.
+        let mut relaxed = spec.clone();
         let mut fits = i32::try_from(total(&strict.clusters)).unwrap_or(i32::MAX);
         let (mut fails, mut best) = (spec.replicas, None);
         while is_divided(spec) && fails.saturating_sub(fits) > 1 {
@@ -147,9 +156,14 @@ impl Attempts<'_> {
                 _ => fails = relaxed.replicas,
             }
         }
+        // The replicas that are placed already get the same message in every reconcile.
+        if best.is_none() && is_divided(spec) && (1..spec.replicas).contains(&fits) {
+            relaxed.replicas = fits;
+            best = Some(self.around_closed(&relaxed)).filter(|decision| decision.scheduled);
+        }
         best.map_or(strict, |decision| {
             let message = format!(
-                "{} {} more do not fit without {lost}.",
+                "{} {} more do not fit{without}: insufficient capacity.",
                 decision.message,
                 spec.replicas - fits
             );
@@ -185,12 +199,19 @@ impl Attempts<'_> {
         let gains = closed
             .iter()
             .any(|(target, _)| share(&usual.clusters, &target.name) > target.replicas);
+        let shrinks =
+            |target: &TargetCluster| share(&usual.clusters, &target.name) < target.replicas;
+        let keeps_some = |target: &TargetCluster| share(&usual.clusters, &target.name) > 0;
         let is_spared = excess > 0
-            && closed
-                .iter()
-                .any(|(target, _)| share(&usual.clusters, &target.name) > 0)
-            && (spec.clusters.iter()).any(|target| {
-                is_open(&target.name) && share(&usual.clusters, &target.name) < target.replicas
+            && closed.iter().any(|(spared, is_ready)| {
+                let is_better = |target: &TargetCluster| {
+                    is_open(&target.name)
+                        || (!is_ready
+                            && find_cluster(self.fleet, &target.name)
+                                .is_some_and(|view| view.ready))
+                };
+                keeps_some(spared)
+                    && (spec.clusters.iter()).any(|target| is_better(target) && shrinks(target))
             });
         if !gains && !is_spared {
             return usual;
@@ -233,6 +254,15 @@ impl Attempts<'_> {
             .filter(|target| target.replicas > 0)
             .collect();
         rest.replicas -= i32::try_from(total(&fixed)).unwrap_or(i32::MAX);
+        if rest.replicas == 0 && rest.clusters.is_empty() && usual.scheduled {
+            let mut decision = Decision {
+                clusters: fixed,
+                ..usual
+            };
+            decision.clusters.sort_by(|a, b| a.name.cmp(&b.name));
+            decision.message = decision.placement();
+            return decision;
+        }
         if rest.replicas <= 0 {
             return usual;
         }

@@ -1,19 +1,21 @@
 //! Reads from a resource template what the later stages need.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use serde_json::Value;
 
 use super::{
-    Hold, Snapshot, rebalance,
+    Hold, Snapshot,
+    preemption::PreemptionInputs,
+    rebalance,
     works::{WorksPlan, clusters_with_writes, plan_works},
 };
 use crate::{binding, quota, template::TemplateInfo};
 
 /// The inputs of a plan that the released [`Snapshot`] has no field for. It is internal.
 #[doc(hidden)]
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct MoveInputs {
     /// Whether the claiming policy has `failover.cluster.fencing: Required`.
     pub requires_fencing: bool,
@@ -21,6 +23,9 @@ pub struct MoveInputs {
     pub stages_first_revision: bool,
     /// When the hold for a fleet-wide outage last ended.
     pub hold_ended: Option<Timestamp>,
+    pub preemption: PreemptionInputs,
+    /// The replicas that a simulation predicts to be stuck, by cluster.
+    pub assumed_stuck: BTreeMap<String, i32>,
 }
 
 /// A resource template at the time of a plan.
@@ -88,7 +93,7 @@ impl<'a> Interpreted<'a> {
         }
     }
 
-    pub(super) fn with(self, inputs: MoveInputs) -> Self {
+    pub(crate) fn with(self, inputs: MoveInputs) -> Self {
         Self { inputs, ..self }
     }
 

@@ -93,6 +93,13 @@ impl WorkRules<'_> {
                 .and_then(|current| self.scaled_down(current, &work))
                 .ok_or(Keep::Restricted(why));
         }
+        // A count that cannot be read must not pass for a scale-down to zero.
+        let mut manifests = work.spec.workload.manifests.iter();
+        if self.hold != Hold::Nothing
+            && manifests.any(|manifest| self.snapshot.interpreter.uncountable(manifest).is_some())
+        {
+            return Err(Keep::Held);
+        }
         if self.hold.keeps(current, || work::replicas(&work)) {
             if !current.is_some_and(|current| self.is_relief(current, &work)) {
                 return current

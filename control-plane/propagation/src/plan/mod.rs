@@ -3,12 +3,15 @@
 
 mod action;
 mod aggregate;
+pub(crate) mod capacity;
 mod evictions;
 mod impaired;
 pub mod interpret;
 mod keep_or_write;
 mod last_run;
 mod place;
+#[doc(hidden)]
+pub mod preemption;
 pub mod rebalance;
 mod removal;
 pub(crate) mod replacement;
@@ -16,10 +19,11 @@ pub mod schedule;
 pub mod scheduler;
 mod snapshot;
 mod staged;
+pub(crate) mod stuck;
 mod volumes;
 mod works;
 
-use std::{borrow::Borrow, convert::Infallible};
+use std::{borrow::Borrow, convert::Infallible, sync::Arc};
 
 use evenkeel_placement::decision::Decision;
 use evenkeel_shared::binding::ResourceBinding;
@@ -35,6 +39,7 @@ pub use self::{
 };
 use self::{
     aggregate::{aggregate_status, update_binding},
+    preemption::search::{Owner, Reports, nominate},
     works::plan_works,
 };
 use crate::{binding, claim_marks, imported, jobs, quota, rollout};
@@ -168,15 +173,18 @@ fn mark_template(template: &serde_json::Value, binding: &ResourceBinding) -> Opt
 
 /// Schedules an existing binding without writing anything. Returns the binding as it would be, and the decision.
 pub fn dry_run(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<(ResourceBinding, Decision)> {
-    dry_run_with(snapshot, interpret::MoveInputs::default(), now)
+    dry_run_with(snapshot, interpret::MoveInputs::default(), now, |_, _| {
+        Owner::<()>::Protected
+    })
 }
 
 /// Schedules like [`dry_run`], with all inputs. It is internal.
 #[doc(hidden)]
-pub fn dry_run_with(
+pub fn dry_run_with<K: Clone>(
     snapshot: &Snapshot<'_>,
     inputs: interpret::MoveInputs,
     now: Timestamp,
+    owner: impl Fn(&str, &str) -> Owner<K>,
 ) -> Option<(ResourceBinding, Decision)> {
     let (object, _) = snapshot.template.zip(snapshot.binding.as_ref())?;
     let template = Interpreted::new(
@@ -186,6 +194,15 @@ pub fn dry_run_with(
         now,
     )
     .with(inputs);
-    let placed = place(snapshot, &template)?;
+    let mut placed = place(snapshot, &template)?;
+    if let Some(nomination) = nominate(
+        snapshot,
+        &template,
+        &placed,
+        Reports::Real(&|| Arc::clone(&snapshot.others.taken)),
+        owner,
+    ) {
+        nomination.announce(&mut placed);
+    }
     Some((placed.binding, placed.adjusted.decision))
 }

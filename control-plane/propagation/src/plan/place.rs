@@ -1,7 +1,11 @@
 //! Places a template within the quotas of its namespace.
 
 use evenkeel_interpreter::builtin;
-use evenkeel_shared::{binding::TargetCluster, cluster::ResourceList, work::Work};
+use evenkeel_shared::{
+    binding::{ResourceBinding, TargetCluster},
+    cluster::ResourceList,
+    work::Work,
+};
 use serde_json::Value;
 
 use super::{
@@ -63,17 +67,31 @@ pub fn place<'a>(snapshot: &Snapshot<'a>, template: &Interpreted<'a>) -> Option<
         return Some(placed);
     };
     let before = current_usage(snapshot);
-    let mut usage = usage_of(snapshot, object, info, &placed);
-    if let Some(why) = snapshot.quotas.exceeded(&before, &usage) {
+    let exceeded = |(usage, uncountable): &(ResourceList, Option<String>)| {
+        uncountable
+            .clone()
+            .or_else(|| snapshot.quotas.exceeded(&before, usage))
+    };
+    let usage_of =
+        |binding: &ResourceBinding, hold| usage_of(snapshot, (object, info), binding, hold);
+    let judge = |placed: &Placed| {
+        let counted = usage_of(&placed.binding, placed.hold);
+        let why = exceeded(&counted).or_else(|| {
+            let whole = with_all_replicas(snapshot, &placed.binding)?;
+            exceeded(&usage_of(&whole, placed.hold))
+        });
+        (counted.0, why)
+    };
+    let (mut usage, why) = judge(&placed);
+    if let Some(why) = why {
         placed = attempt(Hold::Growth)?;
         placed.hold = Hold::Growth;
-        usage = usage_of(snapshot, object, info, &placed);
-        if !snapshot.binding.as_ref().is_some_and(binding::is_placed)
-            || snapshot.quotas.exceeded(&before, &usage).is_some()
-        {
+        let (held_usage, still_exceeded) = judge(&placed);
+        usage = held_usage;
+        if !snapshot.binding.as_ref().is_some_and(binding::is_placed) || still_exceeded.is_some() {
             placed = attempt(Hold::Everything)?;
             placed.hold = Hold::Everything;
-            usage = usage_of(snapshot, object, info, &placed);
+            usage = usage_of(&placed.binding, placed.hold).0;
             // The Works show less than was granted while some are missing, or while a rollback may follow.
             let is_shown = snapshot.rollout.own.stored.is_none()
                 && (placed.binding.spec.clusters.iter())
@@ -142,8 +160,23 @@ fn kept_whole<'a>(
             template.is_schedulable,
             template.now,
         )
-        .with(template.inputs)
+        .with(template.inputs.clone())
     })
+}
+
+/// Returns a binding that grows and has only some of its replicas placed, with all of them. A quota judges that one, or the result
+/// would depend on the order in which capacity becomes free.
+fn with_all_replicas(snapshot: &Snapshot<'_>, next: &ResourceBinding) -> Option<ResourceBinding> {
+    let before =
+        (snapshot.binding.as_ref()).map_or(0, |current| binding::total(&current.spec.clusters));
+    let placed = binding::total(&next.spec.clusters);
+    let unplaced = i32::try_from(i64::from(next.spec.replicas) - placed).ok()?;
+    if unplaced <= 0 || placed <= before || !binding::is_divided(&next.spec) {
+        return None;
+    }
+    let mut whole = next.clone();
+    whole.spec.clusters.first_mut()?.replicas += unplaced;
+    Some(whole)
 }
 
 /// Returns the usage that the workload was last granted. Without a record, it is that of its Works.
@@ -179,16 +212,16 @@ fn usage_of_work(snapshot: &Snapshot<'_>, cluster: &str) -> ResourceList {
         .unwrap_or_default()
 }
 
-/// Returns the usage of a template in the clusters of a binding.
+/// Returns the usage of a template in the clusters of a binding, and why that is too low if a manifest cannot be counted.
 fn usage_of(
     snapshot: &Snapshot<'_>,
-    template: &Value,
-    info: &TemplateInfo,
-    placed: &Placed,
-) -> ResourceList {
-    let mut usage = ResourceList::new();
+    (template, info): (&Value, &TemplateInfo),
+    binding: &ResourceBinding,
+    hold: Hold,
+) -> (ResourceList, Option<String>) {
+    let (mut usage, mut uncountable) = (ResourceList::new(), None);
     if jobs::is_finished(template) {
-        return usage;
+        return (usage, None);
     }
     let renderer = Renderer::new(template, info, &snapshot.interpreter, &snapshot.overrides);
     // Under a staged rollout a cluster may run, or return to, a revision that requests more than the template.
@@ -196,7 +229,7 @@ fn usage_of(
     let revisions: Vec<_> = revisions
         .filter_map(|content| renderer.for_content(content).ok())
         .collect();
-    let mut binding = placed.binding.clone();
+    let mut binding = binding.clone();
     rebalance::cancel(&mut binding);
     for target in &binding.spec.clusters {
         let Some(cluster) = find_cluster(snapshot.fleet, &target.name) else {
@@ -205,15 +238,18 @@ fn usage_of(
         // A Work stays as it is if its overrides fail, or if it is held back.
         let manifest = renderer.overridden(&binding, cluster);
         let current = snapshot.works.get(&target.name);
-        let manifest = manifest.filter(|manifest| {
-            !placed
-                .hold
-                .keeps(current, || renderer.replicas_in(manifest))
-        });
+        let manifest =
+            manifest.filter(|manifest| !hold.keeps(current, || renderer.replicas_in(manifest)));
         let used = manifest.map_or_else(
             || usage_of_work(snapshot, &target.name),
             |manifest| {
-                let substitutes = (placed.hold == Hold::Growth).then(|| {
+                if let Some(why) = snapshot.interpreter.uncountable(&manifest) {
+                    let name = &target.name;
+                    uncountable = Some(format!(
+                        "A FederatedResourceQuota cannot count the manifest for {name}: {why}"
+                    ));
+                }
+                let substitutes = (hold == Hold::Growth).then(|| {
                     last_run::substitutes(snapshot, &binding.spec, &target.name, &manifest)
                 });
                 if let Some((_, last)) = substitutes.iter().flatten().next() {
@@ -234,5 +270,5 @@ fn usage_of(
         );
         quota::add(&mut usage, &used);
     }
-    usage
+    (usage, uncountable)
 }

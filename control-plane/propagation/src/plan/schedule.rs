@@ -10,10 +10,11 @@ use evenkeel_shared::{
 use super::{
     Hold, Priority, Snapshot, evictions,
     interpret::{Interpreted, MoveInputs},
-    rebalance,
+    preemption, rebalance,
     rebalance::RebalanceState,
     removal::{UNNEEDED_ANNOTATION, record_preserved},
     scheduler::Scheduler,
+    stuck,
 };
 use crate::{
     binding,
@@ -107,7 +108,7 @@ pub fn schedule<'a>(
         (None, Some(claim)) => {
             return Some(schedule_claimed(
                 snapshot,
-                (info, template.inputs),
+                (info, &template.inputs),
                 claim,
                 observed,
                 hold,
@@ -151,7 +152,7 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
             placement_changed,
             ..
         } => {
-            let adjusted = evictions::adjust(
+            let mut adjusted = evictions::adjust(
                 &mut binding,
                 decision,
                 evictions,
@@ -159,6 +160,12 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
                 snapshot,
                 &scheduler,
             );
+            if let Some(class) = &scheduler.inputs.preemption.denied_class {
+                adjusted.decision.message = format!(
+                    "{} The priority is 0, because no PlacementRestriction gives PriorityClass {class} to the namespace.",
+                    adjusted.decision.message
+                );
+            }
             rebalance::adjust(
                 &mut binding,
                 rebalance,
@@ -215,7 +222,7 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
 
 fn schedule_claimed<'a>(
     snapshot: &'a Snapshot<'a>,
-    (info, inputs): (&TemplateInfo, MoveInputs),
+    (info, inputs): (&TemplateInfo, &'a MoveInputs),
     claim: &Claim,
     observed: ObservedState<'a>,
     hold: Hold,
@@ -256,20 +263,28 @@ fn schedule_claimed<'a>(
         &Priority::Value(priority) => {
             binding.spec.schedule_priority = Some(BindingPriority { priority });
         }
+        // The earlier class may no longer be given to the namespace.
+        Priority::MissingClass(_) if inputs.preemption.is_enabled => {
+            binding
+                .spec
+                .schedule_priority
+                .take_if(|class| class.priority > 0);
+        }
         Priority::MissingClass(_) => {}
     }
     let placement_changed =
         current.is_none_or(|current| current.spec.placement != binding.spec.placement);
+    let has_other_pods = current.is_some_and(|current| {
+        current.spec.replica_requirements != binding.spec.replica_requirements
+    });
+    if placement_changed || has_other_pods || binding::is_reschedule_requested(&binding) {
+        stuck::forget(&mut binding);
+    }
+    preemption::mark(&mut binding, inputs.preemption.is_enabled);
     let rebalance = RebalanceState::read(&binding);
     rebalance.remove_surge(&mut binding);
-    let scheduler = Scheduler::new(snapshot, info, hold, observed.now);
-    let evictions = evictions::observe(
-        &mut binding,
-        observed,
-        snapshot,
-        inputs.hold_ended,
-        &scheduler,
-    );
+    let scheduler = Scheduler::new(snapshot, info, hold, observed.now).with(inputs);
+    let evictions = evictions::observe(&mut binding, observed, snapshot, &scheduler);
     Scheduled {
         decision: scheduler.schedule(&binding),
         binding,
@@ -320,6 +335,8 @@ fn keep_placement(
         binding.spec.preserve_resources_on_deletion = claim.spec.preserve_resources_on_deletion;
     }
     rebalance::cancel(&mut binding);
+    stuck::forget(&mut binding);
+    preemption::forget(&mut binding);
     let scheduled = snapshot.undecodable_policy.is_none() && awaited.is_none();
     let (reason, message) = match (&snapshot.undecodable_policy, awaited) {
         (None, Some(awaited)) => (imported::AWAITING_TAKEOVER, awaited),

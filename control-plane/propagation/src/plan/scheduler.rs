@@ -3,7 +3,7 @@
 use std::{borrow::Cow, sync::Arc};
 
 use evenkeel_placement::{
-    capacity,
+    capacity::estimate::{Bounds, Estimator},
     decision::{
         self, Decision, SchedulingRequest, WaitReason, balance::Balance, cells::PodTemplateInfo,
     },
@@ -19,8 +19,10 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 
 use super::{
-    Hold, Priority, Snapshot, find_cluster,
+    Hold, Priority, Snapshot, capacity, find_cluster,
     impaired::{self, Attempts},
+    interpret::MoveInputs,
+    stuck,
 };
 use crate::{
     binding,
@@ -67,6 +69,7 @@ fn without_placement_tasks(spec: &ResourceBindingSpec) -> Cow<'_, ResourceBindin
 /// Also returns their number.
 fn with_capacity_for_components<'a>(
     spec: &ResourceBindingSpec,
+    estimator: &Estimator<'_>,
     fleet: Cow<'a, [Arc<ClusterView>]>,
 ) -> (Cow<'a, [Arc<ClusterView>]>, usize) {
     let mut constraints = spec
@@ -82,7 +85,7 @@ fn with_capacity_for_components<'a>(
         spec.clusters
             .iter()
             .any(|target| target.name == cluster.name)
-            || capacity::sets(cluster.resources.as_deref(), &spec.components) > 0
+            || estimator.holds_components(cluster)
     };
     let fitting: Vec<_> = fleet.iter().filter(fits).cloned().collect();
     let too_small = fleet.len() - fitting.len();
@@ -96,12 +99,15 @@ pub struct Scheduler<'a> {
     pod_cells: Vec<(&'a str, &'a [CellPods])>,
     /// The reason and the message if nothing new may be scheduled yet.
     blocker: Option<(&'static str, String)>,
-    snapshot: &'a Snapshot<'a>,
+    pub(super) snapshot: &'a Snapshot<'a>,
+    pub(super) inputs: Cow<'a, MoveInputs>,
+    /// The inputs of the capacity estimate, without the discounts that a binding has.
+    pub(super) bounds: Bounds,
     /// Whether rebalancing may move the workload's replicas between clusters.
     movable: bool,
     /// Whether the binding has the number of replicas that the template asks for.
     may_scale_down: bool,
-    now: Timestamp,
+    pub(super) now: Timestamp,
 }
 
 impl<'a> Scheduler<'a> {
@@ -134,6 +140,8 @@ impl<'a> Scheduler<'a> {
                 (None, Hold::Nothing | Hold::Growth) => blocker(snapshot),
             },
             snapshot,
+            inputs: Cow::Owned(MoveInputs::default()),
+            bounds: capacity::bounds(snapshot),
             now,
             may_scale_down: info.replicas.is_some()
                 && info.error.is_none()
@@ -144,6 +152,22 @@ impl<'a> Scheduler<'a> {
                         .is_some_and(|current| current.spec.replicas > 0)),
             movable: movable && retained.is_none_or(|retained| retained != "true"),
         }
+    }
+
+    pub(super) fn with(self, inputs: &'a MoveInputs) -> Self {
+        Self {
+            inputs: Cow::Borrowed(inputs),
+            ..self
+        }
+    }
+
+    /// Returns the inputs of the capacity estimate for a binding.
+    pub(super) fn bounds(&self, binding: &ResourceBinding) -> Cow<'_, Bounds> {
+        let (mut bounds, discounts) = (Cow::Borrowed(&self.bounds), stuck::discounts(binding));
+        if !discounts.is_empty() {
+            bounds.to_mut().discounts = discounts;
+        }
+        bounds
     }
 
     fn with_request<T>(
@@ -176,7 +200,7 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Returns the fleet without the clusters that a restriction forbids, or whose taints would evict a new Work at once.
-    fn fleet(&self, binding: &ResourceBinding) -> Cow<'a, [Arc<ClusterView>]> {
+    pub(super) fn fleet(&self, binding: &ResourceBinding) -> Cow<'a, [Arc<ClusterView>]> {
         let (snapshot, spec) = (self.snapshot, &binding.spec);
         let fleet = taint_eviction::schedulable_fleet(
             spec,
@@ -190,8 +214,26 @@ impl<'a> Scheduler<'a> {
     /// Chooses the clusters of a binding, and divides its replicas.
     pub fn schedule(&self, binding: &ResourceBinding) -> Decision {
         let (snapshot, spec, fleet) = (self.snapshot, &binding.spec, self.fleet(binding));
-        let (fleet, too_small) = with_capacity_for_components(spec, fleet);
-        let mut decision = self.avoiding_failures(binding, &fleet);
+        let estimator = Estimator::new(spec, &self.bounds, Some(&snapshot.others));
+        let (fleet, too_small) = with_capacity_for_components(spec, &estimator, fleet);
+        let mut decision = self.with_priorities(binding, &fleet);
+        // A cluster in which replicas have been stuck is better than none.
+        if !decision.scheduled && !stuck::discounts(binding).is_empty() {
+            let mut trusting = binding.clone();
+            stuck::forget(&mut trusting);
+            let other = self.with_priorities(&trusting, &fleet);
+            if binding::total(&other.clusters) > binding::total(&decision.clusters) {
+                decision = other;
+            }
+        }
+        if decision.reason == decision::reason::UNSCHEDULABLE
+            && let Some(returned) = self.with_outgoing_copies(binding)
+        {
+            let other = self.with_priorities(&returned, &fleet);
+            if other.scheduled {
+                decision = other;
+            }
+        }
         if too_small > 0 && !decision.scheduled && self.blocker.is_none() {
             // Unlike NoClusterFit, this reason is retried when capacity is freed.
             decision.reason = decision::reason::UNSCHEDULABLE;
@@ -211,7 +253,7 @@ impl<'a> Scheduler<'a> {
                 decision.clusters = decision::remaining_clusters(spec, snapshot.fleet);
             }
         }
-        if decision.reason == decision::reason::NO_CLUSTER_FIT {
+        if !decision.scheduled && impaired::has_tried(&decision) {
             decision.message += &self.describe_tainted(spec);
         }
         if !decision.scheduled
@@ -223,11 +265,49 @@ impl<'a> Scheduler<'a> {
         if self.snapshot.template.is_some_and(jobs::is_indexed) {
             jobs::keep_whole(&mut decision, &binding.spec);
         }
+        self.whole_or_nothing(binding, &mut decision);
+        if decision.reason == decision::reason::UNSCHEDULABLE
+            && spec.components.is_empty()
+            && decision.message.contains("capacity")
+        {
+            decision.message +=
+                &capacity::describe_shortages(snapshot, binding, self.open_clusters(spec));
+        }
         decision
     }
 
+    /// Returns the binding with the copies that a placement change has left and that still exist, if there are any. The capacity that
+    /// they use is the workload's own.
+    fn with_outgoing_copies(&self, binding: &ResourceBinding) -> Option<ResourceBinding> {
+        let (snapshot, spec) = (self.snapshot, &binding.spec);
+        let outgoing = (spec.graceful_eviction_tasks.iter()).filter_map(|task| {
+            let name = &task.from_cluster;
+            let work = snapshot.works.get(name)?;
+            let may_return = task.producer == PLACEMENT_PRODUCER
+                && work.metadata.deletion_timestamp.is_none()
+                && !impaired::is_closed(spec, find_cluster(snapshot.fleet, name)?)
+                && spec.clusters.iter().all(|target| target.name != *name);
+            may_return.then(|| TargetCluster {
+                name: name.clone(),
+                replicas: task.replicas.unwrap_or(0),
+                ..TargetCluster::default()
+            })
+        });
+        let outgoing: Vec<_> = outgoing.collect();
+        (!outgoing.is_empty()).then(|| {
+            let mut returned = binding.clone();
+            returned.spec.clusters.extend(outgoing);
+            returned.spec.clusters.sort_by(|a, b| a.name.cmp(&b.name));
+            returned
+        })
+    }
+
     /// Schedules without the clusters in which the workload has failed. They are a last resort, unless its latest eviction is for such a failure.
-    fn avoiding_failures(&self, binding: &ResourceBinding, fleet: &[Arc<ClusterView>]) -> Decision {
+    pub(super) fn avoiding_failures(
+        &self,
+        binding: &ResourceBinding,
+        fleet: &[Arc<ClusterView>],
+    ) -> Decision {
         let (spec, avoided) = (&binding.spec, backoff::avoided(binding, self.now));
         if avoided.is_empty() {
             return self.with_group(binding, fleet);
@@ -272,7 +352,7 @@ impl<'a> Scheduler<'a> {
                 Attempts {
                     decide: &|spec, fleet| {
                         self.with_request(binding, (spec, others), |request| {
-                            decision::decide(request, fleet)
+                            decision::decide_within(request, &self.bounds(binding), fleet)
                         })
                     },
                     fleet,
@@ -376,7 +456,12 @@ impl<'a> Scheduler<'a> {
         }
         let spec = &binding.spec;
         let mut balance = self.with_request(binding, (spec, &self.snapshot.others), |request| {
-            decision::balance(request, &self.fleet(binding), max_moves)
+            decision::balance_within(
+                request,
+                &self.bounds(binding),
+                &self.fleet(binding),
+                max_moves,
+            )
         });
         if let Balance::Violated(violation) = &mut balance {
             let gains = |target: &TargetCluster| {

@@ -207,9 +207,16 @@ fn remove_nodes(
     }
     // The number of nodes in each grade is no longer known.
     summary.allocatable_modelings.clear();
+    let lost = topology.cells.iter().filter(|cell| is_lost(&cell.labels));
+    let lost: Vec<_> = lost
+        .map(|cell| (cell.name.as_str(), &cell.requested))
+        .collect();
+    let nodes = (cluster.node_capacity().filter(|_| lost_zones == 0))
+        .map(|nodes| Arc::new(nodes.without_cells(&lost)));
     if cluster.resources.is_some() {
         cluster.resources = Some(Arc::new(Resources::new([].into(), &summary)));
     }
+    cluster.set_node_capacity(nodes);
     if let Some(topology) = &mut cluster.topology {
         Arc::make_mut(topology)
             .cells

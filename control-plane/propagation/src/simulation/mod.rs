@@ -1,19 +1,24 @@
 //! Runs the planner's scheduling stage for many templates against one private copy of the fleet and of its reservations.
 //!
 //! - [`losses`]: takes lost clusters and nodes out of the fleet
+//! - `overflow`: the assigned replicas that do not fit
 //! - [`summary`]: describes the outcome in a few lines
 
 pub mod losses;
+pub(crate) mod overflow;
 pub mod summary;
 
-use std::{collections::BTreeSet, hash::Hash, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    hash::Hash,
+    sync::Arc,
+};
 
 use evenkeel_interpreter::builtin;
 use evenkeel_placement::{
-    capacity::{self, ReplicaRequests},
     decision::reason,
     fleet::ClusterView,
-    reservations::{OtherWorkloads, ReservationTracker},
+    reservations::{REPORT_DELAY_SECONDS, ReservationTracker},
 };
 use evenkeel_shared::{
     binding::{ReplicaRequirements, ResourceBinding, TargetCluster},
@@ -22,11 +27,17 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 
+use self::overflow::overflow;
 use crate::{
     failover::FailoverState,
     jobs,
     plan::{
-        self, Placed, Snapshot, find_cluster,
+        self, Placed, Snapshot, capacity, find_cluster,
+        interpret::MoveInputs,
+        preemption::{
+            PREEMPTED,
+            search::{Nomination, Owner, Reports, nominate},
+        },
         replacement::{Obstacle, obstacles_of},
     },
     reservation::{ReservationRequest, Reserve, place_and_reserve, with_placement},
@@ -39,6 +50,8 @@ const INSUFFICIENT_CAPACITY: &str = "InsufficientCapacity";
 const CLUSTER_LOST: &str = "ClusterLost";
 /// The reason for replicas that an override takes away from a cluster that replaces another.
 const REPLICAS_OVERRIDDEN: &str = "ReplicasOverridden";
+const MAY_FAIL_OVER: &str =
+    "Application failover moves it again if the new pods are not Ready within its toleration.";
 const MAX_MESSAGE_CHARS: usize = 1024;
 
 /// The state that the templates of one simulation share. `K` identifies a template.
@@ -68,6 +81,36 @@ pub struct Outcome<K> {
     pub affected: Vec<K>,
 }
 
+/// A template for [`Simulator::place_with`]. It is internal.
+#[doc(hidden)]
+pub struct SimulatedTemplate<'a, K> {
+    pub key: &'a K,
+    /// Its real binding.
+    pub stored: Option<&'a ResourceBinding>,
+    pub is_retry: bool,
+    pub inputs: MoveInputs,
+    /// Whether the control plane moves stuck replicas.
+    pub moves_stuck: bool,
+}
+
+/// The result of placing a template once.
+struct Round<K> {
+    outcome: Outcome<K>,
+    /// The replicas that do not fit, by cluster.
+    overflowing: BTreeMap<String, i32>,
+    nomination: Option<Nomination<K>>,
+}
+
+/// Marks the effect on a workload that is preempted. It is internal.
+#[doc(hidden)]
+pub fn mark_preempted(effect: &mut SimulatedWorkload, clusters: Vec<String>) {
+    let clusters = crate::status::join_truncated(clusters);
+    if effect.reason.is_empty() {
+        effect.message = format!("The workload is preempted in {clusters}, and fits elsewhere.");
+    }
+    PREEMPTED.clone_into(&mut effect.reason);
+}
+
 impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
     /// Schedules one template, and reserves its capacity. `stored` is its real binding, and `snapshot.binding` may be the outcome
     /// of an earlier call. Only with `is_retry` does it see the capacity that others have released, because clusters report that later.
@@ -78,12 +121,79 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
         stored: Option<&ResourceBinding>,
         is_retry: bool,
     ) -> Outcome<K> {
+        let template = SimulatedTemplate {
+            key,
+            stored,
+            is_retry,
+            inputs: MoveInputs::default(),
+            moves_stuck: false,
+        };
+        self.place_with(template, snapshot, |_, _| Owner::Protected)
+            .0
+    }
+
+    /// Like [`Self::place`], with what follows in a fleet: the template preempts, and replicas that do not fit move on. Also returns
+    /// its victims, whose pods are then off their nodes. It is internal.
+    #[doc(hidden)]
+    pub fn place_with(
+        &mut self,
+        mut template: SimulatedTemplate<'_, K>,
+        mut snapshot: Snapshot<'_>,
+        owner: impl Fn(&str, &str) -> Owner<K>,
+    ) -> (Outcome<K>, Option<Nomination<K>>) {
+        if template.inputs.preemption.may_preempt {
+            // As for a real preemptor, the pods that agents have observed do not count twice.
+            self.reservations
+                .settle(self.moment + REPORT_DELAY_SECONDS, |_| None);
+        }
+        let mut round = self.place_once(&template, &snapshot, &owner);
+        let nomination = round.nomination.take();
+        if let Some(nomination) = &nomination {
+            self.fleet.clone_from(&nomination.fleet);
+            round = self.place_once(&template, &snapshot, &|_, _| Owner::Protected);
+        }
+        // The replicas of one cluster move in each round.
+        for _ in 0..round.overflowing.len() * usize::from(template.moves_stuck) {
+            let mut next = snapshot.clone();
+            next.binding.clone_from(&round.outcome.binding);
+            template.inputs.assumed_stuck = std::mem::take(&mut round.overflowing);
+            let affected = std::mem::take(&mut round.outcome.affected);
+            round = self.place_once(&template, &next, &|_, _| Owner::Protected);
+            round.outcome.affected.extend(affected);
+        }
+        // The nomination has taken a victim's pods off their nodes already.
+        let is_free = |cluster: &str| {
+            self.lost.contains(cluster)
+                || template.inputs.preemption.preemptors.contains_key(cluster)
+        };
+        let before = snapshot.binding.take();
+        let mut released = before
+            .map(|before| released(&before, round.outcome.binding.as_ref()))
+            .unwrap_or_default();
+        released.retain(|(cluster, ..)| !is_free(cluster));
+        self.released.extend(released);
+        (round.outcome, nomination)
+    }
+
+    fn place_once(
+        &mut self,
+        simulated: &SimulatedTemplate<'_, K>,
+        snapshot: &Snapshot<'_>,
+        owner: &dyn Fn(&str, &str) -> Owner<K>,
+    ) -> Round<K> {
+        let SimulatedTemplate {
+            key,
+            stored,
+            is_retry,
+            ..
+        } = *simulated;
         let mut snapshot = Snapshot {
             fleet: &self.fleet,
             failover: self.failover,
-            ..snapshot
+            ..snapshot.clone()
         };
-        let template = plan::interpret(&snapshot, self.now);
+        let template = plan::interpret(&snapshot, self.now).with(simulated.inputs.clone());
+        let (mut overflowing, mut nomination) = (BTreeMap::new(), None);
         let is_finished = snapshot.template.is_some_and(jobs::is_finished);
         let wanted = template
             .info()
@@ -100,8 +210,19 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             &request,
             &mut snapshot,
             &template,
-            |snapshot, placed| {
-                effect = self.effect(stored, placed, wanted, is_finished, &snapshot.others);
+            |snapshot, placed, _| {
+                let placed = placed.map(|placed| &*placed);
+                if let Some(placed) = placed {
+                    overflowing = overflow(snapshot, stored, &placed.binding);
+                    nomination = nominate(snapshot, &template, placed, Reports::Simulated, owner);
+                }
+                effect = self.effect(
+                    snapshot,
+                    (stored, placed),
+                    wanted,
+                    is_finished,
+                    &overflowing,
+                );
                 if let Some((effect, placed)) = effect.as_mut().zip(placed) {
                     add_obstacles(effect, &obstacles_of(snapshot, &template, &placed.binding));
                 }
@@ -131,33 +252,27 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
                     .as_ref()
                     .is_some_and(|effect| effect.reason == INSUFFICIENT_CAPACITY)
         });
-        let binding = placed.map(|placed| placed.binding);
-        let released = snapshot
-            .binding
-            .as_ref()
-            .map(|before| released(before, binding.as_ref()))
-            .unwrap_or_default();
-        self.released.extend(
-            released
-                .into_iter()
-                .filter(|(cluster, ..)| !self.lost.contains(&**cluster)),
-        );
-        Outcome {
-            binding,
+        let outcome = Outcome {
+            binding: placed.map(|placed| placed.binding),
             effect,
             waits,
             affected,
+        };
+        Round {
+            outcome,
+            overflowing,
+            nomination,
         }
     }
 
     /// Compares a template's real binding with its simulated one. `wanted` are the template's replicas, if a policy places them.
     fn effect(
         &self,
-        stored: Option<&ResourceBinding>,
-        placed: Option<&Placed>,
+        snapshot: &Snapshot<'_>,
+        (stored, placed): (Option<&ResourceBinding>, Option<&Placed>),
         wanted: Option<i32>,
         is_finished: bool,
-        others: &OtherWorkloads,
+        overflowing: &BTreeMap<String, i32>,
     ) -> Option<SimulatedWorkload> {
         let next = placed.map(|placed| &placed.binding);
         let mut effect = SimulatedWorkload {
@@ -179,7 +294,7 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
         let was_missing = stored.map_or(0, |stored| {
             self.missing(stored, stored.spec.replicas, &BTreeSet::new())
         });
-        let (overflow, full) = self.overflow(stored, binding, others);
+        let overflow: i64 = overflowing.values().copied().map(i64::from).sum();
         let decision = placed.decision();
         let is_new_problem =
             !decision.scheduled && stored.is_none_or(|stored| !has_reason(stored, decision.reason));
@@ -208,8 +323,15 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             (
                 INSUFFICIENT_CAPACITY,
                 format!(
-                    "The policy assigns more replicas than fit to {}.",
-                    crate::status::join_truncated(full)
+                    "The policy assigns more replicas than fit to {}.{}",
+                    crate::status::join_truncated(overflowing.keys().cloned().collect()),
+                    capacity::describe_shortages(
+                        snapshot,
+                        binding,
+                        overflowing
+                            .keys()
+                            .filter_map(|name| find_cluster(&self.fleet, name))
+                    )
                 ),
             )
         } else if !stuck.is_empty() {
@@ -230,6 +352,15 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             reason.to_owned(),
             message.chars().take(MAX_MESSAGE_CHARS).collect(),
         );
+        // How long a pod takes to start is not known in advance.
+        let has_application_failover =
+            (binding.spec.failover.as_ref()).is_some_and(|failover| failover.application.is_some());
+        if has_application_failover && self.failover.rules.enabled && effect.before != effect.after
+        {
+            effect.message = format!("{} {MAY_FAIL_OVER}", effect.message)
+                .trim_start()
+                .to_owned();
+        }
         Some(effect)
     }
 
@@ -258,62 +389,6 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
                 .unwrap_or(0)
         };
         (i64::from(wanted) - placed).max(0)
-    }
-
-    /// Returns the added or enlarged replicas that do not fit into their clusters, and those clusters. The scheduler does not look at
-    /// capacity for duplicated workloads, for static weights, or when only the requests change.
-    fn overflow(
-        &self,
-        stored: Option<&ResourceBinding>,
-        next: &ResourceBinding,
-        others: &OtherWorkloads,
-    ) -> (i64, Vec<String>) {
-        let (old, new) = (
-            stored.and_then(|stored| stored.spec.replica_requirements.as_ref()),
-            next.spec.replica_requirements.as_ref(),
-        );
-        let is_resized =
-            old.map(|old| &old.resource_request) != new.map(|new| &new.resource_request);
-        let had = |cluster: &str| {
-            stored
-                .iter()
-                .flat_map(|stored| &stored.spec.clusters)
-                .find(|target| target.name == cluster)
-                .map_or(0, |target| target.replicas)
-        };
-        let (mut total, mut full) = (0, Vec::new());
-        with_placement(next, |placement| {
-            let mut requests = ReplicaRequests::new(new);
-            for copy in placement
-                .copies
-                .iter()
-                .filter(|copy| is_resized || copy.replicas > i64::from(had(copy.cluster)))
-            {
-                let Some(cluster) = find_cluster(&self.fleet, copy.cluster)
-                    .filter(|cluster| cluster.ready && cluster.resources.is_some())
-                else {
-                    continue;
-                };
-                let mut taken = others.taken.get(copy.cluster).cloned().unwrap_or_default();
-                let mut needed = copy.replicas - copy.seen;
-                if is_resized {
-                    taken.add(&ReplicaRequests::new(old), -copy.seen);
-                    needed = copy.replicas;
-                }
-                let potential = cluster
-                    .topology
-                    .as_ref()
-                    .map_or(0, |topology| topology.potential());
-                let room =
-                    capacity::unreserved(cluster.resources.as_deref(), &mut requests, Some(&taken))
-                        .saturating_add(potential);
-                if needed > room {
-                    total += needed - room;
-                    full.push(copy.cluster.to_owned());
-                }
-            }
-        });
-        (total, full)
     }
 }
 

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use evenkeel_shared::simulation::SimulatedWorkload;
 
-use crate::{binding::full_name, status::join_truncated, template::is_volume};
+use crate::{
+    binding::full_name, plan::preemption::PREEMPTED, status::join_truncated, template::is_volume,
+};
 
 /// The maximum number of lines, apart from the one that counts the others.
 const MAX_LINES: usize = 20;
@@ -48,6 +50,10 @@ fn unplaced(workload: &SimulatedWorkload) -> Option<String> {
     } = workload;
     match unplaced_replicas {
         0 if reason.is_empty() => None,
+        0 if reason == PREEMPTED => Some(format!("would be preempted: {message}")),
+        count if reason == PREEMPTED => Some(format!(
+            "would be preempted, and {count} replica(s) would wait: {message}"
+        )),
         0 => Some(format!("would not be placed as its policy asks: {message}")),
         count => Some(format!(
             "would have {count} replica(s) that cannot be placed: {message}"

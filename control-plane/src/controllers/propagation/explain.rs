@@ -83,7 +83,8 @@ impl Scheduler {
                 quota::add(&mut snapshot.quotas.used_by_others, &usage);
             }
         }
-        let status = match dry_run_with(&snapshot, context.moves, clock::now()) {
+        let owner = |cluster: &str, work: &str| self.inputs.owner_of_pods(cluster, work);
+        let status = match dry_run_with(&snapshot, context.moves, clock::now(), owner) {
             Some((desired, decision)) => {
                 let mut status =
                     explain::status(&current, &desired, &decision, snapshot.fleet.len());
@@ -95,6 +96,7 @@ impl Scheduler {
                         .map(Arc::as_ref)
                 };
                 let problems = Problems::of(&snapshot.works, &Delivery::default(), cluster);
+                explain::add_shortages(&mut status, &snapshot, &desired);
                 explain::add_restrictions(&mut status, &snapshot, &desired);
                 explain::add_unconsidered(&mut status, &snapshot, &desired, clock::now());
                 explain::add_problems(&mut status, &problems);

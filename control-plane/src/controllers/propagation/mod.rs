@@ -130,11 +130,16 @@ impl Scheduler {
     ) -> (Option<Plan>, Option<Duration>) {
         let (gate, priority) = (&self.inputs.eviction_gate, snapshot.priority.value());
         let plan = |snapshot: &mut Snapshot<'_>| {
-            plan_with(snapshot, context.moves, now, |snapshot, template| {
-                self.reservations.place(subject, snapshot, template, || {
-                    gate.try_acquire(subject.key, priority)
-                })
-            })
+            plan_with(
+                snapshot,
+                context.moves.clone(),
+                now,
+                |snapshot, template| {
+                    self.reservations.place(subject, snapshot, template, || {
+                        gate.try_acquire(subject.key, priority)
+                    })
+                },
+            )
         };
         match plan(snapshot) {
             Ok(plan) => {

@@ -33,7 +33,7 @@ use super::{
     Scheduler, decode,
     inputs::{
         dependents::crds, index::TemplateKey, overridden::OverridePolicy,
-        policy_cache::CachedPolicy, snapshot::priority_classes,
+        policy_cache::CachedPolicy, priority::priority_classes,
     },
     pacing::is_status_update,
 };
@@ -235,7 +235,7 @@ impl Scheduler {
         let limits = |object: &Object| {
             decode::<FederatedResourceQuota>(&object.json)
                 .ok()
-                .map(|quota| quota.spec.overall)
+                .map(|quota| quota.spec)
         };
         let before = event
             .previous
@@ -316,6 +316,9 @@ impl Scheduler {
                         spec,
                         status: None,
                     });
+                self.inputs
+                    .preemptions
+                    .set_binding(&template, binding.as_ref());
                 self.queue
                     .add_all(self.inputs.presence.set(&template, binding.as_ref()));
             }

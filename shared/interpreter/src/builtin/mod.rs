@@ -6,6 +6,8 @@ pub mod health;
 pub mod prune;
 pub mod reflect;
 pub mod replicas;
+#[doc(hidden)]
+pub mod resources;
 pub mod retention;
 
 use serde_json::Value;

@@ -85,6 +85,7 @@ const STATUS_FIELDS: [StatusFields; 10] = [
         kind: "Job",
         fields: &[
             "active",
+            "ready",
             "succeeded",
             "failed",
             "conditions",

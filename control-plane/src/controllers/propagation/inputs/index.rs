@@ -134,6 +134,11 @@ impl Index {
         known.is_some_and(|clusters| clusters.contains_key(cluster))
     }
 
+    /// Returns the template of a Work in a cluster.
+    pub fn template_of_work(&self, work: &str, cluster: &str) -> Option<TemplateKey> {
+        self.inner.read().works.get(work)?.get(cluster).cloned()
+    }
+
     /// Returns the templates that have a Work in a cluster.
     pub fn templates_in_cluster(&self, cluster: &str) -> Vec<TemplateKey> {
         let inner = self.inner.read();

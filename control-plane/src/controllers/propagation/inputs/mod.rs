@@ -10,7 +10,9 @@ mod namespace;
 pub(super) mod overlay;
 pub(super) mod overridden;
 pub(super) mod policy_cache;
+mod preemptions;
 pub(super) mod presence;
+pub(super) mod priority;
 mod references;
 mod rollout_index;
 mod rollouts;
@@ -33,6 +35,7 @@ use self::{
     dependency_index::DependencyIndex,
     index::{Index, TemplateKey},
     policy_cache::PolicyCache,
+    preemptions::Preemptions,
     presence::Presence,
     rollout_index::RolloutIndex,
 };
@@ -49,6 +52,8 @@ pub(crate) struct PlanningSettings {
     /// The `statusAggregation` of policies that have none.
     pub status_aggregation: StatusAggregation,
     pub skipped: SkippedNamespaces,
+    /// The value of `--preemption`.
+    pub preempts: bool,
 }
 
 /// Everything that planning reads. Clones share the caches.
@@ -68,6 +73,8 @@ pub(crate) struct Inputs {
     interpreters: Arc<Interpreters>,
     pub(super) index: Arc<Index>,
     pub(super) presence: Arc<Presence>,
+    preempts: bool,
+    pub(super) preemptions: Arc<Preemptions>,
     pub(super) dependencies: Arc<DependencyIndex>,
     /// For each former dependency, the workloads whose rollout it waits for.
     pub(super) rollouts: Arc<DependencyIndex>,
@@ -104,6 +111,8 @@ impl Inputs {
             interpreters: Arc::default(),
             index: Arc::default(),
             presence: Arc::default(),
+            preempts: settings.preempts,
+            preemptions: Arc::default(),
             dependencies: Arc::default(),
             rollouts: Arc::default(),
             rollout_index: Arc::default(),

@@ -10,8 +10,7 @@ use evenkeel_api::{kind::Kind, status::StatusError};
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::reservations::OtherWorkloads;
 use evenkeel_propagation::{
-    binding::Claim,
-    plan::{Priority, Snapshot, interpret::MoveInputs},
+    plan::{Snapshot, interpret::MoveInputs},
     policies::ClaimState,
     quota::Quotas,
     rollout::{self, RolloutInputs},
@@ -129,6 +128,7 @@ impl Inputs {
             rollout.dependents = self.read_rollouts_of_dependents(&id, deleted)?;
         }
         let (failover, warm_up_left) = self.eviction_gate.state();
+        let (priority, preemption) = self.priority(key, claim.as_ref());
         let snapshot = Snapshot {
             template,
             interpreter: subject.interpreter.clone(),
@@ -138,10 +138,7 @@ impl Inputs {
                 .as_ref()
                 .map(|claim| self.overrides.missing(claim))
                 .unwrap_or_default(),
-            priority: claim
-                .as_ref()
-                .map(|claim| self.priority(claim))
-                .unwrap_or_default(),
+            priority,
             selected_by_service: template
                 .zip(claim.as_ref())
                 .is_some_and(|(template, claim)| self.is_selected_by_service(template, claim)),
@@ -177,7 +174,10 @@ impl Inputs {
             deferred,
             former_dependents: dependents.rollouts,
             warm_up_left,
-            moves: self.move_inputs(&snapshot),
+            moves: MoveInputs {
+                preemption,
+                ..self.move_inputs(&snapshot)
+            },
         };
         Ok((snapshot, context))
     }
@@ -225,6 +225,7 @@ impl Inputs {
             requires_fencing: fencing.is_some_and(|fencing| fencing == Fencing::Required.as_str()),
             stages_first_revision: stages_first == Some(true.into()),
             hold_ended: self.eviction_gate.hold_ended(),
+            ..MoveInputs::default()
         }
     }
 
@@ -254,40 +255,4 @@ impl Inputs {
         );
         (kind, interpreter)
     }
-
-    /// Returns a template's priority in the work queue. Higher priorities are reconciled first.
-    pub(crate) fn queue_priority(&self, key: &TemplateKey) -> i32 {
-        if !self
-            .policies
-            .any(|policy| policy.spec.schedule_priority.is_some())
-        {
-            return 0;
-        }
-        let template = self.read_template(key).ok().flatten();
-        let claim =
-            template.and_then(|template| self.policies.best_match(&TemplateInfo::of(&template)));
-        claim.map_or(0, |claim| self.priority(&claim).value())
-    }
-
-    /// Looks up the PriorityClass that a policy names.
-    fn priority(&self, claim: &Claim) -> Priority {
-        let Some(schedule_priority) = &claim.spec.schedule_priority else {
-            return Priority::Unset;
-        };
-        let name = schedule_priority.priority_class_name.as_str();
-        match self.read_template(&Key::new(priority_classes(), None, name)) {
-            Ok(Some(class)) => Priority::Value(
-                class["value"]
-                    .as_i64()
-                    .and_then(|value| value.try_into().ok())
-                    .unwrap_or(0),
-            ),
-            Ok(None) | Err(_) => Priority::MissingClass(name.to_owned()),
-        }
-    }
-}
-
-/// Returns the store's resource for PriorityClasses.
-pub(crate) fn priority_classes() -> Resource {
-    Resource::new("scheduling.k8s.io", "priorityclasses")
 }

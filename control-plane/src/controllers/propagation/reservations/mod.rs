@@ -16,7 +16,14 @@ use evenkeel_placement::{
     reservations::{OtherWorkloads, REPORT_DELAY_SECONDS, ReservationTracker},
 };
 use evenkeel_propagation::{
-    plan::{Hold, Interpreted, Placed, Snapshot, scheduler},
+    plan::{
+        Hold, Interpreted, Placed, Snapshot,
+        preemption::{
+            search::{Reports, nominate},
+            waits_for_capacity,
+        },
+        scheduler,
+    },
     reservation::{ReservationRequest, Reserve, place_and_reserve, with_placement},
 };
 use evenkeel_runtime::WorkQueue;
@@ -99,7 +106,7 @@ impl Reservations {
         if !snapshot.quotas.quotas.is_empty() {
             snapshot.quotas.used_by_others = self.quota_used_by_others(key);
         }
-        let mut declined = None;
+        let (mut declined, mut nomination) = (None, None);
         let request = ReservationRequest {
             key,
             moment,
@@ -110,28 +117,44 @@ impl Reservations {
             &request,
             snapshot,
             template,
-            |snapshot, placed| {
-                if self.has_to_yield(key, snapshot, placed, epoch) {
+            |snapshot, placed, tracker| {
+                if self.has_to_yield(key, snapshot, placed.as_deref(), epoch) {
                     self.yielded.notify_one();
                     declined = Some(Declined::Yielded);
-                } else if placed.is_some_and(Placed::starts_move) {
+                } else if placed.as_deref().is_some_and(Placed::starts_move)
+                    // The victims have waited for the rate limit already, and would take their capacity back meanwhile.
+                    && !self.inputs.preemptions.has_preempted(key)
+                {
                     declined = admit_move().err().map(Declined::RateLimited);
                 }
-                if declined.is_some() || placed.is_none() {
-                    Reserve::Current
-                } else {
-                    Reserve::Placed
-                }
+                let Some(placed) = placed.filter(|_| declined.is_none()) else {
+                    return Reserve::Current;
+                };
+                nomination = nominate(
+                    snapshot,
+                    template,
+                    placed,
+                    Reports::Real(&|| tracker.unobserved()),
+                    |cluster, work| self.inputs.owner_of_pods(cluster, work),
+                );
+                nomination.as_ref().map_or(Reserve::Placed, |nomination| {
+                    nomination.announce(placed);
+                    Reserve::Nominated(Box::new(nomination.binding.clone()))
+                })
             },
         );
         if let Some(declined) = declined {
             return Err(declined);
         }
-        let binding = placed.as_ref().map(|placed| &placed.binding);
+        // A preemptor holds its quota too, or several could evict for the same one.
+        let binding = (nomination.as_ref().map(|nomination| &nomination.binding))
+            .or(placed.as_ref().map(|placed| &placed.binding));
         let waits = placed
             .as_ref()
             .is_some_and(|placed| placed.hold != Hold::Nothing);
         self.record_quota_usage(key, binding.or(snapshot.binding.as_ref()), Some(waits));
+        self.queue
+            .add_all(self.inputs.preemptions.nominate(key, nomination));
         drop(tracker);
         self.queue.add_all(affected);
         Ok(placed)
@@ -222,13 +245,16 @@ impl Reservations {
         waiting.set_waiting(
             key,
             priority,
-            scheduled.is_some_and(|scheduled| REASONS.contains(&scheduled.reason.as_str())),
+            scheduled.is_some_and(|scheduled| REASONS.contains(&scheduled.reason.as_str()))
+                || binding.is_some_and(waits_for_capacity),
         );
         waiting.len()
     }
 
     pub fn forget_waiting(&self, key: &TemplateKey) {
         self.waiting.lock().forget(key);
+        self.queue
+            .add_all(self.inputs.preemptions.nominate(key, None));
     }
 
     pub fn waiting(&self) -> Vec<TemplateKey> {

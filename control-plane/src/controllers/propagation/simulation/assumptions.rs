@@ -139,6 +139,7 @@ impl Assumptions {
             topology: before.topology.clone(),
             ..ClusterView::of(cluster)
         };
+        after.set_node_capacity(before.node_capacity().cloned());
         if after.is_alike(before) {
             return;
         }

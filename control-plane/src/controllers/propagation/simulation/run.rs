@@ -10,8 +10,12 @@ use evenkeel_api::status::StatusError;
 use evenkeel_propagation::{
     binding::runs_pods,
     failover::{FailoverRules, FailoverState, GateState},
+    plan::{
+        interpret::MoveInputs,
+        preemption::{PreemptionInputs, WorkloadName, end_preemptions},
+    },
     quota,
-    simulation::Simulator,
+    simulation::{SimulatedTemplate, Simulator, mark_preempted},
     template::is_template_kind,
 };
 use evenkeel_shared::{
@@ -62,6 +66,8 @@ struct Simulated {
     binding: Option<ResourceBinding>,
     effect: Option<SimulatedWorkload>,
     rounds: usize,
+    /// Whether it has left the clusters in which it is preempted.
+    is_evicted: bool,
 }
 
 struct Run {
@@ -77,6 +83,10 @@ struct Run {
     required_by: BTreeMap<TemplateKey, BTreeMap<String, BindingSnapshot>>,
     /// The quota usage of each binding, by namespace and name.
     usage: HashMap<String, BTreeMap<String, ResourceList>>,
+    /// The preemptor of each victim, by cluster.
+    preemptors: BTreeMap<TemplateKey, BTreeMap<String, WorkloadName>>,
+    /// Whether the time has come at which stuck replicas move.
+    moves_stuck: bool,
 }
 
 /// Returns the effect on each template that has one.
@@ -104,6 +114,8 @@ pub(super) fn simulate(
         waiting: scheduler.reservations.waiting().into_iter().collect(),
         required_by: BTreeMap::new(),
         usage: HashMap::new(),
+        preemptors: BTreeMap::new(),
+        moves_stuck: false,
     };
     let freed = run.simulator.reservations.freed();
     run.schedule_all(assumed.affected.iter().cloned().collect(), false)?;
@@ -115,7 +127,28 @@ pub(super) fn simulate(
         let waiting = std::mem::take(&mut run.waiting);
         run.schedule_all(waiting.into_iter().collect(), true)?;
     }
+    // Stuck replicas move after a delay, so they get only what the others have left.
+    if run.inputs.eviction_gate.state().0.rules.rebalance.is_some() {
+        let is_short = |simulated: &Simulated| {
+            (simulated.effect.as_ref()).is_some_and(|effect| effect.unplaced_replicas > 0)
+        };
+        let short = (run.simulated.iter())
+            .filter(|(_, simulated)| is_short(simulated))
+            .map(|(key, _)| key.clone())
+            .collect();
+        run.moves_stuck = true;
+        run.schedule_all(short, true)?;
+    }
     run.schedule_all(run.required_by.keys().cloned().collect(), true)?;
+    for (victim, preemptors) in std::mem::take(&mut run.preemptors) {
+        if let Some(effect) = run
+            .simulated
+            .get_mut(&victim)
+            .and_then(|simulated| simulated.effect.as_mut())
+        {
+            mark_preempted(effect, preemptors.into_keys().collect());
+        }
+    }
     Ok(run
         .simulated
         .into_iter()
@@ -268,9 +301,40 @@ impl Run {
             );
         }
 
-        let outcome = self
-            .simulator
-            .place(key, snapshot, stored.as_ref(), is_retry);
+        let mut preemptors = self.preemptors.get(key).cloned().unwrap_or_default();
+        // A victim is evicted in its first round, and may then take what its preemptor has left.
+        if known.is_evicted {
+            preemptors.clear();
+        }
+        let is_victim = !preemptors.is_empty();
+        preemptors.extend(context.moves.preemption.preemptors.clone());
+        let template = SimulatedTemplate {
+            key,
+            stored: stored.as_ref(),
+            is_retry,
+            inputs: MoveInputs {
+                preemption: PreemptionInputs {
+                    preemptors,
+                    ..context.moves.preemption
+                },
+                ..MoveInputs::default()
+            },
+            moves_stuck: self.moves_stuck,
+        };
+        let owner = |cluster: &str, work: &str| inputs.owner_of_pods(cluster, work);
+        let (mut outcome, nomination) = self.simulator.place_with(template, snapshot, owner);
+        if let Some(binding) = outcome.binding.as_mut().filter(|_| is_victim) {
+            end_preemptions(binding);
+            outcome.affected.push(key.clone());
+        }
+        for (nomination, (victim, cluster)) in
+            (nomination.iter()).flat_map(|one| one.victims.iter().map(move |victim| (one, victim)))
+        {
+            (self.preemptors.entry(victim.clone()).or_default())
+                .insert(cluster.clone(), nomination.preemptor.clone());
+            self.simulated.entry(victim.clone()).or_default().is_evicted = false;
+            outcome.affected.push(victim.clone());
+        }
 
         let is_changed = outcome.effect.is_some() || inputs.assumed_template(key).is_some();
         // The followers of a policy that leaves no choice of clusters go where its workloads go anyway.
@@ -333,6 +397,7 @@ impl Run {
                 binding: outcome.binding,
                 effect: outcome.effect,
                 rounds: known.rounds + 1,
+                is_evicted: known.is_evicted || is_victim,
             },
         );
         Ok(outcome.affected)

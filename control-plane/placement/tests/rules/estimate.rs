@@ -1,0 +1,158 @@
+//! The estimate from the free resources of nodes, and from the totals of an agent that does not report them.
+
+use std::sync::Arc;
+
+use evenkeel_placement::{
+    capacity::{
+        ReplicaRequests,
+        estimate::{Bounds, Estimator},
+        nodes::NodeCapacity,
+    },
+    fleet::ClusterView,
+    reservations::OtherWorkloads,
+    topology::Topology,
+};
+use evenkeel_shared::{
+    binding::ResourceBindingSpec, capacity::cells_digest, topology::ClusterTopologySpec,
+};
+use serde_json::{Value, from_value, json};
+
+/// Four idle nodes of 8 CPUs and 16Gi. Two of them have two GPUs each and the label `gpu=a100`.
+fn cluster(is_reported: bool, models: &Value) -> ClusterView {
+    let allocatable = json!({"cpu": "32", "memory": "64Gi", "pods": "440", "example.com/gpu": "4"});
+    let cluster = json!({"metadata": {"name": "a"}, "spec": {"resourceModels": models}, "status": {"resourceSummary": {
+        "allocatable": allocatable, "allocatableModelings": [{"grade": 1, "count": 4}],
+    }}});
+    let spec: ClusterTopologySpec = from_value(json!({"cells": [
+        {"name": "c", "labels": {"node.kubernetes.io/instance-type": "t"}, "nodes": 4, "ready": 4, "allocatable": allocatable},
+    ]}))
+    .unwrap();
+    let report = json!({
+        "cellsDigest": if is_reported { cells_digest(&spec.cells) } else { "stale".to_owned() },
+        "resources": ["pods", "cpu", "memory", "example.com/gpu"],
+        "pools": [{"free": [[2, 110, 8000, 16384, 0]]}, {"labels": ["gpu=a100"], "free": [[2, 110, 8000, 16384, 2]]}],
+        "quotas": [{"namespace": "limited", "name": "q", "free": {"requests.cpu": "3"}}],
+    });
+    let mut view = ClusterView::of(&from_value(cluster).unwrap());
+    view.topology = Some(Arc::new(Topology::of(&spec)));
+    view.set_node_capacity(NodeCapacity::of(&spec, from_value(report).unwrap()).map(Arc::new));
+    view
+}
+
+fn estimate(
+    cluster: &ClusterView,
+    namespace: &str,
+    requirements: &Value,
+    others: &OtherWorkloads,
+) -> i64 {
+    let spec = from_value(
+        json!({"resource": {"namespace": namespace}, "replicaRequirements": requirements}),
+    )
+    .unwrap();
+    Estimator::new(&spec, &Bounds::default(), Some(others)).additional(cluster, (0, 0), false)
+}
+
+#[test]
+fn nodes_totals_and_own_grades_each_give_an_estimate() {
+    let grade = |grade: u32, min: &str, max: &str| json!({"grade": grade, "ranges": [{"name": "cpu", "min": min, "max": max}]});
+    let own = json!([grade(0, "0", "4"), grade(1, "4", "1000")]);
+    let clusters = [
+        cluster(true, &json!([])),
+        cluster(false, &json!([])),
+        cluster(true, &own),
+    ];
+    for (requirements, expected) in [
+        (json!({"resourceRequest": {"cpu": "1"}}), [32, 32, 16]),
+        (json!({"resourceRequest": {"cpu": "5"}}), [4, 4, 0]),
+        (json!({"resourceRequest": {"cpu": "9"}}), [0, 0, 0]),
+        (
+            json!({"resourceRequest": {"cpu": "1", "example.com/gpu": "1"}}),
+            [4, 4, 4],
+        ),
+        (
+            json!({"resourceRequest": {"example.com/other": "1"}}),
+            [0, 0, 0],
+        ),
+        (
+            json!({"resourceRequest": {"cpu": "1"}, "nodeClaim": {"nodeSelector": {"gpu": "a100"}}}),
+            [16, 32, 16],
+        ),
+        (
+            json!({"resourceRequest": {"cpu": "1"}, "nodeClaim": {"nodeSelector": {"disk": "ssd"}}}),
+            [0, 32, 0],
+        ),
+    ] {
+        let found = clusters
+            .each_ref()
+            .map(|cluster| estimate(cluster, "", &requirements, &OtherWorkloads::default()));
+        assert_eq!(found, expected, "{requirements}");
+    }
+}
+
+#[test]
+fn reservations_take_what_they_use_of_nodes_and_of_their_own_quota() {
+    let small = json!({"cpu": "1", "memory": "1Mi"});
+    for (reserved, (namespace, requests), expected) in [
+        (
+            ("other", json!({"cpu": "5"}), 2),
+            ("", json!({"cpu": "5"})),
+            2,
+        ),
+        (
+            ("other", json!({"memory": "4Gi"}), 1),
+            ("", small.clone()),
+            32,
+        ),
+        (
+            ("other", json!({"cpu": "1"}), 2),
+            ("limited", small.clone()),
+            3,
+        ),
+        (("limited", json!({"cpu": "1"}), 2), ("limited", small), 1),
+    ] {
+        let (mut others, requirements) = (
+            OtherWorkloads::default(),
+            from_value(json!({"resourceRequest": reserved.1})).unwrap(),
+        );
+        let taken = Arc::make_mut(&mut others.taken)
+            .entry("a".into())
+            .or_default();
+        taken.add_in(
+            reserved.0,
+            &ReplicaRequests::new(Some(&requirements)),
+            reserved.2,
+        );
+        for is_reported in [true, false]
+            .into_iter()
+            .filter(|is_reported| *is_reported || namespace.is_empty())
+        {
+            let found = estimate(
+                &cluster(is_reported, &json!([])),
+                namespace,
+                &json!({"resourceRequest": requests}),
+                &others,
+            );
+            assert_eq!(found, expected, "{reserved:?} {is_reported}");
+        }
+    }
+}
+
+#[test]
+fn components_fit_only_if_each_pod_finds_a_node() {
+    let component = |replicas: u32, requests: Value| json!({"replicas": replicas, "replicaRequirements": {"resourceRequest": requests}});
+    let worker = || component(2, json!({"cpu": "6", "example.com/gpu": "2"}));
+    for (components, expected) in [
+        (json!([component(2, json!({"cpu": "6"})), worker()]), true),
+        (json!([component(3, json!({"cpu": "5"})), worker()]), false),
+        (json!([component(10, json!({"cpu": "2"})), worker()]), true),
+        (
+            json!([component(1, json!({"example.com/gpu": "3"}))]),
+            false,
+        ),
+    ] {
+        let spec: ResourceBindingSpec = from_value(json!({"components": components})).unwrap();
+        let found = Estimator::new(&spec, &Bounds::default(), None)
+            .holds_components(&cluster(true, &json!([])));
+        assert_eq!(found, expected, "{components}");
+    }
+}

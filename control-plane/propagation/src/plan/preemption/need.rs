@@ -1,0 +1,121 @@
+//! Decides whether a preemptor needs capacity.
+//!
+//! It does if replicas find no cluster, or if a member finds no node for its pods and the estimate agrees. If pods stay pending although
+//! the estimate has room for them, they lack something else, and evicting for them again would be in vain.
+
+use std::collections::BTreeMap;
+
+use evenkeel_placement::capacity::estimate::Estimator;
+use evenkeel_shared::binding::{ResourceBinding, TargetCluster};
+
+use crate::{
+    binding,
+    failover::copy::CopyView,
+    plan::{
+        Hold, Interpreted, Placed, Snapshot, find_cluster, impaired, scheduler::Scheduler, stuck,
+    },
+    simulation::overflow::overflow,
+};
+
+/// On the binding of a preemptor: the clusters in which its pods stay pending although they fit, as the keys of a JSON map.
+const IN_VAIN_ANNOTATION: &str = "placement.evenkeel.io/preempts-in-vain";
+
+/// Returns whether all replicas of a placed template have, or will get, the capacity that they need.
+pub(super) fn is_served(
+    snapshot: &Snapshot<'_>,
+    template: &Interpreted<'_>,
+    placed: &Placed,
+    is_simulated: bool,
+) -> bool {
+    let (spec, Some(info)) = (&placed.binding.spec, template.info()) else {
+        return true;
+    };
+    let is_open = |target: &&TargetCluster| {
+        find_cluster(snapshot.fleet, &target.name)
+            .is_some_and(|view| !impaired::is_closed(spec, view))
+    };
+    let open: i64 = spec
+        .clusters
+        .iter()
+        .filter(is_open)
+        .map(|target| i64::from(target.replicas))
+        .sum();
+    if placed.hold != Hold::Nothing
+        || !(placed.decision().scheduled
+            || (binding::is_divided(spec) && open >= spec.replicas.into()))
+    {
+        return false;
+    }
+    if is_simulated {
+        return overflow(snapshot, snapshot.binding.as_ref(), &placed.binding).is_empty();
+    }
+    let (scheduler, in_vain) = (
+        Scheduler::new(snapshot, info, Hold::Nothing, template.now),
+        in_vain(snapshot, &placed.binding),
+    );
+    spec.clusters.iter().all(|target| {
+        in_vain.contains_key(&target.name)
+            || stuck::will_move(&placed.binding, &target.name)
+            || pending_pods_fit(&scheduler, &placed.binding, target) != Some(false)
+    })
+}
+
+/// Returns whether the estimate has room for the pods that find no node in a cluster, or `None` if there are none.
+fn pending_pods_fit(
+    scheduler: &Scheduler<'_>,
+    binding: &ResourceBinding,
+    target: &TargetCluster,
+) -> Option<bool> {
+    let (snapshot, spec) = (scheduler.snapshot, &binding.spec);
+    let work = snapshot.works.get(&target.name)?;
+    let cluster = find_cluster(snapshot.fleet, &target.name).filter(|view| view.ready)?;
+    stuck::unschedulable(work)?;
+    let (copy, status) = (CopyView::of(work, true), stuck::reported_status(work)?);
+    // The estimate is for the stable revision, and a rollout judges its new one itself.
+    if copy.is_updating && binding::rollout_strategy(binding).is_some() {
+        return None;
+    }
+    let (wanted, ready) = match spec.resource.kind.as_str() {
+        "Job" => (
+            status["active"].as_i64()?,
+            status["ready"].as_i64().unwrap_or(0),
+        ),
+        _ => (copy.wanted, copy.serving),
+    };
+    // The report of a very large cluster leaves pods out.
+    let located = (cluster.node_capacity()?.occupants())
+        .find(|(name, _)| *name == work.name())
+        .map_or(ready, |(_, pods)| pods.max(ready));
+    let pending = (wanted.min(target.replicas.into()) - located).max(copy.is_updating.into());
+    let mut estimator = Estimator::new(spec, &scheduler.bounds, Some(&snapshot.others));
+    (pending > 0).then(|| pending <= estimator.additional(cluster, (located, located), false))
+}
+
+/// Returns the recorded clusters in which the same pods are still pending.
+fn in_vain(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> BTreeMap<String, bool> {
+    let stored = (snapshot.binding.as_ref())
+        .filter(|stored| stored.spec.replica_requirements == binding.spec.replica_requirements);
+    let mut clusters = stored
+        .map(|stored| binding::read_json(stored, IN_VAIN_ANNOTATION))
+        .unwrap_or_default();
+    clusters.retain(|name, _| {
+        snapshot
+            .works
+            .get(name)
+            .and_then(stuck::unschedulable)
+            .is_some()
+    });
+    clusters
+}
+
+/// Records the clusters in which preempting would be in vain.
+pub(in crate::plan) fn record(binding: &mut ResourceBinding, scheduler: &Scheduler<'_>) {
+    let mut clusters = BTreeMap::new();
+    if scheduler.inputs.preemption.may_preempt {
+        clusters = in_vain(scheduler.snapshot, binding);
+        let fitting = (binding.spec.clusters.iter())
+            .filter(|target| pending_pods_fit(scheduler, binding, target) == Some(true));
+        clusters.extend(fitting.map(|target| (target.name.clone(), true)));
+    }
+    binding::write_json(binding, IN_VAIN_ANNOTATION, &clusters);
+}

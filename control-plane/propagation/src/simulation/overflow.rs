@@ -1,0 +1,54 @@
+//! Predicts which of the replicas that a binding assigns will not run. The scheduler does not look at capacity for duplicated workloads,
+//! for static weights, or when only the pods change.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use evenkeel_placement::capacity::{ReplicaRequests, estimate::Estimator};
+use evenkeel_shared::binding::ResourceBinding;
+
+use crate::{
+    binding::share,
+    plan::{Snapshot, capacity, find_cluster},
+    reservation::with_placement,
+};
+
+/// Returns the added or changed replicas that do not fit, by cluster.
+pub(crate) fn overflow(
+    snapshot: &Snapshot<'_>,
+    stored: Option<&ResourceBinding>,
+    next: &ResourceBinding,
+) -> BTreeMap<String, i32> {
+    let old = stored.and_then(|stored| stored.spec.replica_requirements.as_ref());
+    let is_changed = old != next.spec.replica_requirements.as_ref();
+    let had = |cluster: &str| stored.map_or(0, |stored| share(&stored.spec.clusters, cluster));
+    if next.spec.replicas == 0 {
+        return BTreeMap::new();
+    }
+    let (bounds, mut others) = (capacity::bounds(snapshot), snapshot.others.clone());
+    with_placement(next, |placement| {
+        let copies = || {
+            (placement.copies.iter())
+                .filter(|copy| is_changed || copy.replicas > had(copy.cluster).into())
+        };
+        // Changed pods replace those that run.
+        for copy in copies().filter(|copy| is_changed && copy.seen > 0) {
+            let taken = Arc::make_mut(&mut others.taken)
+                .entry(copy.cluster.into())
+                .or_default();
+            taken.add_in(placement.namespace, &ReplicaRequests::new(old), -copy.seen);
+        }
+        others.unreported.clear();
+        let mut estimator = Estimator::new(&next.spec, &bounds, Some(&others));
+        let overflowing = copies().filter_map(|copy| {
+            let cluster = find_cluster(snapshot.fleet, copy.cluster)
+                .filter(|cluster| cluster.ready && cluster.resources.is_some())?;
+            let kept = if is_changed { 0 } else { copy.seen };
+            let excess = copy.replicas - kept - estimator.additional(cluster, (kept, kept), true);
+            Some((
+                copy.cluster.to_owned(),
+                i32::try_from(excess).ok().filter(|excess| *excess > 0)?,
+            ))
+        });
+        overflowing.collect()
+    })
+}

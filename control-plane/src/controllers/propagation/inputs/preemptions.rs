@@ -1,0 +1,126 @@
+//! Tracks the workloads that can be preempted, and the victims that preemptors have nominated.
+//!
+//! A nomination is only a cache: the preemptor derives it in every reconcile, and a victim's eviction is stored in its binding.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use evenkeel_propagation::plan::preemption::{
+    Preemptible, WorkloadName,
+    search::{Nomination, Owner, RENEWAL_SECONDS},
+};
+use evenkeel_shared::binding::ResourceBinding;
+use parking_lot::RwLock;
+use tokio::time::Instant;
+
+use super::{Inputs, index::TemplateKey};
+
+/// A nomination that has not been renewed for this long is void. It may be from an earlier term of the leader.
+const LIFETIME: Duration = Duration::from_secs(3 * RENEWAL_SECONDS.unsigned_abs());
+
+struct Nominated {
+    victims: Vec<(TemplateKey, String)>,
+    preemptor: WorkloadName,
+    priority: i32,
+    at: Instant,
+}
+
+impl Nominated {
+    fn is_current(&self) -> bool {
+        self.at.elapsed() < LIFETIME
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Preemptions {
+    workloads: RwLock<HashMap<TemplateKey, Arc<Preemptible>>>,
+    nominations: RwLock<BTreeMap<TemplateKey, Nominated>>,
+}
+
+impl Preemptions {
+    /// Records the binding of a template, or that it has none.
+    pub fn set_binding(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
+        let mut workloads = self.workloads.write();
+        match binding.and_then(Preemptible::of) {
+            Some(workload) => workloads.insert(key.clone(), Arc::new(workload)),
+            None => workloads.remove(key),
+        };
+    }
+
+    /// Replaces the nomination of a preemptor. If its victims have changed, returns the earlier ones and the new ones.
+    pub fn nominate(
+        &self,
+        key: &TemplateKey,
+        nomination: Option<Nomination<TemplateKey>>,
+    ) -> Vec<TemplateKey> {
+        let mut nominations = self.nominations.write();
+        // The entry of a preemptor that has no victims any longer stays until it expires.
+        let earlier = nominations
+            .get_mut(key)
+            .map(|earlier| (std::mem::take(&mut earlier.victims), earlier.is_current()));
+        let (mut affected, is_current) = earlier.unwrap_or_default();
+        if let Some(Nomination {
+            victims,
+            preemptor,
+            priority,
+            ..
+        }) = nomination
+        {
+            if is_current && affected == victims {
+                affected.clear();
+            } else {
+                affected.extend(victims.clone());
+            }
+            nominations.retain(|_, other| other.is_current() || !other.victims.is_empty());
+            nominations.insert(
+                key.clone(),
+                Nominated {
+                    victims,
+                    preemptor,
+                    priority,
+                    at: Instant::now(),
+                },
+            );
+        }
+        affected.into_iter().map(|(victim, _)| victim).collect()
+    }
+
+    /// Returns whether a template has just been waiting for its victims.
+    pub fn has_preempted(&self, key: &TemplateKey) -> bool {
+        self.nominations
+            .read()
+            .get(key)
+            .is_some_and(Nominated::is_current)
+    }
+
+    /// Returns the preemptors that have nominated a template of this priority, by cluster.
+    pub(super) fn preemptors(
+        &self,
+        key: &TemplateKey,
+        priority: i32,
+    ) -> BTreeMap<String, WorkloadName> {
+        let (nominations, mut preemptors) = (self.nominations.read(), BTreeMap::new());
+        for nominated in
+            (nominations.values()).filter(|one| one.priority > priority && one.is_current())
+        {
+            for (_, cluster) in nominated.victims.iter().filter(|(victim, _)| victim == key) {
+                preemptors.insert(cluster.clone(), nominated.preemptor.clone());
+            }
+        }
+        preemptors
+    }
+}
+
+impl Inputs {
+    /// Returns whose pods a cluster has reported under the name of a Work.
+    pub(crate) fn owner_of_pods(&self, cluster: &str, work: &str) -> Owner<TemplateKey> {
+        let Some(key) = self.index.template_of_work(work, cluster) else {
+            return Owner::None;
+        };
+        let workload = self.preemptions.workloads.read().get(&key).cloned();
+        workload.map_or(Owner::Protected, |workload| Owner::Workload(key, workload))
+    }
+}

@@ -1,0 +1,225 @@
+//! The `spec.capacity` of a ClusterTopology: what is free on a member's nodes and in its ResourceQuotas. The module is internal.
+
+use k8s_openapi::api::core::v1::Taint;
+
+use crate::{
+    cluster::ResourceList, field::FieldError, quantity::Quantity, topology::Cell,
+    validate::capacity::MAX_NODES, wire::wire,
+};
+
+/// On a binding and its Works: the workload can be preempted, so agents report the nodes of its pods.
+pub const PREEMPTIBLE_ANNOTATION: &str = "placement.evenkeel.io/preemptible";
+
+/// The resources with which every row begins.
+pub const FIRST_RESOURCES: [&str; 3] = ["pods", "cpu", "memory"];
+/// The most resources in a row.
+pub const MAX_RESOURCES: usize = 32;
+/// The most rows for the nodes that run no preemptible pod. Beyond that, similar nodes share a row.
+pub const MAX_SHARED_ROWS: usize = 256;
+/// The most nodes that have a row of their own because they run preemptible pods.
+pub const MAX_OCCUPIED_NODES: usize = 2000;
+/// The most entries in the `nodes` of all occupants together.
+pub const MAX_OCCUPANCIES: usize = 10_000;
+/// The most pools.
+pub const MAX_POOLS: usize = 256;
+/// The most ResourceQuotas.
+pub const MAX_QUOTAS: usize = 500;
+/// The most bytes in all `labels` and `unknownLabels` together.
+pub const MAX_LABEL_BYTES: usize = 16 << 10;
+
+/// The bounds of the default resource model grades, which are Karmada's, in CPUs.
+pub const DEFAULT_GRADE_CPUS: [i64; 9] = [0, 1, 2, 4, 8, 16, 32, 64, 128];
+/// The same bounds in GiB of memory.
+pub const DEFAULT_GRADE_GIBIBYTES: [i64; 9] = [0, 4, 16, 32, 64, 128, 256, 512, 1024];
+
+wire! {
+    /// The further fields of a ClusterTopology's spec.
+    pub struct TopologyExtensions {
+        /// What is free on the Ready nodes and in the ResourceQuotas. Without it, the scheduler estimates from totals.
+        pub capacity: Option<CapacityReport>,
+    }
+
+    /// The further fields of a PlacementRestriction's spec.
+    pub struct RestrictionExtensions {
+        /// The PriorityClasses that `schedulePriority` may name. With `--preemption`, a PropagationPolicy needs its class listed here.
+        pub allowed_priority_classes: Option<Vec<String>>,
+    }
+
+    /// What is free on the Ready nodes of a cluster, and in its ResourceQuotas.
+    pub struct CapacityReport {
+        /// A digest of the `cells` that the report belongs to. The report is ignored if they have changed since.
+        pub cells_digest: String,
+        /// The resources of each row, in order. CPU is in millicores, and memory, ephemeral storage and huge pages are in MiB.
+        pub resources: Vec<String>,
+        /// The labels that all nodes have, as `KEY=VALUE`, apart from those of the cells.
+        pub labels: Vec<String>,
+        /// The label keys that some nodes have and that are not reported. `*` stands for all keys that a pool does not have.
+        pub unknown_labels: Vec<String>,
+        /// The groups of nodes that have the same labels and taints.
+        pub pools: Vec<NodePool>,
+        /// The ResourceQuotas that limit pods.
+        pub quotas: Vec<QuotaReport>,
+        /// The pods that preemption can remove. They are reported only for a control plane with `--preemption`.
+        pub occupants: Vec<Occupant>,
+    }
+
+    /// The Ready nodes of one cell that have the same labels and taints.
+    pub struct NodePool {
+        /// The index of the cell in `cells`.
+        pub cell: i32,
+        /// The further labels of the nodes, as `KEY=VALUE`.
+        pub labels: Vec<String>,
+        /// The keys of the `NoSchedule` taints that reflect node conditions, such as disk pressure.
+        pub conditions: Vec<String>,
+        /// Rows of a number of nodes and the least that is free on each. If the nodes differ, the most that is free follows.
+        pub free: Vec<Vec<i64>>,
+    }
+
+    /// What is left of one ResourceQuota.
+    pub struct QuotaReport {
+        /// The namespace of the quota.
+        pub namespace: String,
+        /// The name of the quota.
+        pub name: String,
+        /// Its `hard` minus its `used`, for the resources that pods count against.
+        pub free: ResourceList,
+        /// The scopes that a pod has to match.
+        pub scopes: Vec<QuotaScope>,
+    }
+
+    /// One entry of a ResourceQuota's `scopes` or `scopeSelector`.
+    pub struct QuotaScope {
+        /// The name of the scope, such as `PriorityClass`.
+        pub scope_name: String,
+        /// `In`, `NotIn`, `Exists` or `DoesNotExist`.
+        pub operator: String,
+        /// The values for `In` and `NotIn`.
+        pub values: Vec<String>,
+    }
+
+    /// The pods of one workload.
+    pub struct Occupant {
+        /// The name of the workload's Work. It is empty for the pods that are terminating.
+        pub work: String,
+        /// For each node: the index of its row among those of all pools, and what the pods request there.
+        pub nodes: Vec<Vec<i64>>,
+    }
+}
+
+impl NodePool {
+    /// Returns the taints of `conditions`.
+    pub fn taints(&self) -> impl Iterator<Item = Taint> {
+        self.conditions.iter().map(|key| Taint {
+            key: key.clone(),
+            effect: crate::well_known::NO_SCHEDULE.to_owned(),
+            ..Taint::default()
+        })
+    }
+}
+
+/// Returns whether agents never report a node label, because it is unique to a node, a deprecated copy, or one of very many.
+pub fn is_unreported_label(key: &str) -> bool {
+    const PREFIXES: [&str; 3] = [
+        "beta.kubernetes.io/",
+        "failure-domain.beta.kubernetes.io/",
+        "feature.node.kubernetes.io/cpu-",
+    ];
+    key == HOSTNAME_LABEL || PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+}
+
+/// The label that is unique to each node.
+pub const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+
+/// Returns the billionths of a unit that one step in a row stands for.
+fn step(resource: &str) -> i128 {
+    const UNIT: i128 = 1_000_000_000;
+    match resource {
+        "cpu" => UNIT / 1000,
+        "memory" | "ephemeral-storage" => UNIT << 20,
+        _ if resource.starts_with("hugepages-") => UNIT << 20,
+        _ => UNIT,
+    }
+}
+
+/// Converts a quantity to the unit of a row, rounding down.
+pub fn steps_in(resource: &str, amount: Quantity) -> i64 {
+    let steps = amount.nanos().div_euclid(step(resource));
+    i64::try_from(steps).unwrap_or(if steps < 0 { i64::MIN } else { i64::MAX })
+}
+
+/// Converts an amount in a row to a quantity.
+pub fn quantity_of(resource: &str, steps: i64) -> Quantity {
+    match step(resource) / 1_000_000 {
+        1 => Quantity::from_milli(steps),
+        1000 => Quantity::from_units(steps),
+        _ => Quantity::from_units(steps.saturating_mul(1 << 20))
+            .with_format(crate::quantity::Format::Binary),
+    }
+}
+
+/// Returns the `cellsDigest` of some cells. An earlier agent rewrites the cells and leaves the report, which then no longer matches.
+pub fn cells_digest(cells: &[Cell]) -> String {
+    // FNV-1a, because the digest has to be the same in every release.
+    let mut digest: u32 = 0x811c_9dc5;
+    for cell in cells {
+        let amounts = cell.allocatable.values().chain(cell.requested.values());
+        let amounts = amounts.flat_map(|amount| amount.value().to_le_bytes());
+        for byte in cell.name.bytes().chain(amounts) {
+            digest = (digest ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        }
+    }
+    format!("{digest:08x}")
+}
+
+/// Validates the bounds and the shape of a report.
+pub fn validate(report: &CapacityReport) -> Vec<FieldError> {
+    let path = |field: &str| format!("spec.capacity.{field}");
+    let rows = || report.pools.iter().flat_map(|pool| &pool.free);
+    let occupancies = || report.occupants.iter().flat_map(|occupant| &occupant.nodes);
+    let labels = (report.pools.iter().flat_map(|pool| &pool.labels))
+        .chain(&report.labels)
+        .chain(&report.unknown_labels);
+    let sizes = [
+        ("resources", report.resources.len(), MAX_RESOURCES),
+        ("labels", labels.map(String::len).sum(), MAX_LABEL_BYTES),
+        ("pools", report.pools.len(), MAX_POOLS),
+        (
+            "pools[*].free",
+            rows().count(),
+            MAX_SHARED_ROWS + MAX_OCCUPIED_NODES,
+        ),
+        ("quotas", report.quotas.len(), MAX_QUOTAS),
+        ("occupants", report.occupants.len(), MAX_OCCUPANCIES),
+        ("occupants[*].nodes", occupancies().count(), MAX_OCCUPANCIES),
+    ];
+    let mut errors: Vec<_> = (sizes.into_iter())
+        .filter(|(_, size, most)| size > most)
+        .map(|(field, size, most)| FieldError::too_many(path(field), size, most))
+        .collect();
+    if !(report.resources.iter().take(FIRST_RESOURCES.len())).eq(FIRST_RESOURCES) {
+        errors.push(FieldError::invalid(
+            path("resources"),
+            &report.resources.clone().into(),
+            "must begin with pods, cpu and memory",
+        ));
+    }
+    let width = report.resources.len();
+    let is_row = |row: &&Vec<i64>| {
+        [1 + width, 1 + 2 * width].contains(&row.len()) && (0..=MAX_NODES).contains(&row[0])
+    };
+    if let Some(row) = rows().find(|row| !is_row(row)) {
+        errors.push(FieldError::invalid(
+            path("pools[*].free"),
+            &row.clone().into(),
+            &format!("must be a number of nodes up to {MAX_NODES}, and one or two amounts for each resource"),
+        ));
+    }
+    if let Some(entry) = occupancies().find(|entry| entry.len() != 1 + width) {
+        errors.push(FieldError::invalid(
+            path("occupants[*].nodes"),
+            &entry.clone().into(),
+            "must be the index of a row, and an amount for each resource",
+        ));
+    }
+    errors
+}
