@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::history::{
     Behaviour, Time,
     app::{Image, Start},
+    manifests::GPU,
 };
 
 /// The node that a member never loses.
@@ -30,6 +31,7 @@ pub struct Pod {
     pub image: Image,
     pub config: String,
     pub millicpus: u32,
+    pub has_gpu: bool,
     pub node: Option<String>,
     pub is_of_job: bool,
     pub is_terminating: bool,
@@ -66,6 +68,7 @@ impl Pod {
                 .find_map(|volume| volume["configMap"]["name"].as_str())?
                 .to_owned(),
             millicpus: millicpus(&container["resources"]["requests"]["cpu"]),
+            has_gpu: !container["resources"]["requests"][GPU].is_null(),
             node: spec["nodeName"].as_str().map(str::to_owned),
             is_of_job: spec["restartPolicy"] == "Never",
             is_terminating: !metadata["deletionTimestamp"].is_null(),

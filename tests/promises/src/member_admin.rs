@@ -30,7 +30,8 @@ async fn add_nodes(objects: &Objects, cluster: Cluster, nodes: Nodes) -> Result<
             INSTANCE_TYPE_LABEL: format!("t{}", cluster.instance_type()),
         });
         let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels}});
-        let resources = json!({"cpu": nodes.cpus.to_string(), "memory": format!("{}Gi", nodes.cpus * 8), "ephemeral-storage": "100Gi", "pods": "110"});
+        let resources = json!({"cpu": nodes.cpus.to_string(), "memory": format!("{}Gi", nodes.cpus * 8), "ephemeral-storage": "100Gi", "pods": "110",
+            manifests::GPU: nodes.gpus(index).to_string()});
         let status = json!({"capacity": resources, "allocatable": resources, "conditions": [{"type": "Ready", "status": "True"}]});
         let path = manifests::path(&node);
         objects.apply(&path, &node).await?;

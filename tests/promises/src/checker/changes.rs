@@ -152,7 +152,10 @@ impl Checker {
                 && !intent.draining.contains(&cluster)
                 && !intent.cut_off.contains(&cluster)
         };
-        if self.has_always(app, 0, is_wanted) && copy.kind != Kind::Job {
+        if self.has_always(app, 0, is_wanted)
+            && copy.kind != Kind::Job
+            && !self.was_preempted(app, Some(cluster), copy.created - DELIVERY)
+        {
             self.report(
                 Rule::CopyDeletedWithoutCause,
                 app,
@@ -186,6 +189,7 @@ impl Checker {
                 .any(|((name, at), wanted)| name == app && *at != cluster && *wanted < serving)
         };
         let is_ordered = self.was_scaled_down(app, since)
+            || self.was_preempted(app, Some(cluster), since - REACTION)
             || self.intent.ever(horizon, is_capped)
             || (self.setup.has(Setting::ForcedDrains)
                 && self
@@ -411,7 +415,11 @@ impl Checker {
                 app: app.to_owned(),
                 cluster: *cluster,
                 is_direct: *is_direct,
+                reason: reason.clone(),
             });
+            if reason == "Preempted" {
+                self.check_preemption(app, *cluster);
+            }
             self.check_eviction(app, *cluster, reason);
         }
         // Promise 5: a dead cluster gains no replicas, and shrinks first.

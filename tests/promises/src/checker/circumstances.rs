@@ -36,6 +36,9 @@ impl Checker {
             ];
             all.extend(present(faults).map(str::to_owned));
         }
+        if self.was_preempted(app, None, 0) {
+            all.insert("Preempted".to_owned());
+        }
         if self.intent.now().deleted.contains_key(app) {
             all.insert("Deleted".to_owned());
         }
@@ -70,6 +73,7 @@ fn of_application(intent: &Intent, written: &Written) -> impl Iterator<Item = &'
         (policy.directly, "Directly"),
         (app.lazy, "Lazy"),
         (app.storage, "EphemeralStorage"),
+        (app.gpu, "Gpu"),
         (app.millicpus >= 1000, "LargePods"),
         (app.instance_type.is_some(), "NodeSelector"),
         (app.image.start == Start::Slow, "SlowImage"),

@@ -180,6 +180,9 @@ impl Checker {
                 ),
             ));
         }
+        let is_admitted = (self.reported.rollouts.get(&app.binding_name())).is_some_and(|status| {
+            text(&status["message"]).contains("The rollback is not complete")
+        });
         let is_failed = |pod: &Pod| {
             pod.image == app.image && pod.image.start == Start::Never && !pod.is_terminating
         };
@@ -192,6 +195,8 @@ impl Checker {
             && copy.is_some_and(|copy| copy.image != app.image)
             && held.pods_of(name).any(is_failed)
             && self.is_stable_revision_sound(cluster, name)
+            // A Deployment ends no old pod while its new ones wait for a node.
+            && !(is_admitted && held.pods_of(name).any(|pod| pod.node.is_none() && !is_failed(pod)))
         {
             found.push((
                 Rule::RollbackIncomplete,

@@ -5,6 +5,7 @@
 //! - [`lasting`]: differences that may not last
 //! - [`settled`]: what holds once the fleet has settled, judged with a [`search`] for a placement
 //! - [`prediction`]: simulations and explanations
+//! - [`preemption`]: who may evict whom
 //! - [`quota`]: what a team requests
 
 mod changes;
@@ -12,6 +13,7 @@ mod circumstances;
 mod lasting;
 mod observe;
 mod prediction;
+mod preemption;
 mod quota;
 mod search;
 mod series;
@@ -50,6 +52,8 @@ pub struct Checker {
     reported: Reported,
     /// The times at which the placement of each application changed.
     moves: BTreeMap<String, Vec<Time>>,
+    /// The replicas that each application had placed before its latest move.
+    placed_before_move: BTreeMap<String, u32>,
     /// When the copies, the pods, the binding or the rollout of each application last changed.
     changed: BTreeMap<String, Time>,
     /// When the last step was taken, or the readiness of a cluster changed.
@@ -72,6 +76,7 @@ impl Checker {
             steps: Vec::new(),
             reported: Reported::default(),
             moves: BTreeMap::new(),
+            placed_before_move: BTreeMap::new(),
             changed: BTreeMap::new(),
             disturbed: 0,
             is_restarting: false,

@@ -240,6 +240,10 @@ impl Checker {
             ));
             self.changed.insert(app.to_owned(), self.now);
             self.moves.entry(app.to_owned()).or_default().push(self.now);
+            if before.evictions.is_empty() {
+                self.placed_before_move
+                    .insert(app.to_owned(), before.clusters.values().sum());
+            }
             self.check_binding_change(app, &before, &after);
         }
     }

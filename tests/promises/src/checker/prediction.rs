@@ -9,7 +9,7 @@ use super::{
     world::{items, text},
 };
 use crate::{
-    history::{Cluster, intent::Written},
+    history::{Cluster, Time, intent::Written},
     kubelet::Pod,
 };
 
@@ -19,6 +19,8 @@ pub struct Prediction {
     clusters: BTreeSet<Cluster>,
     has_unplaced_replicas: bool,
     waits_for_quota: bool,
+    /// The time of the simulation, if it says that application failover may follow.
+    warned_at: Option<Time>,
 }
 
 impl Checker {
@@ -44,6 +46,10 @@ impl Checker {
             (is_settled && written.app.kind.serves()).then(|| Prediction {
                 app: name.clone(),
                 waits_for_quota: binding.waits_for_quota,
+                warned_at: (workload.filter(|workload| {
+                    text(&workload["message"]).contains("Application failover moves it")
+                }))
+                .map(|_| self.now),
                 clusters: after.unwrap_or_else(|| binding.clusters.keys().copied().collect()),
                 has_unplaced_replicas: workload
                     .is_some_and(|workload| workload["unplacedReplicas"].as_i64() > Some(0)),
@@ -58,8 +64,17 @@ impl Checker {
             clusters,
             has_unplaced_replicas,
             waits_for_quota,
+            warned_at,
         } in predictions
         {
+            let has_failed_over = |at: Time| {
+                (self.reported.evictions.iter()).any(|one| {
+                    one.app == *app && one.at >= at && one.reason == "ApplicationFailure"
+                })
+            };
+            if warned_at.is_some_and(has_failed_over) {
+                continue;
+            }
             let Some(binding) = self.written(app).and_then(|written| self.binding(written)) else {
                 continue;
             };

@@ -21,6 +21,8 @@ pub struct Search<'a> {
     pub is_relaxed: bool,
     /// Whether the replicas have to fit onto the nodes even if the policy does not look at capacity.
     pub must_fit: bool,
+    /// Whether the pods of applications that it may preempt count as gone.
+    pub preempts: bool,
 }
 
 impl<'a> Search<'a> {
@@ -31,7 +33,9 @@ impl<'a> Search<'a> {
             millicpus: written.app.millicpus,
             excluded: BTreeSet::new(),
             is_relaxed: false,
-            must_fit: false,
+            // A victim goes only where it fits.
+            must_fit: checker.was_preempted(&written.app.name, None, 0),
+            preempts: false,
         }
     }
 
@@ -44,6 +48,14 @@ impl<'a> Search<'a> {
             && !intent.draining.contains(&cluster)
             && !self.excluded.contains(&cluster)
             && serves_kind
+    }
+
+    /// Returns whether an application has a low priority, and is not already on its way out of a cluster.
+    fn is_victim(&self, app: &str, cluster: Cluster) -> bool {
+        self.checker.written(app).is_some_and(|other| {
+            !self.checker.may_preempt(other)
+                && (self.checker.binding(other)).is_some_and(|binding| binding.share(cluster) > 0)
+        })
     }
 
     /// Returns the zone of each node of a cluster, and the replicas that fit onto it beside the pods of other applications.
@@ -63,6 +75,9 @@ impl<'a> Search<'a> {
                 .pods
                 .values()
                 .filter(|pod| pod.app != app.name)
+                .filter(|pod| {
+                    !self.preempts || pod.node.is_none() || !self.is_victim(&pod.app, cluster)
+                })
         };
         // A pending pod of another application may take any node.
         let pending: u32 = others()
@@ -76,9 +91,24 @@ impl<'a> Search<'a> {
                 .map(|pod| pod.millicpus)
                 .sum();
             let free = (nodes.cpus * 1000).saturating_sub(used + pending);
+            let gpus: u32 = others()
+                .filter(|pod| {
+                    pod.node.is_none() || (pod.runs() && pod.node.as_ref() == Some(&name))
+                })
+                .map(|pod| u32::from(pod.has_gpu))
+                .sum();
+            let most = if app.gpu {
+                nodes.gpus(index).saturating_sub(gpus)
+            } else {
+                u32::MAX
+            };
             (
                 cluster.zone(index),
-                if matches { free / self.millicpus } else { 0 },
+                if matches {
+                    most.min(free / self.millicpus)
+                } else {
+                    0
+                },
             )
         };
         (0..if has_lost_nodes { 1 } else { nodes.count })

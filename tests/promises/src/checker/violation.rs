@@ -13,6 +13,7 @@ pub enum Rule {
     CopyDeletedWithoutCause,
     ServingReplicasRemoved,
     EvictedWhileServing,
+    PreemptedWithoutCause,
     TwoWriters,
     DependencyMissing,
     ServiceMissing,
@@ -60,7 +61,9 @@ impl Rule {
         use Rule::*;
         match self {
             ClaimDeleted | CopyDeletedWithoutCause => (1, "Data stays"),
-            ServingReplicasRemoved | EvictedWhileServing => (2, "Service stays"),
+            ServingReplicasRemoved | EvictedWhileServing | PreemptedWithoutCause => {
+                (2, "Service stays")
+            }
             TwoWriters => (3, "One writer"),
             DependencyMissing | ServiceMissing => (4, "Applications stay whole"),
             DeadClusterGains | LiveClusterShrinksFirst | EvictedAfterPartition => {

@@ -209,4 +209,5 @@ pub struct Eviction {
     pub app: String,
     pub cluster: Cluster,
     pub is_direct: bool,
+    pub reason: String,
 }

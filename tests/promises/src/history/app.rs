@@ -23,6 +23,8 @@ pub struct App {
     pub millicpus: u32,
     /// Whether a pod also requests ephemeral storage.
     pub storage: bool,
+    /// Whether a pod also requests one GPU.
+    pub gpu: bool,
     pub instance_type: Option<usize>,
     pub has_service: bool,
     /// The cluster for which an override policy changes the image's registry.
@@ -235,6 +237,7 @@ impl fmt::Display for App {
         }
         let options = [
             (self.storage, "with ephemeral storage"),
+            (self.gpu, "with a GPU"),
             (self.has_service, "with a Service"),
             (self.lazy, "Lazy"),
         ];

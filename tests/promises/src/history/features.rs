@@ -128,6 +128,10 @@ pub enum Setting {
     Substitution,
     /// The controller that adds pull secrets also keeps changing a field that the manifest sets.
     Fights,
+    /// Two of three applications request a GPU for each pod.
+    Gpus,
+    /// The control plane has `--preemption`, every other application names the high class, and only the first team is given it.
+    Preemption,
 }
 
 impl Setting {
@@ -141,4 +145,7 @@ impl Setting {
         Self::Substitution,
         Self::Fights,
     ];
+
+    /// The first seed that draws the settings for scarce capacity. The earlier ones keep the histories in which they found faults.
+    pub const FIRST_SCARCE_SEED: u64 = 4000;
 }

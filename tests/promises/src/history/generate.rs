@@ -63,11 +63,33 @@ pub fn history(seed: u64, driver: Driver) -> History {
         .into_iter()
         .filter(|_| generator.chance(15))
         .collect();
+    if seed >= Setting::FIRST_SCARCE_SEED && generator.chance(40) {
+        let scarce = generator.one_of(&[
+            &[Setting::Gpus][..],
+            &[Setting::Gpus, Setting::Preemption],
+            &[Setting::Gpus, Setting::Preemption],
+            &[Setting::Preemption],
+        ]);
+        setup.settings.extend(scarce);
+    }
     let mut steps = generator.steps;
+    make_scarce(&setup, &mut steps);
     if setup.has(Setting::OutOfService) {
         declare_out_of_service(&mut steps);
     }
     History { seed, setup, steps }
+}
+
+/// Gives applications the GPUs and the priorities of the settings.
+fn make_scarce(setup: &Setup, steps: &mut [Step]) {
+    let created = steps.iter_mut().filter_map(|step| match &mut step.action {
+        Action::Create(app) => Some(app),
+        _ => None,
+    });
+    for (index, app) in created.enumerate() {
+        app.gpu = setup.has(Setting::Gpus) && index % 3 != 2;
+        app.policy.high_priority |= setup.has(Setting::Preemption) && index % 2 == 1;
+    }
 }
 
 /// Adds a step after each outage that goes on for long enough to be noticed.

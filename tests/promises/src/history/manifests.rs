@@ -11,6 +11,7 @@ use super::{
 /// The registry that an override policy gives to an image.
 pub const OVERRIDDEN_REGISTRY: &str = "regional.example";
 pub const INSTANCE_TYPE_LABEL: &str = "node.kubernetes.io/instance-type";
+pub const GPU: &str = "example.com/gpu";
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The finalizer with which a Database's operator deletes its volumes.
 pub const DELETE_VOLUMES: &str = "example.com/delete-volumes";
@@ -52,6 +53,12 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
                 .into_iter()
                 .flat_map(|n| bulk(team, *n)),
         );
+    }
+    if setup.has(Setting::Preemption) {
+        objects.push(json!({
+            "apiVersion": "policy.evenkeel.io/v1alpha1", "kind": "PlacementRestriction", "metadata": {"name": "priorities"},
+            "spec": {"namespaceSelector": {"matchLabels": {"team": Team(0).to_string()}}, "allowedPriorityClasses": ["high"]},
+        }));
     }
     objects.extend(intent.apps.values().flat_map(application));
     for object in &mut objects {
@@ -196,6 +203,11 @@ pub fn workload(app: &App) -> Value {
     let mut container = json!({"name": "main", "image": image, "resources": {"requests": {"cpu": format!("{}m", app.millicpus)}}});
     if app.storage {
         container["resources"]["requests"]["ephemeral-storage"] = "1Gi".into();
+    }
+    if app.gpu {
+        for list in ["requests", "limits"] {
+            container["resources"][list][GPU] = "1".into();
+        }
     }
     let mut pod = json!({"metadata": {"labels": labels}, "spec": {
         "serviceAccountName": app.name, "containers": [container],

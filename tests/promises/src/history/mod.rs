@@ -129,6 +129,9 @@ impl Setup {
             flags.push(format!("--graceful-eviction-timeout={EVICTION_TIMEOUT}s"));
             flags.push(format!("--failover-toleration={FAILOVER_TOLERATION}s"));
         }
+        if self.has(Setting::Preemption) {
+            flags.push("--preemption".to_owned());
+        }
         flags
     }
 }
@@ -137,6 +140,17 @@ impl Setup {
 pub struct Nodes {
     pub count: usize,
     pub cpus: u32,
+}
+
+impl Nodes {
+    /// Returns the GPUs of the node with this index.
+    pub fn gpus(self, node: usize) -> u32 {
+        if node.is_multiple_of(2) {
+            self.cpus / 4
+        } else {
+            1
+        }
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

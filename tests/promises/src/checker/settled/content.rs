@@ -85,10 +85,11 @@ impl Settled<'_> {
         let is_sound = |intent: &Intent, written: &Written| {
             written.app.image.start == Start::Fast
                 && intent.quotas.is_empty()
-                && intent
-                    .apps
-                    .values()
-                    .all(|other| other.app.millicpus < 1000 && other.app.instance_type.is_none())
+                && intent.apps.values().all(|other| {
+                    other.app.millicpus < 1000
+                        && !other.app.gpu
+                        && other.app.instance_type.is_none()
+                })
                 && intent.behaviours.iter().all(|(_, behaviour)| {
                     matches!(
                         behaviour,

@@ -198,7 +198,12 @@ impl Settled<'_> {
     /// A workload leaves clusters that are dead, draining or no longer allowed, if it can run elsewhere.
     fn check_departures(&mut self) {
         let (checker, name) = (self.checker, self.name);
-        let are_targets_serving = !self.binding.clusters.is_empty()
+        // By promise 2, a copy stays while some of the replicas that it ran have no other cluster.
+        let before = checker.placed_before_move.get(name).copied().unwrap_or(0);
+        let is_replaced = !self.written.active.mode.is_divided()
+            || self.binding.clusters.values().sum::<u32>() >= before.min(self.wanted());
+        let are_targets_serving = is_replaced
+            && !self.binding.clusters.is_empty()
             && self
                 .binding
                 .clusters
@@ -301,9 +306,16 @@ impl Settled<'_> {
         if policy.strategy.is_some() && !versions.into_iter().all(has_one_shape) {
             return;
         }
-        let Some(best) = self.search().best(wanted) else {
+        let Some(mut best) = self.search().best(wanted) else {
             return;
         };
+        let preempting = Search {
+            preempts: true,
+            ..self.search()
+        };
+        if checker.may_preempt(self.written) && preempting.best(wanted) == Some(wanted) {
+            best = wanted;
+        }
         let share = |cluster: Cluster| {
             if self.live.contains(&cluster) {
                 self.given(cluster)
@@ -449,8 +461,9 @@ impl Settled<'_> {
             .clusters()
             .filter(|cluster| self.intent.allows(self.written, *cluster))
             .collect();
-        let is_fixed =
-            policy.spread.is_none() && policy.terms.len() <= 1 && !policy.application_failover;
+        let is_fixed = policy.spread.is_none() && policy.terms.len() <= 1 && !policy.application_failover
+            // A victim returns to a cluster only once it fits there.
+            && (!self.checker.was_preempted(self.name, None, 0) || allowed.iter().all(|cluster| search.capacity(*cluster) >= self.wanted()));
         let is_unfair = |weights: &[u32], cluster: &&Cluster| {
             let total: u32 = allowed.iter().map(|other| weights[other.0]).sum();
             (self.binding.share(**cluster) * total).abs_diff(self.wanted() * weights[cluster.0])

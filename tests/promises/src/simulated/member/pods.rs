@@ -6,23 +6,38 @@ use serde_json::{Value, json};
 
 use super::view::{Stored, View, condition, wall_clock};
 use crate::{
-    history::{Behaviour, manifests::INSTANCE_TYPE_LABEL},
+    history::{
+        Behaviour,
+        manifests::{GPU, INSTANCE_TYPE_LABEL},
+    },
     kubelet::{self, Phase, Timers, millicpus},
 };
+
+/// Returns the thousandths of a CPU that count against the quotas of a namespace.
+fn used_in(view: &View<'_>, namespace: &str) -> u32 {
+    let pods = (view.all("pods").iter()).filter(|stored| stored.key.namespace() == Some(namespace));
+    (pods.filter_map(|stored| stored.pod.as_ref()))
+        .filter(|pod| pod.phase != Some(Phase::Succeeded))
+        .map(|pod| pod.millicpus)
+        .sum()
+}
+
+/// The ResourceQuota controller.
+pub fn report_quotas(view: &mut View<'_>) {
+    for quota in view.all("resourcequotas").to_vec() {
+        let used = used_in(view, quota.key.namespace().unwrap_or_default());
+        view.set_status(
+            &quota,
+            json!({"hard": quota.object["spec"]["hard"], "used": {"cpu": format!("{used}m")}}),
+        );
+    }
+}
 
 /// Creates a pod from a workload's template. Returns `false` if a ResourceQuota rejects it.
 pub fn create(view: &mut View<'_>, workload: &Stored, name: Option<String>) -> bool {
     let namespace = workload.key.namespace().unwrap_or_default();
     let is_local = |stored: &&std::sync::Arc<Stored>| stored.key.namespace() == Some(namespace);
-    let pods = view
-        .all("pods")
-        .iter()
-        .filter(is_local)
-        .filter_map(|stored| stored.pod.as_ref());
-    let used: u32 = pods
-        .filter(|pod| pod.phase != Some(Phase::Succeeded))
-        .map(|pod| pod.millicpus)
-        .sum();
+    let used = used_in(view, namespace);
     let quotas = view.all("resourcequotas").iter().filter(is_local);
     let limit = quotas
         .map(|quota| millicpus(&quota.object["spec"]["hard"]["cpu"]))
@@ -67,11 +82,18 @@ impl Kubelet {
             .map(|node| {
                 let running = pods()
                     .filter(|(_, pod)| pod.runs() && pod.node.as_deref() == Some(node.key.name()));
-                let used = running.map(|(_, pod)| pod.millicpus).sum();
-                (
-                    millicpus(&node.object["status"]["allocatable"]["cpu"]).saturating_sub(used),
-                    node,
-                )
+                let allocatable = &node.object["status"]["allocatable"];
+                let mut free = (
+                    millicpus(&allocatable["cpu"]),
+                    millicpus(&allocatable[GPU]) / 1000,
+                );
+                for (_, pod) in running {
+                    free = (
+                        free.0.saturating_sub(pod.millicpus),
+                        free.1.saturating_sub(pod.has_gpu.into()),
+                    );
+                }
+                (free, node)
             })
             .collect();
         for (stored, pod) in pods() {
@@ -80,11 +102,11 @@ impl Kubelet {
                 let matches = |node: &Value| {
                     wanted.is_null() || node["metadata"]["labels"][INSTANCE_TYPE_LABEL] == *wanted
                 };
-                let fitting = free
-                    .iter_mut()
-                    .filter(|(free, node)| *free >= pod.millicpus && matches(&node.object));
-                if let Some((free, node)) = fitting.max_by_key(|(free, _)| *free) {
-                    *free -= pod.millicpus;
+                let fitting = free.iter_mut().filter(|(free, node)| {
+                    free.0 >= pod.millicpus && free.1 >= pod.has_gpu.into() && matches(&node.object)
+                });
+                if let Some((free, node)) = fitting.max_by_key(|(free, _)| free.0) {
+                    *free = (free.0 - pod.millicpus, free.1 - u32::from(pod.has_gpu));
                     view.update(stored, |pod| {
                         pod["spec"]["nodeName"] = node.key.name().into();
                     });

@@ -154,7 +154,8 @@ impl<'a> View<'a> {
     /// Sets a status. Like Kubernetes, it leaves out counters that are zero.
     pub fn set_status(&mut self, stored: &Stored, mut status: Value) {
         if let Some(fields) = status.as_object_mut() {
-            fields.retain(|_, value| !value.is_null() && *value != 0);
+            // Only the `ready` of a Job is written when it is zero.
+            fields.retain(|name, value| !value.is_null() && (*value != 0 || name == "ready"));
         }
         if stored.object["status"] != status {
             self.update(stored, |object| object["status"] = status);

@@ -1,0 +1,47 @@
+//! Who may preempt whom. An administrator orders a preemption by giving a class to a team.
+
+use super::{Checker, DELIVERY, Rule};
+use crate::history::{Cluster, Setting, Time, intent::Written};
+
+impl Checker {
+    pub(super) fn may_preempt(&self, written: &Written) -> bool {
+        self.setup.has(Setting::Preemption) && written.active.high_priority && written.app.team == 0
+    }
+
+    /// Returns whether an application has been preempted from `start` on, in `cluster` or else in any.
+    pub(super) fn was_preempted(&self, app: &str, cluster: Option<Cluster>, start: Time) -> bool {
+        self.reported.evictions.iter().any(|one| {
+            one.reason == "Preempted"
+                && one.app == app
+                && one.at >= start
+                && cluster.is_none_or(|cluster| cluster == one.cluster)
+        })
+    }
+
+    /// Promise 2: only an application of higher priority that may use the cluster evicts a victim, and only if it lacks pods.
+    pub(super) fn check_preemption(&mut self, victim: &str, cluster: Cluster) {
+        let start = self.now - DELIVERY;
+        let is_lower = !self.has_always(victim, start, |_, written| self.may_preempt(written));
+        let lacks_pods = |written: &Written| {
+            let name = &written.app.name;
+            let held = || self.setup.clusters().map(|cluster| self.held(cluster));
+            self.changed.get(name).is_none_or(|at| *at >= start)
+                || self
+                    .binding(written)
+                    .is_none_or(|binding| !binding.is_green())
+                || held().any(|held| held.pods_of(name).any(|pod| pod.node.is_none()))
+                || self.disturbed >= start
+                || !self.is_fleet_ready()
+        };
+        let has_cause = self.intent.ever(start, |intent| {
+            (intent.apps.values()).any(|other| {
+                self.may_preempt(other) && intent.allows(other, cluster) && lacks_pods(other)
+            })
+        });
+        if !is_lower || !has_cause {
+            let message =
+                format!("is preempted in {cluster}, which no application of higher priority needs");
+            self.report(Rule::PreemptedWithoutCause, victim, None, message);
+        }
+    }
+}
