@@ -42,14 +42,13 @@ fn a_dead_cluster_gains_nothing_and_shrinks_first() {
 
 #[test]
 fn as_many_replicas_fail_over_as_fit() {
-    // Each member has 1,000 free pods.
-    let mut world = World::new(4, 2000, &divided(&["m0", "m1"], &by_capacity()));
-    world.scale(2400);
-    world.run(60);
+    // Each member can run 1,000 pods.
+    let mut world = World::new(4, 1200, &divided(&["m0", "m1"], &by_capacity()));
+    assert_eq!(world.shares(), [600, 600]);
     world.members[1].dead_until = FOREVER;
     world.run(GRACE + RULES.toleration.unsigned_abs() + 5);
     assert_eq!(world.placement(), ["m0"]);
-    assert!(world.shares()[0] >= 2200, "{:?}", world.shares());
+    assert_eq!(world.shares(), [1000]);
 }
 
 #[test]

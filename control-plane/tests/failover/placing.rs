@@ -191,8 +191,10 @@ fn max_groups_holds_for_any_replica_count() {
             "{replicas}: {:?}",
             world.placement()
         );
+        // Each member can run 1,000 pods.
+        let placed: i32 = world.shares().iter().sum();
+        assert_eq!(i64::from(placed), replicas.min(2000));
     }
-    assert_eq!(world.shares().iter().sum::<i32>(), 2500);
     spec["placement"]["spreadConstraints"] = json!([one, one]);
     assert_ne!(rejected(&spec), Vec::<String>::new());
 }

@@ -409,9 +409,15 @@ impl World {
     }
 
     fn fleet(&self) -> Vec<Arc<ClusterView>> {
-        let summary: ResourceSummary =
-            serde_json::from_value(json!({"allocatable": {"pods": "1000"}})).unwrap();
-        let resources = Arc::new(Resources::new(Arc::default(), &summary));
+        let resources = |member: &Member| {
+            let pods = member
+                .object
+                .map_or(0, |object| object.replicas)
+                .to_string();
+            let summary = json!({"allocatable": {"pods": "1000"}, "allocated": {"pods": pods}});
+            let summary: ResourceSummary = serde_json::from_value(summary).unwrap();
+            Arc::new(Resources::new(Arc::default(), &summary))
+        };
         let members = self.members.iter().enumerate();
         members
             .map(|(at, member)| {
@@ -423,7 +429,7 @@ impl World {
                     taints: member.taints.clone(),
                     apis: Arc::new([("apps/v1".to_owned(), "Deployment".to_owned())].into()),
                     apis_complete: true,
-                    resources: Some(Arc::clone(&resources)),
+                    resources: Some(resources(member)),
                     ..ClusterView::default()
                 })
             })
