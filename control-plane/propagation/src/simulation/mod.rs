@@ -23,13 +23,15 @@ use evenkeel_placement::{
 use evenkeel_shared::{
     binding::{ReplicaRequirements, ResourceBinding, TargetCluster},
     moves::REPLACEMENT_BLOCKED,
+    policy::PurgeMode,
     simulation::SimulatedWorkload,
 };
 use jiff::Timestamp;
 
 use self::overflow::overflow;
 use crate::{
-    failover::FailoverState,
+    binding::{is_divided, total},
+    failover::{FailoverState, taint_eviction::purge_mode},
     jobs,
     plan::{
         self, Placed, Snapshot, capacity, find_cluster,
@@ -446,8 +448,15 @@ fn released(
         .flat_map(|next| &next.spec.clusters)
         .map(|target| (target.name.as_str(), target.replicas))
         .collect();
+    // A cluster that the placement leaves keeps its copy while some replicas have found no other.
+    let keeps_copies = next.map(|next| &next.spec).is_some_and(|next| {
+        is_divided(next)
+            && purge_mode(next) != PurgeMode::Directly
+            && total(&next.clusters) < total(&before.spec.clusters).min(next.replicas.into())
+    });
     with_placement(before, |placement| {
-        let copies = placement.copies.iter();
+        let copies = (placement.copies.iter())
+            .filter(|copy| !keeps_copies || kept.contains_key(copy.cluster));
         let copies = copies.map(|copy| {
             (
                 copy.cluster,

@@ -27,6 +27,17 @@ impl Checker {
     /// Reads a simulation, for the applications that rest, and either have all their pods or wait for a quota.
     pub fn predict(&mut self, simulation: &Value) -> Vec<Prediction> {
         self.note("* A user simulates the next step");
+        for workload in items(&simulation["status"]["workloads"]) {
+            let after = items(&workload["after"])
+                .map(|target| format!("{}: {}", text(&target["name"]), target["replicas"]));
+            self.note(format!(
+                "the simulation has {} {} in {{{}}}. {}",
+                text(&workload["resource"]["kind"]),
+                text(&workload["resource"]["name"]),
+                after.collect::<Vec<_>>().join(", "),
+                text(&workload["message"])
+            ));
+        }
         let predict = |(name, written): (&String, &Written)| {
             let binding = self.binding(written).filter(|binding| {
                 (binding.is_green() || binding.waits_for_quota) && binding.evictions.is_empty()
