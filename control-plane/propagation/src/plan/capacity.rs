@@ -240,16 +240,39 @@ impl Scheduler<'_> {
         binding: &ResourceBinding,
         fleet: &[Arc<ClusterView>],
     ) -> (Decision, bool) {
+        let (spec, whole) = (&binding.spec, self.fitting_with(binding, fleet, false));
+        if whole.0.scheduled || !binding::is_divided(spec) || is_indivisible(spec) {
+            return whole;
+        }
+        let partial = self.fitting_with(binding, fleet, true);
+        if binding::total(&partial.0.clusters) > binding::total(&whole.0.clusters) {
+            partial
+        } else {
+            whole
+        }
+    }
+
+    /// Leaves out each further cluster that cannot hold its share, or with `takes_part` each that holds no replica.
+    fn fitting_with(
+        &self,
+        binding: &ResourceBinding,
+        fleet: &[Arc<ClusterView>],
+        takes_part: bool,
+    ) -> (Decision, bool) {
         let (spec, mut fleet) = (&binding.spec, fleet.to_vec());
         let is_new = |name: &str| spec.clusters.iter().all(|own| own.name != name);
         let mut round = 0;
         let (mut decision, overflowing) = loop {
             let decision = self.avoiding_failures(binding, &fleet);
             let overflowing = self.overflowing(binding, &decision.clusters);
-            if round == MAX_EXCLUSION_ROUNDS || !overflowing.keys().any(|name| is_new(name)) {
+            let is_excluded = |name: &str| {
+                is_new(name)
+                    && (overflowing.get(name)).is_some_and(|fitting| !takes_part || *fitting == 0)
+            };
+            if round == MAX_EXCLUSION_ROUNDS || !overflowing.keys().any(|name| is_excluded(name)) {
                 break (decision, overflowing);
             }
-            fleet.retain(|view| !is_new(&view.name) || !overflowing.contains_key(&view.name));
+            fleet.retain(|view| !is_excluded(&view.name));
             round += 1;
         };
         // A duplicated copy cannot have fewer replicas than the others, so it grows like any other.
@@ -270,10 +293,25 @@ impl Scheduler<'_> {
                     None => true,
                 });
         }
-        if is_capped || (round > 0 && !decision.scheduled) {
+        let is_filled = is_capped && takes_part && self.fill(binding, &mut decision.clusters);
+        if (is_capped && !is_filled) || (round > 0 && !decision.scheduled) {
             lack_capacity(&mut decision);
         }
         (decision, is_capped || round > 0)
+    }
+
+    /// Gives the replicas that `targets` lack to those of them that have room. Returns whether all have found a place.
+    fn fill(&self, binding: &ResourceBinding, targets: &mut [TargetCluster]) -> bool {
+        let mut lacking = binding.spec.replicas
+            - i32::try_from(binding::total(targets)).unwrap_or(binding.spec.replicas);
+        for target in targets {
+            let before = target.replicas;
+            target.replicas += lacking;
+            let overflowing = self.overflowing(binding, std::slice::from_ref(target));
+            target.replicas = overflowing.into_values().next().unwrap_or(target.replicas);
+            lacking -= target.replicas - before;
+        }
+        lacking == 0
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use evenkeel_tests::{
     harness::{Agent, ControlPlane, Target, Timings, eventually},
-    real::objects::Objects,
+    real::objects::{ObjectError, Objects},
 };
 use futures::{StreamExt as _, stream};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
@@ -290,7 +290,10 @@ async fn compare(seeds: std::ops::Range<u64>) {
     for seed in seeds {
         let state = state(seed);
         for collection in [PODS, NODES] {
-            member.delete(collection, "Background").await.unwrap();
+            // Deleting thousands of objects can outlast one request.
+            while let Err(error) = member.delete(collection, "Background").await {
+                assert!(matches!(error, ObjectError::TimedOut(_)), "{error}");
+            }
         }
         create_all(
             &member,

@@ -124,6 +124,25 @@ impl Inputs {
         needed_in
     }
 
+    /// Adds to `required_by` the workloads that a binding lists, that still exist and that it lacks. Returns whether there are any.
+    pub(crate) fn keep_former_dependents(
+        &self,
+        binding: &ResourceBinding,
+        required_by: &mut Vec<BindingSnapshot>,
+    ) -> bool {
+        let workloads = (self.presence).workloads(&("".into(), binding.namespace().into()));
+        let count = required_by.len();
+        for listed in &binding.spec.required_by {
+            if required_by.iter().all(|one| one.name != listed.name)
+                && workloads.values().any(|one| *one.binding == *listed.name)
+            {
+                required_by.push(listed.clone());
+            }
+        }
+        required_by.sort_by(|a, b| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
+        required_by.len() > count
+    }
+
     /// Returns whether a workload keeps an object without pods in a cluster. Any workload of the namespace does if it is leaving too, or
     /// if the cluster evicts. One that stays does only if it names the object.
     fn holds_back(

@@ -93,7 +93,7 @@ impl Inputs {
         let claimed = info
             .as_ref()
             .map(|info| self.policies.activated(template, info, binding.as_ref()));
-        let (claim, undecodable_policy, deferred) = match claimed {
+        let (mut claim, undecodable_policy, mut deferred) = match claimed {
             Some(Ok(ClaimState::By(claim))) => (Some(*claim), None, None),
             Some(Ok(ClaimState::Undecodable(policy))) => (None, Some(policy), None),
             Some(Err(policy)) => (None, None, Some(policy)),
@@ -115,6 +115,13 @@ impl Inputs {
             rollout.own = self.read_rollout(&id, binding.as_ref())?;
         }
         let mut dependents = self.dependents(key, template, binding.as_ref(), &works.own)?;
+        // A Lazy policy takes over a dependency that its workload no longer propagates, because the pods still use it.
+        if let Some((info, binding)) =
+            (info.as_ref().zip(binding.as_ref())).filter(|_| deferred.is_some())
+            && self.keep_former_dependents(binding, &mut dependents.required_by)
+        {
+            (claim, deferred) = (self.policies.best_match(info), None);
+        }
         let needed_in = self.follow_workloads(
             key,
             (template, binding.as_ref()),
