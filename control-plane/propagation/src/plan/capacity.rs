@@ -241,7 +241,9 @@ impl Scheduler<'_> {
         fleet: &[Arc<ClusterView>],
     ) -> (Decision, bool) {
         let (spec, whole) = (&binding.spec, self.fitting_with(binding, fleet, false));
-        if whole.0.scheduled || !binding::is_divided(spec) || is_indivisible(spec) {
+        let runs_whole = !binding::is_divided(spec)
+            && !(spec.clusters.is_empty() && whole.0.clusters.is_empty());
+        if whole.0.scheduled || runs_whole || is_indivisible(spec) {
             return whole;
         }
         let partial = self.fitting_with(binding, fleet, true);
@@ -252,7 +254,8 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Leaves out each further cluster that cannot hold its share, or with `takes_part` each that holds no replica.
+    /// Leaves out each further cluster that cannot hold its share, or with `takes_part` each that holds no replica. A duplicated
+    /// copy then has pending pods, so it waits until the pods of others have their nodes.
     fn fitting_with(
         &self,
         binding: &ResourceBinding,
@@ -266,8 +269,14 @@ impl Scheduler<'_> {
             let decision = self.avoiding_failures(binding, &fleet);
             let overflowing = self.overflowing(binding, &decision.clusters);
             let is_excluded = |name: &str| {
+                let is_contested = || {
+                    !binding::is_divided(spec)
+                        && (self.snapshot.others.taken.get(name))
+                            .is_some_and(|taken| taken.pods() > 0)
+                };
                 is_new(name)
-                    && (overflowing.get(name)).is_some_and(|fitting| !takes_part || *fitting == 0)
+                    && (overflowing.get(name))
+                        .is_some_and(|fitting| !takes_part || *fitting == 0 || is_contested())
             };
             if round == MAX_EXCLUSION_ROUNDS || !overflowing.keys().any(|name| is_excluded(name)) {
                 break (decision, overflowing);
@@ -276,9 +285,10 @@ impl Scheduler<'_> {
             round += 1;
         };
         // A duplicated copy cannot have fewer replicas than the others, so it grows like any other.
-        let is_capped = overflowing
-            .keys()
-            .any(|name| binding::is_divided(spec) || is_new(name));
+        let is_capped = overflowing.keys().any(|name| {
+            binding::is_divided(spec)
+                || (is_new(name) && (!takes_part || round == MAX_EXCLUSION_ROUNDS))
+        });
         if is_capped && is_indivisible(spec) {
             decision.clusters = decision::remaining_clusters(spec, &fleet);
         } else if is_capped {
@@ -293,7 +303,10 @@ impl Scheduler<'_> {
                     None => true,
                 });
         }
-        let is_filled = is_capped && takes_part && self.fill(binding, &mut decision.clusters);
+        let is_filled = is_capped
+            && takes_part
+            && binding::is_divided(spec)
+            && self.fill(binding, &mut decision.clusters);
         if (is_capped && !is_filled) || (round > 0 && !decision.scheduled) {
             lack_capacity(&mut decision);
         }

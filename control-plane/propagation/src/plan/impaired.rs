@@ -171,6 +171,18 @@ impl Attempts<'_> {
         })
     }
 
+    /// Schedules a growing workload in the `open` clusters alone, if it has several affinity terms and fits whole.
+    fn in_another_term(
+        &self,
+        spec: &ResourceBindingSpec,
+        open: &[Arc<ClusterView>],
+    ) -> Option<Decision> {
+        let has_terms = spec.placement.as_ref()?.cluster_affinities.len() > 1;
+        (has_terms && total(&spec.clusters) < spec.replicas.into())
+            .then(|| (self.decide)(spec, open))
+            .filter(|decision| decision.scheduled)
+    }
+
     /// Schedules by rule 1. If the usual division breaks it, the closed clusters get fixed shares and the others divide the rest.
     fn around_closed(&self, spec: &ResourceBindingSpec) -> Decision {
         let usual = (self.decide)(spec, self.fleet);
@@ -287,6 +299,9 @@ impl Attempts<'_> {
         let Some(others) = others
             .filter(|others| others.scheduled || total(&others.clusters) > total(&rest.clusters))
         else {
+            if let Some(elsewhere) = self.in_another_term(spec, &open) {
+                return elsewhere;
+            }
             let message = format!(
                 "No replicas are added to {names} because of its taints or APIs, and no other cluster takes them. The previous placement is kept."
             );

@@ -63,12 +63,11 @@ pub(super) fn advance(
     }
 }
 
-/// Names the clusters that are not healthy with the stable revision, until all have been.
+/// Names the clusters that are not healthy with the stable revision. One may have been unreachable during the rollback.
 fn watch_rollback(draft: &mut Draft, participants: &Participants<'_>) {
-    let Some(start) = draft.status.message.find(ROLLBACK_PENDING) else {
-        return;
-    };
-    draft.status.message.truncate(start);
+    if let Some(start) = draft.status.message.find(ROLLBACK_PENDING) {
+        draft.status.message.truncate(start);
+    }
     let watched = || {
         participants.iter().filter(|(name, one)| {
             one.is_available

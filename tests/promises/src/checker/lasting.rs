@@ -99,6 +99,12 @@ impl Checker {
                     ));
                 }
             }
+            // Only a rollout keeps a ConfigMap that its user has deleted.
+            needed.retain(|(resource, object)| {
+                *resource != "configmaps"
+                    || written.active.strategy.is_some()
+                    || (written.configs.keys()).any(|config| app.config_name(*config) == *object)
+            });
             let lacks =
                 |(resource, object): &&(&'static str, &str)| held.get(resource, object).is_none();
             found.extend(needed.iter().find(lacks).map(|(resource, object)| {

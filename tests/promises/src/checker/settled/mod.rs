@@ -397,12 +397,18 @@ impl Settled<'_> {
                         other.app.policy.mode.uses_capacity() && other.app.image.version == 0
                     })
             });
+            // No further cluster may get a revision whose rollout is paused.
+            let is_paused = (checker
+                .reported
+                .rollouts
+                .get(&self.written.app.binding_name()))
+            .is_some_and(|status| status["phase"] == "Paused");
             if is_undisturbed {
                 self.found.push((
                     Rule::CapacityOverbooked,
                     format!("has {pending} pods for which no node has capacity"),
                 ));
-            } else if best == wanted {
+            } else if best == wanted && !is_paused {
                 self.found.push((
                     Rule::ReplicasPending,
                     format!("has {pending} pending pods, although all {wanted} fit"),
