@@ -1,12 +1,8 @@
 # Creates an AKS cluster, which Azure bills for. Deleting the HostedCluster deletes the cluster. See docs/concepts/hosted-clusters.md.
 # Nothing happens until the credential exists:
+#   kubectl create namespace clouds
 #   kubectl create secret generic azure -n clouds --from-literal=AZURE_SUBSCRIPTION_ID=… --from-literal=AZURE_TENANT_ID=… \
 #     --from-literal=AZURE_CLIENT_ID=… --from-literal=AZURE_CLIENT_SECRET=…
-apiVersion: v1
-kind: Namespace
-metadata:
-  name: clouds
----
 apiVersion: hosted.evenkeel.io/v1alpha1
 kind: HostedCluster
 metadata:

@@ -1,11 +1,7 @@
 # Creates an EKS cluster, which AWS bills for. Deleting the HostedCluster deletes the cluster. See docs/concepts/hosted-clusters.md.
 # Nothing happens until the credential exists:
+#   kubectl create namespace clouds
 #   kubectl create secret generic aws -n clouds --from-literal=AWS_ACCESS_KEY_ID=… --from-literal=AWS_SECRET_ACCESS_KEY=…
-apiVersion: v1
-kind: Namespace
-metadata:
-  name: clouds
----
 apiVersion: hosted.evenkeel.io/v1alpha1
 kind: HostedCluster
 metadata:

@@ -1,11 +1,7 @@
 # Creates a GKE cluster, which Google bills for. Deleting the HostedCluster deletes the cluster. See docs/concepts/hosted-clusters.md.
 # Nothing happens until the credential exists:
+#   kubectl create namespace clouds
 #   kubectl create secret generic google -n clouds --from-file=googlecredentialConfig-authEncodedJson=key.json
-apiVersion: v1
-kind: Namespace
-metadata:
-  name: clouds
----
 apiVersion: hosted.evenkeel.io/v1alpha1
 kind: HostedCluster
 metadata:

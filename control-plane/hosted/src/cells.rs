@@ -83,6 +83,12 @@ const fn pool_pointers(provider: Provider) -> PoolPointers {
     }
 }
 
+/// Returns the key of the node label that holds the name of a node's pool. It is internal.
+#[doc(hidden)]
+pub const fn pool_label(provider: Provider) -> &'static str {
+    pool_pointers(provider).pool_label
+}
+
 /// Returns the cells of a cluster, sorted by pool and zone. `upstream` is the config as the cloud reports it, and `zones`
 /// has the observed zones of pools whose config names none.
 pub fn cells(

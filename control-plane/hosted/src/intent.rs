@@ -1,8 +1,8 @@
 //! Holds harmful changes that no edit asked for.
 //!
-//! The merge sees only that the spec differs from its base. That also happens when an outdated file is applied again, and at an
-//! import. So the values that would come from those are recorded as stale. A harmful push of a stale value is taken out of the
-//! merge's outcome until the user confirms it.
+//! The merge sees only that the spec differs from its base. That also happens when an outdated file is applied again, at an
+//! import and after a restore. So the values that would come from those are recorded as stale. A harmful push of a stale value is
+//! taken out of the merge's outcome until the user confirms it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,11 +22,16 @@ use crate::{
     risk::{self, Effect, Risk},
 };
 
-const CHANGED_IN_CLOUD: &str = "ChangedInCloud";
+pub(crate) const CHANGED_IN_CLOUD: &str = "ChangedInCloud";
 const APPLIED_FILE: &str = "AppliedFile";
-const IMPORT: &str = "Import";
+pub(crate) const IMPORT: &str = "Import";
+pub(crate) const RESTORE: &str = "Restore";
+/// Why an operation is held after a restore.
+pub(crate) const RESTORED: &str = "it comes from a restored backup";
 const AUTOSCALED: &str = "Autoscaled";
-/// The cause of a value from the cloud that the spec has and the base has not yet. After a crash it would look like an edit.
+/// The path of a held operation that concerns no field.
+pub(crate) const WHOLE_CLUSTER: &str = "cluster";
+/// A cause that 0.2.0 stored during an adoption.
 const ADOPTING: &str = "Adopting";
 /// The number of stale values of one leaf. An autoscaler adds one at every refresh.
 const MAX_PER_LEAF: usize = 8;
@@ -45,6 +50,8 @@ pub(crate) struct Situation<'a> {
     pub base: &'a Value,
     /// The operation that has succeeded since the last merge.
     pub succeeded: Option<Operation>,
+    /// The cause for which no difference between the spec and the cloud counts as an edit. It is empty if there is none.
+    pub unreviewed: &'a str,
 }
 
 /// Returns the leaves that `earlier` manages and has other values for than `later`, with its values.
@@ -79,7 +86,7 @@ fn pool_of(provider: Provider, path: &str) -> Option<&str> {
 
 /// Returns whether a cause concerns the spec's current value, and so ends when that changes.
 fn is_about_spec(cause: &str) -> bool {
-    [IMPORT, AUTOSCALED, ADOPTING].contains(&cause)
+    [IMPORT, RESTORE, AUTOSCALED, ADOPTING].contains(&cause)
 }
 
 fn record(status: &mut IntentStatus, path: &str, value: Option<&Value>, cause: &str) {
@@ -139,7 +146,6 @@ impl Situation<'_> {
         let (old_base, adopted) = (self.leaves(self.base), self.leaves(adopted));
         let is_gone = |stale: &&StaleValue| {
             stale.value.is_none()
-                && stale.cause != ADOPTING
                 && !desired.contains_key(&stale.path)
                 && !upstream.contains_key(&stale.path)
         };
@@ -147,15 +153,6 @@ impl Situation<'_> {
             .stale_values
             .iter()
             .filter(is_gone)
-            .map(|stale| stale.path.clone())
-            .collect();
-        // A push of a value that came from the cloud is no edit, and so supersedes nothing.
-        let from_cloud: BTreeSet<_> = status
-            .stale_values
-            .iter()
-            .filter(|stale| {
-                stale.cause == ADOPTING && base.get(&stale.path) == stale.value.as_ref()
-            })
             .map(|stale| stale.path.clone())
             .collect();
         status.stale_values.retain(|stale| {
@@ -168,8 +165,7 @@ impl Situation<'_> {
             } else {
                 !is_in_spec
             };
-            let is_pushed =
-                old_base.get(path) != base.get(path) && is_superseded && !from_cloud.contains(path);
+            let is_pushed = old_base.get(path) != base.get(path) && is_superseded;
             let has_file_caught_up = file.get(path).is_some_and(|value| {
                 [&desired, &upstream, &base]
                     .iter()
@@ -185,9 +181,6 @@ impl Situation<'_> {
         for (path, value) in differences(&desired, &adopted) {
             record(status, path, value, CHANGED_IN_CLOUD);
         }
-        for (path, value) in differences(&adopted, &desired) {
-            record(status, path, value, ADOPTING);
-        }
         for (path, value) in differences(&file, &adopted) {
             record(status, path, value, APPLIED_FILE);
         }
@@ -199,17 +192,23 @@ impl Situation<'_> {
                 record(status, path, Some(value), IMPORT);
             }
         }
+        if !self.unreviewed.is_empty() {
+            for (path, value) in differences(&adopted, &upstream) {
+                record(status, path, value, self.unreviewed);
+            }
+        }
     }
 
-    /// Takes the held changes out of `outcome`, and lists them in `status`. `token` makes the IDs of new ones unique.
-    pub fn hold(&self, status: &mut IntentStatus, outcome: &mut MergeOutcome, token: &str) {
-        let (earlier, synced) = (
-            std::mem::take(&mut status.held_operations),
-            self.leaves(&outcome.synced),
-        );
-        status.stale_values.retain(|stale| {
-            stale.cause != ADOPTING || synced.get(&stale.path) != stale.value.as_ref()
-        });
+    /// Takes the held changes out of `outcome`, and lists them in `status`. A confirmed one whose path is `released` stays
+    /// confirmed. `token` makes the IDs of new ones unique.
+    pub fn hold(
+        &self,
+        status: &mut IntentStatus,
+        outcome: &mut MergeOutcome,
+        released: &[String],
+        token: &str,
+    ) {
+        let earlier = std::mem::take(&mut status.held_operations);
         let sides = [
             self.leaves(self.config()),
             self.leaves(self.upstream),
@@ -229,10 +228,8 @@ impl Situation<'_> {
                 .iter()
                 .find(|held| held.path == path && held.desired == desired);
             let id = known.map_or_else(|| new_id(&path, token), |held| held.id.clone());
-            let confirmed = self
-                .annotation(CONFIRM)
-                .split(',')
-                .any(|named| named.trim() == id);
+            let confirmed = is_confirmed(self.object, &id)
+                || (known.is_some_and(|held| held.confirmed) && released.contains(&path));
             let (risk, effect) = summarize(&effects);
             status.held_operations.push(HeldOperation {
                 id,
@@ -309,7 +306,7 @@ fn hold_reason(
     }
     Some(match stale.cause.as_str() {
         IMPORT => "the cloud had another value at the import",
-        ADOPTING => "the value came from the cloud, which has changed again",
+        RESTORE => RESTORED,
         AUTOSCALED => "an autoscaler may be sizing the pool",
         APPLIED_FILE => "the applied file lacks a later change",
         _ => "the spec went back to its state before a change in the cloud",
@@ -328,13 +325,24 @@ pub(crate) fn summarize(effects: &[Effect]) -> (Risk, String) {
 }
 
 /// Returns an ID that shows its path and is never used again, so that a confirmation left in a file releases nothing later.
-fn new_id(path: &str, token: &str) -> String {
+pub(crate) fn new_id(path: &str, token: &str) -> String {
     let words: Vec<_> = path
         .split(|c: char| !c.is_ascii_alphanumeric())
         .filter(|word| !word.is_empty())
         .collect();
     let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one((path, token));
     format!("{}-{:08x}", words.join("-").to_lowercase(), hash >> 32)
+}
+
+/// Returns whether the annotation of a HostedCluster confirms an ID.
+pub(crate) fn is_confirmed(object: &Value, id: &str) -> bool {
+    let named = object["metadata"]["annotations"][CONFIRM].as_str();
+    (named.unwrap_or_default().split(',')).any(|named| named.trim() == id)
+}
+
+/// Returns the annotation that confirms an ID, as `KEY=VALUE`.
+pub(crate) fn confirmation(id: &str) -> String {
+    format!("{CONFIRM}={id}")
 }
 
 /// Describes a held change, and how to release it.
@@ -346,7 +354,12 @@ pub(crate) fn describe(held: &HeldOperation) -> String {
         reason,
         ..
     } = held;
+    let otherwise = if path == WHOLE_CLUSTER {
+        ""
+    } else {
+        "correct the spec, or "
+    };
     format!(
-        "{path}: would {effect}, and is held because {reason}; correct the spec, or confirm with the annotation {CONFIRM}={id}"
+        "{path}: would {effect}, and is held because {reason}; {otherwise}confirm with the annotation {CONFIRM}={id}"
     )
 }

@@ -5,6 +5,7 @@
 //! the harmful ones that no edit asked for.
 #![deny(missing_docs)]
 
+mod capacity;
 pub mod cells;
 pub mod change;
 mod compat;

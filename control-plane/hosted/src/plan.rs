@@ -10,8 +10,13 @@ use crate::{
     operation::Operation,
 };
 
-/// The number of minor versions that a node pool may be behind its control plane.
-const MAX_MINOR_SKEW: u64 = 3;
+/// Returns the number of minor versions that a node pool may be behind its control plane. GKE allows one fewer than Kubernetes.
+const fn max_minor_skew(provider: Provider) -> u64 {
+    match provider {
+        Provider::Aks | Provider::Eks => 3,
+        Provider::Gke => 2,
+    }
+}
 
 /// The operations to run, and the changes that are blocked.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -123,7 +128,7 @@ fn is_ahead(pool: &str, current: &str) -> bool {
 
 /// Returns why the control plane cannot be upgraded to `version` yet, if a pool would fall too far behind.
 fn skew_violation(provider: Provider, upstream: &Value, version: &str) -> Option<String> {
-    let target_minor = minor_version(version)?;
+    let (target_minor, skew) = (minor_version(version)?, max_minor_skew(provider));
     let pools = upstream[provider.pools_field()].as_array()?;
     pools.iter().find_map(|pool| {
         let field = match provider {
@@ -131,11 +136,11 @@ fn skew_violation(provider: Provider, upstream: &Value, version: &str) -> Option
             Provider::Eks | Provider::Gke => "version",
         };
         let current = pool[field].as_str()?;
-        (minor_version(current)? + MAX_MINOR_SKEW < target_minor).then(|| {
+        (minor_version(current)? + skew < target_minor).then(|| {
             let name = pool[provider.pool_name_field()]
                 .as_str()
                 .unwrap_or_default();
-            format!("upgrade pool {name} first: it is at {current}, and may be at most {MAX_MINOR_SKEW} minor versions behind")
+            format!("upgrade pool {name} first: it is at {current}, and may be at most {skew} minor versions behind")
         })
     })
 }

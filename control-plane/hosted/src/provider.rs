@@ -82,6 +82,12 @@ pub trait Cloud: Send + Sync {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
+    /// Deletes what was created for a cluster outside it, once the cluster is gone. A failure is only logged. It is internal.
+    #[doc(hidden)]
+    fn clean_up(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
     /// Returns the account of the credential, in the form of [`Observation::account`].
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>>;
 
@@ -109,7 +115,7 @@ pub struct Observation {
     pub preconditions: Value,
     /// The health issues that the cloud reports, verbatim.
     pub problems: Vec<String>,
-    /// The pools that are in a failed state until the failed request is repeated.
+    /// The pools that are in a failed state. In AKS, repeating the failed request ends it.
     pub failed_pools: Vec<String>,
     /// The `host:port` or URL of the API server. It is empty until the cluster has one.
     pub endpoint: String,

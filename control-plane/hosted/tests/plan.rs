@@ -203,3 +203,23 @@ fn network_policies_are_disabled_before_their_addon() {
         assert_eq!(plan.operations[0].title(), first);
     }
 }
+
+#[test]
+fn a_gke_pool_may_be_two_minor_versions_behind() {
+    let outcome = MergeOutcome {
+        pushes: vec![Push {
+            change: Change {
+                path: Path::default().field("kubernetesVersion"),
+                to: Some("1.35".into()),
+            },
+            call: "version",
+            version: true,
+        }],
+        ..MergeOutcome::default()
+    };
+    for (provider, waits) in [(Provider::Gke, 1), (Provider::Eks, 0)] {
+        let upstream =
+            json!({"kubernetesVersion": "1.34", provider.pools_field(): [{"version": "1.32"}]});
+        assert_eq!(plan(provider, &upstream, &outcome).waiting.len(), waits);
+    }
+}

@@ -255,8 +255,9 @@ pub(crate) fn total(clusters: &[TargetCluster]) -> i64 {
         .sum()
 }
 
-/// Returns the replicas of one among some clusters.
-pub(crate) fn share(clusters: &[TargetCluster], name: &str) -> i32 {
+/// Returns the replicas of one among some clusters. It is internal.
+#[doc(hidden)]
+pub fn share(clusters: &[TargetCluster], name: &str) -> i32 {
     (clusters.iter().find(|target| target.name == name)).map_or(0, |target| target.replicas)
 }
 

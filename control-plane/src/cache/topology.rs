@@ -1,11 +1,14 @@
 //! Keeps each cluster's node topology in the Cluster cache. It combines the cells (groups of equivalent nodes) that the agent
-//! reports with the node pools of a hosted cluster that are scaled to zero.
+//! reports with the node pools of a hosted cluster that are scaled to zero. Nodes that its spec removes do not count.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use evenkeel_hosted::cells::{self, cells};
+use evenkeel_hosted::{
+    cells::{self, cells, pool_label},
+    reconcile::shrinking_pools,
+};
 use evenkeel_placement::{
-    capacity::nodes::NodeCapacity,
+    capacity::{nodes::NodeCapacity, shrink::Shrink},
     topology::{Cell, Topology},
 };
 use evenkeel_runtime::Runtime;
@@ -19,6 +22,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::fleet::Fleet;
+use crate::clock;
 
 /// The number of pods that a future node is assumed to hold: the kubelet's default `maxPods`.
 const DEFAULT_MAX_PODS: u64 = 110;
@@ -28,7 +32,8 @@ pub fn resource() -> Resource {
     Resource::new("topology.evenkeel.io", "clustertopologies")
 }
 
-fn hosted() -> Resource {
+/// Returns the store's resource for HostedClusters.
+pub fn hosted() -> Resource {
     Resource::new("hosted.evenkeel.io", "hostedclusters")
 }
 
@@ -55,16 +60,38 @@ struct Topologies {
 impl Topologies {
     /// Rebuilds a cluster's topology from the store.
     fn refresh(&self, name: &str) {
-        let read = |resource| self.store.get(&Key::new(resource, None, name));
-        let (spec, report) = read(self::resource())
-            .and_then(|object| spec_of(&object))
-            .unzip();
-        let nodes = (spec.as_ref().zip(report.flatten()))
-            .and_then(|(spec, report)| NodeCapacity::of(spec, report));
-        let pools = read(hosted()).map(|object| pools_of(&object));
-        let topology = spec.map(|spec| merge_empty_pools(&spec, &pools.unwrap_or_default()));
-        self.fleet.set_nodes(name, topology, nodes);
+        let Some((spec, mut nodes)) = reported(&self.store, name) else {
+            return self.fleet.set_nodes(name, None, None);
+        };
+        let stored = self.store.get(&Key::new(hosted(), None, name));
+        let hosted: Value =
+            (stored.and_then(|one| serde_json::from_slice(&one.json).ok())).unwrap_or_default();
+        let mut pools = Vec::new();
+        if let Some((provider, _)) = Provider::of(&hosted["spec"]) {
+            let shrinking = shrinking_pools(&hosted, clock::now());
+            let shrink = Shrink {
+                label: pool_label(provider),
+                pools: &shrinking,
+                cells: &spec.cells,
+            };
+            if !shrinking.is_empty() {
+                nodes = nodes.map(|nodes| shrink.apply(&nodes));
+            }
+            pools = pools_of(provider, &hosted);
+            pools.retain(|cell| shrinking.get(&cell.pool) != Some(&0));
+        }
+        (self.fleet).set_nodes(name, Some(merge_empty_pools(&spec, &pools)), nodes);
     }
+}
+
+/// Returns a cluster's cells and the free resources of its nodes, as its agent reports them.
+pub fn reported(
+    store: &Store,
+    cluster: &str,
+) -> Option<(ClusterTopologySpec, Option<NodeCapacity>)> {
+    let (spec, report) = spec_of(&*store.get(&Key::new(resource(), None, cluster))?)?;
+    let nodes = report.and_then(|report| NodeCapacity::of(&spec, report));
+    Some((spec, nodes))
 }
 
 /// Returns the spec of a ClusterTopology, or `None` if it cannot be decoded, which validation prevents.
@@ -83,13 +110,7 @@ fn spec_of(object: &Object) -> Option<(ClusterTopologySpec, Option<CapacityRepor
 }
 
 /// Returns the node pools of a HostedCluster, as last read from its cloud.
-fn pools_of(object: &Object) -> Vec<cells::Cell> {
-    let Ok(hosted) = serde_json::from_slice::<Value>(&object.json) else {
-        return Vec::new();
-    };
-    let Some((provider, _)) = Provider::of(&hosted["spec"]) else {
-        return Vec::new();
-    };
+fn pools_of(provider: Provider, hosted: &Value) -> Vec<cells::Cell> {
     let status = &hosted["status"][provider.status_field()];
     let zones: BTreeMap<String, Vec<String>> =
         Deserialize::deserialize(&status["poolZones"]).unwrap_or_default();

@@ -6,11 +6,13 @@ use std::{
 };
 
 use clap::Args;
+use evenkeel_hosted::reconcile::pending_harm;
 use evenkeel_store::{ListQuery, OpenError, Scope, Store};
 
 use super::DataDir;
 use crate::{
-    cache::fleet,
+    cache::{fleet, topology},
+    clock,
     controllers::registration::{
         removals::{Removal, Removals},
         revocations::RevocationList,
@@ -43,26 +45,31 @@ pub enum RestoreError {
     NoStore(PathBuf),
 }
 
-/// The clusters and the revoked credentials of one store.
+/// The clusters, the revoked credentials and the pending cloud operations of one store.
 struct Access {
     clusters: Vec<String>,
     removals: BTreeMap<String, Removal>,
     revoked: RevocationList,
     is_encrypted: bool,
+    cloud_operations: Vec<String>,
 }
 
 impl Access {
     async fn read(dir: &Path) -> Result<Self, OpenError> {
         let store = Store::open_without_decrypting(dir).await?;
-        let listing = store.list(
-            &Scope::all(fleet::resource()),
-            &ListQuery::default(),
-            &|_| true,
-        );
-        let clusters = listing.into_iter().flat_map(|listing| listing.objects);
+        let list = |resource| {
+            let listing = store.list(&Scope::all(resource), &ListQuery::default(), &|_| true);
+            listing.into_iter().flat_map(|listing| listing.objects)
+        };
+        let cloud_operations = list(topology::hosted()).flat_map(|hosted| {
+            let object = serde_json::from_slice(&hosted.json).unwrap_or_default();
+            let lines = pending_harm(&object, clock::now()).into_iter();
+            lines.map(move |line| format!("HostedCluster {} {line}", hosted.key.name()))
+        });
         let removals = Removals::new(store.clone());
         let access = Self {
-            clusters: clusters
+            cloud_operations: cloud_operations.collect(),
+            clusters: list(fleet::resource())
                 .map(|cluster| cluster.key.name().to_owned())
                 .collect(),
             removals: removals.all(),
@@ -127,6 +134,12 @@ pub async fn run(flags: &RestoreFlags) -> Result<String, RestoreError> {
         lines.push("its Secrets are encrypted: start with the --encryption-key-file of the time of the backup, or a later one that kept those keys".to_owned());
     }
     lines.push("a workload that has moved since the backup runs in both clusters until you delete the leftover in the member".to_owned());
+    if !access.cloud_operations.is_empty() {
+        lines.push(format!(
+            "these cloud operations were pending, and now wait for a confirmation:\n  {}",
+            access.cloud_operations.join("\n  ")
+        ));
+    }
     match replaced.map(|replaced| access.undone(&replaced)) {
         Some(undone) if undone.is_empty() => lines.push("nothing was removed or revoked since the backup".to_owned()),
         Some(undone) => lines.push(format!("these credentials work again, so remove or revoke them once more:\n  {}", undone.join("\n  "))),

@@ -439,6 +439,26 @@ pub struct ServeFlags {
     )]
     pub hosted_refresh_interval: Option<Span>,
 
+    /// Delete a cloud's cluster only once the deletion of its HostedCluster has been confirmed [default: false]
+    #[arg(
+        long,
+        env = "EVENKEEL_HOSTED_CONFIRM_DELETION",
+        value_name = "BOOL",
+        num_args = 0..=1,
+        default_missing_value = "true",
+        help_heading = "Hosted clusters"
+    )]
+    pub hosted_confirm_deletion: Option<bool>,
+
+    /// How long the workloads have to leave a hosted cluster before it is deleted [default: 15m]
+    #[arg(
+        long,
+        env = "EVENKEEL_HOSTED_DRAIN_TIMEOUT",
+        value_name = "DURATION",
+        help_heading = "Hosted clusters"
+    )]
+    pub hosted_drain_timeout: Option<Span>,
+
     /// PEM file with CA certificates to trust for cloud APIs in addition to the system's, such as those of a TLS proxy
     #[arg(
         long,
@@ -639,7 +659,8 @@ impl ServeFlags {
             cluster_startup_grace_period cluster_status_update_frequency probe_timeout
             cluster_success_threshold cluster_failure_threshold failover failover_toleration
             graceful_eviction_timeout failover_interval failover_min_ready_percent rebalance rebalance_after preemption topology_spread_defaults
-            skipped_propagating_namespaces hosted_refresh_interval hosted_ca agent_image max_connections max_requests_in_flight
+            skipped_propagating_namespaces hosted_refresh_interval hosted_confirm_deletion hosted_drain_timeout hosted_ca
+            agent_image max_connections max_requests_in_flight
             max_requests_in_flight_per_identity max_request_rate_per_identity max_watches max_request_body
             request_timeout shutdown_timeout log_format log_level audit_log audit_level audit_max_size
             audit_max_backups extra_ca_cert encryption_key_file reinitialize cluster_removal_timeout max_cpu_per_identity

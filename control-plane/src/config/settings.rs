@@ -99,6 +99,8 @@ pub struct Settings {
     pub status_aggregation: evenkeel_shared::policy::StatusAggregation,
     /// The interval at which a hosted cluster is refreshed from its cloud.
     pub hosted_interval: Duration,
+    pub hosted_confirm_deletion: bool,
+    pub hosted_drain_timeout: Duration,
     /// A PEM file with CA certificates to trust for cloud APIs, in addition to the system's.
     pub hosted_ca: Option<PathBuf>,
     /// The agent image that is installed into hosted clusters.
@@ -156,6 +158,9 @@ impl Settings {
             cluster_health: liveness,
             push: push_mode(&flags)?,
             hosted_interval: hosted_interval(&flags)?,
+            hosted_confirm_deletion: flags.hosted_confirm_deletion.unwrap_or(false),
+            hosted_drain_timeout: (flags.hosted_drain_timeout)
+                .map_or(Duration::from_mins(15), |span| span.0),
             hosted_ca: flags.hosted_ca.clone(),
             agent_image: flags
                 .agent_image

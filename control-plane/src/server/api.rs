@@ -103,7 +103,11 @@ pub(super) fn build(
         .admission(Arc::new(admission::UndeliveredWarnings(
             settings.skipped_namespaces.clone(),
         )))
-        .admission(Arc::new(admission::HostedPreview))
+        .admission(Arc::new(admission::HostedPreview {
+            store: store.clone(),
+            authorizers: Arc::clone(&chains.authorizers),
+            confirms_deletion: settings.hosted_confirm_deletion,
+        }))
         .redaction(auth::redaction::of_works(Arc::clone(&chains.authorizers)));
     if store.is_shared() {
         let (isolation, ready) = (isolation.clone(), Arc::clone(&ready));

@@ -40,7 +40,10 @@ use crate::{
             monitor::Monitor, relay, relay::RelayTiming,
         },
         drain, event_ttl, history,
-        hosted::setup::{HostedMetrics as HostedFigures, HostedSetup},
+        hosted::{
+            controller::DeletionSettings,
+            setup::{HostedMetrics as HostedFigures, HostedSetup},
+        },
         inventory, policy_metadata,
         propagation::{
             Controller as Propagation, Inputs, PlanningSettings, Scheduler, Standby,
@@ -268,7 +271,12 @@ impl ControllerContext {
             client: self.client.clone(),
             fleet: Arc::clone(&self.fleet),
             cluster_index: Arc::clone(&self.cluster_index),
+            proxy: clouds.proxy().cloned(),
             clouds: Arc::new(clouds),
+            deletion: DeletionSettings {
+                needs_confirmation: self.settings.hosted_confirm_deletion,
+                drain_timeout: self.settings.hosted_drain_timeout,
+            },
             interval: self.settings.hosted_interval,
             agent_image: self.settings.agent_image.clone(),
             hosted_metrics: hosted,

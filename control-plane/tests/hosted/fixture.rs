@@ -10,7 +10,10 @@ use evenkeel_api::{
 };
 use evenkeel_control_plane::controllers::{
     hosted::{
-        controller::Controller, install::Installer, metrics::Metrics, rate_limit::AccountLimiter,
+        controller::{Controller, DeletionSettings},
+        install::Installer,
+        metrics::Metrics,
+        rate_limit::AccountLimiter,
         state::SyncStates,
     },
     registration::ClusterIndex,
@@ -97,6 +100,7 @@ impl Fixture {
             clouds: Arc::new(self.clouds.clone()),
             clock: Arc::clone(&self.clock),
             interval: INTERVAL,
+            deletion: DeletionSettings::default(),
             metrics,
             states,
             limiter: AccountLimiter::default(),
@@ -109,6 +113,7 @@ impl Fixture {
                 config_maps: self.kind("", "ConfigMap"),
                 cluster_index,
                 image: "registry.example.com/evenkeel-agent:1".to_owned(),
+                proxy: None,
             },
         };
         let stop = CancellationToken::new();

@@ -22,6 +22,9 @@ encryptionSecretName: evenkeel-encryption
 # A Secret with the CA's tls.crt and tls.key, if you want to hold the CA yourself. By default the control plane generates one.
 caSecretName: ""
 
+# Whether a cloud's cluster is deleted only after a confirmation. If unset, a new installation has true, and an upgrade keeps what it had.
+confirmHostedDeletion: null
+
 service:
   # TLS must end in the pods, because agents authenticate with client certificates.
   type: LoadBalancer

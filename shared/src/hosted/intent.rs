@@ -90,7 +90,7 @@ wire! {
         pub path: String,
         /// The value. It is unset for the absence of a node pool, a list item or a map key.
         pub value: Option<Value>,
-        /// `ChangedInCloud`, `AppliedFile`, `Import`, `Autoscaled` or `Adopting`.
+        /// `ChangedInCloud`, `AppliedFile`, `Import`, `Restore` or `Autoscaled`.
         pub cause: String,
     }
 }

@@ -8,6 +8,8 @@ pub mod aks;
 pub mod eks;
 pub mod gke;
 pub mod intent;
+#[doc(hidden)]
+pub mod safety;
 pub mod table;
 
 use std::collections::BTreeMap;

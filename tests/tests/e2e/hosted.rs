@@ -207,6 +207,7 @@ async fn hosted_clusters_in_three_clouds() {
             "PHASE",
             "SYNCED",
             "CONFLICTS",
+            "REASON",
             "AGE"
         ]
     );

@@ -125,7 +125,7 @@ async fn the_examples_work_and_can_be_applied_again_and_again() {
             1,
         );
         hub.run_with("create -f -", &manifest).await;
-        hub.wait_for_condition(&hosted(&format!("imported-{name}")), "Synced", "True")
+        hub.wait_for_text(&hosted(&format!("imported-{name}")), "AlreadyManaged")
             .await;
     }
 
@@ -201,5 +201,13 @@ async fn the_examples_work_and_can_be_applied_again_and_again() {
                 .to_string()
                 .contains("203.0.113.0/24")
         );
+    }
+
+    // Deleting an example leaves the credentials, and its orphaned cluster goes to the import.
+    for (provider, name, ..) in &examples {
+        hub.run_with("delete --cascade=orphan -f -", &example(provider))
+            .await;
+        hub.wait_for_condition(&hosted(&format!("imported-{name}")), "Synced", "True")
+            .await;
     }
 }

@@ -24,6 +24,7 @@ mod fields;
 mod fleet;
 mod hosted;
 mod hosted_examples;
+mod hosted_safety;
 mod imports;
 mod in_cluster;
 mod introspection;

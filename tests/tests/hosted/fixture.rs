@@ -378,6 +378,10 @@ impl Cloud for Crashable<Box<dyn Cloud>> {
         self.call(self.inner.deletion_blockers()).boxed()
     }
 
+    fn clean_up(&self) -> BoxFuture<'_, ()> {
+        self.call(self.inner.clean_up()).boxed()
+    }
+
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>> {
         self.call(self.inner.account()).boxed()
     }

@@ -18,5 +18,6 @@ mod moto;
 mod ordinary;
 mod real;
 mod recordings;
+mod refusals;
 mod regressions;
 mod rejections;

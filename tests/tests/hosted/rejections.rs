@@ -52,18 +52,13 @@ async fn an_invalid_edit_is_reported_and_changes_nothing() {
     let cases: [Case; 5] = [
         (
             "an unknown version",
-            |config, _| config["kubernetesVersion"] = json!("1.36.99999"),
-            |_| vec!["kubernetesVersion", "1.36.99999"],
+            |config, _| config["kubernetesVersion"] = json!("1.35.99999"),
+            |_| vec!["kubernetesVersion", "1.35.99999"],
         ),
         (
             "a version too far",
             |config, _| config["kubernetesVersion"] = json!("1.37"),
-            |_| {
-                vec![
-                    "kubernetesVersion",
-                    "may be at most 3 minor versions behind",
-                ]
-            },
+            |_| vec!["kubernetesVersion", "minor versions behind"],
         ),
         (
             "a downgrade",

@@ -160,6 +160,16 @@ pub trait Admission: Send + Sync {
         Vec::new()
     }
 
+    /// Returns the texts of `Warning` headers about a deletion that does not orphan the object's dependents. It is internal.
+    #[doc(hidden)]
+    fn deletion_warnings(
+        &self,
+        _attributes: &Attributes,
+        _object: &serde_json::Value,
+    ) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns further warnings for a dry run, which say what the write would lead to.
     fn dry_run_warnings(
         &self,

@@ -116,6 +116,10 @@ pub trait Strategy: Send + Sync {
         self.default(object);
     }
 
+    /// Corrects the result of a server-side apply of `configuration` to `old`, and its managed fields. It is internal.
+    #[doc(hidden)]
+    fn finish_apply(&self, _object: &mut Value, _old: &Value, _configuration: &Value) {}
+
     /// Prepares a new object: sets the fields that the server owns, and clears those that the client may not set.
     fn prepare_create(
         &self,
@@ -212,6 +216,10 @@ pub trait Strategy: Send + Sync {
 
     /// Makes kind-specific changes when the object gets its deletionTimestamp. For example, a namespace becomes Terminating.
     fn begin_delete(&self, _object: &mut Value) {}
+
+    /// Makes kind-specific changes when a deletion orphans the dependents, even if the object is terminating already. It is internal.
+    #[doc(hidden)]
+    fn orphan(&self, _object: &mut Value) {}
 
     /// Returns the metadata fields that a status update cannot change. It may change the others.
     fn kept_by_status(&self) -> &'static [&'static str] {

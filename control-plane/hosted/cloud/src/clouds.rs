@@ -75,6 +75,12 @@ impl Providers {
         })
     }
 
+    /// Returns the proxy that the environment names. It is internal.
+    #[doc(hidden)]
+    pub const fn proxy(&self) -> Option<&Proxy> {
+        self.proxy.as_ref()
+    }
+
     /// Returns the shared state for the target's credential, and creates it with `make` if it is not cached.
     fn account_client(
         &self,

@@ -12,6 +12,7 @@
 //! - A value that the cloud does not report counts as unchanged.
 
 mod collection;
+pub(crate) mod creation;
 mod leaf;
 pub mod overlay;
 pub mod settle;
@@ -30,6 +31,7 @@ pub use three_way::{MergeAction, classify};
 
 pub use crate::compat::merge::*;
 use crate::{
+    capacity,
     change::{Change, Path},
     equality::non_null,
 };
@@ -92,13 +94,13 @@ pub struct MergeOutcome {
 
 /// Merges the desired and upstream configs against their base.
 pub fn merge(input: &MergeInput<'_>) -> MergeOutcome {
-    merge_with_choices(input, None, &[])
+    merge_with_choices(input, None, &[], &[])
 }
 
 /// Merges like [`merge`], for when the spec cannot be updated. Leaves that would be adopted become conflicts with the reason
 /// `why`, and the other leaves are merged as usual.
 pub fn merge_without_adopting(input: &MergeInput<'_>, why: &str) -> MergeOutcome {
-    merge_with_choices(input, Some(why), &[])
+    merge_with_choices(input, Some(why), &[], &[])
 }
 
 /// Merges with choices that override the policy for single conflicts.
@@ -106,6 +108,7 @@ pub(crate) fn merge_with_choices(
     input: &MergeInput<'_>,
     adoption_error: Option<&str>,
     choices: &[ConflictChoice],
+    failed_pools: &[String],
 ) -> MergeOutcome {
     let mut merge = Merge {
         input: *input,
@@ -125,7 +128,7 @@ pub(crate) fn merge_with_choices(
         input.desired.as_object().unwrap_or(&empty),
         input.synced.as_object(),
     );
-    merge.guard_last_pool();
+    merge.guard_last_pool(failed_pools);
     merge.outcome.config = config.into();
     merge.outcome.synced = synced.into();
     merge.outcome
@@ -306,20 +309,20 @@ impl Merge<'_> {
         }
     }
 
-    /// Turns the deletion of all remaining pools into conflicts, unless the annotation allows it.
-    fn guard_last_pool(&mut self) {
+    /// Turns the deletion of all pools that work into conflicts, unless the annotation allows it. If none works, all count.
+    fn guard_last_pool(&mut self, failed_pools: &[String]) {
         let provider = self.input.provider;
-        let upstream_pools = self.input.upstream[provider.pools_field()]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter(|pool| !collection::is_auto_provisioned(pool))
-            .count();
-        let delete = &self.outcome.delete;
-        if self.input.allow_last_pool || delete.is_empty() || delete.len() < upstream_pools {
+        let (failed, working): (Vec<_>, Vec<_>) = capacity::pools(provider, self.input.upstream)
+            .filter(|(_, pool)| !collection::is_auto_provisioned(pool))
+            .map(|(name, _)| name.to_owned())
+            .partition(|name| failed_pools.contains(name));
+        let last = if working.is_empty() { failed } else { working };
+        let delete = &mut self.outcome.delete;
+        if self.input.allow_last_pool || !last.iter().all(|name| delete.contains(name)) {
             return;
         }
-        for name in std::mem::take(&mut self.outcome.delete) {
+        delete.retain(|name| !last.contains(name));
+        for name in last {
             let path = Path::default().field(provider.pools_field()).key(&name);
             let path = path.to_string();
             self.outcome.drift.retain(|drift| drift.path != path);

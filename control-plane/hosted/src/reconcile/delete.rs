@@ -1,37 +1,94 @@
 //! Finalization of a HostedCluster that is being deleted.
 
-use evenkeel_shared::{
-    condition,
-    hosted::{Phase, Provider},
-};
+use std::time::Duration;
 
-use super::{ObjectPart, Reconciler, WriteError};
+use evenkeel_shared::hosted::{Phase, Provider};
+use jiff::Timestamp;
+
+use super::{ObjectPart, Reconciler, WriteError, confirmation::Subject, state::time_until};
 use crate::{
+    intent,
     operation::Operation,
     provider::{Activity, Cloud, Observation},
 };
 
-impl Reconciler<'_> {
-    /// Returns whether deletion leaves the cloud untouched: the cluster is imported, retained, or was never requested.
-    pub(super) fn skips_cloud_deletion(&self) -> bool {
-        let spec = &self.state.object["spec"];
-        let was_requested = self.state.owns_cluster() || !self.state.status.asked.is_empty();
-        self.state.is_imported() || spec["deletionPolicy"] == "Retain" || !was_requested
-    }
+/// The requeue delay while the Cluster is being drained.
+const DRAIN_INTERVAL: Duration = Duration::from_secs(5);
 
+impl Reconciler<'_> {
     async fn report_blocked_deletion(&mut self, blockers: &[String]) -> Result<(), WriteError> {
         let message = format!(
             "nothing is deleted, because {}; resolve that in the cloud, or set spec.deletionPolicy to Retain",
             blockers.join(" and ")
         );
-        if condition::find(&self.state.status.conditions, "Synced")
-            .is_none_or(|synced| synced.message != message)
-        {
-            self.record_event("DeletionBlocked", true, message.clone());
-        }
-        self.state
-            .set_synced(false, "DeletionBlocked", &message, self.now);
+        self.warn_unsynced("DeletionBlocked", &message);
         self.save(ObjectPart::Status).await
+    }
+
+    fn report_deleting(&mut self) {
+        if self.state.failure_message(|_| true).is_none() {
+            self.state
+                .set_synced(false, "Deleting", "deleting the cluster", self.now);
+        }
+    }
+
+    /// Returns whether the deletion waits for a confirmation, and reports that.
+    fn awaits_confirmation(&mut self) -> bool {
+        self.state.intent.held_operations.clear();
+        if (self.context.confirms_deletion || self.state.is_restored())
+            && !self.confirm(Subject::Deletion)
+        {
+            let message = format!(
+                "the cluster is deleted once you confirm that with the annotation {}; to keep it, set spec.deletionPolicy to Retain",
+                intent::confirmation(&self.state.intent.held_operations[0].id)
+            );
+            self.warn_unsynced("Held", &message);
+            self.state.safety.drain_time.clear();
+        }
+        self.state.report_held(self.now).is_some()
+    }
+
+    /// Asks for the Cluster to be drained. Returns whether the deletion still waits for that, and reports it.
+    fn awaits_drain(&mut self) -> bool {
+        let since = &mut self.state.safety.drain_time;
+        if since.is_empty() {
+            *since = self.now.to_string();
+        }
+        let since: Timestamp = since.parse().unwrap_or(self.now);
+        let deadline = since
+            .checked_add(self.context.drain_timeout)
+            .unwrap_or(since);
+        if self.context.fleet.is_drained() {
+            return false;
+        }
+        let message = format!(
+            "the workloads of the Cluster may move until {deadline:.0}, and the cluster is deleted afterwards"
+        );
+        let (was_waiting, left) = (
+            self.state.has_reported(&message),
+            time_until(deadline, self.now),
+        );
+        if let Some(left) = left {
+            self.warn_unsynced("Draining", &message);
+            self.outcome.again = Some(left.min(DRAIN_INTERVAL));
+        } else if was_waiting {
+            let message = "not all workloads have left the Cluster in time, and the cluster is deleted with them";
+            self.record_event("DrainTimedOut", true, message.to_owned());
+        }
+        left.is_some()
+    }
+
+    /// Removes what is left of a cluster that is gone, and then the finalizer.
+    async fn finish_deletion(&mut self, cloud: &dyn Cloud) -> Result<(), WriteError> {
+        // A Cluster of the same name is another one's if this cluster has never existed.
+        if self.state.upstream().is_some() {
+            if self.state.operation() != Some(Operation::DeleteCluster) {
+                cloud.clean_up().await;
+            }
+            let removed = self.context.fleet.remove_cluster().await;
+            removed.map_err(WriteError::Failed)?;
+        }
+        self.remove_finalizer().await
     }
 
     /// Starts the next deletion in the cloud, or removes the finalizer once the cluster is gone. EKS requires deleting all node
@@ -42,14 +99,22 @@ impl Reconciler<'_> {
         observation: Option<Observation>,
     ) -> Result<(), WriteError> {
         let Some(observation) = observation else {
-            return self.remove_finalizer().await;
+            return self.finish_deletion(cloud).await;
         };
         self.state.record_observation(&observation);
         self.state.set_phase(Phase::Deleting);
+        let is_held = self.awaits_confirmation();
         if let Activity::Busy(what) = &observation.activity
             && !observation.activity.is_stopped()
         {
+            if !is_held {
+                self.report_deleting();
+            }
             self.report_busy(what);
+            return self.save(ObjectPart::Status).await;
+        }
+        (self.state).set_updating(false, "no operation is running", self.now);
+        if is_held {
             return self.save(ObjectPart::Status).await;
         }
         match cloud.deletion_blockers().await {
@@ -57,10 +122,10 @@ impl Reconciler<'_> {
             Ok(blockers) => return self.report_blocked_deletion(&blockers).await,
             Err(error) => return self.report_read_error(&error).await,
         }
-        if self.state.failure_message(|_| true).is_none() {
-            self.state
-                .set_synced(false, "Deleting", "deleting the cluster", self.now);
+        if self.awaits_drain() {
+            return self.save(ObjectPart::Status).await;
         }
+        self.report_deleting();
         let provider = self.state.provider;
         let pool = observation.upstream[provider.pools_field()]
             .as_array()

@@ -7,10 +7,15 @@ use evenkeel_shared::hosted::{
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::state::State;
+use super::{
+    operation::{FAILED, SUCCEEDED},
+    replacement::is_about_replacement,
+    state::State,
+};
 use crate::{
     intent::{self, Situation},
-    merge::{self, MergeInput, MergeOutcome},
+    merge::{self, MergeInput, MergeOutcome, creation},
+    operation::Operation,
 };
 
 impl State {
@@ -21,9 +26,13 @@ impl State {
         if self.is_new() {
             config = merge::fill_from_upstream(provider.fields(), &config, upstream);
         }
-        let mut synced = self.synced_spec().clone();
-        if let Some(operation) = self.unsettled_operation() {
-            synced = merge::apply_to_base(provider, &synced, &operation);
+        let mut synced = self.settled_base(upstream);
+        // A pool that never worked is deleted in the console to try again, so its removal is not adopted.
+        for name in &self.safety.failed_creations {
+            let gone = Operation::DeletePool { name: name.clone() };
+            if merge::is_visible_upstream(provider, &gone, upstream) {
+                synced = merge::apply_to_base(provider, &synced, &gone);
+            }
         }
         let policy = self.object["spec"]["conflictPolicy"].as_str();
         let input = MergeInput {
@@ -35,7 +44,38 @@ impl State {
             allow_last_pool: self.allows_last_pool(),
             is_current: self.remaining_edit_lag(now).is_none(),
         };
-        merge::merge_with_choices(&input, why, &self.choices())
+        merge::merge_with_choices(&input, why, &self.choices(), &self.failed_pools)
+    }
+
+    /// Returns the base with what the last operation has done to the cloud.
+    fn settled_base(&self, upstream: &Value) -> Value {
+        let (provider, base) = (self.provider, self.synced_spec());
+        let Some((record, operation)) =
+            (self.status.operation.as_ref().filter(|last| !last.settled)).zip(self.operation())
+        else {
+            return base.clone();
+        };
+        let has_succeeded = record.outcome == SUCCEEDED;
+        // A failed creation leaves its pool. AKS also keeps the values of a failed update, in a resource that it reports as failed.
+        let has_left_values = record.outcome == FAILED
+            && record.id.is_some()
+            && (matches!(operation, Operation::CreatePool { .. })
+                || self.awaits_resend(&operation))
+            && merge::is_visible_upstream(provider, &operation, upstream);
+        match &operation {
+            Operation::CreateCluster { config } if self.is_new() => {
+                // The cluster may come from an earlier request, whose response was lost.
+                if has_succeeded && ["", &record.token].contains(&self.made_by.as_str()) {
+                    creation::as_requested(provider, config)
+                } else {
+                    creation::as_found(provider, config, upstream)
+                }
+            }
+            _ if has_succeeded || has_left_values => {
+                merge::apply_to_base(provider, base, &operation)
+            }
+            _ => base.clone(),
+        }
     }
 
     fn choices(&self) -> Vec<ConflictChoice> {
@@ -60,26 +100,42 @@ impl State {
             upstream,
             base: self.synced_spec(),
             succeeded: self.unsettled_operation(),
+            unreviewed: &self.safety.unreviewed,
         }
     }
 
-    /// Updates the stale values before `adopted` replaces the config. Returns whether they have changed.
-    pub fn remember_stale_values(&mut self, upstream: &Value, adopted: &Value) -> bool {
+    /// Updates the stale values before `adopted` replaces the config.
+    pub fn remember_stale_values(&mut self, upstream: &Value, adopted: &Value) {
         let mut intent = self.intent.clone();
         self.situation(upstream).remember(&mut intent, adopted);
-        std::mem::replace(&mut self.intent, intent) != self.intent
+        self.intent = intent;
+        self.safety.unreviewed.clear();
     }
 
-    /// Takes the held changes out of `outcome`. Returns a message for each that was not held before.
+    /// Takes the changes that no edit has asked for out of `outcome`, and lists them as the held ones.
+    pub fn hold_stale(&mut self, upstream: &Value, outcome: &mut MergeOutcome, token: &str) {
+        let mut intent = self.intent.clone();
+        let early = (intent.held_operations).extract_if(.., |held| is_about_replacement(held));
+        // Such an ID was shown only after the removal's other hold had been confirmed.
+        let released: Vec<_> = (early.filter(|held| intent::is_confirmed(&self.object, &held.id)))
+            .map(|held| held.path)
+            .collect();
+        self.situation(upstream)
+            .hold(&mut intent, outcome, &released, token);
+        self.intent = intent;
+    }
+
+    /// Takes the held and the waiting changes out of `outcome`. Returns a message for each that was not held before.
     pub fn hold(
         &mut self,
         upstream: &Value,
         outcome: &mut MergeOutcome,
         token: &str,
     ) -> Vec<String> {
-        let mut intent = self.intent.clone();
-        self.situation(upstream).hold(&mut intent, outcome, token);
-        let before = std::mem::replace(&mut self.intent, intent).held_operations;
+        let (early, stale): (Vec<_>, Vec<_>) =
+            (self.intent.held_operations.iter().cloned()).partition(is_about_replacement);
+        self.hold_stale(upstream, outcome, token);
+        self.await_replacements(upstream, outcome, &early, token);
         for held in self.held() {
             for drift in outcome
                 .drift
@@ -91,7 +147,7 @@ impl State {
         }
         let new = self
             .held()
-            .filter(|held| before.iter().all(|known| known.id != held.id));
+            .filter(|held| early.iter().chain(&stale).all(|known| known.id != held.id));
         new.map(intent::describe).collect()
     }
 

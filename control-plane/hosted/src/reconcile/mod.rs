@@ -2,17 +2,23 @@
 //!
 //! All state is stored in the object, so a reconcile can be interrupted at any point and the next one resumes:
 //!
-//! - The config is written before the base. Otherwise, after a crash between the two writes, a value that was about to be
-//!   adopted would look like an edit of the spec, and the old value would be pushed over the console's.
-//! - The values that an adoption replaces are stored before the config, so that an outdated file is recognized after a crash.
+//! - Adopted values and their base take effect together, as `adoption` describes.
 //! - An operation is stored before it is sent. After a crash, an operation without an ID is looked up first.
 
+mod adoption;
+mod conditions;
+mod confirmation;
+mod context;
 mod delete;
+#[doc(hidden)]
+pub mod manager;
 mod merging;
 mod operation;
 mod preview;
+mod replacement;
 mod retry;
 mod state;
+mod sync;
 
 use std::time::Duration;
 
@@ -21,13 +27,14 @@ use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Map, Value, json};
 
-pub use self::preview::preview;
-use self::state::State;
+use self::{conditions::PROGRESSING, state::State};
+pub use self::{
+    context::{Context, Fleet, last_revision},
+    preview::{deletion_id, deletion_warning, pending_harm, preview, shrinking_pools},
+};
 use crate::{
-    merge,
-    operation::{MAX_OVERDUE_HOURS, Operation},
-    plan,
-    provider::{Activity, Class, Cloud, CloudError, Observation},
+    operation::Operation,
+    provider::{Class, Cloud, CloudError, Observation},
 };
 
 /// The polling interval of a running operation.
@@ -35,8 +42,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// The requeue delay while the cloud is busy.
 const BUSY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The requeue delay while the cloud does not yet reflect a completed operation.
-const STALE_READ_DELAY: Duration = Duration::from_secs(5);
 /// A refresh that finds no change is only written if the stored `lastRefreshTime` is older than this.
 const REFRESH_WRITE_INTERVAL: SignedDuration = SignedDuration::from_mins(15);
 /// Replaces `REFRESH_WRITE_INTERVAL` while an operation is pending, and is also how often the cloud is read during it.
@@ -101,25 +106,47 @@ pub async fn reconcile(
     token: &str,
     now: Timestamp,
 ) -> (ReconcileOutcome, Result<(), WriteError>) {
+    reconcile_with(object, cloud, writer, Context::new(token, now)).await
+}
+
+/// Like [`reconcile`], for a HostedCluster that is part of a fleet. It is internal.
+#[doc(hidden)]
+pub async fn reconcile_with(
+    object: Value,
+    cloud: Result<Box<dyn Cloud>, CloudError>,
+    writer: &mut dyn ObjectWriter,
+    context: Context<'_>,
+) -> (ReconcileOutcome, Result<(), WriteError>) {
     let Some((provider, _)) = Provider::of(&object["spec"]) else {
         return (ReconcileOutcome::default(), Ok(()));
     };
     let mut reconciler = Reconciler {
         state: State::new(object, provider),
         writer,
-        token,
-        now,
+        token: context.token,
+        now: context.now,
+        context,
         outcome: ReconcileOutcome::default(),
     };
+    reconciler.note_changes();
     let result = match cloud {
-        Ok(cloud) => reconciler.run(cloud.as_ref()).await,
-        // Without a client, the finalizer can only be removed if nothing has to be deleted in the cloud.
-        Err(_) if reconciler.state.is_deleting() && reconciler.skips_cloud_deletion() => {
+        _ if reconciler.state.is_deleting() && !reconciler.state.deletes_cluster() => {
             reconciler.remove_finalizer().await
         }
+        Ok(cloud) => reconciler.run(cloud.as_ref()).await,
         Err(error) => reconciler.report_read_error(&error).await,
     };
     (reconciler.outcome, result)
+}
+
+/// Reads the cluster, and the account of the credential.
+async fn read(cloud: &dyn Cloud) -> Result<(Option<Observation>, String), CloudError> {
+    let observation = cloud.observe().await?;
+    let account = match &observation {
+        Some(observation) => observation.account.clone(),
+        None => cloud.account().await?,
+    };
+    Ok((observation, account))
 }
 
 struct Reconciler<'a> {
@@ -127,22 +154,54 @@ struct Reconciler<'a> {
     writer: &'a mut dyn ObjectWriter,
     token: &'a str,
     now: Timestamp,
+    context: Context<'a>,
     outcome: ReconcileOutcome,
 }
 
 impl Reconciler<'_> {
-    async fn run(&mut self, cloud: &dyn Cloud) -> Result<(), WriteError> {
-        if self.state.is_deleting() && self.skips_cloud_deletion() {
-            return self.remove_finalizer().await;
+    /// Reports what has happened to the object since the last reconcile. It holds even if the cloud cannot be read.
+    fn note_changes(&mut self) {
+        if self.context.is_restored {
+            self.note_restore();
         }
+        let (reason, message) = if self.state.is_deleting() {
+            self.state.set_phase(Phase::Deleting);
+            ("Deleting", "deleting the cluster")
+        } else if self.state.is_edited() {
+            (
+                PROGRESSING,
+                "the spec has not been compared with the cloud yet",
+            )
+        } else {
+            return;
+        };
+        if !self.state.is_credential_rejected() {
+            self.state.doubt_synced(reason, message, self.now);
+        }
+    }
+
+    async fn run(&mut self, cloud: &dyn Cloud) -> Result<(), WriteError> {
         if !self.state.is_deleting() && self.state.add_finalizer(FINALIZER) {
             self.save(ObjectPart::Main).await?;
         }
+        if self.context.is_restored {
+            // Until this is stored, a user's write could hide the restore of an object from 0.2.0.
+            self.save(ObjectPart::Status).await?;
+        }
+        let unpolled = self.state.status.clone();
         if !self.poll_operation(cloud).await? {
             return Ok(());
         }
-        let observation = match cloud.observe().await {
-            Ok(observation) => observation,
+        let read = read(cloud).await;
+        let is_ours =
+            |account: &str| !self.state.owns_cluster() || self.state.is_in_account(account);
+        let is_trusted = read.as_ref().is_ok_and(|(_, account)| is_ours(account));
+        if !is_trusted {
+            // Another account's answer about an operation proves nothing, so the operation is polled again.
+            (self.state.status, self.outcome) = (unpolled, ReconcileOutcome::default());
+        }
+        let (observation, account) = match read {
+            Ok(read) => read,
             Err(error) => return self.report_read_error(&error).await,
         };
         self.state.set_credentials_valid(
@@ -153,36 +212,43 @@ impl Reconciler<'_> {
         );
         self.state.status.last_refresh_time = Some(self.now.to_string());
         self.state.observe_spec(self.now);
-        let account = match &observation {
-            Some(observation) => Ok(observation.account.clone()),
-            None => cloud.account().await,
-        };
-        let account = match account {
-            Ok(account) if self.state.owns_cluster() && !self.state.is_in_account(&account) => {
-                return self.report_other_account(&account).await;
-            }
-            Ok(account) => account,
-            Err(error) => return self.report_read_error(&error).await,
-        };
-        if observation
-            .as_ref()
-            .is_some_and(|observation| self.state.is_replaced(observation))
-        {
-            self.state.forget_cluster();
-        }
-        if let Some(observation) = &observation {
-            self.state.claim_if_created(observation);
-        }
-        if self.state.is_deleting() {
-            if observation.is_some() && !self.state.owns_cluster() {
-                return self.remove_finalizer().await;
-            }
-            return self.delete_cluster(cloud, observation).await;
+        if !is_trusted {
+            return self.report_other_account(&account).await;
         }
         match observation {
+            Some(observation) => self.run_on(cloud, observation).await,
+            None if self.state.is_deleting() => self.delete_cluster(cloud, None).await,
             None => self.create(cloud, account).await,
-            Some(_) if !self.state.owns_cluster() => self.report_name_taken().await,
-            Some(observation) => self.sync(cloud, &observation).await,
+        }
+    }
+
+    /// Syncs or deletes an existing cluster, if this object manages it.
+    async fn run_on(
+        &mut self,
+        cloud: &dyn Cloud,
+        observation: Observation,
+    ) -> Result<(), WriteError> {
+        if self.state.is_replaced(&observation) {
+            self.state.forget_cluster();
+        }
+        self.state.claim_if_created(&observation);
+        let other = self.other_manager(&observation);
+        if self.state.is_deleting() {
+            if other.is_some() || !self.state.owns_cluster() {
+                return self.remove_finalizer().await;
+            }
+            return self.delete_cluster(cloud, Some(observation)).await;
+        }
+        if let Some(other) = other {
+            return self.report_other_manager(&other).await;
+        }
+        if !self.state.owns_cluster() {
+            self.take_over(&observation);
+        }
+        if self.state.owns_cluster() {
+            self.sync(cloud, &observation).await
+        } else {
+            self.report_name_taken().await
         }
     }
 
@@ -201,21 +267,6 @@ impl Reconciler<'_> {
         self.save(ObjectPart::Status).await
     }
 
-    /// Reports that a cluster of this name exists but was not created for this object. Its state is not recorded.
-    async fn report_name_taken(&mut self) -> Result<(), WriteError> {
-        let (provider, config) = (self.state.provider, self.state.config());
-        let message = format!(
-            "spec.{}.{}: cluster {} already exists in {}; set imported: true to adopt it",
-            provider.config_field(),
-            provider.name_field(),
-            provider.cluster_name(config),
-            provider.location(config)
-        );
-        self.state.set_phase(Phase::Failed);
-        self.state.set_synced(false, "Exists", &message, self.now);
-        self.save(ObjectPart::Status).await
-    }
-
     /// Creates the missing cluster. A cluster that is imported or was synced before is reported as not found instead.
     async fn create(&mut self, cloud: &dyn Cloud, account: String) -> Result<(), WriteError> {
         let provider = self.state.provider;
@@ -229,11 +280,11 @@ impl Reconciler<'_> {
                 provider.cluster_name(config),
                 provider.location(config)
             );
-            self.state.set_phase(Phase::Failed);
             self.state.set_synced(false, "NotFound", &message, self.now);
-            return self.save(ObjectPart::Status).await;
+            return self.report_unmanaged().await;
         }
         let message = format!("creating the cluster in {}", provider.name());
+        self.state.intent.held_operations.clear();
         self.state.set_phase(Phase::Creating);
         self.state.set_synced(false, "Creating", &message, self.now);
         self.state.expire_create_request(self.now);
@@ -241,152 +292,6 @@ impl Reconciler<'_> {
         let config = self.state.config().clone();
         self.start_operation(cloud, Operation::CreateCluster { config }, None)
             .await
-    }
-
-    /// Merges the spec with the existing cluster and starts the next operation, if any.
-    async fn sync(
-        &mut self,
-        cloud: &dyn Cloud,
-        observation: &Observation,
-    ) -> Result<(), WriteError> {
-        self.state.record_observation(observation);
-        if observation.activity.is_stopped() {
-            return self.report_stopped().await;
-        }
-        if let Activity::Busy(what) = &observation.activity {
-            let phase = if self.state.is_new() {
-                Phase::Creating
-            } else {
-                Phase::Updating
-            };
-            self.state.set_phase(phase);
-            self.report_busy(what);
-            return self.save(ObjectPart::Status).await;
-        }
-        if let Some(operation) = self.state.unsettled_operation()
-            && !merge::is_visible_upstream(self.state.provider, &operation, &observation.upstream)
-            && self.state.may_lag(self.now)
-        {
-            // Either this read is stale or the change was reverted in the cloud. Later reads will show which.
-            let message = format!(
-                "{}: succeeded, waiting for the cloud to report the change",
-                operation.title()
-            );
-            self.state.set_updating(true, &message, self.now);
-            self.outcome.again = Some(STALE_READ_DELAY);
-            return self.save(ObjectPart::Status).await;
-        }
-        self.state
-            .set_updating(false, "no operation is running", self.now);
-        let upstream = &observation.upstream;
-        let mut outcome = self.state.merge(upstream, None, self.now);
-        let has_new_stale_values = self.state.remember_stale_values(upstream, &outcome.config);
-        if outcome.is_open {
-            self.outcome.again = self.state.remaining_edit_lag(self.now);
-        }
-        if outcome.config != *self.state.config() {
-            if has_new_stale_values {
-                self.save(ObjectPart::Status).await?;
-            }
-            match self.write_adopted_config(&outcome.config).await {
-                Err(WriteError::Failed(error)) => {
-                    let why = format!("failed to write the cloud's values to the spec: {error}");
-                    if self.state.is_new() {
-                        return self.report_not_adopted(why).await;
-                    }
-                    outcome = self.state.merge(upstream, Some(&why), self.now);
-                }
-                written => {
-                    written?;
-                    self.state.observe_own_write();
-                }
-            }
-        }
-        for adopted in &outcome.adopted {
-            self.record_event(
-                "Adopted",
-                false,
-                format!("{}: adopted from the cloud", adopted.path),
-            );
-        }
-        self.state.retire_choices(&outcome);
-        for message in self.state.hold(upstream, &mut outcome, self.token) {
-            self.record_event("Held", true, message);
-        }
-        let new_conflicts = self.state.record_merge(&outcome);
-        for conflict in new_conflicts {
-            let message = format!("{}: {}", conflict.path, conflict.reason);
-            self.record_event("Conflict", true, message);
-        }
-        let plan = plan::plan(self.state.provider, &observation.upstream, &outcome);
-        let mut pending = plan.operations.clone();
-        pending.extend(self.state.operations_to_resend(observation));
-        self.state
-            .update_sync_status(&plan, &pending, observation, self.now);
-        // An operation in backoff must not block the others.
-        let wait = |one: &Operation| {
-            self.state
-                .remaining_backoff(one, self.now)
-                .unwrap_or_default()
-        };
-        match pending.into_iter().min_by_key(wait) {
-            Some(operation) => {
-                self.start_operation(cloud, operation, Some(observation))
-                    .await
-            }
-            None => self.save(ObjectPart::Status).await,
-        }
-    }
-
-    /// Reports a stopped cluster. It accepts no change, so nothing is adopted or sent until it is started.
-    async fn report_stopped(&mut self) -> Result<(), WriteError> {
-        self.state.set_phase(Phase::from("Stopped"));
-        self.state
-            .set_updating(false, "no operation is running", self.now);
-        self.state.set_synced(
-            false,
-            "Stopped",
-            "the cluster is stopped, and is synced again once it is started",
-            self.now,
-        );
-        self.save(ObjectPart::Status).await
-    }
-
-    /// Records that the cloud is running an operation whose start time it does not report.
-    fn report_busy(&mut self, what: &str) {
-        if let Some(current) = &mut self.state.status.operation {
-            // The cloud really is busy, so its earlier rejections do not count towards a failure.
-            current.refused_since = None;
-        }
-        let since = self.state.updating_since(self.now);
-        self.report_running(what, since, MAX_OVERDUE_HOURS, BUSY_INTERVAL);
-    }
-
-    /// Writes the config with the adopted values. Validation lets a create-only field change only to the value in the stored
-    /// `upstreamSpec`, so after a rejection the status is written first and the write is retried.
-    async fn write_adopted_config(&mut self, config: &Value) -> Result<(), WriteError> {
-        let before = self.state.config().clone();
-        self.state.set_config(config.clone());
-        match self.save(ObjectPart::Main).await {
-            Err(WriteError::Failed(_)) => {}
-            written => return written,
-        }
-        self.state.set_config(before.clone());
-        self.save(ObjectPart::Status).await?;
-        self.state.set_config(config.clone());
-        let written = self.save(ObjectPart::Main).await;
-        if written.is_err() {
-            self.state.set_config(before);
-        }
-        written
-    }
-
-    /// Reports that a new cluster's config cannot be filled in from the cloud. Nothing is pushed.
-    async fn report_not_adopted(&mut self, message: String) -> Result<(), WriteError> {
-        self.record_event("NotAdopted", true, message.clone());
-        self.state
-            .set_synced(false, "NotAdopted", &message, self.now);
-        self.save(ObjectPart::Status).await
     }
 
     /// Reports an error from reading the cloud or from building its client.
@@ -427,16 +332,24 @@ impl Reconciler<'_> {
         }
         self.state
             .set_credentials_valid(false, "Refused", &message, self.now);
+        (self.state).set_condition(
+            "Synced",
+            "Unknown",
+            "CredentialsRefused",
+            &message,
+            self.now,
+        );
     }
 
     async fn save(&mut self, part: ObjectPart) -> Result<(), WriteError> {
         let mut object = self.state.object.clone();
         if part == ObjectPart::Status {
-            let status = self.state.status_json();
-            if self.can_skip_status_write(&object["status"], &status) {
+            if self.can_skip_status_write(&object["status"], &self.state.status_json()) {
                 return Ok(());
             }
-            object["status"] = status;
+            let revision = self.context.revision.map(|revision| revision.to_string());
+            self.state.safety.last_revision = revision.unwrap_or_default();
+            object["status"] = self.state.status_json();
         }
         self.state.object = self.writer.save(&object, part).await?;
         Ok(())
@@ -464,6 +377,14 @@ impl Reconciler<'_> {
         (is_fresh || stored[TIME] == status[TIME]) && rest(before) == rest(after)
     }
 
+    /// Sets the Synced condition to False, and records a warning if its message is new.
+    fn warn_unsynced(&mut self, reason: &'static str, message: &str) {
+        if !self.state.has_reported(message) {
+            self.record_event(reason, true, message.to_owned());
+        }
+        self.state.set_synced(false, reason, message, self.now);
+    }
+
     fn record_event(&mut self, reason: &'static str, warning: bool, message: String) {
         self.outcome.told.push(HostedEvent {
             reason,
@@ -472,8 +393,14 @@ impl Reconciler<'_> {
         });
     }
 
-    /// Removes the finalizer.
+    /// Removes the finalizer. An object that other finalizers keep says that it is not synced any more.
     async fn remove_finalizer(&mut self) -> Result<(), WriteError> {
+        let all = self.state.object["metadata"]["finalizers"].as_array();
+        if all.is_some_and(|all| all.iter().any(|name| name != FINALIZER)) {
+            let message = "the object manages no cluster any more, and waits for other finalizers";
+            self.state.set_synced(false, "Released", message, self.now);
+            self.save(ObjectPart::Status).await?;
+        }
         let finalizers = &mut self.state.object["metadata"]["finalizers"];
         if let Some(list) = finalizers.as_array_mut() {
             list.retain(|name| *name != json!(FINALIZER));

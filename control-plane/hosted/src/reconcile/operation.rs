@@ -122,6 +122,9 @@ impl Reconciler<'_> {
                 Ok(true)
             }
             Ok(Progress::Failed(message)) => {
+                if let Operation::CreatePool { name, .. } = &operation {
+                    self.state.safety.failed_creations.push(name.clone());
+                }
                 self.record_failure(&operation, message, None);
                 Ok(true)
             }

@@ -10,11 +10,7 @@ use super::{
     operation::{FAILED, SUCCEEDED},
     state::{State, decode_operation, time_until},
 };
-use crate::{
-    merge,
-    operation::Operation,
-    provider::{Activity, Observation},
-};
+use crate::{merge, operation::Operation, provider::Observation};
 
 /// The maximum number of failed operations that a condition message lists.
 const MAX_REPORTED_FAILURES: usize = 3;
@@ -73,6 +69,17 @@ impl State {
         (failures, refused_since)
     }
 
+    /// Returns whether an operation is a change of a resource that stays failed until a change succeeds.
+    pub fn awaits_resend(&self, operation: &Operation) -> bool {
+        match operation {
+            Operation::Upgrade { .. } | Operation::UpdateCluster { .. } => self.is_failed,
+            Operation::UpdatePool { name, .. } => {
+                self.provider == Provider::Aks && self.failed_pools.contains(name)
+            }
+            _ => false,
+        }
+    }
+
     /// Returns failed operations whose values the cloud reports as applied. The resource stays failed until they are resent.
     pub fn operations_to_resend(&self, observation: &Observation) -> Vec<Operation> {
         let failed = self
@@ -96,21 +103,16 @@ impl State {
             operation => operation,
         });
         let unfinished = failed.filter(|operation| {
-            let is_failed = match operation.pool() {
-                None => matches!(observation.activity, Activity::Failed(_)),
-                Some(pool) => observation.failed_pools.iter().any(|failed| failed == pool),
-            };
-            let is_change = matches!(
-                operation,
-                Operation::Upgrade { .. }
-                    | Operation::UpdateCluster { .. }
-                    | Operation::UpdatePool { .. }
-            );
-            is_failed
-                && is_change
+            self.awaits_resend(operation)
                 && merge::is_visible_upstream(self.provider, operation, &observation.upstream)
         });
         unfinished.collect()
+    }
+
+    /// Returns whether an attempt at an operation has failed.
+    pub fn has_failed(&self, operation: &Operation) -> bool {
+        (self.recorded_operations())
+            .any(|(record, known)| record.failures > 0 && known == *operation)
     }
 
     /// Returns the remaining backoff of an operation that failed recently.

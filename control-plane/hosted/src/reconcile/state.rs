@@ -2,12 +2,9 @@
 
 use std::time::Duration;
 
-use evenkeel_shared::{
-    condition,
-    hosted::{
-        ALLOW_LAST_POOL, Difference, HostedClusterStatus, OperationStatus, Phase, Provider,
-        ProviderStatus, REFRESH, intent::IntentStatus,
-    },
+use evenkeel_shared::hosted::{
+    ALLOW_LAST_POOL, Difference, FINALIZER, HostedClusterStatus, OperationStatus, Provider,
+    ProviderStatus, REFRESH, intent::IntentStatus, safety::SafetyStatus,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
@@ -15,10 +12,8 @@ use serde_json::{Value, json};
 
 use super::operation::SUCCEEDED;
 use crate::{
-    intent,
     merge::{self, MergeOutcome},
     operation::Operation,
-    plan::Plan,
     provider::{Activity, Observation},
 };
 
@@ -28,36 +23,48 @@ const MAX_READ_LAG: SignedDuration = SignedDuration::from_secs(30);
 /// How long after a lost response the cloud may still execute a create request.
 const MAX_CREATE_DELAY: SignedDuration = SignedDuration::from_mins(5);
 
-/// The reason of the Updating condition when an operation takes too long.
-const OVERDUE: &str = "Overdue";
-/// The maximum number of conflicts that a condition message lists.
-const MAX_REPORTED_CONFLICTS: usize = 5;
 /// The maximum number of create request tokens in `status.asked`.
 const MAX_CREATE_TOKENS: usize = 20;
 
+#[derive(Clone)]
 pub(super) struct State {
     pub object: Value,
     pub provider: Provider,
     pub status: HostedClusterStatus,
     pub intent: IntentStatus,
+    pub safety: SafetyStatus,
+    /// Whether the last observation reports the cluster as failed.
+    pub is_failed: bool,
+    /// The pools that the last observation reports as failed.
+    pub failed_pools: Vec<String>,
+    /// The creation token that the last observation reports.
+    pub made_by: String,
 }
 
 impl State {
     pub fn new(object: Value, provider: Provider) -> Self {
         let status = HostedClusterStatus::deserialize(&object["status"]).unwrap_or_default();
-        Self {
+        let mut state = Self {
             intent: IntentStatus::deserialize(&object["status"]).unwrap_or_default(),
+            safety: SafetyStatus::deserialize(&object["status"]).unwrap_or_default(),
             object,
             provider,
             status,
-        }
+            is_failed: false,
+            failed_pools: Vec::new(),
+            made_by: String::new(),
+        };
+        state.finish_adoption();
+        state
     }
 
     /// Returns the whole status, as it is stored.
     pub fn status_json(&self) -> Value {
         let mut status = json!(self.status);
-        if let (Value::Object(fields), Value::Object(more)) = (&mut status, json!(self.intent)) {
-            fields.extend(more);
+        for more in [json!(self.intent), json!(self.safety)] {
+            if let (Value::Object(fields), Value::Object(more)) = (&mut status, more) {
+                fields.extend(more);
+            }
         }
         status
     }
@@ -88,6 +95,25 @@ impl State {
         !self.object["metadata"]["deletionTimestamp"].is_null()
     }
 
+    /// Returns whether deleting the object deletes a cluster: one that it has requested, and neither imported, retained nor orphaned.
+    pub fn deletes_cluster(&self) -> bool {
+        let was_requested = self.owns_cluster() || !self.status.asked.is_empty();
+        let mut finalizers = self.object["metadata"]["finalizers"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        let is_orphaned = self.is_deleting() && finalizers.all(|name| name != FINALIZER);
+        was_requested
+            && !is_orphaned
+            && !self.is_imported()
+            && self.object["spec"]["deletionPolicy"] != "Retain"
+    }
+
+    /// Returns whether the spec has changed since the controller last read the cloud for it.
+    pub fn is_edited(&self) -> bool {
+        self.status.observed_generation != self.object["metadata"]["generation"].as_i64()
+    }
+
     fn annotation(&self, name: &str) -> Option<&str> {
         self.object["metadata"]["annotations"][name].as_str()
     }
@@ -98,8 +124,7 @@ impl State {
 
     /// Records the observed generation and refresh request. A new generation sets `lastEditTime` to `now`.
     pub fn observe_spec(&mut self, now: Timestamp) {
-        let generation = self.object["metadata"]["generation"].as_i64();
-        if self.status.observed_generation != generation {
+        if self.is_edited() {
             self.status.last_edit_time = Some(now.to_string());
         }
         self.observe_own_write();
@@ -198,17 +223,20 @@ impl State {
 
     /// Returns whether the cluster that this object created was replaced by another of the same name.
     pub fn is_replaced(&self, observation: &Observation) -> bool {
+        !self.is_imported() && self.knows_other(observation)
+    }
+
+    /// Returns whether the status is about another cluster of the same name.
+    pub fn knows_other(&self, observation: &Observation) -> bool {
         let status = self.status.of(self.provider);
         let known = status.map_or("", |status| status.instance.as_str());
-        !self.is_imported()
-            && !known.is_empty()
-            && !observation.instance.is_empty()
-            && known != observation.instance
+        !known.is_empty() && !observation.instance.is_empty() && known != observation.instance
     }
 
     /// Drops all status about the cluster, including the record that this object created it.
     pub fn forget_cluster(&mut self) {
         self.intent = IntentStatus::default();
+        self.safety.drain_time.clear();
         let before = std::mem::take(&mut self.status);
         self.status = HostedClusterStatus {
             conditions: before.conditions,
@@ -221,6 +249,9 @@ impl State {
     }
 
     pub fn record_observation(&mut self, observation: &Observation) {
+        self.is_failed = matches!(observation.activity, Activity::Failed(_));
+        self.failed_pools.clone_from(&observation.failed_pools);
+        self.made_by.clone_from(&observation.made_by);
         let status = self.provider_status_mut();
         if !observation.account.is_empty() {
             status.account.clone_from(&observation.account);
@@ -241,16 +272,19 @@ impl State {
         self.status.effective_spec = Some(effective);
     }
 
+    /// Stores the base of a merge, which includes what the last operation has done.
+    pub fn set_base(&mut self, base: Value) {
+        if let Some(last) = &mut self.status.operation {
+            last.settled |= !last.outcome.is_empty();
+        }
+        self.provider_status_mut().synced_spec = Some(base);
+    }
+
     /// Copies a merge result into the status and returns the new conflicts. A known conflict is not new when only its upstream
     /// value changed, because the size of an autoscaling pool changes constantly.
     pub fn record_merge(&mut self, outcome: &MergeOutcome) -> Vec<Difference> {
-        if self.unsettled_operation().is_some()
-            && let Some(current) = &mut self.status.operation
-        {
-            // The base now includes the operation's changes.
-            current.settled = true;
-        }
-        self.provider_status_mut().synced_spec = Some(outcome.synced.clone());
+        self.set_base(outcome.synced.clone());
+        (self.safety.failed_creations).retain(|name| self.failed_pools.contains(name));
         self.update_effective_spec();
         self.status.managed_fields.clone_from(&outcome.managed);
         self.status.drift.clone_from(&outcome.drift);
@@ -267,91 +301,6 @@ impl State {
             .filter(|conflict| !is_known(conflict))
             .cloned()
             .collect()
-    }
-
-    /// Sets the phase and conditions after a merge. `pending` has the operations to send now or later.
-    pub fn update_sync_status(
-        &mut self,
-        plan: &Plan,
-        pending: &[Operation],
-        observation: &Observation,
-        now: Timestamp,
-    ) {
-        for (path, why) in &plan.waiting {
-            let drift = self.status.drift.iter_mut();
-            for drift in drift.filter(|drift| drift.path == *path) {
-                drift.reason.clone_from(why);
-            }
-        }
-        // Failed operations that are not in the plan any more are not retried.
-        let failed = std::mem::take(&mut self.status.failed_operations);
-        let kept = failed.into_iter().filter(|one| {
-            decode_operation(one).is_some_and(|operation| pending.contains(&operation))
-        });
-        self.status.failed_operations = kept.collect();
-        match &observation.activity {
-            Activity::Failed(_) => self.set_phase(Phase::Failed),
-            _ => self.set_phase(Phase::Active),
-        }
-        let conflicts = self.status.conflicts.len();
-        let (status, reason, message) = if conflicts == 0 {
-            let message = "no field was changed on both sides".to_owned();
-            ("False", "None", message)
-        } else {
-            let listed = self.status.conflicts.iter().take(MAX_REPORTED_CONFLICTS);
-            let listed = listed.map(|conflict| format!("{}: {}", conflict.path, conflict.reason));
-            let mut listed = listed.collect::<Vec<_>>();
-            if conflicts > MAX_REPORTED_CONFLICTS {
-                listed.push(format!("and {} more", conflicts - MAX_REPORTED_CONFLICTS));
-            }
-            let listed = listed.join("; ");
-            (
-                "True",
-                "ChangedOnBothSides",
-                format!("not synced until the conflict is resolved: {listed}"),
-            )
-        };
-        self.set_condition("Conflicted", status, reason, &message, now);
-        let held = self.report_held(now);
-        if let Activity::Failed(error) = &observation.activity {
-            self.set_synced(false, "FailedInCloud", &error.clone(), now);
-        } else if !observation.problems.is_empty() {
-            self.set_synced(false, "Unhealthy", &observation.problems.join("; "), now);
-        } else if let Some(held) = held.filter(|_| pending.is_empty()) {
-            self.set_synced(false, "Held", &held, now);
-        } else if let Some(drift) = self.status.drift.first() {
-            let message = format!("{}: {}", drift.path, drift.reason);
-            match self.failure_message(|operation| pending.contains(operation)) {
-                Some(failure) => self.set_synced(false, "PushFailed", &failure, now),
-                None => self.set_synced(false, "Drift", &message, now),
-            }
-        } else if conflicts > 0 {
-            self.set_synced(false, "Conflict", &message, now);
-        } else {
-            self.set_synced(true, "InStep", "the spec and the cloud are in sync", now);
-        }
-    }
-
-    /// Sets the Held condition. Returns its message if a change is held.
-    fn report_held(&mut self, now: Timestamp) -> Option<String> {
-        let listed: Vec<_> = self
-            .held()
-            .take(MAX_REPORTED_CONFLICTS)
-            .map(intent::describe)
-            .collect();
-        if listed.is_empty() {
-            self.set_condition(
-                "Held",
-                "False",
-                "None",
-                "no change waits for a confirmation",
-                now,
-            );
-            return None;
-        }
-        let message = listed.join("\n");
-        self.set_condition("Held", "True", "NeedsConfirmation", &message, now);
-        Some(message)
     }
 
     /// Returns the last stored operation, if it can be decoded.
@@ -387,73 +336,6 @@ impl State {
         let ended = self.status.operation.as_ref();
         let ended = ended.and_then(|current| current.finished.as_ref()?.parse().ok());
         ended.is_some_and(|ended: Timestamp| now.duration_since(ended) < MAX_READ_LAG)
-    }
-
-    pub fn set_phase(&mut self, phase: Phase) {
-        self.status.phase = Some(phase);
-    }
-
-    pub fn set_synced(&mut self, is: bool, reason: &str, message: &str, now: Timestamp) {
-        self.set_condition(
-            "Synced",
-            if is { "True" } else { "False" },
-            reason,
-            message,
-            now,
-        );
-    }
-
-    pub fn set_updating(&mut self, is: bool, what: &str, now: Timestamp) {
-        let (status, reason) = if is {
-            ("True", "Running")
-        } else {
-            ("False", "Idle")
-        };
-        self.set_condition("Updating", status, reason, what, now);
-    }
-
-    /// Returns when the Updating condition became True, or `now` if it is not True.
-    pub fn updating_since(&self, now: Timestamp) -> Timestamp {
-        let updating = condition::find(&self.status.conditions, "Updating");
-        let updating = updating.filter(|updating| updating.status == "True");
-        updating.map_or(now, |updating| updating.last_transition_time.0)
-    }
-
-    /// Marks the running operation as overdue and returns whether it was not marked before.
-    pub fn mark_overdue(&mut self, message: &str, now: Timestamp) -> bool {
-        let before = condition::find(&self.status.conditions, "Updating");
-        let is_new = before.is_none_or(|before| before.reason != OVERDUE);
-        self.set_condition("Updating", "True", OVERDUE, message, now);
-        is_new
-    }
-
-    /// Returns whether the CredentialsValid condition is False.
-    pub fn is_credential_rejected(&self) -> bool {
-        condition::find(&self.status.conditions, "CredentialsValid")
-            .is_some_and(|valid| valid.status == "False")
-    }
-
-    pub fn set_credentials_valid(
-        &mut self,
-        are: bool,
-        reason: &str,
-        message: &str,
-        now: Timestamp,
-    ) {
-        let status = if are { "True" } else { "False" };
-        self.set_condition("CredentialsValid", status, reason, message, now);
-    }
-
-    fn set_condition(
-        &mut self,
-        type_: &str,
-        status: &str,
-        reason: &str,
-        message: &str,
-        now: Timestamp,
-    ) {
-        let desired = condition::new(type_, status, reason, message, now);
-        condition::set(&mut self.status.conditions, desired);
     }
 }
 

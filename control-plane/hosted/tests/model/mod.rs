@@ -10,6 +10,7 @@ mod cloud;
 mod intent;
 mod ours;
 mod pool;
+mod promises;
 mod rancher;
 mod world;
 

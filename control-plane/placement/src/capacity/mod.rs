@@ -14,6 +14,8 @@ pub mod models;
 pub mod nodes;
 #[doc(hidden)]
 pub mod shortage;
+#[doc(hidden)]
+pub mod shrink;
 
 use std::collections::BTreeMap;
 

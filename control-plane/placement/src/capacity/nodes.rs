@@ -212,6 +212,18 @@ impl NodeCapacity {
         nodes.with_totals()
     }
 
+    /// Returns the nodes with each row changed.
+    pub(super) fn with_rows(&self, mut change: impl FnMut(&Pool, &mut [i64])) -> Self {
+        let (mut nodes, stride) = (self.clone(), self.stride());
+        nodes.most.clear();
+        for pool in &self.layout.pools {
+            let rows = &mut nodes.rows[pool.rows.start * stride..pool.rows.end * stride];
+            rows.chunks_exact_mut(stride)
+                .for_each(|row| change(pool, row));
+        }
+        nodes.with_totals()
+    }
+
     /// Returns the nodes without those of some cells, whose pods then have to fit on the others. Each is given with their requests.
     #[must_use]
     pub fn without_cells(&self, lost: &[(&str, &ResourceList)]) -> Self {

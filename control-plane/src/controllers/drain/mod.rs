@@ -8,11 +8,12 @@ use std::{sync::Arc, time::Duration};
 use evenkeel_api::{kind::Kind, loopback::Client, object::encode, status::StatusError};
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
+    binding::ResourceBinding,
     moves::{DRAINED, MAINTENANCE_ANNOTATION},
     names,
     well_known::{TAINT_DRAIN, TAINT_UNSCHEDULABLE},
 };
-use evenkeel_store::{Key, ListQuery, Scope, Store};
+use evenkeel_store::{Key, ListQuery, Resource, Scope, Store};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -65,34 +66,33 @@ impl evenkeel_runtime::Controller for Controller {
     }
 }
 
+/// Returns the bindings that have a Work in a cluster, or `None` if the Works cannot be listed.
+pub fn bindings_in(store: &Store, cluster: &str) -> Option<Vec<ResourceBinding>> {
+    let resource = |plural: &str| Resource::new("work.karmada.io", plural);
+    let works = Scope::namespace(resource("works"), &names::execution_namespace(cluster));
+    let works = store.list(&works, &ListQuery::default(), &|_| true).ok()?;
+    let bindings = works.objects.iter().filter_map(|work| {
+        let metadata: Value = encode::metadata(&work.json)?;
+        let (namespace, name) = progress::binding_of(&metadata)?;
+        let plural = namespace.map_or("clusterresourcebindings", |_| "resourcebindings");
+        serde_json::from_slice(
+            &store
+                .get(&Key::new(resource(plural), namespace, name))?
+                .json,
+        )
+        .ok()
+    });
+    Some(bindings.collect())
+}
+
 impl Controller {
     fn is_drained(&self, cluster: &str) -> bool {
-        let works = Scope::namespace(
-            self.kinds.works.resource(),
-            &names::execution_namespace(cluster),
-        );
-        let Ok(works) = self.store.list(&works, &ListQuery::default(), &|_| true) else {
-            return false;
-        };
-        let bindings = works.objects.iter().filter_map(|work| {
-            let metadata: Value = encode::metadata(&work.json)?;
-            let (namespace, name) = progress::binding_of(&metadata)?;
-            let kind = if namespace.is_some() {
-                &self.kinds.bindings
-            } else {
-                &self.kinds.cluster_bindings
-            };
-            serde_json::from_slice(
-                &self
-                    .store
-                    .get(&Key::new(kind.resource(), namespace, name))?
-                    .json,
-            )
-            .ok()
-        });
-        progress::of_cluster(cluster, bindings)
-            .values()
-            .all(|progress| matches!(progress, Progress::Stays(_)))
+        bindings_in(&self.store, cluster).is_some_and(|bindings| {
+            let progress = progress::of_cluster(cluster, bindings);
+            progress
+                .values()
+                .all(|one| matches!(one, Progress::Stays(_)))
+        })
     }
 
     /// Writes the state and records an event, if the state has changed.

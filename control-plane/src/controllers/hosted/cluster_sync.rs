@@ -1,19 +1,23 @@
 //! Copies a HostedCluster's provider, version and phase to the Cluster of the same name, as annotations that
-//! `kubectl get clusters -o wide` prints.
+//! `kubectl get clusters -o wide` prints. Drains that Cluster while a deletion asks for it.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use evenkeel_api::{kind::Kind, loopback::Client, status::StatusError};
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
-    hosted::{HOSTED_PHASE, HOSTED_PROVIDER, HOSTED_VERSION, Provider},
+    hosted::{FINALIZER, HOSTED_PHASE, HOSTED_PROVIDER, HOSTED_VERSION, Provider},
     well_known,
 };
 use evenkeel_store::{Key, Store};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::install::is_paired;
 use crate::cache::fleet::Fleet;
+
+/// On a Cluster: the keys of the taints that the deletion of its HostedCluster has added, separated by commas.
+const ADDED_TAINTS: &str = "hosted.evenkeel.io/added-taints";
 
 /// The number of Clusters that are patched concurrently.
 const CONCURRENCY: usize = 8;
@@ -67,6 +71,56 @@ fn annotation_patch(cluster: &[u8], desired: Value) -> Option<Value> {
     (!differ.is_empty()).then(|| json!({"metadata": {"annotations": differ}}))
 }
 
+/// Returns a merge patch that begins a Cluster's drain, or that takes it back once the cloud's cluster is to stay.
+fn drain_patch(cluster: &Value, hosted: Option<&Value>) -> Option<Value> {
+    let is_wanted = hosted.is_some_and(|hosted| {
+        let mut finalizers = hosted["metadata"]["finalizers"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        hosted["status"]["drainTime"].is_string()
+            && finalizers.any(|name| name == FINALIZER)
+            && is_paired(hosted, cluster)
+    });
+    let (metadata, mut taints) = (
+        &cluster["metadata"],
+        cluster["spec"]["taints"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default(),
+    );
+    let added = match (metadata["annotations"][ADDED_TAINTS].as_str(), is_wanted) {
+        (None, true) => {
+            let mut added = vec![
+                (well_known::TAINT_UNSCHEDULABLE, well_known::NO_SCHEDULE),
+                (well_known::TAINT_DRAIN, well_known::NO_EXECUTE),
+            ];
+            added.retain(|(key, _)| taints.iter().all(|taint| taint["key"] != *key));
+            taints.extend(
+                added
+                    .iter()
+                    .map(|(key, effect)| json!({"key": key, "effect": effect})),
+            );
+            Some(
+                added
+                    .iter()
+                    .map(|(key, _)| *key)
+                    .collect::<Vec<_>>()
+                    .join(","),
+            )
+        }
+        (Some(added), false) if metadata["deletionTimestamp"].is_null() => {
+            taints.retain(|taint| added.split(',').all(|key| taint["key"] != key));
+            None
+        }
+        _ => return None,
+    };
+    Some(json!({
+        "metadata": {"resourceVersion": metadata["resourceVersion"], "annotations": {ADDED_TAINTS: added}},
+        "spec": {"taints": taints},
+    }))
+}
+
 impl evenkeel_runtime::Controller for ClusterSync {
     type Key = Arc<str>;
     const NAME: &'static str = "hosted_cluster_sync";
@@ -89,11 +143,25 @@ impl evenkeel_runtime::Controller for ClusterSync {
             return ReconcileResult::Done;
         };
         let hosted = read(&self.hosted);
-        let hosted = hosted.and_then(|hosted| serde_json::from_slice(&hosted.json).ok());
-        let Some(patch) = annotation_patch(&cluster.json, desired(hosted.as_ref())) else {
+        let hosted: Option<Value> =
+            hosted.and_then(|hosted| serde_json::from_slice(&hosted.json).ok());
+        let is_deleting = hosted
+            .as_ref()
+            .is_some_and(|one| one["metadata"]["deletionTimestamp"].is_string());
+        let may_drain =
+            is_deleting || annotation_patch(&cluster.json, json!({ADDED_TAINTS: null})).is_some();
+        let whole = may_drain
+            .then(|| serde_json::from_slice(&cluster.json).ok())
+            .flatten();
+        let drain = whole.and_then(|whole| drain_patch(&whole, hosted.as_ref()));
+        let Some(patch) =
+            drain.or_else(|| annotation_patch(&cluster.json, desired(hosted.as_ref())))
+        else {
             return ReconcileResult::Done;
         };
         match self.write(&name, &patch).await {
+            // The other patch may still be due.
+            Ok(()) if may_drain => ReconcileResult::RequeueAfter(Duration::ZERO),
             Ok(()) => ReconcileResult::Done,
             // The Cluster was deleted in the meantime.
             Err(failure) if failure.code.as_u16() == 404 => ReconcileResult::Done,

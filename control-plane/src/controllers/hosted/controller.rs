@@ -6,11 +6,11 @@ use evenkeel_api::{auth::Clock, kind::Kind, loopback::Client};
 use evenkeel_hosted::{
     provider::{Class, Cloud, CloudError, Clouds, Target},
     reconcile,
-    reconcile::{HostedEvent, WriteError, reconcile},
+    reconcile::{Context, HostedEvent, WriteError, last_revision, reconcile_with},
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::hosted::{GROUP, HostedCluster, VERSION};
-use evenkeel_store::{Event, EventKind, Key, Object, Store};
+use evenkeel_store::{Event, EventKind, Key, Object, Store, restore::REVISION_GAP};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -19,6 +19,7 @@ use uuid::Uuid;
 use super::{
     credentials,
     credentials::SecretName,
+    fleet::HostedFleet,
     install::Installer,
     instrumented::{CloudFeedback, InstrumentedCloud},
     metrics::Metrics,
@@ -43,6 +44,13 @@ const CREDENTIAL_RETRIES: [Duration; 2] = [Duration::from_mins(1), Duration::fro
 /// The maximum number of events per reconcile. The last one says how many more were omitted.
 const MAX_EVENTS: usize = 20;
 
+/// What precedes the deletion of a cloud's cluster.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DeletionSettings {
+    pub needs_confirmation: bool,
+    pub drain_timeout: Duration,
+}
+
 /// Reconciles HostedClusters with their clouds.
 pub struct Controller {
     pub store: Store,
@@ -54,6 +62,7 @@ pub struct Controller {
     pub clock: Clock,
     /// The interval between two refreshes of a cluster from its cloud.
     pub interval: Duration,
+    pub deletion: DeletionSettings,
     pub metrics: Metrics,
     pub states: Arc<SyncStates>,
     pub limiter: AccountLimiter,
@@ -181,7 +190,7 @@ impl Controller {
         let secret = cloud_ref.secret.as_ref();
         let secret = secret.and_then(|secret| self.store.get(&secret.key()));
         let triggers = Triggers::of(&object, secret.as_ref().map(|secret| secret.revision));
-        let pending = triggers.is_pending(&object);
+        let pending = triggers.is_pending(&object) || self.is_restored(&object);
         let state = self
             .states
             .state(name, pending, self.interval, (self.clock)())?;
@@ -194,11 +203,20 @@ impl Controller {
         })
     }
 
+    /// Returns whether the store has been restored since the last reconcile that wrote a status. A restore skips revisions.
+    fn is_restored(&self, object: &Value) -> bool {
+        self.store
+            .revision()
+            .0
+            .saturating_sub(last_revision(object))
+            >= REVISION_GAP
+    }
+
     /// Reconciles a cluster and installs its agent. Returns the new sync state, which it has already stored.
     async fn sync_cluster(&self, name: &str, snapshot: &Snapshot) -> SyncState {
         let now = (self.clock)();
         let feedback = Arc::new(Mutex::new(CloudFeedback::default()));
-        let mut attempt = self.run_attempt(snapshot, &feedback).await;
+        let mut attempt = self.run_attempt(name, snapshot, &feedback).await;
         if attempt.result.is_ok() && attempt.feedback.observed {
             let object = attempt.written.as_ref().unwrap_or(&snapshot.object);
             let connect = || self.connect(snapshot, &feedback);
@@ -254,6 +272,7 @@ impl Controller {
 
     async fn run_attempt(
         &self,
+        name: &str,
         snapshot: &Snapshot,
         feedback: &Arc<Mutex<CloudFeedback>>,
     ) -> Attempt {
@@ -264,13 +283,22 @@ impl Controller {
             last_written: None,
         };
         let token = Uuid::new_v4().to_string();
-        let pass = reconcile(
-            snapshot.object.clone(),
-            cloud,
-            &mut writer,
-            &token,
-            (self.clock)(),
-        );
+        let fleet = HostedFleet {
+            controller: self,
+            name,
+            provider: snapshot.cloud_ref.provider,
+            object: &snapshot.object,
+        };
+        let context = Context {
+            token: &token,
+            now: (self.clock)(),
+            revision: Some(self.store.revision().0),
+            is_restored: self.is_restored(&snapshot.object),
+            confirms_deletion: self.deletion.needs_confirmation,
+            drain_timeout: self.deletion.drain_timeout,
+            fleet: &fleet,
+        };
+        let pass = reconcile_with(snapshot.object.clone(), cloud, &mut writer, context);
         let (outcome, result) = tokio::time::timeout(RECONCILE_TIMEOUT, pass)
             .await
             .unwrap_or_else(|_| {

@@ -151,6 +151,10 @@ impl Cloud for InstrumentedCloud {
             .boxed()
     }
 
+    fn clean_up(&self) -> BoxFuture<'_, ()> {
+        (tokio::time::timeout(CALL_TIMEOUT, self.inner.clean_up()).map(drop)).boxed()
+    }
+
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>> {
         let account = self.inner.account();
         self.call("account", Class::Unavailable, account).boxed()

@@ -7,13 +7,15 @@
 //! - [`credentials`] reads the Secret that a config names.
 //! - [`writer`] writes a reconcile's changes through the API server.
 //! - [`state`] keeps each cluster's state between reconciles.
+//! - `fleet` and [`workloads`] tell a reconcile about other HostedClusters, and about what runs in its cluster.
 //! - [`controller`] combines these, and [`setup`] starts it.
-//! - [`cluster_sync`] copies a HostedCluster's state to the Cluster of the same name.
+//! - [`cluster_sync`] copies a HostedCluster's state to the Cluster of the same name, and drains that before a deletion.
 //! - [`install`] installs the agent.
 
 pub mod cluster_sync;
 pub mod controller;
 pub mod credentials;
+mod fleet;
 pub mod install;
 pub mod instrumented;
 pub mod metrics;
@@ -22,4 +24,5 @@ pub mod schedule;
 pub mod setup;
 pub mod stagger;
 pub mod state;
+pub mod workloads;
 pub mod writer;

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use evenkeel_hosted::reconcile::manager;
 use evenkeel_shared::hosted::{
     ALLOW_LAST_POOL, Provider, REFRESH,
     intent::{CONFIRM, RESOLVE},
@@ -74,6 +75,8 @@ pub struct CloudRef {
     pub provider: Provider,
     pub account: Account,
     pub secret: Option<SecretName>,
+    /// The cloud cluster that it names, apart from the account.
+    pub identity: String,
 }
 
 impl CloudRef {
@@ -84,6 +87,7 @@ impl CloudRef {
             provider,
             account: Account::of(provider, config),
             secret: SecretName::of(provider, config),
+            identity: manager::identity(provider, config),
         })
     }
 }

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_api::{kind::Kind, loopback::Client};
+use evenkeel_cloud::transport::Proxy;
 use evenkeel_hosted::provider::Clouds;
 use evenkeel_runtime::Runtime;
 use evenkeel_shared::hosted::{GROUP, HostedCluster};
@@ -10,8 +11,12 @@ use evenkeel_store::Store;
 use prometheus_client::registry::Registry;
 
 use super::{
-    cluster_sync::ClusterSync, controller::Controller, install::Installer, metrics::Metrics,
-    rate_limit::AccountLimiter, state::SyncStates,
+    cluster_sync::ClusterSync,
+    controller::{Controller, DeletionSettings},
+    install::Installer,
+    metrics::Metrics,
+    rate_limit::AccountLimiter,
+    state::SyncStates,
 };
 use crate::{cache::fleet::Fleet, clock, controllers::registration::ClusterIndex};
 
@@ -45,6 +50,9 @@ pub struct HostedSetup {
     pub clouds: Arc<dyn Clouds>,
     /// The interval between two refreshes of a cluster from its cloud.
     pub interval: Duration,
+    pub deletion: DeletionSettings,
+    /// The proxy through which the clouds and their clusters are reached.
+    pub proxy: Option<Proxy>,
     /// The container image of the agents that are installed.
     pub agent_image: String,
     pub hosted_metrics: HostedMetrics,
@@ -76,6 +84,7 @@ impl HostedSetup {
             config_maps: find("", "ConfigMap")?,
             cluster_index: self.cluster_index,
             image: self.agent_image,
+            proxy: self.proxy,
         };
         let controller = Controller {
             installer,
@@ -87,6 +96,7 @@ impl HostedSetup {
             clouds: self.clouds,
             clock: clock::wall(),
             interval: self.interval,
+            deletion: self.deletion,
             metrics,
             states,
             limiter: AccountLimiter::default(),

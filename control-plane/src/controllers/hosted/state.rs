@@ -38,6 +38,8 @@ struct ClusterEntry {
     /// When the cloud was last read, or when the cluster was first seen.
     refreshed: Timestamp,
     conflicting_fields: usize,
+    /// The account in which the running reconcile has found no other manager. The status may not show that yet.
+    claimed_in: Option<String>,
 }
 
 /// The totals for the clusters of one provider.
@@ -97,9 +99,13 @@ impl SyncStates {
         let before = inner.entries.get(name).map(|known| {
             let same = known.uid == *uid;
             let state = known.state.clone().filter(|_| same);
-            (state, same.then_some(known.refreshed))
+            (
+                state,
+                same.then_some(known.refreshed),
+                known.claimed_in.clone(),
+            )
         });
-        let (state, seen) = before.unwrap_or_default();
+        let (state, seen, claimed_in) = before.unwrap_or_default();
         inner.remove(name);
         inner.slots.put(uid);
         if let Some(secret) = &cloud_ref.secret {
@@ -112,6 +118,7 @@ impl SyncStates {
             state,
             refreshed: seen.max(refreshed).unwrap_or(now),
             conflicting_fields,
+            claimed_in,
         };
         inner.entries.insert(Arc::clone(name), known);
     }
@@ -165,10 +172,36 @@ impl SyncStates {
         Some(known.state.get_or_insert_with(first).clone())
     }
 
+    /// Returns another HostedCluster that names the same cloud cluster, and `outranks` this one or is about to manage it. If there is
+    /// none and this one `claims` the cluster, it has it until its reconcile ends. `is_manager` says that its status shows that already.
+    pub fn claim(
+        &self,
+        (name, is_manager): (&str, bool),
+        account: &str,
+        claims: bool,
+        outranks: impl Fn(&str) -> bool,
+    ) -> Option<Arc<str>> {
+        let entries = &mut self.0.lock().entries;
+        let identity = &entries.get(name)?.cloud_ref.identity;
+        let is_rival = |(other, entry): &(&Arc<str>, &ClusterEntry)| {
+            ***other != *name
+                && entry.cloud_ref.identity == *identity
+                && ((!is_manager && entry.claimed_in.as_deref() == Some(account))
+                    || outranks(other))
+        };
+        let rival = entries
+            .iter()
+            .find(is_rival)
+            .map(|(other, _)| Arc::clone(other));
+        entries.get_mut(name)?.claimed_in = (claims && rival.is_none()).then(|| account.to_owned());
+        rival
+    }
+
     /// Stores the state after a reconcile, unless the cluster was deleted. `refreshed` is set if the cloud was read.
     pub fn update(&self, name: &str, state: SyncState, refreshed: Option<Timestamp>) {
         if let Some(known) = self.0.lock().entries.get_mut(name) {
             known.state = Some(state);
+            known.claimed_in = None;
             known.refreshed = refreshed.unwrap_or(known.refreshed);
         }
     }

@@ -12,6 +12,14 @@
 {{- $names = append $names (ternary (printf "%s:%d" . $port) . $needsPort) }}
 {{- end }}
 {{- $secrets := dict "etcd" (ternary .Values.etcd.secretName "" $onEtcd) "encryption" .Values.encryptionSecretName "ca" .Values.caSecretName }}
+{{- $confirms := .Values.confirmHostedDeletion }}
+{{- if not (kindIs "bool" $confirms) }}
+{{- $confirms = .Release.IsInstall }}
+{{- $running := lookup "apps/v1" (ternary "Deployment" "StatefulSet" $onEtcd) .Release.Namespace "evenkeel-control-plane" }}
+{{- range dig "spec" "template" "spec" "containers" list $running }}
+{{- $confirms = or $confirms (has (dict "name" "EVENKEEL_HOSTED_CONFIRM_DELETION" "value" "true") (default list .env)) }}
+{{- end }}
+{{- end }}
 apiVersion: apps/v1
 kind: {{ ternary "Deployment" "StatefulSet" $onEtcd }}
 metadata:
@@ -135,6 +143,10 @@ spec:
             - name: EVENKEEL_DATA_DIR
               # The root of a volume may hold lost+found, and a restore needs an empty directory.
               value: {{ ternary "/var/lib/evenkeel" "/var/lib/evenkeel/data" $onEtcd }}
+            {{- if $confirms }}
+            - name: EVENKEEL_HOSTED_CONFIRM_DELETION
+              value: "true"
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

@@ -12,6 +12,7 @@ mod eks;
 mod fault;
 mod found;
 mod gke;
+mod name;
 mod query;
 mod signature;
 mod token;

@@ -296,13 +296,21 @@ impl Fleet {
     }
 
     pub async fn with_members(members: Vec<Target>, flags: &[&str]) -> Self {
+        Self::with_env(members, Vec::new(), flags).await
+    }
+
+    pub async fn with_env(
+        members: Vec<Target>,
+        variables: Vec<(String, String)>,
+        flags: &[&str],
+    ) -> Self {
         // Real members share the machine's CPUs, and may respond to a probe late.
         let timings = Timings {
             monitor_grace: Duration::from_secs(6),
             threshold: Duration::from_secs(5),
             ..Timings::SHORT
         };
-        let control_plane = ControlPlane::start_with(timings, flags).await;
+        let control_plane = ControlPlane::start_with_env(variables, timings, flags).await;
         // A replica on etcd is ready before its controllers have published the cluster-info that an agent needs to join.
         let info = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
         eventually("cluster-info exists", crate::e2e::ARRIVES, async || {

@@ -114,6 +114,18 @@ async fn the_charts_render_the_objects_of_the_manifests() {
             assert_eq!(rendered[&name], object, "{name}");
         }
     }
+    for (flags, confirms) in [
+        ("--is-upgrade", false),
+        ("--set=confirmHostedDeletion=false", false),
+        ("--is-upgrade --set=confirmHostedDeletion=true", true),
+    ] {
+        let rendered = offline(&format!(
+            "template evenkeel-control-plane {ON_ETCD} {flags}"
+        ))
+        .await
+        .unwrap();
+        assert_eq!(rendered.contains("CONFIRM_DELETION"), confirms, "{flags}");
+    }
     let rejected = [
         (format!("{agent},regoin=eu"), "regoin"),
         (format!("{agent},caPin=abc"), "caPin"),
@@ -270,6 +282,14 @@ async fn the_charts_install_and_an_upgrade_keeps_narrowed_roles() {
                 (flags.store.is_some(), flags.advertise[0].ends_with(":443")),
                 (values == ON_ETCD, values != ON_ETCD)
             );
+            run(&format!(
+                "upgrade fleet evenkeel-control-plane {values} --set=service.type=ClusterIP"
+            ))
+            .await;
+            let upgraded = cluster
+                .get(&format!("apps/v1/{workload}/evenkeel-control-plane"))
+                .await;
+            assert_has(&upgraded["spec"].to_string(), &["CONFIRM_DELETION"]);
             run("uninstall fleet").await;
         }
     }

@@ -201,13 +201,23 @@ async fn try_delete(
         .propagation
         .or(default_orphan_warning.map(|_| PropagationPolicy::Orphan));
     let warning = default_orphan_warning.filter(|text| !text.is_empty());
-    let warnings = warning.map(str::to_owned).into_iter().collect();
+    let mut warnings = Vec::from_iter(warning.map(str::to_owned));
     let mut new = old.clone();
     meta::set_finalizers(&mut new, finalizers(&old, propagation));
+    if propagation == Some(PropagationPolicy::Orphan) {
+        kind.strategy.orphan(&mut new);
+    } else if request.is_external {
+        for admission in server.admissions() {
+            warnings.extend(admission.deletion_warnings(&request.attributes, &old));
+        }
+    }
     let has_finalizers = !meta::finalizers(&new).is_empty();
     let was_terminating = meta::is_terminating(&old);
     if was_terminating && meta::finalizers(&new) == meta::finalizers(&old) {
-        return Ok(Some(ObjectResponse::stored(Arc::clone(current))));
+        return Ok(Some(ObjectResponse {
+            warnings,
+            ..ObjectResponse::stored(Arc::clone(current))
+        }));
     }
     if has_finalizers || kind.strategy.holds_deletion(&old) {
         if !was_terminating {

@@ -402,12 +402,15 @@ fn apply_candidate(
     config: &Value,
 ) -> Result<Candidate, StatusError> {
     let (checked, sent) = (Cell::new(Ok(Vec::new())), Cell::default());
-    let object = managed::apply_configuration(request, options, live, config, &|object| {
+    let mut object = managed::apply_configuration(request, options, live, config, &|object| {
         let decode_error = |mismatch: &_, _: &_| conversion_error(request, config, mismatch);
         let warnings = check_patched_object(request, options, object, &[], &decode_error);
         sent.set(write::sent(server, request, object, || config.clone()));
         checked.set(warnings.inspect(|_| write::set_defaults_after_apply(object, &request.kind)));
     })?;
+    if let Some(live) = live {
+        (request.kind.strategy).finish_apply(&mut object, live, config);
+    }
     Ok(Candidate {
         object,
         tracked: true,

@@ -249,20 +249,45 @@ pub(super) fn addon_problems(config: &Value, addon: &Value) -> Vec<String> {
     out
 }
 
+pub(super) fn has_failed(group: &Value) -> bool {
+    matches!(
+        group["status"].as_str(),
+        Some("CREATE_FAILED" | "DELETE_FAILED" | "DEGRADED")
+    )
+}
+
 /// Returns a node group's failed status and health issues as messages.
 pub fn problems(group: &Value) -> Vec<String> {
     let name = group["nodegroupName"].as_str().unwrap_or_default();
     let mut out = Vec::new();
     let status = group["status"].as_str().unwrap_or_default();
-    if matches!(status, "CREATE_FAILED" | "DELETE_FAILED" | "DEGRADED") {
+    if has_failed(group) {
         out.push(format!("node group {name}: {status}"));
     }
-    let issues = group["health"]["issues"].as_array();
-    out.extend(issues.into_iter().flatten().map(|issue| {
-        let text = |field: &str| issue[field].as_str().unwrap_or_default().to_owned();
-        format!("node group {name}: {}: {}", text("code"), text("message"))
-    }));
+    if let Some(device) = template::unused_disk(&group["amiType"], &group["launchTemplate"]["data"])
+    {
+        out.push(format!("node group {name}: diskSize is set on {device}, which holds no pods; change it to correct that"));
+    }
+    out.extend(
+        issues(group)
+            .iter()
+            .map(|issue| format!("node group {name}: {issue}")),
+    );
     out
+}
+
+/// Returns the health issues of a cluster or a node group as messages.
+pub(super) fn issues(resource: &Value) -> Vec<String> {
+    let describe = |issue: &Value| {
+        let text = |field: &str| issue[field].as_str().unwrap_or_default();
+        format!("{}: {}", text("code"), text("message"))
+    };
+    (resource["health"]["issues"]
+        .as_array()
+        .into_iter()
+        .flatten())
+    .map(describe)
+    .collect()
 }
 
 #[cfg(test)]

@@ -131,6 +131,10 @@ impl Cloud for Eks {
         Box::pin(self.find_deletion_blockers())
     }
 
+    fn clean_up(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.delete_managed_template())
+    }
+
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>> {
         Box::pin(self.aws.account())
     }

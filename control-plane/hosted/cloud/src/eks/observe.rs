@@ -172,12 +172,7 @@ impl Eks {
         }
         let upstream = decode::cluster(&self.config, &cluster, &groups, installed);
         let pool_zones = self.pool_zones(&groups).await;
-        let problems = cluster["health"]["issues"].as_array();
-        let problems = problems.into_iter().flatten().map(|issue| {
-            let text = |field: &str| issue[field].as_str().unwrap_or_default().to_owned();
-            format!("{}: {}", text("code"), text("message"))
-        });
-        let problems = problems
+        let problems = (decode::issues(&cluster).into_iter())
             .chain(groups.iter().flat_map(decode::problems))
             .chain(
                 addon
@@ -214,7 +209,9 @@ impl Eks {
             activity,
             preconditions: json!({"arn": cluster["arn"], "groups": arns, "templates": templates, "repairs": repairs, "ebs": ebs}),
             problems,
-            failed_pools: Vec::new(),
+            failed_pools: (groups.iter().filter(|group| decode::has_failed(group)))
+                .filter_map(|group| group["nodegroupName"].as_str().map(str::to_owned))
+                .collect(),
             endpoint,
             pool_zones,
         }))

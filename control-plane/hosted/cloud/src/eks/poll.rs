@@ -38,7 +38,7 @@ impl Eks {
         Ok(match operation {
             Operation::CreateCluster { .. } => {
                 let cluster = self.get_cluster().await?;
-                creation_progress("the cluster", cluster.as_ref(), |_| Vec::new())
+                creation_progress("the cluster", cluster.as_ref(), decode::issues)
             }
             Operation::DeleteCluster => {
                 deletion_progress("the cluster", self.get_cluster().await?.as_ref())
@@ -115,7 +115,16 @@ fn deletion_progress(what: &str, resource: Option<&Value>) -> Progress {
     };
     match resource["status"].as_str().unwrap_or_default() {
         "DELETING" => Progress::Running(None),
-        status => Progress::Failed(format!("failed to delete {what}: its status is {status}")),
+        status => {
+            let causes = [format!("failed to delete {what}: its status is {status}")];
+            Progress::Failed(
+                causes
+                    .into_iter()
+                    .chain(decode::issues(resource))
+                    .collect::<Vec<_>>()
+                    .join("; "),
+            )
+        }
     }
 }
 

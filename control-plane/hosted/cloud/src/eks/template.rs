@@ -63,12 +63,17 @@ pub fn data_for_group(config: &Value) -> Value {
     let mut data = json!({});
     for field in ["imageId", "ec2SshKey", "userData", "diskSize"] {
         if let Some(value) = non_empty(config, field) {
-            set(&mut data, field, value);
+            set(&mut data, field, value, &config["amiType"]);
         }
     }
     // The instance types of a Spot group are set on the node group, not in the template.
     if config["requestSpotInstances"] != true {
-        set(&mut data, "instanceType", &config["instanceType"]);
+        set(
+            &mut data,
+            "instanceType",
+            &config["instanceType"],
+            &Value::Null,
+        );
     }
     let tags = config["resourceTags"].as_object().cloned();
     tag(&mut data, &tags.unwrap_or_default(), &[]);
@@ -77,10 +82,15 @@ pub fn data_for_group(config: &Value) -> Value {
 
 /// Applies changes to the data of a version. All other settings are preserved, including those that the config does not model.
 pub fn apply_changes(before: &Value, changes: &[Change]) -> Value {
+    apply_changes_for(&Value::Null, before, changes)
+}
+
+/// Like [`apply_changes`], for a node group of an AMI type.
+pub(super) fn apply_changes_for(ami_type: &Value, before: &Value, changes: &[Change]) -> Value {
     let mut data = before.clone();
     for change in changes {
         if let (Some(PathSegment::Field(field)), Some(value)) = (change.path.0.last(), &change.to) {
-            set(&mut data, field, value);
+            set(&mut data, field, value, ami_type);
         }
     }
     let (tags, removed) = split_map_changes(changes);
@@ -88,7 +98,7 @@ pub fn apply_changes(before: &Value, changes: &[Change]) -> Value {
     data
 }
 
-fn set(data: &mut Value, field: &str, value: &Value) {
+fn set(data: &mut Value, field: &str, value: &Value, ami_type: &Value) {
     let text = value.as_str().unwrap_or_default();
     match field {
         "instanceType" if text.is_empty() => data[field] = DEFAULT_INSTANCE_TYPE.into(),
@@ -97,16 +107,49 @@ fn set(data: &mut Value, field: &str, value: &Value) {
         "userData" => data[field] = BASE64_STANDARD.encode(text).into(),
         "diskSize" => {
             let size = Value::from(value.to_string());
-            if let Some(disk) = root(data) {
-                disk["ebs"]["volumeSize"] = size;
-            } else {
-                let mut disks = items(data["blockDeviceMappingSet"].take());
-                disks.push(json!({"deviceName": ROOT_DEVICES[0], "ebs": {"volumeSize": size}}));
-                data["blockDeviceMappingSet"] = disks.into();
+            let (device, mut disks) = (
+                pod_device(ami_type),
+                items(data["blockDeviceMappingSet"].take()),
+            );
+            let at = sized_disk(ami_type, &disks).unwrap_or_else(|| {
+                disks.push(json!({"deviceName": ROOT_DEVICES[0]}));
+                disks.len() - 1
+            });
+            disks[at]["ebs"]["volumeSize"] = size;
+            if let Some(device) = device {
+                disks[at]["deviceName"] = device.into();
             }
+            data["blockDeviceMappingSet"] = disks.into();
         }
         _ => {}
     }
+}
+
+/// Returns the device that holds images and pods, for the AMI types where that is not `/dev/xvda`.
+fn pod_device(ami_type: &Value) -> Option<&'static str> {
+    match ami_type.as_str()?.split('_').next()? {
+        "BOTTLEROCKET" => Some("/dev/xvdb"),
+        "WINDOWS" => Some(ROOT_DEVICES[1]),
+        _ => None,
+    }
+}
+
+/// Returns the index of the disk whose size is the `diskSize`. 0.2.0 sized `/dev/xvda` for every AMI type.
+fn sized_disk(ami_type: &Value, disks: &[Value]) -> Option<usize> {
+    let own = pod_device(ami_type)
+        .and_then(|device| disks.iter().position(|disk| disk["deviceName"] == device));
+    own.or_else(|| disks.iter().position(is_root))
+}
+
+/// Returns the device that has the `diskSize`, if nodes of the AMI type keep their pods on another one.
+pub(super) fn unused_disk<'a>(ami_type: &Value, data: &'a Value) -> Option<&'a str> {
+    let (device, disks) = (
+        pod_device(ami_type)?,
+        data["blockDeviceMappingSet"].as_array()?,
+    );
+    disks[sized_disk(ami_type, disks)?]["deviceName"]
+        .as_str()
+        .filter(|name| *name != device)
 }
 
 /// Returns the block device mapping of the root volume.
@@ -162,13 +205,9 @@ pub fn write_to_config(out: &mut Map<String, Value>, data: &Value) {
     let text = |member: &str| Value::from(data[member].as_str().unwrap_or_default());
     put(out, "imageId", text("imageId"));
     put(out, "ec2SshKey", text("keyName"));
-    let disks = data["blockDeviceMappingSet"]
-        .as_array()
-        .into_iter()
-        .flatten();
-    let size = disks.filter(|disk| is_root(disk)).find_map(|disk| {
-        let size = disk["ebs"]["volumeSize"].as_str()?;
-        size.parse::<i64>().ok()
+    let size = data["blockDeviceMappingSet"].as_array().and_then(|disks| {
+        let disk = &disks[sized_disk(out.get("amiType").unwrap_or(&Value::Null), disks)?];
+        disk["ebs"]["volumeSize"].as_str()?.parse::<i64>().ok()
     });
     put(out, "diskSize", size.map_or(Value::Null, Value::from));
     let encoded = data["userData"].as_str().unwrap_or_default();
@@ -300,6 +339,43 @@ mod tests {
         ];
         for (config, want) in table {
             assert_eq!(data_for_group(&config), want, "{config}");
+        }
+    }
+
+    #[test]
+    fn the_disk_that_holds_the_pods_is_sized() {
+        let table = [
+            ("AL2023_x86_64_STANDARD", "/dev/xvda", None),
+            ("BOTTLEROCKET_ARM_64", "/dev/xvdb", Some("/dev/xvda")),
+            ("WINDOWS_CORE_2022_x86_64", "/dev/sda1", Some("/dev/xvda")),
+        ];
+        for (ami_type, device, unused) in table {
+            let disks = json!([{"deviceName": device, "ebs": {"volumeSize": "50"}}]);
+            let (ami_type, data) = (
+                json!(ami_type),
+                data_for_group(&json!({"amiType": ami_type, "diskSize": 50})),
+            );
+            assert_eq!(
+                (
+                    &data["blockDeviceMappingSet"],
+                    unused_disk(&ami_type, &data)
+                ),
+                (&disks, None)
+            );
+            let mut read = Map::from_iter([("amiType".to_owned(), ami_type.clone())]);
+            write_to_config(&mut read, &data);
+            assert_eq!(read["diskSize"], 50);
+
+            let released = data_for_group(&json!({"diskSize": 30}));
+            assert_eq!(unused_disk(&ami_type, &released), unused);
+            let change = Change {
+                path: Path::default().field("diskSize"),
+                to: Some(50.into()),
+            };
+            assert_eq!(
+                apply_changes_for(&ami_type, &released, &[change])["blockDeviceMappingSet"],
+                disks
+            );
         }
     }
 

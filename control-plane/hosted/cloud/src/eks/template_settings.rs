@@ -111,10 +111,15 @@ impl Eks {
                         &format!("version {version} of launch template {id} was not found"),
                     )
                 })?;
+                let groups =
+                    observed.and_then(|observed| observed.upstream["nodeGroups"].as_array());
+                let group =
+                    (groups.into_iter().flatten()).find(|group| group["nodegroupName"] == **name);
+                let ami_type = group.map_or(&Value::Null, |group| &group["amiType"]);
                 (
                     name,
                     id.to_owned(),
-                    template::apply_changes(&before, changes),
+                    template::apply_changes_for(ami_type, &before, changes),
                 )
             }
             _ => return Ok(None),

@@ -76,7 +76,7 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
     let private = &cluster["privateClusterConfig"];
     let private = json!({
         "enablePrivateEndpoint": flag(&private["enablePrivateEndpoint"]),
-        "enablePrivateNodes": flag(&private["enablePrivateNodes"]),
+        "enablePrivateNodes": private["enablePrivateNodes"] == true || cluster["networkConfig"]["defaultEnablePrivateNodes"] == true,
         "masterIpv4CidrBlock": value_or(&private["masterIpv4CidrBlock"], json!("")),
     });
     put(&mut out, "privateClusterConfig", private);
@@ -101,7 +101,7 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
     put(&mut out, "ipAllocationPolicy", allocation.into());
     let networks = networks(
         &config["masterAuthorizedNetworks"],
-        &cluster["masterAuthorizedNetworksConfig"],
+        authorized_networks(cluster),
     );
     put(&mut out, "masterAuthorizedNetworks", networks);
     put(
@@ -121,6 +121,16 @@ pub fn cluster(config: &Value, cluster: &Value) -> Value {
     });
     put(&mut out, "nodePools", pools.collect());
     Value::Object(out)
+}
+
+/// Returns a cluster's authorized networks. GKE has deprecated the first field, and may stop mirroring the second in it.
+pub(super) fn authorized_networks(cluster: &Value) -> &Value {
+    let current =
+        &cluster["controlPlaneEndpointsConfig"]["ipEndpointsConfig"]["authorizedNetworksConfig"];
+    match &cluster["masterAuthorizedNetworksConfig"] {
+        Value::Null => current,
+        deprecated => deprecated,
+    }
 }
 
 /// Converts the authorized networks. GKE stores no list while they are disabled, so the config's list is kept for re-enabling.

@@ -128,7 +128,15 @@ impl Gke {
             upstream: decode::cluster(&self.config, &cluster),
             activity,
             problems: [problems(&cluster), self.unencrypted_pools(&cluster)].concat(),
-            failed_pools: Vec::new(),
+            failed_pools: (cluster["nodePools"].as_array().into_iter().flatten())
+                .filter(|pool| {
+                    matches!(
+                        pool["status"].as_str(),
+                        Some("ERROR" | "RUNNING_WITH_ERROR")
+                    )
+                })
+                .filter_map(|pool| pool["name"].as_str().map(str::to_owned))
+                .collect(),
             endpoint: cluster["endpoint"].as_str().unwrap_or_default().to_owned(),
             pool_zones: std::collections::BTreeMap::new(),
             preconditions: cluster,
@@ -204,6 +212,9 @@ impl Gke {
                 &mut body["nodePool"],
                 self.boot_disk_key(from.raw)?.as_deref(),
             );
+        }
+        if let Some(body) = &mut call.body {
+            request::pin_pool_version(body, from.raw);
         }
         let response = self.send(&call, from.raw).await.map_err(|error| {
             // A stale label fingerprint has the same code as a busy cluster. Only this call sends a fingerprint.

@@ -177,7 +177,7 @@ fn cluster_update_call(
         }
         "authorizedNetworks" => {
             let networks = networks(
-                &from.raw["masterAuthorizedNetworksConfig"],
+                super::decode::authorized_networks(from.raw),
                 &after["masterAuthorizedNetworks"],
             );
             update(json!({"desiredMasterAuthorizedNetworksConfig": networks}))
@@ -343,6 +343,20 @@ fn networks(raw: &Value, after: &Value) -> Value {
     };
     networks["cidrBlocks"] = blocks;
     networks
+}
+
+/// Replaces a pool's version `1.35` with that of a control plane on 1.35. GKE would choose its highest patch, which may be newer.
+pub(super) fn pin_pool_version(body: &mut Value, cluster: &Value) {
+    let master = cluster["currentMasterVersion"].as_str().unwrap_or_default();
+    for pointer in ["/nodeVersion", "/nodePool/version"] {
+        if let Some(Value::String(version)) = body.pointer_mut(pointer)
+            && master
+                .strip_prefix(version.as_str())
+                .is_some_and(|rest| rest.starts_with(['.', '-']))
+        {
+            master.clone_into(version);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -22,6 +22,8 @@ pub enum ProxyError {
 pub struct Proxy {
     pub(super) uri: Uri,
     pub(super) authorization: Option<HeaderValue>,
+    /// The URL with its user and password.
+    url: Uri,
     exempt: Vec<String>,
 }
 
@@ -62,9 +64,13 @@ impl Proxy {
         } else {
             ":80"
         };
-        let uri = format!("http://{host}{port}/");
+        let (uri, url) = (
+            format!("http://{host}{port}/"),
+            format!("http://{authority}{port}/"),
+        );
         Ok(Self {
             uri: uri.parse().map_err(|_| ProxyError::Url)?,
+            url: url.parse().map_err(|_| ProxyError::Url)?,
             authorization,
             exempt: direct
                 .split(',')
@@ -72,6 +78,12 @@ impl Proxy {
                 .filter(|host| !host.is_empty())
                 .collect(),
         })
+    }
+
+    /// Returns the proxy's URL with its credentials, for another client that is to reach `host` through it. It is internal.
+    #[doc(hidden)]
+    pub fn url_for(&self, host: &str) -> Option<Uri> {
+        self.serves(host).then(|| self.url.clone())
     }
 
     /// Returns whether to use the proxy for `host`. Loopback and link-local hosts, such as metadata servers, always bypass it.

@@ -1,26 +1,29 @@
 //! `hosted.evenkeel.io/v1alpha1` HostedCluster.
 
+mod applied;
 mod validation;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use evenkeel_api::{
-    kind::{Cell, Column, Kind, KindScope, Strategy},
+    kind::{Cell, Column, Kind, KindScope, RequestContext, Strategy},
     openapi::Packed,
     schema::TypeRef,
+    status::StatusError,
 };
 use evenkeel_shared::{
     decode::{self, PathSegment},
     field::FieldError,
     hosted::{
-        GROUP, HostedCluster, HostedClusterSpec, HostedClusterStatus, Provider, VERSION,
+        FINALIZER, GROUP, HostedCluster, HostedClusterSpec, HostedClusterStatus, Provider, VERSION,
         intent::{ConflictChoice, IntentStatus, RESOLVE},
+        safety::SafetyStatus,
         table::{Field, Form},
     },
     openapi::Shape,
 };
 use jiff::Timestamp;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::type_errors;
 use crate::{
@@ -29,14 +32,18 @@ use crate::{
     print, status,
 };
 
+/// The schemas of the status fields that the released Rust struct lacks.
+static ADDED_STATUS: LazyLock<Map<String, Value>> = LazyLock::new(|| {
+    let shapes = [IntentStatus::shape(), SafetyStatus::shape()].into_iter();
+    (shapes.filter_map(|shape| shape["properties"].as_object().cloned()))
+        .flatten()
+        .collect()
+});
+
 /// Returns the HostedCluster kind.
 pub fn kinds() -> Vec<Kind> {
     let mut shape = HostedCluster::shape();
-    for (name, field) in IntentStatus::shape()["properties"]
-        .as_object()
-        .into_iter()
-        .flatten()
-    {
+    for (name, field) in &*ADDED_STATUS {
         shape["properties"]["status"]["properties"][name] = field.clone();
     }
     let kind = Kind {
@@ -82,24 +89,42 @@ fn columns() -> Vec<Column> {
             |object, _| print::or(hosted_version(object), print::NONE).into(),
         ),
         column("Phase", "The lifecycle phase.", |object, _| {
+            if is_terminating(object) {
+                return "Deleting".into();
+            }
             print::or(text(object, "/status/phase"), print::NONE).into()
         }),
         column(
             "Synced",
             "Whether the cloud matches the spec.",
-            |object, _| {
-                condition(object, "Synced")
-                    .map_or("Unknown", |synced| text(synced, "/status"))
-                    .into()
-            },
+            |object, _| synced(object).0.into(),
         ),
         column(
             "Conflicts",
             "The number of fields that were changed to different values in the spec and in the cloud.",
             |object, _| items(object, "/status/conflicts").len().to_string().into(),
         ),
+        column(
+            "Reason",
+            "Why the cloud does not match the spec.",
+            |object, _| print::or(synced(object).1, print::NONE).into(),
+        ),
         custom("Age", "date", 0, crate::column::CREATED, Cell::Age),
     ]
+}
+
+fn is_terminating(object: &Value) -> bool {
+    !at(object, "/metadata/deletionTimestamp").is_null()
+}
+
+/// Returns the status of the Synced condition, and its reason unless it is True. It is not True for a spec that is newer.
+fn synced(object: &Value) -> (&str, &str) {
+    let is_current = at(object, "/status/observedGeneration") == at(object, "/metadata/generation");
+    match condition(object, "Synced").map(|one| (text(one, "/status"), text(one, "/reason"))) {
+        Some(("True", _)) if is_current => ("True", ""),
+        Some(("True", _)) | None => ("Unknown", ""),
+        Some(other) => other,
+    }
 }
 
 /// Returns the Kubernetes version that the cloud provider reports.
@@ -120,7 +145,7 @@ fn is_added_field(part: &str, steps: &[PathSegment]) -> bool {
     });
     let first = names.next().unwrap_or_default();
     if part == "status" {
-        return ["heldOperations", "staleValues", "lastResolveRequest"].contains(&first);
+        return ADDED_STATUS.contains_key(first);
     }
     let provider = Provider::ALL
         .into_iter()
@@ -199,6 +224,36 @@ impl Strategy for HostedStrategy {
             ));
         }
         errors
+    }
+
+    /// Keeps the finalizer, which `kubectl replace` would drop. The cloud's cluster would then outlive a deletion unnoticed.
+    fn prepare_update(
+        &self,
+        _: &RequestContext,
+        new: &mut Value,
+        old: &Value,
+    ) -> Result<(), StatusError> {
+        let mut finalizers = items(new, "/metadata/finalizers").to_vec();
+        let own = Value::from(FINALIZER);
+        if !is_terminating(old)
+            && items(old, "/metadata/finalizers").contains(&own)
+            && !finalizers.contains(&own)
+        {
+            finalizers.push(own);
+            new["metadata"]["finalizers"] = finalizers.into();
+        }
+        Ok(())
+    }
+
+    fn finish_apply(&self, object: &mut Value, old: &Value, configuration: &Value) {
+        applied::remove_dropped_items(object, old, configuration);
+    }
+
+    /// Leaves the cloud's cluster alone.
+    fn orphan(&self, object: &mut Value) {
+        if let Some(finalizers) = object["metadata"]["finalizers"].as_array_mut() {
+            finalizers.retain(|name| name != FINALIZER);
+        }
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {

@@ -303,7 +303,7 @@ fn cells() {
     let mut object = eks(&json!({}));
     object["status"] = json!({
         "phase": "Active", "conflicts": [{"path": "tags[a]"}],
-        "conditions": [{"type": "Synced", "status": "False"}],
+        "conditions": [{"type": "Synced", "status": "False", "reason": "Held"}],
         "eksStatus": {"upstreamSpec": {"kubernetesVersion": "1.34"}},
     });
     let cells = columns()
@@ -313,5 +313,5 @@ fn cells() {
             _ => None,
         })
         .collect::<Vec<_>>();
-    assert_eq!(cells, ["EKS", "r", "1.34", "Active", "False", "1"]);
+    assert_eq!(cells, ["EKS", "r", "1.34", "Active", "False", "1", "Held"]);
 }

@@ -12,7 +12,7 @@ use evenkeel_shared::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::json::at;
+use crate::json::{at, items};
 
 /// The maximum number of items in a list or keys in a map.
 const ITEMS_MAX: usize = 1000;
@@ -232,7 +232,8 @@ fn validate_provider(provider: Provider, config: &Value, path: &str) -> Vec<Fiel
     errors
 }
 
-/// Rejects changes to immutable fields. A create-only field may still be set to the value that the cloud reports.
+/// Rejects changes to immutable fields. A create-only field may still be set to the value that the cloud reports, or
+/// to one that it had before it changed there.
 pub fn validate_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let (Some((provider, new_config)), Some((before, old_config))) = (
@@ -260,24 +261,31 @@ pub fn validate_update(new: &Value, old: &Value) -> Vec<FieldError> {
             old_config["imported"] = true.into();
         }
     }
+    let is_former = |path: &str, value: &Value| {
+        let mut former = items(status, "/formerValues").iter();
+        former.any(|one| one["value"] == *value && path.strip_prefix('.') == one["path"].as_str())
+    };
     validate_immutable(
         provider.fields(),
         [new_config, &old_config, upstream],
-        &path,
+        (&path, ""),
+        &is_former,
         &mut errors,
     );
     errors
 }
 
+/// `path` has the indexes of list items, for errors, and `keyed_path` has their keys.
 fn validate_immutable(
     fields: &[Field],
     values: [&Value; 3],
-    path: &str,
+    (path, keyed_path): (&str, &str),
+    is_former: &dyn Fn(&str, &Value) -> bool,
     errors: &mut Vec<FieldError>,
 ) {
     for field in fields {
         let [new, old, upstream] = values.map(|value| &value[field.name]);
-        let path = format!("{path}.{}", field.name);
+        let [path, keyed_path] = [path, keyed_path].map(|path| format!("{path}.{}", field.name));
         if field.usage == Use::Identity {
             // Identity fields cannot be added or removed either: replacing a region with a zone identifies another cluster.
             let part = |value: &Value| Some(value.clone()).filter(|it| !it.is_null() && *it != "");
@@ -288,13 +296,19 @@ fn validate_immutable(
         }
         if field.is_immutable() && !matches!(field.form, Form::Struct(_)) {
             let managed = !old.is_null() && !new.is_null();
-            if managed && new != old && new != upstream {
+            if managed && new != old && new != upstream && !is_former(&keyed_path, new) {
                 errors.push(FieldError::invalid(path, new, "field is immutable"));
             }
             continue;
         }
         match field.form {
-            Form::Struct(fields) => validate_immutable(fields, [new, old, upstream], &path, errors),
+            Form::Struct(fields) => validate_immutable(
+                fields,
+                [new, old, upstream],
+                (&path, &keyed_path),
+                is_former,
+                errors,
+            ),
             Form::Keyed(key, fields) => {
                 for (i, item) in new.as_array().into_iter().flatten().enumerate() {
                     let same = |list: &Value| {
@@ -303,8 +317,15 @@ fn validate_immutable(
                     };
                     if let Some(old) = same(old) {
                         let upstream = same(upstream).unwrap_or_default();
-                        let path = format!("{path}[{i}]");
-                        validate_immutable(fields, [item, &old, &upstream], &path, errors);
+                        let name = item[key].as_str().unwrap_or_default();
+                        let paths = (&*format!("{path}[{i}]"), &*format!("{keyed_path}[{name}]"));
+                        validate_immutable(
+                            fields,
+                            [item, &old, &upstream],
+                            paths,
+                            is_former,
+                            errors,
+                        );
                     }
                 }
             }

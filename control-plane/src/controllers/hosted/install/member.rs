@@ -2,6 +2,7 @@
 
 use std::{future::Future, time::Duration};
 
+use evenkeel_cloud::transport::Proxy;
 use evenkeel_hosted::provider::ClusterAccess;
 use evenkeel_shared::{names::AGENT_NAMESPACE, well_known};
 use kube::{
@@ -35,7 +36,7 @@ pub enum MemberError {
 pub struct MemberClient(Client);
 
 impl MemberClient {
-    pub fn new(access: &ClusterAccess) -> Result<Self, MemberError> {
+    pub fn new(access: &ClusterAccess, proxy: Option<&Proxy>) -> Result<Self, MemberError> {
         let invalid = |why: String| MemberError::Access(why);
         let url = access
             .server
@@ -49,6 +50,7 @@ impl MemberClient {
             return Err(invalid("the CA is not valid PEM".into()));
         }
         let mut config = Config::new(url);
+        config.proxy_url = proxy.and_then(|proxy| proxy.url_for(config.cluster_url.host()?));
         config.root_cert = (!ca_certs.is_empty()).then_some(ca_certs);
         config.connect_timeout = Some(REQUEST_TIMEOUT);
         config.read_timeout = Some(REQUEST_TIMEOUT);
@@ -156,5 +158,37 @@ async fn with_timeout<T>(
                 error => error.to_string(),
             },
         }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        io::{AsyncBufReadExt as _, BufReader},
+        net::TcpListener,
+    };
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_cluster_is_reached_through_the_proxy() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let proxy = Proxy::new(&listener.local_addr().unwrap().to_string(), "").unwrap();
+        let issued = rcgen::generate_simple_self_signed([]).unwrap();
+        let access = ClusterAccess {
+            server: "https://member.invalid".into(),
+            ca: issued.cert.pem().into(),
+            token: "token".into(),
+        };
+        let member = MemberClient::new(&access, Some(&proxy)).unwrap();
+        let first_line = async {
+            let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
+            lines.next_line().await.unwrap().unwrap()
+        };
+        tokio::select! {
+            biased;
+            line = first_line => assert_eq!(line, "CONNECT member.invalid:443 HTTP/1.1"),
+            id = member.id() => panic!("the proxy was not asked: {id:?}"),
+        }
     }
 }

@@ -11,8 +11,9 @@ use evenkeel_api::{
     loopback::{Client, Preconditions},
     status::StatusError,
 };
+use evenkeel_cloud::transport::Proxy;
 use evenkeel_hosted::provider::{Cloud, CloudError};
-use evenkeel_shared::condition;
+use evenkeel_shared::{condition, hosted::Provider};
 use evenkeel_store::{Key, Store};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -32,6 +33,28 @@ use crate::controllers::registration::{
 /// The label on a bootstrap token's Secret that holds the UID of the HostedCluster for which it was created.
 const OWNER_LABEL: &str = "hosted.evenkeel.io/joins";
 
+const OTHER_CLUSTER: &str = "belongs to a different cluster";
+
+/// Returns whether a Cluster is that of the HostedCluster of the same name. It is, unless the installation has shown otherwise, or
+/// the cloud's cluster has never been ready.
+pub(crate) fn is_paired(hosted: &Value, cluster: &Value) -> bool {
+    let (status, id) = (&hosted["status"], &cluster["spec"]["id"]);
+    let is_refusal = |one: &Value| {
+        one["type"] == TYPE
+            && one["message"]
+                .as_str()
+                .is_some_and(|text| text.contains(OTHER_CLUSTER))
+    };
+    let was_ready = Provider::ALL
+        .iter()
+        .any(|provider| status[provider.status_field()]["syncedSpec"].is_object());
+    was_ready
+        && (status["agentInstalled"].is_null() || status["agentInstalled"] == *id)
+        && !status["conditions"]
+            .as_array()
+            .is_some_and(|all| all.iter().any(is_refusal))
+}
+
 /// The reason why an agent was not installed. It never contains a token.
 #[derive(Debug, thiserror::Error)]
 enum InstallError {
@@ -45,7 +68,7 @@ enum InstallError {
     TokenSecret(String),
     #[error("failed to read ConfigMap kube-public/cluster-info: {0}")]
     Info(String),
-    #[error("Cluster {name} already exists and belongs to a different cluster, with ID {id}")]
+    #[error("Cluster {name} already exists and {OTHER_CLUSTER}, with ID {id}")]
     NameTaken { name: String, id: String },
 }
 
@@ -61,6 +84,7 @@ pub struct Installer {
     pub cluster_index: Arc<ClusterIndex>,
     /// The agent's container image.
     pub image: String,
+    pub proxy: Option<Proxy>,
 }
 
 impl Installer {
@@ -142,7 +166,7 @@ impl Installer {
     ) -> Result<String, InstallError> {
         let cloud = connect().map_err(InstallError::Access)?;
         let access = cloud.access().await.map_err(InstallError::Access)?;
-        let member = MemberClient::new(&access)?;
+        let member = MemberClient::new(&access, self.proxy.as_ref())?;
         let id = member.id().await?;
         if let Some(other) = cluster.filter(|other| *other != id) {
             return Err(InstallError::NameTaken {

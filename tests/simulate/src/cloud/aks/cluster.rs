@@ -7,6 +7,7 @@ use super::{CloudResponse, NewOperation, RunningOperation, aks_error, arm_error,
 use crate::cloud::{
     Edit, RequestContext,
     document::{items, named_mut, or, set},
+    name::is_aks_cluster_name,
     version::{DEFAULT, is_known, minor, with_patch_version},
 };
 
@@ -80,6 +81,10 @@ pub(super) fn check_preconditions(
 pub(super) fn create(request: RequestContext<'_>, id: [&str; 3]) -> Result<Cluster, CloudResponse> {
     check_preconditions(request, None)?;
     let [subscription, group, name] = id;
+    if !is_aks_cluster_name(name) {
+        let why = "The cluster name must have at most 63 letters, digits, hyphens and underscores, and begin and end with a letter or digit.";
+        return Err(aks_error(400, "InvalidParameter", why));
+    }
     let body = request.call.json();
     let desired = &body["properties"];
     let location = body["location"].as_str().unwrap_or_default();

@@ -7,6 +7,7 @@ use super::{CloudResponse, Cluster, HandlerResult, NewOperation, aks_error, arm_
 use crate::cloud::{
     RequestContext,
     document::{items, named, named_mut, or},
+    name::is_aks_pool_name,
     version::{is_ahead, with_patch_version},
 };
 
@@ -34,6 +35,12 @@ const IMMUTABLE: [&str; 9] = [
 
 /// Builds a new pool from the requested properties and the defaults.
 pub(super) fn create(name: &str, desired: &Value, version: &Value) -> Result<Value, CloudResponse> {
+    if !is_aks_pool_name(name, desired["osType"] == "Windows") {
+        let why = format!(
+            "Agent pool name {name} must have at most 12 lowercase letters and digits, or 6 for Windows."
+        );
+        return Err(aks_error(400, "InvalidParameter", &why));
+    }
     let mut pool = json!({
         "name": name,
         "count": 3,

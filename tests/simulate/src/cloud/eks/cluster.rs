@@ -8,14 +8,19 @@ use super::{
     ACCOUNT, CloudResponse, Cluster, Context, Eks, EksResource, HandlerResult, in_use, invalid,
     missing,
 };
-use crate::cloud::version::{DEFAULT, is_known};
+use crate::cloud::{
+    name::is_eks_name,
+    version::{DEFAULT, is_known},
+};
 
 impl Eks {
     pub(super) fn create(&mut self, context: Context<'_>) -> HandlerResult {
         let body = context.call.json();
         let name = body["name"].as_str().unwrap_or_default();
-        if name.is_empty() {
-            return Err(invalid("name is required"));
+        if !is_eks_name(name, 100) {
+            return Err(invalid(
+                "name must match ^[0-9A-Za-z][A-Za-z0-9-_]* and have at most 100 characters",
+            ));
         }
         let key = (context.region.to_owned(), name.to_owned());
         let token = context.token();

@@ -8,7 +8,7 @@ use super::{
     ACCOUNT, CloudResponse, Cluster, Context, EksResource, HandlerResult, in_use, invalid, missing,
     template,
 };
-use crate::cloud::{document::escaped, version::is_ahead};
+use crate::cloud::{document::escaped, name::is_eks_name, version::is_ahead};
 
 impl Cluster {
     pub(super) fn groups(&mut self, context: Context<'_>, rest: &[&str]) -> HandlerResult {
@@ -60,6 +60,11 @@ impl Cluster {
             || !body["nodeRole"].is_string()
         {
             return Err(invalid("nodegroupName, subnets and nodeRole are required"));
+        }
+        if !is_eks_name(name, 63) {
+            return Err(invalid(
+                "nodegroupName must match ^[0-9A-Za-z][A-Za-z0-9-_]* and have at most 63 characters",
+            ));
         }
         let token = context.token();
         if let Some(existing) = self.groups.get(name) {

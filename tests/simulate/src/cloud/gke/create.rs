@@ -6,6 +6,7 @@ use super::{CloudResponse, Id, fingerprint, invalid, pool};
 use crate::cloud::{
     RequestContext,
     document::{items, or},
+    name::is_gke_name,
     version::{DEFAULT, is_known, with_patch_version},
 };
 
@@ -25,8 +26,10 @@ pub(super) fn cluster(
     desired: &Value,
 ) -> Result<Value, CloudResponse> {
     let [project, location, name] = id;
-    if name.is_empty() {
-        return Err(invalid("Cluster.name must be specified."));
+    if !is_gke_name(name) {
+        return Err(invalid(
+            "Cluster.name must match [a-z](?:[-a-z0-9]{0,38}[a-z0-9])?.",
+        ));
     }
     let version = desired["initialClusterVersion"].as_str().unwrap_or(DEFAULT);
     if !is_known(version) {

@@ -11,6 +11,7 @@ use super::{
 use crate::cloud::{
     RequestContext,
     document::{named, or},
+    name::is_gke_name,
     version::{is_ahead, is_known},
 };
 
@@ -34,8 +35,10 @@ pub(super) fn create(
     zones: &Value,
 ) -> Result<Value, CloudResponse> {
     let name = desired["name"].as_str().unwrap_or_default();
-    if name.is_empty() {
-        return Err(invalid("NodePool.name must be specified."));
+    if !is_gke_name(name) {
+        return Err(invalid(
+            "NodePool.name must match [a-z](?:[-a-z0-9]{0,38}[a-z0-9])?.",
+        ));
     }
     let own = desired["version"]
         .as_str()

@@ -337,3 +337,25 @@ fn builds_create_requests() {
         assert!(error.message.starts_with(want), "{error}");
     }
 }
+
+#[test]
+fn a_pool_gets_no_newer_patch_than_the_control_plane() {
+    let cluster = json!({"currentMasterVersion": "1.35.2-gke.100"});
+    for (version, sent) in [
+        ("1.35", "1.35.2-gke.100"),
+        ("1.3", "1.3"),
+        ("1.34", "1.34"),
+        ("1.35.1", "1.35.1"),
+    ] {
+        let mut body = json!({"nodeVersion": version});
+        pin_pool_version(&mut body, &cluster);
+        assert_eq!(body["nodeVersion"], sent);
+    }
+}
+
+#[test]
+fn authorized_networks_are_read_without_their_deprecated_field() {
+    let networks = json!({"enabled": true});
+    let cluster = json!({"controlPlaneEndpointsConfig": {"ipEndpointsConfig": {"authorizedNetworksConfig": networks}}});
+    assert_eq!(*crate::gke::decode::authorized_networks(&cluster), networks);
+}

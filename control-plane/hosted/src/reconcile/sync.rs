@@ -1,0 +1,181 @@
+//! Syncs a cluster that exists: merges the spec with it, and starts the next operation.
+
+use std::time::Duration;
+
+use evenkeel_shared::hosted::{Phase, Provider};
+
+use super::{BUSY_INTERVAL, ObjectPart, Reconciler, WriteError, preview::shrunk_by};
+use crate::{
+    merge,
+    operation::{MAX_OVERDUE_HOURS, Operation},
+    plan,
+    provider::{Activity, Cloud, Observation},
+};
+
+/// The requeue delay while the cloud does not yet reflect a completed operation.
+const STALE_READ_DELAY: Duration = Duration::from_secs(5);
+
+impl Reconciler<'_> {
+    /// Merges the spec with the existing cluster and starts the next operation, if any.
+    pub(super) async fn sync(
+        &mut self,
+        cloud: &dyn Cloud,
+        observation: &Observation,
+    ) -> Result<(), WriteError> {
+        self.state.record_observation(observation);
+        if observation.activity.is_stopped() {
+            return self.report_stopped().await;
+        }
+        if let Activity::Busy(what) = &observation.activity {
+            return self.wait_for_cloud(what, observation).await;
+        }
+        if let Some(operation) = self.state.unsettled_operation()
+            && !merge::is_visible_upstream(self.state.provider, &operation, &observation.upstream)
+            && self.state.may_lag(self.now)
+        {
+            // Either this read is stale or the change was reverted in the cloud. Later reads will show which.
+            let message = format!(
+                "{}: succeeded, waiting for the cloud to report the change",
+                operation.title()
+            );
+            self.state.set_updating(true, &message, self.now);
+            self.outcome.again = Some(STALE_READ_DELAY);
+            return self.save(ObjectPart::Status).await;
+        }
+        self.state
+            .set_updating(false, "no operation is running", self.now);
+        let upstream = &observation.upstream;
+        let mut outcome = self.state.merge(upstream, None, self.now);
+        self.state.remember_stale_values(upstream, &outcome.config);
+        if outcome.is_open {
+            self.outcome.again = self.state.remaining_edit_lag(self.now);
+        }
+        if outcome.config == *self.state.config() {
+            self.state.safety.pending_base = None;
+        } else if let Some(error) = self.adopt(&outcome).await? {
+            let why = format!("failed to write the cloud's values to the spec: {error}");
+            if self.state.is_new() {
+                return self.report_not_adopted(why).await;
+            }
+            outcome = self.state.merge(upstream, Some(&why), self.now);
+        }
+        for adopted in &outcome.adopted {
+            self.record_event(
+                "Adopted",
+                false,
+                format!("{}: adopted from the cloud", adopted.path),
+            );
+        }
+        self.state.retire_choices(&outcome);
+        for message in self.state.hold(upstream, &mut outcome, self.token) {
+            self.record_event("Held", true, message);
+        }
+        let new_conflicts = self.state.record_merge(&outcome);
+        for conflict in new_conflicts {
+            let message = format!("{}: {}", conflict.path, conflict.reason);
+            self.record_event("Conflict", true, message);
+        }
+        let provider = self.state.provider;
+        let plan = plan::plan(provider, &observation.upstream, &outcome);
+        let mut pending = plan.operations.clone();
+        // A newer change of the same fields replaces the failed one.
+        let resends = self.state.operations_to_resend(observation).into_iter();
+        pending.extend(resends.filter(|resend| {
+            plan.operations.iter().all(|newer| {
+                newer.pool() != resend.pool() || newer.fields(provider) != resend.fields(provider)
+            })
+        }));
+        // EKS accepts nothing but the deletion of a failed cluster.
+        pending.retain(|_| provider != Provider::Eks || !self.state.is_failed);
+        self.state
+            .update_sync_status(&plan, &pending, observation, self.now);
+        // An operation in backoff must not block the others.
+        let wait = |one: &Operation| {
+            self.state
+                .remaining_backoff(one, self.now)
+                .unwrap_or_default()
+        };
+        match pending.into_iter().min_by_key(wait) {
+            Some(operation) => {
+                self.warn_of_displaced(observation, &operation);
+                self.start_operation(cloud, operation, Some(observation))
+                    .await
+            }
+            None => self.save(ObjectPart::Status).await,
+        }
+    }
+
+    /// Names the workloads that no longer fit after an operation, before its first attempt.
+    fn warn_of_displaced(&mut self, observation: &Observation, operation: &Operation) {
+        let pools = shrunk_by(
+            self.state.provider,
+            &observation.upstream,
+            std::slice::from_ref(operation),
+        );
+        if !pools.is_empty()
+            && !self.state.has_failed(operation)
+            && let Some(displaced) = self.context.fleet.displaced(&pools)
+        {
+            self.record_event(
+                "WorkloadsDisplaced",
+                true,
+                format!("{}: {displaced}", operation.title()),
+            );
+        }
+    }
+
+    /// Reports a cloud that runs an operation of its own. The cluster stays in sync only while nothing differs.
+    async fn wait_for_cloud(
+        &mut self,
+        what: &str,
+        observation: &Observation,
+    ) -> Result<(), WriteError> {
+        let is_in_step = self.state.is_synced() && {
+            let outcome = self.state.merge(&observation.upstream, None, self.now);
+            outcome.adopted.is_empty() && outcome.drift.is_empty() && outcome.conflicts.is_empty()
+        };
+        if !is_in_step {
+            let message = "nothing is adopted or sent until the cloud's operation has ended";
+            self.state.doubt_synced("CloudBusy", message, self.now);
+        }
+        self.state.set_phase(if self.state.is_new() {
+            Phase::Creating
+        } else {
+            Phase::Updating
+        });
+        self.report_busy(what);
+        self.save(ObjectPart::Status).await
+    }
+
+    /// Reports a stopped cluster. It accepts no change, so nothing is adopted or sent until it is started.
+    async fn report_stopped(&mut self) -> Result<(), WriteError> {
+        self.state.set_phase(Phase::from("Stopped"));
+        self.state
+            .set_updating(false, "no operation is running", self.now);
+        self.state.set_synced(
+            false,
+            "Stopped",
+            "the cluster is stopped, and is synced again once it is started",
+            self.now,
+        );
+        self.save(ObjectPart::Status).await
+    }
+
+    /// Records that the cloud is running an operation whose start time it does not report.
+    pub(super) fn report_busy(&mut self, what: &str) {
+        if let Some(current) = &mut self.state.status.operation {
+            // The cloud really is busy, so its earlier rejections do not count towards a failure.
+            current.refused_since = None;
+        }
+        let since = self.state.updating_since(self.now);
+        self.report_running(what, since, MAX_OVERDUE_HOURS, BUSY_INTERVAL);
+    }
+
+    /// Reports that a new cluster's config cannot be filled in from the cloud. Nothing is pushed.
+    async fn report_not_adopted(&mut self, message: String) -> Result<(), WriteError> {
+        self.record_event("NotAdopted", true, message.clone());
+        self.state
+            .set_synced(false, "NotAdopted", &message, self.now);
+        self.save(ObjectPart::Status).await
+    }
+}

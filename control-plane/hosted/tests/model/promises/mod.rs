@@ -1,0 +1,31 @@
+//! Checks the promises of docs/concepts/hosted-clusters.md on the real reconciler. A schedule mixes edits of both sides with refused,
+//! failed and slow operations, crashes, changed credentials, `replace`, a second object, deletions and restores.
+
+mod cloud;
+mod edits;
+mod schedule;
+
+use std::collections::BTreeMap;
+
+use self::schedule::Schedule;
+use super::seeds;
+
+#[test]
+fn the_sync_keeps_its_promises() {
+    let (seeds, mut operations) = (seeds(300), 0);
+    let mut broken = BTreeMap::<&str, (usize, String)>::new();
+    for seed in seeds.clone() {
+        let world = Schedule::run(seed);
+        operations += world.operations.len();
+        if let Some((rule, message)) = &world.violation {
+            let log = || format!("seed {seed}: {message}\n{}", world.log.join("\n"));
+            broken.entry(rule).or_insert_with(|| (0, log())).0 += 1;
+        }
+    }
+    println!("The schedules {seeds:?} sent {operations} operations.");
+    for (rule, (count, first)) in &broken {
+        println!("\n{rule}: broken by {count} schedules, first by {first}");
+    }
+    assert!(broken.is_empty(), "{:?}", broken.keys());
+    assert!(seeds.count() == 1 || operations > 0);
+}

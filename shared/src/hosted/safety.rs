@@ -1,0 +1,68 @@
+//! The part of a HostedCluster's status that lets the sync survive a crash, a restore and an outdated file. The module is internal.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::{
+    intent::StaleValue,
+    table::{Field, Form, Use},
+};
+use crate::wire::wire;
+
+/// The annotation that the controller writes together with adopted values. It holds the token of a [`PendingBase`].
+pub const ADOPTION: &str = "hosted.evenkeel.io/adoption";
+
+wire! {
+    /// Further fields of a HostedCluster's status.
+    pub struct SafetyStatus {
+        /// The store's revision when the status was last written. A much higher revision reveals a restore.
+        pub last_revision: String,
+        /// The time when the controller last noticed a restore, in RFC 3339 format.
+        pub restore_time: String,
+        /// `Restore` or `Import`, until the spec has been compared with the cloud. Its harmful differences are then held.
+        pub unreviewed: String,
+        /// The base that belongs to the values that the controller is about to write into the spec.
+        pub pending_base: Option<PendingBase>,
+        /// The values that create-only fields had before they changed in the cloud. A file that still has one is accepted.
+        pub former_values: Vec<StaleValue>,
+        /// The pools whose creation has failed. One that is deleted in the console is created again.
+        pub failed_creations: Vec<String>,
+        /// The time when the Cluster of the same name began to be drained for the deletion, in RFC 3339 format.
+        pub drain_time: String,
+    }
+
+    /// A base that takes effect once the spec has been written.
+    pub struct PendingBase {
+        /// The value that the annotation `hosted.evenkeel.io/adoption` gets with that write.
+        pub token: String,
+        /// The next `syncedSpec`.
+        pub synced_spec: Option<Value>,
+    }
+}
+
+/// Returns the create-only fields that a config sets, by paths such as `nodePools[blue].vmSize`.
+pub fn create_only_values(fields: &[Field], config: &Value) -> BTreeMap<String, Value> {
+    let mut values = BTreeMap::new();
+    for field in fields {
+        let mut descend = |prefix: String, fields: &[Field], inner: &Value| {
+            let inner = create_only_values(fields, inner).into_iter();
+            values.extend(inner.map(|(path, value)| (format!("{prefix}.{path}"), value)));
+        };
+        match (field.form, &config[field.name]) {
+            (_, Value::Null) => {}
+            (Form::Struct(fields), inner) => descend(field.name.to_owned(), fields, inner),
+            (_, value) if field.usage == Use::Fixed => {
+                values.insert(field.name.to_owned(), value.clone());
+            }
+            (Form::Keyed(key, fields), Value::Array(items)) => {
+                for item in items {
+                    let name = item[key].as_str().unwrap_or_default();
+                    descend(format!("{}[{name}]", field.name), fields, item);
+                }
+            }
+            _ => {}
+        }
+    }
+    values
+}
