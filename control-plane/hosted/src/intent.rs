@@ -148,6 +148,7 @@ impl Situation<'_> {
             stale.value.is_none()
                 && !desired.contains_key(&stale.path)
                 && !upstream.contains_key(&stale.path)
+                && !(is_about_spec(&stale.cause) && base.contains_key(&stale.path))
         };
         let gone: BTreeSet<_> = status
             .stale_values
@@ -193,7 +194,10 @@ impl Situation<'_> {
             }
         }
         if !self.unreviewed.is_empty() {
-            for (path, value) in differences(&adopted, &upstream) {
+            // A change that the cloud already shows is pushed after all if the console takes it back before the base has it.
+            for (path, value) in
+                differences(&adopted, &upstream).chain(differences(&adopted, &base))
+            {
                 record(status, path, value, self.unreviewed);
             }
         }

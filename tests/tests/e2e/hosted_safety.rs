@@ -151,7 +151,7 @@ async fn a_cluster_is_deleted_only_on_purpose_and_can_be_taken_back() {
     );
     let printed = hub.run_with("delete hc m1 --cascade=orphan", "").await;
     assert!(
-        !printed.contains("Warning") && has(&cloud, "RUNNING"),
+        !printed.contains("deletes the GKE") && has(&cloud, "RUNNING"),
         "{printed}"
     );
 

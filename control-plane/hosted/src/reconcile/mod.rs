@@ -188,7 +188,7 @@ impl Reconciler<'_> {
             // Until this is stored, a user's write could hide the restore of an object from 0.2.0.
             self.save(ObjectPart::Status).await?;
         }
-        let unpolled = self.state.status.clone();
+        let unpolled = (self.state.status.clone(), self.state.safety.clone());
         if !self.poll_operation(cloud).await? {
             return Ok(());
         }
@@ -198,7 +198,8 @@ impl Reconciler<'_> {
         let is_trusted = read.as_ref().is_ok_and(|(_, account)| is_ours(account));
         if !is_trusted {
             // Another account's answer about an operation proves nothing, so the operation is polled again.
-            (self.state.status, self.outcome) = (unpolled, ReconcileOutcome::default());
+            (self.state.status, self.state.safety) = unpolled;
+            self.outcome = ReconcileOutcome::default();
         }
         let (observation, account) = match read {
             Ok(read) => read,

@@ -26,7 +26,6 @@ const MAX_CREATE_DELAY: SignedDuration = SignedDuration::from_mins(5);
 /// The maximum number of create request tokens in `status.asked`.
 const MAX_CREATE_TOKENS: usize = 20;
 
-#[derive(Clone)]
 pub(super) struct State {
     pub object: Value,
     pub provider: Provider,
@@ -214,10 +213,15 @@ impl State {
         }
     }
 
-    /// Claims a cluster that reports the token of one of this object's create requests, however late it appears.
-    pub fn claim_if_created(&mut self, observation: &Observation) {
-        if !self.owns_cluster() && self.status.asked.contains(&observation.made_by) {
-            self.status.created = Some(observation.made_by.clone());
+    /// Claims a cluster that reports the token of one of this object's create requests, however late it appears. Gives up the claim
+    /// to a new cluster that reports another token.
+    pub fn claim_if_created(&mut self, Observation { made_by, .. }: &Observation) {
+        if self.status.asked.contains(made_by) {
+            if !self.owns_cluster() {
+                self.status.created = Some(made_by.clone());
+            }
+        } else if self.is_new() && !made_by.is_empty() {
+            self.status.created.take_if(|token| token != made_by);
         }
     }
 

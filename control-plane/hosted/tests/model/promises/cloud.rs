@@ -64,6 +64,15 @@ impl World {
         !self.is_busy && !self.operations.last().is_some_and(is_running)
     }
 
+    /// Returns whether the first object knows that it has created the cluster, or has taken it over.
+    pub fn is_managed(&self) -> bool {
+        let (status, token) = (&self.objects[0]["status"], json!(self.made_by));
+        status["created"] == token
+            || status["asked"]
+                .as_array()
+                .is_some_and(|all| all.contains(&token))
+    }
+
     pub fn store(&mut self, index: usize, mut object: Value) {
         let (old, metadata) = (&self.objects[index], &object["metadata"]);
         let is_changed = old["spec"] != object["spec"]

@@ -10,6 +10,15 @@ use std::collections::BTreeMap;
 use self::schedule::Schedule;
 use super::seeds;
 
+/// In the first, another account answers for a running creation. In the second, a restore hides the request that created the cluster.
+/// In the third, the console deletes and re-creates a pool whose deletion was pending in a backup.
+#[test]
+fn what_a_reconcile_cannot_know_it_does_not_assume() {
+    for seed in [1999, 10_582, 22_415] {
+        assert_eq!(Schedule::run(seed).violation, None, "{seed}");
+    }
+}
+
 #[test]
 fn the_sync_keeps_its_promises() {
     let (seeds, mut operations) = (seeds(300), 0);

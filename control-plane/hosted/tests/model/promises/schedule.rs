@@ -6,7 +6,7 @@ use evenkeel_hosted::{
     provider::{Class, Cloud, Progress},
     reconcile::{Context, last_revision, reconcile_with},
 };
-use evenkeel_shared::hosted::{Provider, intent::CONFIRM};
+use evenkeel_shared::hosted::{Provider, intent::CONFIRM, safety};
 use futures::FutureExt as _;
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -155,7 +155,10 @@ impl Schedule {
             53..=55 => self.back_up_or_restore(),
             56 | 57 => self.confirm(),
             58 => self.update(0, "replaces the object", |object| {
-                object["metadata"]["annotations"].take();
+                // The API server keeps the adoption token.
+                if let Some(annotations) = object["metadata"]["annotations"].as_object_mut() {
+                    annotations.retain(|name, _| name == safety::ADOPTION);
+                }
             }),
             _ => self.delete(),
         }
@@ -241,7 +244,7 @@ impl Schedule {
             return self.edits.retried.push(leaf);
         }
         // Taking a cluster over pushes the safe differences, as an import does.
-        if edit.is_in_spec || self.world.lock().objects[0]["status"]["created"].is_string() {
+        if edit.is_in_spec || self.world.lock().is_managed() {
             self.edits.all.entry(leaf).or_default().push(edit);
         } else {
             self.edits.all.remove(&leaf);

@@ -17,7 +17,7 @@ use evenkeel_shared::{
     hosted::{
         FINALIZER, GROUP, HostedCluster, HostedClusterSpec, HostedClusterStatus, Provider, VERSION,
         intent::{ConflictChoice, IntentStatus, RESOLVE},
-        safety::SafetyStatus,
+        safety::{ADOPTION, SafetyStatus},
         table::{Field, Form},
     },
     openapi::Shape,
@@ -226,7 +226,8 @@ impl Strategy for HostedStrategy {
         errors
     }
 
-    /// Keeps the finalizer, which `kubectl replace` would drop. The cloud's cluster would then outlive a deletion unnoticed.
+    /// Keeps the controller's metadata, which `kubectl replace` would drop. Without the finalizer, the cloud's cluster would outlive a
+    /// deletion unnoticed. Without the adoption token, a restarted controller would take the cloud's values for the user's edits.
     fn prepare_update(
         &self,
         _: &RequestContext,
@@ -241,6 +242,10 @@ impl Strategy for HostedStrategy {
         {
             finalizers.push(own);
             new["metadata"]["finalizers"] = finalizers.into();
+        }
+        let token = &old["metadata"]["annotations"][ADOPTION];
+        if token.is_string() && new["metadata"]["annotations"][ADOPTION].is_null() {
+            new["metadata"]["annotations"][ADOPTION] = token.clone();
         }
         Ok(())
     }

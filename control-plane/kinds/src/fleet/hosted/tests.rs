@@ -315,3 +315,22 @@ fn cells() {
         .collect::<Vec<_>>();
     assert_eq!(cells, ["EKS", "r", "1.34", "Active", "False", "1", "Held"]);
 }
+
+#[test]
+fn a_replace_keeps_the_finalizer_and_the_adoption_token() {
+    let request = RequestContext {
+        user: Arc::default(),
+        namespace: None,
+        name: None,
+        subresource: None,
+        now: Timestamp::UNIX_EPOCH,
+        dry_run: false,
+        labelled: false,
+    };
+    let kept = json!({"name": "c", "finalizers": [FINALIZER], "annotations": {ADOPTION: "token"}});
+    let (mut new, mut old) = (eks(&json!({})), eks(&json!({})));
+    old["metadata"] = kept.clone();
+    old["metadata"]["annotations"]["note"] = "dropped".into();
+    (HostedStrategy.prepare_update(&request, &mut new, &old)).unwrap();
+    assert_eq!(new["metadata"], kept);
+}
