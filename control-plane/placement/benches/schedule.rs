@@ -114,7 +114,7 @@ fn by_capacity(c: &mut Criterion) {
         }
         let fleet: Vec<_> = fleet.into_iter().map(Arc::new).collect();
         group.bench_function(format!("{} nodes each", 3 * nodes), |b| {
-            b.iter(|| schedule_all(&fleet, &workloads))
+            b.iter(|| schedule_all(&fleet, &workloads));
         });
     }
     group.finish();

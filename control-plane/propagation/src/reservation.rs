@@ -52,7 +52,7 @@ pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
     let mut held = tracker.withdraw(request.key);
     if let Some(binding) = &snapshot.binding {
         with_placement(binding, |placement| {
-            held.observe(placement.copies, request.moment)
+            held.observe(placement.copies, request.moment);
         });
     }
     snapshot.others = tracker.others(&held, namespace, groups.as_ref());

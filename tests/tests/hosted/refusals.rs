@@ -122,7 +122,7 @@ async fn a_failed_pool_is_deleted_with_its_entry_and_created_again_after_the_con
                     .unwrap();
             } else {
                 (hosted.edit(|config| {
-                    drop(config[provider.pools_field()].as_array_mut().unwrap().pop())
+                    config[provider.pools_field()].as_array_mut().unwrap().pop();
                 }))
                 .await;
             }

@@ -53,7 +53,7 @@ impl Estimator<'_> {
         let room = self.on_nodes(cluster, own, self.reserved(cluster));
         if let Some(limit) = self.quota_limit(cluster).filter(|limit| limit.pods < room) {
             if limit.pods <= 0 && limit.free >= limit.needed {
-                return Shortage::of(&format!(
+                return Shortage::of(format!(
                     "the free {} in the ResourceQuota {} is reserved for other workloads",
                     limit.resource, limit.quota
                 ));

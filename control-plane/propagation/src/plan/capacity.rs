@@ -241,9 +241,9 @@ impl Scheduler<'_> {
         fleet: &[Arc<ClusterView>],
     ) -> (Decision, bool) {
         let (spec, whole) = (&binding.spec, self.fitting_with(binding, fleet, false));
-        let runs_whole = !binding::is_divided(spec)
-            && !(spec.clusters.is_empty() && whole.0.clusters.is_empty());
-        if whole.0.scheduled || runs_whole || is_indivisible(spec) {
+        let is_nowhere = spec.clusters.is_empty() && whole.0.clusters.is_empty();
+        let may_run_in_part = (binding::is_divided(spec) || is_nowhere) && !is_indivisible(spec);
+        if whole.0.scheduled || !may_run_in_part {
             return whole;
         }
         let partial = self.fitting_with(binding, fleet, true);

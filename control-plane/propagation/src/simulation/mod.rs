@@ -359,9 +359,10 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             (binding.spec.failover.as_ref()).is_some_and(|failover| failover.application.is_some());
         if has_application_failover && self.failover.rules.enabled && effect.before != effect.after
         {
-            effect.message = format!("{} {MAY_FAIL_OVER}", effect.message)
-                .trim_start()
-                .to_owned();
+            if !effect.message.is_empty() {
+                effect.message.push(' ');
+            }
+            effect.message.push_str(MAY_FAIL_OVER);
         }
         Some(effect)
     }

@@ -270,7 +270,7 @@ async fn compare(seeds: std::ops::Range<u64>) {
         monitor_grace: Duration::from_secs(30),
         status_frequency: Duration::from_millis(500),
         probe_timeout: Duration::from_millis(400),
-        threshold: Duration::from_secs(60),
+        threshold: Duration::from_mins(1),
         ..Timings::SHORT
     };
     let mut control_planes = vec![ControlPlane::start_with(timings, &[]).await];

@@ -24,9 +24,10 @@ fn pod(
     (millicpus, mebibytes): (usize, usize),
     metadata: Value,
 ) {
-    let mut pod = json!({"metadata": metadata, "spec": {"nodeName": node.map(|index| format!("n{index}")), "containers": [
+    let mut pod = json!({"spec": {"nodeName": node.map(|index| format!("n{index}")), "containers": [
         {"resources": {"requests": {"cpu": format!("{millicpus}m"), "memory": format!("{mebibytes}Mi")}}},
     ]}});
+    pod["metadata"] = metadata;
     (pod["metadata"]["uid"], pod["metadata"]["name"]) = (name.into(), name.into());
     cache.put_pod(&serde_json::from_value(pod).unwrap());
 }
