@@ -145,10 +145,10 @@ impl Situation<'_> {
         );
         let (old_base, adopted) = (self.leaves(self.base), self.leaves(adopted));
         let is_gone = |stale: &&StaleValue| {
-            stale.value.is_none()
-                && !desired.contains_key(&stale.path)
-                && !upstream.contains_key(&stale.path)
-                && !(is_about_spec(&stale.cause) && base.contains_key(&stale.path))
+            let is_present = desired.contains_key(&stale.path)
+                || upstream.contains_key(&stale.path)
+                || (is_about_spec(&stale.cause) && base.contains_key(&stale.path));
+            stale.value.is_none() && !is_present
         };
         let gone: BTreeSet<_> = status
             .stale_values

@@ -189,12 +189,13 @@ impl Reconciler<'_> {
             self.save(ObjectPart::Status).await?;
         }
         let unpolled = (self.state.status.clone(), self.state.safety.clone());
+        // A poll in another account does not find a create request, and would give up the claim to the cluster.
+        let has_claim = self.state.owns_cluster();
         if !self.poll_operation(cloud).await? {
             return Ok(());
         }
         let read = read(cloud).await;
-        let is_ours =
-            |account: &str| !self.state.owns_cluster() || self.state.is_in_account(account);
+        let is_ours = |account: &str| !has_claim || self.state.is_in_account(account);
         let is_trusted = read.as_ref().is_ok_and(|(_, account)| is_ours(account));
         if !is_trusted {
             // Another account's answer about an operation proves nothing, so the operation is polled again.

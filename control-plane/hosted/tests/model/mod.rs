@@ -107,13 +107,11 @@ fn removing_an_unpushed_group_keeps_the_group_created_in_the_console() {
 }
 
 fn seeds(default: u64) -> std::ops::Range<u64> {
-    match env_number("EVENKEEL_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => {
-            let first = env_number("EVENKEEL_FIRST_SEED").unwrap_or(0);
-            first..first + env_number("EVENKEEL_SCHEDULES").unwrap_or(default)
-        }
+    if let Some(seed) = env_number("EVENKEEL_SEED") {
+        return seed..seed + 1;
     }
+    let first = env_number("EVENKEEL_FIRST_SEED").unwrap_or(0);
+    first..first + env_number("EVENKEEL_SCHEDULES").unwrap_or(default)
 }
 
 #[test]

@@ -11,10 +11,11 @@ use self::schedule::Schedule;
 use super::seeds;
 
 /// In the first, another account answers for a running creation. In the second, a restore hides the request that created the cluster.
-/// In the third, the console deletes and re-creates a pool whose deletion was pending in a backup.
+/// In the third, the console deletes and re-creates a pool whose deletion was pending in a backup. In the fourth, another account does
+/// not know a create request whose response was lost.
 #[test]
 fn what_a_reconcile_cannot_know_it_does_not_assume() {
-    for seed in [1999, 10_582, 22_415] {
+    for seed in [1999, 10_582, 22_415, 247_011] {
         assert_eq!(Schedule::run(seed).violation, None, "{seed}");
     }
 }
