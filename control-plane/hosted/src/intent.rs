@@ -134,8 +134,8 @@ impl Situation<'_> {
             .map_or_else(|| self.leaves(self.base), settle)
     }
 
-    /// Updates the stale values. `adopted` is the config with the values that the merge adopts from the cloud.
-    pub fn remember(&self, status: &mut IntentStatus, adopted: &Value) {
+    /// Updates the stale values with the outcome of a merge.
+    pub fn remember(&self, status: &mut IntentStatus, outcome: &MergeOutcome) {
         let file: Value = serde_json::from_str(self.annotation(LAST_APPLIED)).unwrap_or_default();
         let file = self.leaves(&file["spec"][self.provider.config_field()]);
         let (desired, upstream, base) = (
@@ -143,11 +143,14 @@ impl Situation<'_> {
             self.leaves(self.upstream),
             self.settled_base(),
         );
-        let (old_base, adopted) = (self.leaves(self.base), self.leaves(adopted));
+        let (old_base, adopted) = (self.leaves(self.base), self.leaves(&outcome.config));
+        // After a creation, only the merge's own base knows what the request has carried.
+        let next_base = self.leaves(&outcome.synced);
+        let is_in_base = |path: &str| base.contains_key(path) || next_base.contains_key(path);
         let is_gone = |stale: &&StaleValue| {
             let is_present = desired.contains_key(&stale.path)
                 || upstream.contains_key(&stale.path)
-                || (is_about_spec(&stale.cause) && base.contains_key(&stale.path));
+                || (is_about_spec(&stale.cause) && is_in_base(&stale.path));
             stale.value.is_none() && !is_present
         };
         let gone: BTreeSet<_> = status
@@ -195,9 +198,8 @@ impl Situation<'_> {
         }
         if !self.unreviewed.is_empty() {
             // A change that the cloud already shows is pushed after all if the console takes it back before the base has it.
-            for (path, value) in
-                differences(&adopted, &upstream).chain(differences(&adopted, &base))
-            {
+            let others = [&upstream, &base, &next_base];
+            for (path, value) in others.iter().flat_map(|other| differences(&adopted, other)) {
                 record(status, path, value, self.unreviewed);
             }
         }

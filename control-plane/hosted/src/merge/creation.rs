@@ -40,13 +40,21 @@ pub(crate) fn as_found(provider: Provider, config: &Value, upstream: &Value) -> 
     merge_without_adopting(&input, "").synced
 }
 
-/// Returns the base of a retained cluster that is taken back: its pools and authorized networks. Those that the spec lacks count as
-/// removed from it, and are not adopted.
-pub(crate) fn as_retained(provider: Provider, upstream: &Value) -> Value {
-    let key = provider.pool_name_field();
-    let pools: Value = capacity::pools(provider, upstream)
-        .map(|(name, _)| json!({key: name}))
+/// Returns the base of a retained cluster that is taken back: what it has at that moment, so that later console edits are kept. Pools
+/// and authorized networks that `config` lacks count as removed from it, and are not adopted.
+pub(crate) fn as_retained(provider: Provider, config: &Value, upstream: &Value) -> Value {
+    let (key, mut base) = (provider.pool_name_field(), as_found(provider, config, upstream));
+    let found = base[provider.pools_field()].take();
+    let pool = |name: &str| {
+        let mut pools = found.as_array().into_iter().flatten();
+        (pools.find(|pool| pool[key] == name).cloned()).unwrap_or_else(|| json!({key: name}))
+    };
+    base[provider.pools_field()] = capacity::pools(provider, upstream)
+        .map(|(name, _)| pool(name))
         .collect();
     let networks = &upstream["masterAuthorizedNetworks"]["cidrBlocks"];
-    json!({provider.pools_field(): pools, "masterAuthorizedNetworks": {"cidrBlocks": networks}})
+    if !networks.is_null() {
+        base["masterAuthorizedNetworks"]["cidrBlocks"] = networks.clone();
+    }
+    base
 }

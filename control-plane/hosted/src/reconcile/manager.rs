@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::{
     BUSY_INTERVAL, ObjectPart, Reconciler, WriteError,
+    conditions::PROGRESSING,
     confirmation::{self, Subject},
     state::State,
 };
@@ -69,10 +70,10 @@ impl Reconciler<'_> {
             self.state.status.created = Some(observation.made_by.clone());
             intent::IMPORT.clone_into(&mut self.state.safety.unreviewed);
             self.state.status.operation = None;
-            self.state.set_base(creation::as_retained(
-                self.state.provider,
-                &observation.upstream,
-            ));
+            let (provider, config) = (self.state.provider, self.state.config());
+            let base = creation::as_retained(provider, config, &observation.upstream);
+            self.state.set_base(base);
+            (self.state).set_synced(false, PROGRESSING, "the cluster is taken over", self.now);
         }
     }
 

@@ -104,10 +104,10 @@ impl State {
         }
     }
 
-    /// Updates the stale values before `adopted` replaces the config.
-    pub fn remember_stale_values(&mut self, upstream: &Value, adopted: &Value) {
+    /// Updates the stale values before a merge's config replaces the spec's.
+    pub fn remember_stale_values(&mut self, upstream: &Value, outcome: &MergeOutcome) {
         let mut intent = self.intent.clone();
-        self.situation(upstream).remember(&mut intent, adopted);
+        self.situation(upstream).remember(&mut intent, outcome);
         self.intent = intent;
         self.safety.unreviewed.clear();
     }

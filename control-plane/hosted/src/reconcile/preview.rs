@@ -36,7 +36,7 @@ impl Forecast {
     fn of(mut state: State, now: Timestamp) -> Option<Self> {
         let upstream = state.upstream()?.clone();
         let mut outcome = state.merge(&upstream, None, now);
-        state.remember_stale_values(&upstream, &outcome.config);
+        state.remember_stale_values(&upstream, &outcome);
         state.hold_stale(&upstream, &mut outcome, "");
         Some(Self {
             plan: plan::plan(state.provider, &upstream, &outcome),

@@ -46,7 +46,7 @@ impl Reconciler<'_> {
             .set_updating(false, "no operation is running", self.now);
         let upstream = &observation.upstream;
         let mut outcome = self.state.merge(upstream, None, self.now);
-        self.state.remember_stale_values(upstream, &outcome.config);
+        self.state.remember_stale_values(upstream, &outcome);
         if outcome.is_open {
             self.outcome.again = self.state.remaining_edit_lag(self.now);
         }

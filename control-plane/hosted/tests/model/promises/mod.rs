@@ -10,13 +10,18 @@ use std::collections::BTreeMap;
 use self::schedule::Schedule;
 use super::seeds;
 
-/// In the first, another account answers for a running creation. In the second, a restore hides the request that created the cluster.
-/// In the third, the console deletes and re-creates a pool whose deletion was pending in a backup. In the fourth, another account does
-/// not know a create request whose response was lost.
 #[test]
 fn what_a_reconcile_cannot_know_it_does_not_assume() {
-    for seed in [1999, 10_582, 22_415, 247_011] {
-        assert_eq!(Schedule::run(seed).violation, None, "{seed}");
+    let schedules = [
+        (1999, "another account answers for a running creation"),
+        (10_582, "a restore hides the request that created the cluster"),
+        (22_415, "the console re-creates a pool whose deletion was pending in a backup"),
+        (247_011, "another account does not know a create request whose response was lost"),
+        (436_534, "the console edits a cluster between its takeover and its first sync"),
+        (438_728, "the console re-creates a pool that a backup from the creation has dropped"),
+    ];
+    for (seed, what) in schedules {
+        assert_eq!(Schedule::run(seed).violation, None, "{seed}: {what}");
     }
 }
 
