@@ -79,6 +79,7 @@ await scenario(async (open) => {
   await clickUntil("Take cloud's: nodePools[batch]", () => field(".spec.gkeConfig.nodePools[1].initialNodeCount"), "5");
 
   // An imported cluster manages only the fields that its spec has.
+  await kubectl("delete hostedcluster lisbon --cascade=orphan");
   await apply({ ...file, metadata: { name: "observed" }, spec: { gkeConfig: { clusterName: "lisbon", projectID: "demo", region: "europe-west1", imported: true } } });
   await go(page, "hosted", "observed");
   await sees(section(page, "Effective spec").getByRole("row", { name: "kubernetesVersion" }), "Not managed");

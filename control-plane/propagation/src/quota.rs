@@ -12,12 +12,14 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use crate::binding::annotation;
+use crate::binding::{annotation, read_json};
 
 /// The reason of the Scheduled condition while a change does not fit a quota. Karmada uses the same reason.
 pub const QUOTA_EXCEEDED: &str = "QuotaExceeded";
 /// On the binding of a workload in a namespace with a quota: its usage, as a JSON resource list.
 pub const USAGE_ANNOTATION: &str = "quota.evenkeel.io/usage";
+/// On the same binding: what autoscalers in the members add to that usage.
+pub(crate) const AUTOSCALED_ANNOTATION: &str = "quota.evenkeel.io/autoscaled";
 
 /// Adds `amounts` to `sum`.
 pub fn add(sum: &mut ResourceList, amounts: &ResourceList) {
@@ -56,7 +58,7 @@ fn amount_of(list: &ResourceList, name: &str) -> Quantity {
     list.get(name).copied().unwrap_or_default()
 }
 
-fn usage_of_replicas(requests: Option<&ResourceList>, replicas: i64) -> ResourceList {
+pub(crate) fn usage_of_replicas(requests: Option<&ResourceList>, replicas: i64) -> ResourceList {
     let replicas = u32::try_from(replicas.max(0)).unwrap_or(u32::MAX);
     if replicas == 0 {
         return ResourceList::new();
@@ -110,9 +112,10 @@ pub fn recorded_usage(binding: &ResourceBinding) -> Option<ResourceList> {
     serde_json::from_str(annotation(binding, USAGE_ANNOTATION)?).ok()
 }
 
-/// Returns the recorded usage of a binding. Until it is reconciled under a new quota, its spec gives an estimate.
+/// Returns the recorded usage of a binding, with what autoscalers add. Until it is reconciled under a new quota, its spec gives an
+/// estimate.
 pub fn usage_of_binding(binding: &ResourceBinding) -> ResourceList {
-    recorded_usage(binding).unwrap_or_else(|| {
+    let mut usage = recorded_usage(binding).unwrap_or_else(|| {
         let replicas = binding
             .spec
             .clusters
@@ -123,7 +126,9 @@ pub fn usage_of_binding(binding: &ResourceBinding) -> ResourceList {
             requirements.map(|requirements| &requirements.resource_request),
             replicas.sum(),
         )
-    })
+    });
+    add(&mut usage, &read_json(binding, AUTOSCALED_ANNOTATION));
+    usage
 }
 
 /// Returns whether a binding's status says that a quota holds a change back.

@@ -76,7 +76,7 @@ pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
             let copies: Vec<_> = placement
                 .copies
                 .iter()
-                .map(|copy| as_autoscaled(*copy, snapshot))
+                .map(|copy| to_be_created(*copy, snapshot))
                 .collect();
             let placement = WorkloadPlacement {
                 copies: &copies,
@@ -88,13 +88,21 @@ pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
     (placed, affected.unwrap_or_default())
 }
 
-/// Returns a copy without the replicas that an autoscaler in its member does not want. They will not be created.
-fn as_autoscaled<'a>(copy: ClusterReplicas<'a>, snapshot: &Snapshot<'_>) -> ClusterReplicas<'a> {
-    let wanted = (snapshot.works.get(copy.cluster))
-        .filter(|_| copy.seen < copy.replicas)
-        .map(|work| CopyView::of(work, true))
-        .filter(|view| view.is_applied && view.has_count && view.assigned == copy.replicas)
-        .map_or(copy.replicas, |view| view.wanted);
+/// Returns a copy without the replicas that will not be created: those that an autoscaler in its member does not want, and those that a
+/// StatefulSet holds back behind a pod that fails.
+fn to_be_created<'a>(copy: ClusterReplicas<'a>, snapshot: &Snapshot<'_>) -> ClusterReplicas<'a> {
+    let Some(work) = (snapshot.works.get(copy.cluster)).filter(|_| copy.seen < copy.replicas)
+    else {
+        return copy;
+    };
+    let view = CopyView::of(work, true);
+    let wanted = if !view.is_applied || !view.has_count || view.assigned != copy.replicas {
+        copy.replicas
+    } else if plan::stuck::has_failing_pod(work) {
+        view.wanted.min(copy.seen)
+    } else {
+        view.wanted
+    };
     ClusterReplicas {
         replicas: copy.replicas.min(wanted),
         ..copy

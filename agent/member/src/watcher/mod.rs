@@ -106,18 +106,20 @@ pub async fn list_and_watch<T: DeserializeOwned + Send>(
     };
     let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
     loop {
-        let started = Instant::now();
+        let (started, resumes) = (Instant::now(), reflector.version.is_some());
         match reflector.run(&mut sink).await {
             // A watch that ended normally is restarted at once, unless it ended immediately.
             Ok(()) if started.elapsed() > INITIAL_BACKOFF => backoff.reset(),
             Ok(()) => tokio::time::sleep(backoff.wait()).await,
             Err(failure) => {
-                if failure.code() == Some(410) {
+                let has_expired = failure.code() == Some(410);
+                if has_expired {
                     reflector.version = None;
                 }
                 sink.trouble(&failure);
-                // A watch that lasted longer than the maximum backoff counts as a success.
-                if started.elapsed() > MAX_BACKOFF {
+                // A watch that lasted longer than the maximum backoff counts as a success. A server that says that the last version
+                // has expired is back, and the failures of its outage must not delay the list.
+                if started.elapsed() > MAX_BACKOFF || (has_expired && resumes) {
                     backoff.reset();
                 }
                 let wait = backoff.wait();

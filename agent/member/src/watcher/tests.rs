@@ -146,6 +146,29 @@ async fn paginates_resumes_watches_and_relists_after_410() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_version_that_expired_during_an_outage_is_listed_at_once() {
+    let script = ScriptedServer::default();
+    let outage = std::iter::repeat_n((503, "away".to_owned()), 10);
+    let responses = std::iter::once(list(&["a"], "5", ""))
+        .chain(outage)
+        .chain([(410, "expired".to_owned()), list(&["b"], "20", "")]);
+    script.responses.lock().extend(responses);
+    let record = RecordingSink::default();
+    let target = WatchTarget {
+        path: "/x".to_owned(),
+        selector: String::new(),
+    };
+    let watching = list_and_watch(script.client(), target, Metrics::default(), record.clone());
+    let _watching = tokio::spawn(watching);
+    let has = |step: &str| record.0.lock().iter().any(|one| one == step);
+    while !has("error Some(410)") {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(has("listed b"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_truncated_list_is_not_synced() {
     let script = ScriptedServer::default();
     let (_, whole) = list(&["a", "b"], "5", "");

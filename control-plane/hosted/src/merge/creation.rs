@@ -43,7 +43,10 @@ pub(crate) fn as_found(provider: Provider, config: &Value, upstream: &Value) -> 
 /// Returns the base of a retained cluster that is taken back: what it has at that moment, so that later console edits are kept. Pools
 /// and authorized networks that `config` lacks count as removed from it, and are not adopted.
 pub(crate) fn as_retained(provider: Provider, config: &Value, upstream: &Value) -> Value {
-    let (key, mut base) = (provider.pool_name_field(), as_found(provider, config, upstream));
+    let (key, mut base) = (
+        provider.pool_name_field(),
+        as_found(provider, config, upstream),
+    );
     let found = base[provider.pools_field()].take();
     let pool = |name: &str| {
         let mut pools = found.as_array().into_iter().flatten();

@@ -3,6 +3,7 @@
 
 mod action;
 mod aggregate;
+mod autoscaled;
 pub(crate) mod capacity;
 mod evictions;
 mod impaired;

@@ -9,8 +9,8 @@ use evenkeel_shared::{
 use serde_json::Value;
 
 use super::{
-    Interpreted, Placed, Snapshot, adjust_for_evictions, find_cluster, last_run, rebalance,
-    schedule,
+    Interpreted, Placed, Snapshot, adjust_for_evictions, autoscaled::Autoscaled, find_cluster,
+    last_run, rebalance, schedule,
 };
 use crate::{binding, jobs, quota, template::TemplateInfo, work, work::Renderer};
 
@@ -63,22 +63,27 @@ pub fn place<'a>(snapshot: &Snapshot<'a>, template: &Interpreted<'a>) -> Option<
         .as_ref()
         .filter(|(_, info)| info.replicas.is_some() || !info.components.is_empty());
     let Some((object, info)) = workload.filter(|_| !snapshot.quotas.quotas.is_empty()) else {
-        binding::annotate(&mut placed.binding, quota::USAGE_ANNOTATION, None);
+        for name in [quota::USAGE_ANNOTATION, quota::AUTOSCALED_ANNOTATION] {
+            binding::annotate(&mut placed.binding, name, None);
+        }
         return Some(placed);
     };
     let before = current_usage(snapshot);
-    let exceeded = |(usage, uncountable): &(ResourceList, Option<String>)| {
-        uncountable
-            .clone()
-            .or_else(|| snapshot.quotas.exceeded(&before, usage))
+    let running = (snapshot.binding.as_ref())
+        .map(|current| Autoscaled::of(snapshot, current).added_to(&before))
+        .unwrap_or_default();
+    let exceeded = |binding: &ResourceBinding,
+                    (usage, uncountable): &(ResourceList, Option<String>)| {
+        let usage = Autoscaled::of(snapshot, binding).added_to(usage);
+        (uncountable.clone()).or_else(|| snapshot.quotas.exceeded(&running, &usage))
     };
     let usage_of =
         |binding: &ResourceBinding, hold| usage_of(snapshot, (object, info), binding, hold);
     let judge = |placed: &Placed| {
         let counted = usage_of(&placed.binding, placed.hold);
-        let why = exceeded(&counted).or_else(|| {
+        let why = exceeded(&placed.binding, &counted).or_else(|| {
             let whole = with_all_replicas(snapshot, &placed.binding)?;
-            exceeded(&usage_of(&whole, placed.hold))
+            exceeded(&whole, &usage_of(&whole, placed.hold))
         });
         (counted.0, why)
     };
@@ -113,6 +118,7 @@ pub fn place<'a>(snapshot: &Snapshot<'a>, template: &Interpreted<'a>) -> Option<
         // A suspended member goes on running what it had.
         quota::raise(&mut usage, &before);
     }
+    Autoscaled::of(snapshot, &placed.binding).record(snapshot, &mut placed, &usage);
     binding::annotate(
         &mut placed.binding,
         quota::USAGE_ANNOTATION,

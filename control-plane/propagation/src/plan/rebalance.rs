@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use evenkeel_placement::decision::balance::{Balance, Excess, Violation};
 use evenkeel_shared::{
-    binding::{ResourceBinding, TargetCluster},
+    binding::{ResourceBinding, ResourceBindingSpec, TargetCluster},
     condition,
     placement::Rebalance,
 };
@@ -174,6 +174,15 @@ pub fn is_in_progress(binding: &ResourceBinding) -> bool {
     RebalanceState::read(binding).moving.is_some()
 }
 
+/// Returns whether the policy of a binding asks for rebalancing.
+pub(crate) fn is_enabled(spec: &ResourceBindingSpec) -> bool {
+    spec.placement.as_ref().is_some_and(|placement| {
+        let spreads = !placement.topology_spread_constraints.is_empty()
+            || placement.inherit_topology_spread_constraints;
+        spreads && placement.rebalance != Some(Rebalance::Never)
+    })
+}
+
 /// Returns how many replicas move at a time: a tenth of them, but between 1 and 20.
 fn batch_size(replicas: i32) -> u64 {
     u64::try_from(replicas / 10).unwrap_or(0).clamp(1, 20)
@@ -189,12 +198,10 @@ pub(super) fn adjust(
     failover: FailoverState,
     scheduler: &Scheduler<'_>,
 ) -> AdjustedDecision {
-    let is_enabled = binding.spec.placement.as_ref().is_some_and(|placement| {
-        let spreads = !placement.topology_spread_constraints.is_empty()
-            || placement.inherit_topology_spread_constraints;
-        spreads && placement.rebalance != Some(Rebalance::Never)
-    });
-    let delay = failover.rules.rebalance.filter(|_| is_enabled);
+    let delay = failover
+        .rules
+        .rebalance
+        .filter(|_| is_enabled(&binding.spec));
     let is_stable = !placement_changed
         && adjusted.started == 0
         && adjusted.decision.scheduled

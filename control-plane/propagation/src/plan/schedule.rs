@@ -74,6 +74,13 @@ impl Placed {
     pub fn starts_move(&self) -> bool {
         self.adjusted.started > 0
     }
+
+    /// Returns whether the placement or its message may change when other workloads free quota. It is internal.
+    #[doc(hidden)]
+    pub fn watches_quota(&self) -> bool {
+        self.hold != Hold::Nothing
+            || binding::annotation(&self.binding, crate::quota::AUTOSCALED_ANNOTATION).is_some()
+    }
 }
 
 /// Builds the desired binding and chooses its clusters. Returns `None` if the template should have no binding.

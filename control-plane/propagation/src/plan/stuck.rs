@@ -4,7 +4,8 @@
 //! 2. As many move as fit elsewhere. If the policy does not divide by capacity, the whole copy moves to a cluster that can join.
 //! 3. The result is an ordinary change of the placement, so a handover or an eviction keeps what serves.
 //! 4. Whatever the estimate still promises in the old cluster has proved false, and is discounted. That lasts while any replica is
-//!    stuck, and for a backoff. So replicas return only if that cluster gains capacity.
+//!    stuck, and for a backoff. So new replicas go there only if that cluster gains capacity. Stuck ones do not return during the
+//!    backoff at all, because the estimate also rises whenever another pod ends.
 //! 5. A replica with a volume claim leaves its data behind, so it moves only with `--failover`. A Job moves only if none of its pods
 //!    has run.
 
@@ -110,6 +111,13 @@ fn refused_by_quota(work: &Work) -> Option<&str> {
         && degraded.reason == "FailedCreate"
         && degraded.message.contains(" quota"))
     .then_some(&degraded.message)
+}
+
+/// Returns whether a pod of a Work has a node, and fails there.
+pub(crate) fn has_failing_pod(work: &Work) -> bool {
+    (work.current_condition(well_known::DEGRADED)).is_some_and(|degraded| {
+        degraded.status == "True" && !["Unschedulable", "FailedCreate"].contains(&&*degraded.reason)
+    })
 }
 
 /// Returns the reported status of a Work's object.
@@ -396,7 +404,9 @@ fn find_move(
         });
         trial
     };
-    let avoided = backoff::avoided(binding, scheduler.now);
+    let mut avoided = backoff::avoided(binding, scheduler.now);
+    let left = (read(binding).into_iter()).filter_map(|(name, record)| Some((name, record.until?)));
+    avoided.extend(left.filter(|(_, until)| *until > scheduler.now));
     // The scheduler must not undo the move, and nothing may move to where it would be stuck or fail again.
     let holds = |trial: &ResourceBinding, decision: &Decision| {
         let mut next = binding.clone();

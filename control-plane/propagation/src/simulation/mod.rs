@@ -54,6 +54,7 @@ const CLUSTER_LOST: &str = "ClusterLost";
 const REPLICAS_OVERRIDDEN: &str = "ReplicasOverridden";
 const MAY_FAIL_OVER: &str =
     "Application failover moves it again if the new pods are not Ready within its toleration.";
+const MAY_REBALANCE: &str = "Rebalancing moves replicas again if the pods that the members then run violate the topology spread.";
 const MAX_MESSAGE_CHARS: usize = 1024;
 
 /// The state that the templates of one simulation share. `K` identifies a template.
@@ -354,17 +355,26 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             reason.to_owned(),
             message.chars().take(MAX_MESSAGE_CHARS).collect(),
         );
-        // How long a pod takes to start is not known in advance.
-        let has_application_failover =
-            (binding.spec.failover.as_ref()).is_some_and(|failover| failover.application.is_some());
-        if has_application_failover && self.failover.rules.enabled && effect.before != effect.after
-        {
-            if !effect.message.is_empty() {
-                effect.message.push(' ');
+        if effect.before != effect.after {
+            for caveat in self.caveats(binding) {
+                if !effect.message.is_empty() {
+                    effect.message.push(' ');
+                }
+                effect.message.push_str(caveat);
             }
-            effect.message.push_str(MAY_FAIL_OVER);
         }
         Some(effect)
+    }
+
+    /// Returns the moves that may follow a change. Only the members decide how long a pod takes to start, on which node it runs, and
+    /// which pods a scale-down removes.
+    fn caveats(&self, binding: &ResourceBinding) -> impl Iterator<Item = &'static str> {
+        let (spec, rules) = (&binding.spec, self.failover.rules);
+        let may_fail_over = rules.enabled
+            && (spec.failover.as_ref()).is_some_and(|failover| failover.application.is_some());
+        let may_rebalance = rules.rebalance.is_some() && plan::rebalance::is_enabled(spec);
+        (may_fail_over.then_some(MAY_FAIL_OVER).into_iter())
+            .chain(may_rebalance.then_some(MAY_REBALANCE))
     }
 
     /// Returns how many of `wanted` replicas are in no cluster that is left. A duplicated workload needs one such cluster.

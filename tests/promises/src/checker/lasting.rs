@@ -99,12 +99,15 @@ impl Checker {
                     ));
                 }
             }
-            // Only a rollout keeps a ConfigMap that its user has deleted.
-            needed.retain(|(resource, object)| {
-                *resource != "configmaps"
-                    || written.active.strategy.is_some()
-                    || (written.configs.keys()).any(|config| app.config_name(*config) == *object)
-            });
+            // Only a rollout keeps a ConfigMap that its user has deleted, and nothing brings it back once the strategy was removed.
+            let is_kept = |object: &str| {
+                let states = self.intent.since(0).filter_map(|one| one.apps.get(name));
+                states.fold(true, |is_kept, state| {
+                    (state.configs.keys()).any(|config| app.config_name(*config) == object)
+                        || (is_kept && state.active.strategy.is_some())
+                })
+            };
+            needed.retain(|(resource, object)| *resource != "configmaps" || is_kept(object));
             let lacks =
                 |(resource, object): &&(&'static str, &str)| held.get(resource, object).is_none();
             found.extend(needed.iter().find(lacks).map(|(resource, object)| {

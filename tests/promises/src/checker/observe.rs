@@ -215,6 +215,10 @@ impl Checker {
         {
             return;
         }
+        let rebalancing = &object["metadata"]["annotations"]["placement.evenkeel.io/rebalance"];
+        if text(rebalancing).contains("\"moving\"") {
+            self.reported.rebalanced.insert(app.to_owned(), self.now);
+        }
         let is_routine = |complaint: &str| {
             ["Work not created", "the agent"]
                 .iter()

@@ -19,8 +19,9 @@ pub struct Prediction {
     clusters: BTreeSet<Cluster>,
     has_unplaced_replicas: bool,
     waits_for_quota: bool,
-    /// The time of the simulation, if it says that application failover may follow.
-    warned_at: Option<Time>,
+    at: Time,
+    /// It says which moves may follow.
+    message: String,
 }
 
 impl Checker {
@@ -57,10 +58,8 @@ impl Checker {
             (is_settled && written.app.kind.serves()).then(|| Prediction {
                 app: name.clone(),
                 waits_for_quota: binding.waits_for_quota,
-                warned_at: (workload.filter(|workload| {
-                    text(&workload["message"]).contains("Application failover moves it")
-                }))
-                .map(|_| self.now),
+                at: self.now,
+                message: workload.map_or("", |one| text(&one["message"])).to_owned(),
                 clusters: after.unwrap_or_else(|| binding.clusters.keys().copied().collect()),
                 has_unplaced_replicas: workload
                     .is_some_and(|workload| workload["unplacedReplicas"].as_i64() > Some(0)),
@@ -75,15 +74,16 @@ impl Checker {
             clusters,
             has_unplaced_replicas,
             waits_for_quota,
-            warned_at,
+            at,
+            message,
         } in predictions
         {
-            let has_failed_over = |at: Time| {
-                (self.reported.evictions.iter()).any(|one| {
-                    one.app == *app && one.at >= at && one.reason == "ApplicationFailure"
-                })
-            };
-            if warned_at.is_some_and(has_failed_over) {
+            let has_failed_over = (self.reported.evictions.iter())
+                .any(|one| one.app == *app && one.at >= *at && one.reason == "ApplicationFailure");
+            let has_rebalanced = self.reported.rebalanced.get(app) > Some(at);
+            if (has_failed_over && message.contains("Application failover moves it"))
+                || (has_rebalanced && message.contains("Rebalancing moves replicas"))
+            {
                 continue;
             }
             let Some(binding) = self.written(app).and_then(|written| self.binding(written)) else {

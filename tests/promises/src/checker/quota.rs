@@ -45,7 +45,8 @@ impl Checker {
         written.max(held) * millicpus
     }
 
-    /// Promise 8: a team stays within its quota, unless its workloads could have exceeded the quota when it was set. Returns
+    /// Promise 8: a team stays within its quota, unless its workloads could have exceeded the quota when it was set. No
+    /// overall quota can stop an autoscaler in a member, so what that adds counts until a binding names it as the cause. Returns
     /// the application that most likely exceeds it, and a message.
     pub(super) fn exceeded_quota(&self, team: Team) -> Option<(String, String)> {
         let limit = self.intent.now().quotas.get(&team)?.overall;
@@ -80,6 +81,10 @@ impl Checker {
         {
             return None;
         }
+        let is_reported = (self.intent.now().apps.values())
+            .filter(|written| written.app.team() == team)
+            .filter_map(|written| self.binding(written))
+            .any(|binding| binding.blames_autoscaler);
         let usage = |written: &Written| -> Option<(u32, String)> {
             let targets = self
                 .binding(written)?
@@ -93,7 +98,7 @@ impl Checker {
                 let is_autoscaled = self.intent.now().is_autoscaled(name, *cluster);
                 Some(
                     copy.millicpus
-                        * if is_autoscaled {
+                        * if is_autoscaled && !is_reported {
                             copy.replicas
                         } else {
                             copy.replicas.min(*share)

@@ -138,6 +138,8 @@ pub struct Reported {
     pub rollouts: BTreeMap<String, Value>,
     pub warnings: Vec<Warning>,
     pub evictions: Vec<Eviction>,
+    /// When each application was last seen in a move that restores its topology spread.
+    pub rebalanced: BTreeMap<String, Time>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -150,6 +152,8 @@ pub struct Binding {
     pub complaints: Vec<String>,
     pub healthy: BTreeSet<Cluster>,
     pub waits_for_quota: bool,
+    /// Whether it says that an autoscaler exceeds a quota.
+    pub blames_autoscaler: bool,
 }
 
 impl Binding {
@@ -180,6 +184,8 @@ impl Binding {
                 .collect(),
             waits_for_quota: items(&status["conditions"])
                 .any(|one| one["reason"] == "QuotaExceeded"),
+            blames_autoscaler: items(&status["conditions"])
+                .any(|one| text(&one["message"]).contains("exceeds a quota")),
             healthy: healthy
                 .filter_map(|item| cluster(&item["clusterName"]))
                 .collect(),

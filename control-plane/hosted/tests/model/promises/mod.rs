@@ -14,11 +14,26 @@ use super::seeds;
 fn what_a_reconcile_cannot_know_it_does_not_assume() {
     let schedules = [
         (1999, "another account answers for a running creation"),
-        (10_582, "a restore hides the request that created the cluster"),
-        (22_415, "the console re-creates a pool whose deletion was pending in a backup"),
-        (247_011, "another account does not know a create request whose response was lost"),
-        (436_534, "the console edits a cluster between its takeover and its first sync"),
-        (438_728, "the console re-creates a pool that a backup from the creation has dropped"),
+        (
+            10_582,
+            "a restore hides the request that created the cluster",
+        ),
+        (
+            22_415,
+            "the console re-creates a pool whose deletion was pending in a backup",
+        ),
+        (
+            247_011,
+            "another account does not know a create request whose response was lost",
+        ),
+        (
+            436_534,
+            "the console edits a cluster between its takeover and its first sync",
+        ),
+        (
+            438_728,
+            "the console re-creates a pool that a backup from the creation has dropped",
+        ),
     ];
     for (seed, what) in schedules {
         assert_eq!(Schedule::run(seed).violation, None, "{seed}: {what}");

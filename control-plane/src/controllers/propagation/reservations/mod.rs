@@ -17,7 +17,7 @@ use evenkeel_placement::{
 };
 use evenkeel_propagation::{
     plan::{
-        Hold, Interpreted, Placed, Snapshot,
+        Interpreted, Placed, Snapshot,
         preemption::{
             search::{Reports, nominate},
             waits_for_capacity,
@@ -149,9 +149,7 @@ impl Reservations {
         // A preemptor holds its quota too, or several could evict for the same one.
         let binding = (nomination.as_ref().map(|nomination| &nomination.binding))
             .or(placed.as_ref().map(|placed| &placed.binding));
-        let waits = placed
-            .as_ref()
-            .is_some_and(|placed| placed.hold != Hold::Nothing);
+        let waits = placed.as_ref().is_some_and(Placed::watches_quota);
         self.record_quota_usage(key, binding.or(snapshot.binding.as_ref()), Some(waits));
         self.queue
             .add_all(self.inputs.preemptions.nominate(key, nomination));
