@@ -96,6 +96,8 @@ pub struct Edit {
 #[derive(Default)]
 pub struct Edits {
     pub all: BTreeMap<Leaf, Vec<Edit>>,
+    /// The leaves that the console has edited since the cloud was last read, each with its value then and its number of edits.
+    pub unread: BTreeMap<Leaf, (Option<i64>, usize)>,
     /// The failed pools that were deleted in the console.
     pub retried: Vec<Leaf>,
     /// Whether a restore has brought back edits that are not listed.
@@ -103,6 +105,21 @@ pub struct Edits {
 }
 
 impl Edits {
+    /// Records an edit of a leaf that had the value `before`. What the console adds and removes between two reads leaves no trace
+    /// in the cloud, and so is no edit.
+    pub fn record(&mut self, leaf: Leaf, before: Option<i64>, edit: Edit) {
+        let edits = self.all.entry(leaf.clone()).or_default();
+        edits.push(edit);
+        if edit.is_in_spec {
+            self.unread.remove(&leaf);
+            return;
+        }
+        let (read, count) = *self.unread.entry(leaf).or_insert((before, edits.len() - 1));
+        if read.is_none() && edit.value.is_none() {
+            edits.truncate(count);
+        }
+    }
+
     /// Describes an edit that a settled cluster has neither carried out nor listed as a conflict or as held.
     pub fn lost(&self, provider: Provider, object: &Value, upstream: &Value) -> Option<String> {
         let config = &object["spec"][provider.config_field()];

@@ -34,6 +34,10 @@ fn what_a_reconcile_cannot_know_it_does_not_assume() {
             438_728,
             "the console re-creates a pool that a backup from the creation has dropped",
         ),
+        (
+            570_273,
+            "the console creates and deletes a pool between two reads, while its creation is pending",
+        ),
     ];
     for (seed, what) in schedules {
         assert_eq!(Schedule::run(seed).violation, None, "{seed}: {what}");

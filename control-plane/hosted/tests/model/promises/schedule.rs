@@ -245,7 +245,7 @@ impl Schedule {
         }
         // Taking a cluster over pushes the safe differences, as an import does.
         if edit.is_in_spec || self.world.lock().is_managed() {
-            self.edits.all.entry(leaf).or_default().push(edit);
+            self.edits.record(leaf, before, edit);
         } else {
             self.edits.all.remove(&leaf);
         }
@@ -334,6 +334,9 @@ impl Schedule {
         );
         if object.is_null() {
             return;
+        }
+        if index == 0 && credential == Credential::Good {
+            self.edits.unread.clear();
         }
         (world.steps, self.counter) = (steps, self.counter + 1);
         drop(world);
