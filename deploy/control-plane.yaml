@@ -90,11 +90,13 @@ spec:
         app.kubernetes.io/name: evenkeel-control-plane
         app.kubernetes.io/part-of: evenkeel
     spec:
+      nodeSelector:
+        kubernetes.io/os: linux
       serviceAccountName: evenkeel-control-plane
       automountServiceAccountToken: false
       enableServiceLinks: false
       # This allows 5 s to leave the Service, 20 s for requests and 10 s for controllers.
-      terminationGracePeriodSeconds: 45
+      terminationGracePeriodSeconds: 70
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -163,10 +165,11 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 2
+          # A cloud's load balancer needs several health checks to notice that a node has no ready pod.
           lifecycle:
             preStop:
               sleep:
-                seconds: 5
+                seconds: 30
           # This suffices for 1,000 busy agents. Add about 100 kB for each further agent.
           resources:
             requests:

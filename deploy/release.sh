@@ -2,7 +2,7 @@
 # Builds a release for this machine's architecture: an archive, an OCI image of each program, the charts, and SHA256SUMS.
 # It needs no container engine, and installs umoci and helm if they are missing.
 #
-#   deploy/release.sh [DIR]    writes to DIR, by default target/dist
+#   deploy/release.sh [DIR]    writes to DIR, by default target/dist. EVENKEEL_BIN_DIR names programs that are built already
 set -euo pipefail
 
 case ${1:-} in
@@ -17,9 +17,11 @@ out=${out:-$target/dist}
 need_compilers
 need_helm
 command -v umoci >/dev/null || apt umoci
+command -v jq >/dev/null || apt jq
 
-cargo build --release --locked --bin evenkeel-control-plane --bin evenkeel-agent
-version=$("$target/release/evenkeel-agent" --version | cut -d' ' -f2)
+bin=${EVENKEEL_BIN_DIR:-$target/release}
+[ -n "${EVENKEEL_BIN_DIR:-}" ] || cargo build --release --locked --bin evenkeel-control-plane --bin evenkeel-agent
+version=$("$bin/evenkeel-agent" --version | cut -d' ' -f2)
 architecture=$(dpkg --print-architecture)
 # Files get the time of the commit, so that the same binaries give the same checksums.
 epoch=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
@@ -36,9 +38,9 @@ archive() {
     local tree=$work/$name
     mkdir -p "$tree"/share/{bash-completion/completions,zsh/site-functions,fish/vendor_completions.d,doc/evenkeel/deploy}
     for program in evenkeel-control-plane evenkeel-agent; do
-        local completion=("$target/release/$program" completion)
+        local completion=("$bin/$program" completion)
         [ "$program" != evenkeel-agent ] || completion[1]=--completion
-        install -D "$target/release/$program" "$tree/bin/$program"
+        install -D "$bin/$program" "$tree/bin/$program"
         "${completion[@]}" bash >"$tree/share/bash-completion/completions/$program"
         "${completion[@]}" zsh >"$tree/share/zsh/site-functions/_$program"
         "${completion[@]}" fish >"$tree/share/fish/vendor_completions.d/$program.fish"
@@ -51,10 +53,15 @@ archive() {
 
 # image PROGRAM: the program, the libraries that it was linked against, the public CAs, and no shell.
 image() {
-    local tree=$work/root-$1 layout=$work/oci-$1 library notice created
-    install -D "$target/release/$1" "$tree/usr/local/bin/$1"
-    for library in $(ldd "$target/release/$1" | grep -o '/[^ ]*'); do
+    local tree=$work/root-$1 layout=$work/oci-$1 library module notice created
+    install -D "$bin/$1" "$tree/usr/local/bin/$1"
+    for library in $(ldd "$bin/$1" | grep -o '/[^ ]*'); do
         install -D "$library" "$tree$library"
+        # Before 2.34, glibc loads its resolver at run time, so ldd does not list it.
+        [[ $library == */libc.so.6 ]] || continue
+        for module in "${library%/*}"/lib{nss_dns,nss_files,resolv}.so.2; do
+            [ ! -e "$module" ] || install -D "$module" "$tree$module"
+        done
     done
     for notice in libc6 libgcc-s1 ca-certificates; do
         [ ! -e "/usr/share/doc/$notice/copyright" ] || install -D -m 0644 "/usr/share/doc/$notice/copyright" "$tree/usr/share/doc/$notice/copyright"
@@ -78,6 +85,10 @@ image() {
         --config.user 65532:65532 --config.env PATH=/usr/local/bin --config.entrypoint "/usr/local/bin/$1" \
         --config.label "org.opencontainers.image.version=$version" --config.label org.opencontainers.image.licenses=Apache-2.0
     umoci gc --layout "$layout"
+    # containerd names an imported image after this annotation.
+    jq -c --arg name "docker.io/library/$1:$version" '.manifests[0].annotations["io.containerd.image.name"] = $name' \
+        "$layout/index.json" >"$work/index.json"
+    mv "$work/index.json" "$layout/index.json"
     pack -C "$layout" -cf "$work/dist/$1-$version-linux-$architecture.oci.tar" blobs index.json oci-layout
 }
 

@@ -35,17 +35,42 @@ jobs:
   release:
     strategy:
       matrix:
-        # The binaries need the glibc of their build machine or a later one, so that is an old one.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
+    # The binaries need the glibc that they were built with or a later one, so that is an old one.
+    container: buildpack-deps:jammy
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: azure/setup-helm@v4
+      # This installs rustup, which then follows rust-toolchain.toml.
+      - uses: dtolnay/rust-toolchain@stable
       - run: rustup toolchain install
       - run: ./deploy/release.sh dist
       - uses: actions/upload-artifact@v4
         with:
           name: evenkeel-${{ runner.arch }}
           path: dist
+          if-no-files-found: error
+
+  images:
+    needs: release
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          path: dist
+          merge-multiple: true
+      - run: |
+          mkdir images
+          for program in evenkeel-agent evenkeel-control-plane; do
+            ./deploy/join-images.sh "images/$program.oci.tar" "dist/$program"-*.oci.tar
+          done
+      - uses: actions/upload-artifact@v4
+        with:
+          name: evenkeel-images
+          path: images
           if-no-files-found: error

@@ -64,9 +64,9 @@ pub async fn serve(listener: TcpListener, vitals: Arc<Readiness>, registry: Arc<
 }
 
 /// Binds the listener. The error names the flag.
-pub async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    TcpListener::bind(address)
-        .await
+pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    evenkeel_program::listen::listen(address)
+        .and_then(TcpListener::from_std)
         .map_err(|error| io::Error::new(error.kind(), format!("--health-bind {address}: {error}")))
 }
 

@@ -18,6 +18,7 @@ pub struct Metrics {
     pub status_writes: Family<Outcome, Counter<u64, AtomicU64>>,
     pub control_plane_up: Gauge<i64, AtomicI64>,
     pub control_plane_losses: Counter,
+    pub standby: Gauge<i64, AtomicI64>,
     pub member_up: Gauge<i64, AtomicI64>,
     pub certificate_expiry_seconds: Gauge<i64, AtomicI64>,
     pub certificate_renewals: Family<Outcome, Counter<u64, AtomicU64>>,
@@ -55,6 +56,11 @@ impl Metrics {
             "control_plane_losses",
             "Times that the control plane became unreachable",
             m.control_plane_losses,
+        );
+        registry.register(
+            "standby",
+            "1 while another replica is the leader, otherwise 0",
+            m.standby,
         );
         registry.register(
             "member_up",

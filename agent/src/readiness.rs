@@ -21,6 +21,8 @@ struct State {
     registered: CheckState,
     expiry: Option<Timestamp>,
     identity: CheckState,
+    /// While the replica stands by: whether it could take over.
+    standby: Option<Result<(), String>>,
 }
 
 /// The readiness state and the metrics, which all tasks share.
@@ -47,6 +49,7 @@ impl Readiness {
                 registered: CheckState::Pending,
                 expiry: None,
                 identity: CheckState::Pending,
+                standby: None,
             }),
             metrics,
         }
@@ -115,9 +118,21 @@ impl Readiness {
         self.state.lock().identity = CheckState::Failing(why.to_owned());
     }
 
+    /// Records that the replica stands by and whether it could take over, or with `None` that it leads.
+    pub fn set_standby(&self, standby: Option<Result<(), String>>) {
+        self.metrics.standby.set(standby.is_some().into());
+        self.state.lock().standby = standby;
+    }
+
     /// Returns the results of all readiness checks.
     pub fn checks(&self, now: Timestamp) -> Vec<Check> {
         let state = self.state.lock();
+        if let Some(standby) = &state.standby {
+            return vec![Check {
+                name: "standby",
+                error: standby.clone().err(),
+            }];
+        }
         let check = |name, check_state: &CheckState| Check {
             name,
             error: match check_state {

@@ -24,6 +24,7 @@ use crate::{
     cluster_watch::ClusterSink,
     collector::StatusCollector,
     config::{IdentityLocation, Settings},
+    election::Election,
     health, identity,
     identity::{Bootstrapper, IdentityError, IdentityStore, Rejoiner},
     lease,
@@ -31,7 +32,7 @@ use crate::{
     metrics::Metrics,
     readiness::Readiness,
     register::{CLUSTERS_PATH, RegisterError, Registration, find_registered, member_id, register},
-    transport::{Channel, MemberError, connect_member},
+    transport::{Channel, MemberClients, MemberError, connect_member},
     tunnel,
 };
 
@@ -61,6 +62,10 @@ pub enum RunError {
     Health(std::io::Error),
     #[error("failed to read the pod's namespace from {NAMESPACE_FILE}: {0}")]
     Namespace(std::io::Error),
+    #[error(
+        "the replica {0} has become the leader, so this one stops, and stands by after its restart"
+    )]
+    Replaced(String),
     #[error("a background task exited unexpectedly: {0}")]
     Task(String),
 }
@@ -70,9 +75,7 @@ pub enum RunError {
 pub async fn run(settings: Settings, stop: CancellationToken) -> Result<(), RunError> {
     let mut registry = Registry::default();
     let readiness = Arc::new(Readiness::new(Metrics::new(&mut registry)));
-    let listener = health::bind(settings.health_bind)
-        .await
-        .map_err(RunError::Health)?;
+    let listener = health::bind(settings.health_bind).map_err(RunError::Health)?;
     let address = listener.local_addr().unwrap_or(settings.health_bind);
     tracing::info!(%address, "serving /healthz, /readyz and /metrics");
     let mut tasks = JoinSet::new();
@@ -81,13 +84,17 @@ pub async fn run(settings: Settings, stop: CancellationToken) -> Result<(), RunE
         Arc::clone(&readiness),
         Arc::new(registry),
     ));
+    let mut election = None;
     let outcome = tokio::select! {
         () = stop.cancelled() => Ok(()),
-        outcome = run_agent(&settings, &readiness) => outcome.map(|never| match never {}),
+        outcome = lead(&settings, &readiness, &mut election) => outcome.map(|never| match never {}),
         Some(ended) = tasks.join_next() => Err(task_exited(ended)),
     };
     tracing::info!("shutting down");
     tasks.shutdown().await;
+    if let Some(election) = election {
+        election.release().await;
+    }
     outcome
 }
 
@@ -106,6 +113,7 @@ pub async fn run_with_clients(
         control: ApiClient::new(control, CONTROL_PLANE_TIMEOUT),
         member: ApiClient::new(member, MEMBER_TIMEOUT),
         proxy: None,
+        election: None,
         endpoint: http::Uri::from_static("https://kubernetes.default.svc"),
         was_registered: false,
     };
@@ -148,12 +156,40 @@ where
     }
 }
 
+async fn pod_namespace() -> Result<String, RunError> {
+    let text = tokio::fs::read_to_string(NAMESPACE_FILE).await;
+    Ok(text.map_err(RunError::Namespace)?.trim().to_owned())
+}
+
+/// Runs the agent, and with `--leader-elect` only while it leads. Leaves the `election` for the caller to end.
+async fn lead(
+    settings: &Settings,
+    readiness: &Arc<Readiness>,
+    election: &mut Option<Arc<Election>>,
+) -> Result<Infallible, RunError> {
+    let mut clients = connect_member(&settings.member).await?;
+    if settings.leader_elect {
+        let own = election.insert(Election::new(clients.client, &pod_namespace().await?));
+        own.acquire(readiness).await;
+        clients.client = own.fenced();
+    }
+    let running = Box::pin(run_agent(settings, readiness, clients, election.clone()));
+    let Some(election) = election else {
+        return running.await;
+    };
+    tokio::select! {
+        ended = running => ended,
+        successor = election.hold() => Err(RunError::Replaced(successor)),
+    }
+}
+
 /// Obtains an identity and runs the agent, and rejoins after a removal. Returns only on a fatal error.
 async fn run_agent(
     settings: &Settings,
     readiness: &Arc<Readiness>,
+    clients: MemberClients,
+    election: Option<Arc<Election>>,
 ) -> Result<Infallible, RunError> {
-    let clients = connect_member(&settings.member).await?;
     let member = ApiClient::new(clients.client, MEMBER_TIMEOUT);
     if settings.serves_proxy && clients.for_proxy.is_none() {
         tracing::warn!("the cluster proxy is off, because the kubeconfig impersonates a user");
@@ -163,11 +199,7 @@ async fn run_agent(
         IdentityLocation::Directory(directory) => IdentityStore::Directory(directory.clone()),
         IdentityLocation::Secret { name } => IdentityStore::Secret {
             member: member.clone(),
-            namespace: tokio::fs::read_to_string(NAMESPACE_FILE)
-                .await
-                .map_err(RunError::Namespace)?
-                .trim()
-                .to_owned(),
+            namespace: pod_namespace().await?,
             name: name.clone(),
         },
     };
@@ -192,6 +224,7 @@ async fn run_agent(
         channel: Some(channel.clone()),
         member,
         proxy: proxy.map(|client| Arc::new(MemberProxy::new(&settings.cluster, client))),
+        election,
         endpoint: clients.url,
         was_registered: false,
     };
@@ -236,6 +269,7 @@ struct Membership<'a> {
     control: ApiClient,
     member: ApiClient,
     proxy: Option<Arc<MemberProxy>>,
+    election: Option<Arc<Election>>,
     endpoint: http::Uri,
     /// Whether the member has been registered since the agent started.
     was_registered: bool,
@@ -351,6 +385,10 @@ impl Membership<'_> {
             self.proxy.is_some(),
             settings.timings.status_frequency,
         ));
+        if let Some(election) = self.election.clone() {
+            let announcing = election.announce(control.clone(), cluster_state.subscribe());
+            tasks.spawn(async move { match announcing.await {} });
+        }
         if let Some((proxy, channel)) = self.proxy.as_ref().zip(self.channel.clone()) {
             tasks.spawn(tunnel::run(
                 channel,

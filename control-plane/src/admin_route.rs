@@ -13,6 +13,8 @@ use http::{Method, Response, StatusCode, header, request::Parts};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+const MAX_ERROR_CHARS: usize = 1000;
+
 /// An administrative operation.
 pub trait Operation: Send + Sync + 'static {
     type Request: DeserializeOwned + Send;
@@ -78,7 +80,11 @@ pub fn require_masters(user: &UserInfo, action: &str) -> Result<(), StatusError>
 /// Returns the response with a JSON value, or with the Status of an error.
 pub fn json_response(outcome: Result<Value, StatusError>) -> Response<Bytes> {
     let (code, value) = outcome.map_or_else(
-        |error| (error.code, error.body()),
+        |mut error| {
+            // A decoder's message quotes its input.
+            error.message = format!("{:.MAX_ERROR_CHARS$}", error.message);
+            (error.code, error.body())
+        },
         |value| (StatusCode::OK, value),
     );
     let mut response = Response::new(Bytes::from(value.to_string()));

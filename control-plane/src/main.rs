@@ -9,7 +9,7 @@ use evenkeel_control_plane::{
         kubeconfig, migrate, restore, revoke, survivability, token, ui, unjoin,
     },
     config::{ServeFlags, Settings},
-    server::{ControlPlane, log, open_files},
+    server::{ControlPlane, log, notify, open_files},
 };
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -110,6 +110,9 @@ async fn serve(flags: ServeFlags) -> Outcome {
         kubeconfig = %control_plane.kubeconfig().display(),
         "serving"
     );
+    if let Err(error) = notify::ready() {
+        tracing::warn!(%error, "failed to tell systemd that the control plane serves");
+    }
     control_plane.run_until(shutdown).await?;
     tracing::info!("stopped");
     Ok(())

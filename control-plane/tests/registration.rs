@@ -56,6 +56,7 @@ impl Fixture {
                 bind: "127.0.0.1:6443".parse().unwrap(),
                 advertise: Vec::new(),
                 operator_ca: None,
+                sni: None,
             },
             wall(),
         )

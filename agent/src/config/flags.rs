@@ -223,6 +223,10 @@ pub struct Flags {
         help_heading = "Member cluster"
     )]
     pub identity_secret: Option<String>,
+    /// Whether the agent acts only while it holds the Lease evenkeel-agent in its pod's namespace, so that several replicas can run
+    /// [default: false]
+    #[arg(long, env = "EVENKEEL_AGENT_LEADER_ELECT", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Member cluster")]
+    pub leader_elect: Option<bool>,
 
     /// Interval between health probes of the member's API server. The Cluster's status is updated if it changed [default: 10s]
     #[arg(
@@ -350,6 +354,7 @@ impl Flags {
             cluster_proxy,
             identity_dir,
             identity_secret,
+            leader_elect,
             cluster_status_update_frequency,
             probe_timeout,
             cluster_success_threshold,

@@ -94,6 +94,7 @@ pub struct Settings {
     /// Whether the agent serves the cluster proxy.
     pub serves_proxy: bool,
     pub identity: IdentityLocation,
+    pub leader_elect: bool,
     pub timings: Timings,
     pub health_bind: SocketAddr,
     pub log_format: LogFormat,
@@ -257,6 +258,7 @@ impl Settings {
             topology_keys,
             member,
             serves_proxy: flags.cluster_proxy.unwrap_or(true),
+            leader_elect: leader_elect(flags.leader_elect, &identity)?,
             identity,
             timings,
             health_bind: flags
@@ -265,6 +267,17 @@ impl Settings {
             log_format: flags.log_format.unwrap_or_default(),
             log_level,
         })
+    }
+}
+
+fn leader_elect(flag: Option<bool>, identity: &IdentityLocation) -> Result<bool, ConfigError> {
+    match (flag.unwrap_or_default(), identity) {
+        (true, IdentityLocation::Directory(_)) => invalid(
+            "leader-elect",
+            true,
+            "requires running in the member cluster with the identity in a Secret, which the replicas share",
+        ),
+        (is_on, _) => Ok(is_on),
     }
 }
 

@@ -69,6 +69,10 @@ async fn read_config(paths: &[PathBuf], context: Option<String>) -> Result<Confi
         .iter()
         .filter(|path| path.exists() || !paths.iter().any(|other| other.exists()))
     {
+        evenkeel_program::text::check_is_finite(path).map_err(|error| MemberError::Kubeconfig {
+            path: path.display().to_string(),
+            cause: error.to_string(),
+        })?;
         merged = Kubeconfig::read_from(path)
             .and_then(|next| merged.merge(next))
             .map_err(|cause| failed(path, cause))?;

@@ -15,5 +15,5 @@ pub use channel::{Channel, Credentials};
 pub use connector::Connector;
 pub use endpoints::{EndpointSelector, FailoverReason, Servers};
 pub use http_proxy::HttpProxy;
-pub use member::{MemberAccess, MemberError, connect as connect_member};
+pub use member::{MemberAccess, MemberClients, MemberError, connect as connect_member};
 pub use trust::{TrustError, client_config, matches_pin, unverified};

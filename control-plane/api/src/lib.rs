@@ -53,6 +53,8 @@ pub use server::{
     Limits, NonResourceHandler, PriorityClassifier, PriorityLevel, ReadinessCheck, RoleFn, Server,
     ServerBuilder, VersionInfo,
 };
+#[doc(hidden)]
+pub use structural::cel::standalone::Expression;
 
 pub use crate::compat::root::*;
 

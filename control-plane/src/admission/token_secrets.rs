@@ -6,7 +6,9 @@
 use evenkeel_api::{
     auth::{
         Admission, Attributes, UserInfo,
-        serviceaccount::secret_token::{ACCOUNT_NAME_ANNOTATION, SECRET_TYPE},
+        serviceaccount::secret_token::{
+            ACCOUNT_NAME_ANNOTATION, ACCOUNT_UID_ANNOTATION, SECRET_TYPE,
+        },
     },
     status::StatusError,
 };
@@ -23,6 +25,13 @@ pub struct TokenSecrets {
 
 fn account(secret: &Value) -> &str {
     text(&secret["metadata"]["annotations"][ACCOUNT_NAME_ANNOTATION])
+}
+
+/// Returns whether an update stays with one account. Without the recorded UID, a later account of that name would get a token.
+fn keeps_account(old: &Value, new: &Value) -> bool {
+    let [before, after] =
+        [old, new].map(|secret| &secret["metadata"]["annotations"][ACCOUNT_UID_ANNOTATION]);
+    account(old) == account(new) && (before.is_null() || before == after)
 }
 
 fn is_token_secret(attributes: &Attributes, object: &Value) -> bool {
@@ -47,7 +56,7 @@ impl Admission for TokenSecrets {
             namespace: &attributes.namespace,
             name: account(new),
         };
-        let is_permitted = match old.filter(|old| account(old) == account(new)) {
+        let is_permitted = match old.filter(|old| keeps_account(old, new)) {
             Some(old) => is_token_permitted(old),
             None => permission.is_granted(&self.authorizers, user),
         };

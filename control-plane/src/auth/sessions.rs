@@ -92,6 +92,25 @@ fn creation(prefix: &str, grant: &Grant) -> Result<(String, Write), StatusError>
     Ok((secret, write))
 }
 
+impl Grant {
+    /// Returns whether the grant has neither expired nor been revoked with its user.
+    fn is_current(&self, index: &ClusterIndex) -> bool {
+        let revoked = index.removals().revocations().current();
+        self.expires > clock::now()
+            && (revoked.users.get(&self.user)).is_none_or(|before| self.created >= *before)
+    }
+}
+
+/// Returns how many links and sessions a user has.
+pub fn count(store: &Store, index: &ClusterIndex, user: &str) -> usize {
+    let is_own = |object: &Object| {
+        serde_json::from_slice(&object.json)
+            .is_ok_and(|Stored { grant }| grant.user == user && grant.is_current(index))
+    };
+    let listing = store.list(&Scope::all(resource()), &ListQuery::default(), &is_own);
+    listing.map_or(0, |listing| listing.objects.len())
+}
+
 impl Sessions {
     fn valid_grant(&self, object: &Object) -> Option<Grant> {
         let Stored { grant } = serde_json::from_slice(&object.json).ok()?;
@@ -101,12 +120,7 @@ impl Sessions {
             audiences: &[],
         };
         self.certificates.authenticate(&requester).ok()??;
-        let revoked = self.index.removals().revocations().current();
-        let is_revoked = revoked
-            .users
-            .get(&grant.user)
-            .is_some_and(|before| grant.created < *before);
-        (!is_revoked && grant.expires > clock::now()).then_some(grant)
+        grant.is_current(&self.index).then_some(grant)
     }
 
     fn find(&self, prefix: &str, secret: &str) -> Option<(Arc<Object>, Grant)> {

@@ -24,7 +24,8 @@ use tokio_util::sync::CancellationToken;
 use super::{
     CsrRequesterLookup, admission::AgentAdmission, agent::AgentAuthorizer,
     binding_views::BindingViewAuthorizer, bootstrap::BootstrapAuthorizer,
-    certificates::ClientCertAuthenticator, defaults, sessions::Sessions, signers::SignerAdmission,
+    certificates::ClientCertAuthenticator, defaults, oidc::authenticator::IdTokens,
+    sessions::Sessions, signers::SignerAdmission,
 };
 use crate::{
     controllers::registration::ClusterIndex,
@@ -93,7 +94,12 @@ impl AuthChains {
             })
         });
         let authenticators: Arc<[Arc<dyn Authenticator>]> = oidc
-            .map(|oidc| oidc as _)
+            .map(|oidc| {
+                Arc::new(IdTokens {
+                    oidc,
+                    index: Arc::clone(&fleet),
+                }) as _
+            })
             .into_iter()
             .chain(sessions.clone().map(|sessions| sessions as _))
             .chain(built_in)

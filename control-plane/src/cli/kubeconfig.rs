@@ -60,6 +60,10 @@ pub struct KubeconfigFlags {
     #[arg(long, env = "EVENKEEL_KUBECONFIG_OIDC_CLIENT_ID", value_name = "ID", requires = "oidc_issuer", value_parser = NonEmptyStringValueParser::new())]
     pub oidc_client_id: Option<String>,
 
+    /// The client secret at --oidc-issuer, for an issuer such as Google that gives one to desktop clients. All users can read it
+    #[arg(long, env = "EVENKEEL_KUBECONFIG_OIDC_CLIENT_SECRET", value_name = "SECRET", hide_env_values = true, requires = "oidc_issuer", value_parser = NonEmptyStringValueParser::new())]
+    pub oidc_client_secret: Option<String>,
+
     /// A further scope to ask --oidc-issuer for, such as email or groups. May be repeated
     #[arg(
         long,
@@ -106,6 +110,8 @@ async fn user(
             format!("--oidc-issuer-url={issuer}"),
             format!("--oidc-client-id={id}"),
         ];
+        let secret = flags.oidc_client_secret.as_ref();
+        arguments.extend(secret.map(|secret| format!("--oidc-client-secret={secret}")));
         arguments.extend(
             flags
                 .oidc_scope

@@ -187,6 +187,7 @@ impl AdminClient {
             ))
         };
         std::fs::File::open(path).map_err(|error| invalid(&error))?;
+        evenkeel_program::text::check_is_finite(path).map_err(|error| invalid(&error))?;
         let file = Kubeconfig::read_from(path).map_err(|error| invalid(&error))?;
         let contexts: Vec<_> = file
             .contexts

@@ -26,7 +26,7 @@ pub struct RevokeFlags {
     )]
     pub cluster: Option<String>,
 
-    /// Revoke all certificates that were issued to a user so far. For evenkeel-admin, a new admin.kubeconfig is written
+    /// Revoke all certificates, OpenID Connect logins and web UI sessions that a user has so far. For evenkeel-admin, a new admin.kubeconfig is written
     #[arg(long, env = "EVENKEEL_REVOKE_USER", value_name = "NAME", group = "credential", value_parser = NonEmptyStringValueParser::new())]
     pub user: Option<String>,
 

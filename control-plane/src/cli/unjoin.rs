@@ -153,5 +153,7 @@ pub async fn run(flags: &UnjoinFlags) -> Result<String, Box<dyn Error>> {
             Narrowing::record_name(name)
         ))
         .await?;
-    Ok(format!("cluster/{name} unjoined, and its agent removed"))
+    Ok(format!(
+        "cluster/{name} unjoined, and its agent is being removed. Before you install another, run in the member: kubectl wait --for=delete namespace/{AGENT_NAMESPACE}"
+    ))
 }

@@ -112,6 +112,25 @@ pub struct ServeFlags {
     )]
     pub tls_key: Option<PathBuf>,
 
+    /// PEM file with a certificate from any CA, such as one that browsers trust. It is served for those of its names that --advertise
+    /// does not have, and reloaded when it changes
+    #[arg(
+        long,
+        env = "EVENKEEL_TLS_SNI_CERT",
+        value_name = "FILE",
+        help_heading = "Serving"
+    )]
+    pub tls_sni_cert: Option<PathBuf>,
+
+    /// PEM file with the private key of --tls-sni-cert
+    #[arg(
+        long,
+        env = "EVENKEEL_TLS_SNI_KEY",
+        value_name = "FILE",
+        help_heading = "Serving"
+    )]
+    pub tls_sni_key: Option<PathBuf>,
+
     /// File with kube-apiserver's AuthenticationConfiguration, whose `jwt` issuers log people in. It is reloaded when it changes
     #[arg(
         long,
@@ -654,7 +673,7 @@ impl ServeFlags {
             this.advertise = file.advertise;
         }
         first_of! { this, file:
-            data_dir bind ca_cert ca_key tls_cert tls_key store etcd_ca etcd_cert etcd_key etcd_user
+            data_dir bind ca_cert ca_key tls_cert tls_key tls_sni_cert tls_sni_key store etcd_ca etcd_cert etcd_key etcd_user
             etcd_password_file etcd_compaction cluster_monitor_period cluster_monitor_grace_period
             cluster_startup_grace_period cluster_status_update_frequency probe_timeout
             cluster_success_threshold cluster_failure_threshold failover failover_toleration

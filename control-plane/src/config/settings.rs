@@ -19,7 +19,7 @@ use super::{
     advertise::Advertised,
     flags::{AuditLevel, LogFormat, ServeFlags},
     placement,
-    storage::Storage,
+    storage::{EtcdTlsFiles, Storage},
 };
 use crate::{
     config::audit,
@@ -77,11 +77,13 @@ pub struct Settings {
     pub bind: SocketAddr,
     pub advertise: Vec<Advertised>,
     pub ca_files: Option<CaFiles>,
+    pub sni_files: Option<ServingFiles>,
     pub authentication_config: Option<PathBuf>,
     /// The web UI's settings, or `None` if it is off.
     pub ui: Option<super::ui::UiSettings>,
     pub peer_address: Option<String>,
     pub storage: Storage,
+    pub etcd_tls_files: EtcdTlsFiles,
     pub encryption_key_file: Option<PathBuf>,
     /// Whether a lost store or CA is created anew.
     pub reinitialize: bool,
@@ -142,6 +144,8 @@ impl Settings {
         let liveness = cluster_health(&flags)?;
         Ok(Self {
             ca_files: ca_files(&flags)?,
+            sni_files: sni_files(&flags)?,
+            etcd_tls_files: EtcdTlsFiles::of(&flags),
             authentication_config: flags.authentication_config.clone(),
             ui: super::ui::resolve(&flags)?,
             peer_address: peer_address(&flags)?,
@@ -231,6 +235,15 @@ fn peer_address(flags: &ServeFlags) -> Result<Option<String>, SettingsError> {
     }
 }
 
+fn sni_files(flags: &ServeFlags) -> Result<Option<ServingFiles>, SettingsError> {
+    match (flags.tls_sni_cert.clone(), flags.tls_sni_key.clone()) {
+        (None, None) => Ok(None),
+        (Some(certificate), Some(key)) => Ok(Some(ServingFiles { certificate, key })),
+        (Some(_), None) => invalid_flag("tls-sni-key", "is required with --tls-sni-cert"),
+        (None, Some(_)) => invalid_flag("tls-sni-cert", "is required with --tls-sni-key"),
+    }
+}
+
 fn ca_files(flags: &ServeFlags) -> Result<Option<CaFiles>, SettingsError> {
     let serving = match (&flags.tls_cert, &flags.tls_key) {
         (None, None) => None,
@@ -259,7 +272,7 @@ fn ca_files(flags: &ServeFlags) -> Result<Option<CaFiles>, SettingsError> {
         ),
         (None, None) if serving.is_some() => invalid_flag(
             "tls-cert",
-            "needs --ca-cert and --ca-key: agents must trust the CA that signed the serving certificate",
+            "needs --ca-cert and --ca-key: agents must trust the CA that signed the serving certificate; --tls-sni-cert takes one for browsers",
         ),
         (None, None) => Ok(None),
     }

@@ -1,6 +1,6 @@
 //! Validates `--store` and the `--etcd-*` flags.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use evenkeel_store::engine::etcd::{EtcdCredentials, EtcdOptions, Retention};
 
@@ -44,17 +44,7 @@ impl Storage {
         if let Some((flag, _)) = tls_flags.find(|(_, given)| *given && !secure) {
             return invalid_flag(flag, "needs --store etcds://…: etcd:// does not use TLS");
         }
-        if let Some(path) = &flags.etcd_ca {
-            options.ca = Some(read("etcd-ca", path)?);
-        }
-        options.identity = match (&flags.etcd_cert, &flags.etcd_key) {
-            (None, None) => None,
-            (Some(certificate), Some(key)) => {
-                Some((read("etcd-cert", certificate)?, read("etcd-key", key)?))
-            }
-            (Some(_), None) => return invalid_flag("etcd-key", "is required with --etcd-cert"),
-            (None, Some(_)) => return invalid_flag("etcd-cert", "is required with --etcd-key"),
-        };
+        EtcdTlsFiles::of(flags).read_into(&mut options)?;
         options.login = match (&flags.etcd_user, &flags.etcd_password_file) {
             (None, None) => None,
             (Some(user), Some(path)) => Some(EtcdCredentials {
@@ -88,6 +78,42 @@ impl Storage {
             };
         }
         Ok(Self::Etcd(Box::new(options)))
+    }
+}
+
+/// The files of `--etcd-ca`, `--etcd-cert` and `--etcd-key`.
+#[derive(Clone, Debug)]
+pub struct EtcdTlsFiles {
+    ca: Option<PathBuf>,
+    certificate: Option<PathBuf>,
+    key: Option<PathBuf>,
+}
+
+impl EtcdTlsFiles {
+    pub fn of(flags: &ServeFlags) -> Self {
+        Self {
+            ca: flags.etcd_ca.clone(),
+            certificate: flags.etcd_cert.clone(),
+            key: flags.etcd_key.clone(),
+        }
+    }
+
+    /// Sets the options to what the files have now.
+    pub fn read_into(&self, options: &mut EtcdOptions) -> Result<(), SettingsError> {
+        options.ca = self
+            .ca
+            .as_ref()
+            .map(|path| read("etcd-ca", path))
+            .transpose()?;
+        options.identity = match (&self.certificate, &self.key) {
+            (None, None) => None,
+            (Some(certificate), Some(key)) => {
+                Some((read("etcd-cert", certificate)?, read("etcd-key", key)?))
+            }
+            (Some(_), None) => return invalid_flag("etcd-key", "is required with --etcd-cert"),
+            (None, Some(_)) => return invalid_flag("etcd-cert", "is required with --etcd-key"),
+        };
+        Ok(())
     }
 }
 

@@ -18,6 +18,8 @@ pub struct Authority {
     pub others: Vec<CertificateDer<'static>>,
     /// See [`StoredCa::cross`].
     pub(super) cross: Vec<CertificateDer<'static>>,
+    /// Whether other CAs were trusted earlier in this process.
+    pub(super) is_successor: bool,
 }
 
 impl Authority {
@@ -52,6 +54,7 @@ impl Authority {
                 .collect(),
             cross: cross.into_iter().map(CertificateDer::from).collect(),
             ca: Arc::new(ca),
+            is_successor: false,
         })
     }
 
@@ -67,6 +70,13 @@ impl Authority {
             .collect()
     }
 
+    /// Returns whether agents that know `earlier` can go on: the key that signs is the same, or both signers are trusted on both sides.
+    pub(super) fn follows(&self, earlier: &Self) -> bool {
+        let trusts =
+            |one: &Self, other: &Self| one.trusted().any(|ca| ca == other.ca.certificate());
+        self.ca.pin() == earlier.ca.pin() || (trusts(self, earlier) && trusts(earlier, self))
+    }
+
     /// Returns whether there is or was another CA.
     pub fn is_rotated(&self) -> bool {
         !self.others.is_empty() || !self.cross.is_empty()
@@ -74,6 +84,7 @@ impl Authority {
 
     /// Returns whether a client certificate that a TLS handshake once verified is from a CA that has not been retired since.
     pub fn still_trusts(&self, der: &[u8]) -> bool {
-        self.cross.is_empty() || self.trusted().any(|ca| is_signed_by(der, ca))
+        (self.cross.is_empty() && !self.is_successor)
+            || self.trusted().any(|ca| is_signed_by(der, ca))
     }
 }

@@ -1,7 +1,7 @@
 //! The control plane's keys and certificates: the CA, the serving certificate and the admin kubeconfig.
 //!
 //! The CA is generated in `pki/` of the data directory at the first start, unless `--ca-cert` supplies one. A generated serving
-//! certificate is kept in memory and renewed without a restart. One from `--tls-cert` is reloaded when its files change.
+//! certificate is kept in memory and renewed without a restart. The files that an operator supplies are reloaded when they change.
 //! Key material never appears in logs or errors.
 
 pub mod admin_ledger;
@@ -15,6 +15,7 @@ pub mod kubeconfig;
 pub mod replica;
 mod serving;
 pub mod shared_ca;
+mod sni;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -44,13 +45,14 @@ use rcgen::SanType;
 use rustls::{ServerConfig, pki_types::CertificateDer, server::ProducesTickets};
 use serving::ServingCertificate;
 pub use serving::{ServingFiles, host_name};
+use sni::SniCertificate;
 pub use tls::{describe_error, provider};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// How often certificates are checked for renewal.
 const RENEWAL_CHECK_PERIOD: Duration = Duration::from_hours(1);
-/// How often the files of `--tls-cert` and `--tls-key` are reloaded.
+/// How often the files of the operator are reloaded.
 const RELOAD_PERIOD: Duration = Duration::from_mins(1);
 
 /// How long before its expiry a CA is warned of.
@@ -83,6 +85,8 @@ pub struct PkiOptions {
     pub advertise: Vec<String>,
     /// The operator's CA, used instead of a generated one.
     pub operator_ca: Option<CaFiles>,
+    /// The files of `--tls-sni-cert`.
+    pub sni: Option<ServingFiles>,
 }
 
 /// The key material of a running control plane.
@@ -91,7 +95,8 @@ pub struct Pki {
     /// Increases whenever `authority` changes.
     generation: AtomicU64,
     directory: PathBuf,
-    is_operator_ca: bool,
+    operator_ca: Option<CaFiles>,
+    sni: Option<Arc<SniCertificate>>,
     admin: Mutex<AdminState>,
     last_warning: Mutex<Timestamp>,
     names: Vec<SanType>,
@@ -152,7 +157,10 @@ impl Pki {
             Some(files) => ServingCertificate::load(files, &authority.ca, now)?,
         };
         let ticketer = tls::ticketer()?;
-        let config = tls::server_config(&serving, &authority, Arc::clone(&ticketer))?;
+        let sni = (options.sni.as_ref())
+            .map(|files| SniCertificate::open(files, &serving.chain[0], now).map(Arc::new));
+        let sni = sni.transpose()?;
+        let config = tls::server_config(&serving, sni.clone(), &authority, Arc::clone(&ticketer))?;
         let pki = Self {
             names,
             operator_serving,
@@ -168,7 +176,8 @@ impl Pki {
             authority: RwLock::new(Arc::new(authority)),
             generation: AtomicU64::new(0),
             directory,
-            is_operator_ca: options.operator_ca.is_some(),
+            operator_ca: options.operator_ca.clone(),
+            sni,
             admin: Mutex::default(),
             last_warning: Mutex::default(),
         };
@@ -203,18 +212,33 @@ impl Pki {
 
     /// Returns the directory of the generated CA, or `None` if the operator supplies the CA.
     pub fn generated_ca_directory(&self) -> Option<&Path> {
-        (!self.is_operator_ca).then_some(&self.directory)
+        self.operator_ca.is_none().then_some(&self.directory)
     }
 
-    /// Loads the generated CA again. If it was rotated or retired, the serving certificate and the admin kubeconfig follow.
+    /// Loads the CA again. If it was rotated or retired, the serving certificate and the admin kubeconfig follow.
     pub fn reload_ca(&self, now: Timestamp) -> Result<(), PkiError> {
-        let authority = Authority::open(None, &self.directory, now)?;
+        let mut authority = Authority::open(self.operator_ca.as_ref(), &self.directory, now)?;
         if authority.bundle() == self.ca_pem() {
             return Ok(());
         }
-        let serving = ServingCertificate::issue(&authority, &self.names, now)?;
+        if let Some(files) =
+            (self.operator_ca.as_ref()).filter(|_| !authority.follows(&self.authority()))
+        {
+            let why = "the new CA would lock out every agent: rotate it with --extra-ca-cert, or restart to use it anyway";
+            return Err(PkiError::file(&files.certificate, why));
+        }
+        authority.is_successor = true;
+        let serving = match &self.operator_serving {
+            None => ServingCertificate::issue(&authority, &self.names, now)?,
+            Some(files) => ServingCertificate::load(files, &authority.ca, now)?,
+        };
         let mut active = self.active.lock();
-        let config = tls::server_config(&serving, &authority, Arc::clone(&self.ticketer))?;
+        let config = tls::server_config(
+            &serving,
+            self.sni.clone(),
+            &authority,
+            Arc::clone(&self.ticketer),
+        )?;
         (active.leaf, active.not_after) = (serving.chain[0].clone(), serving.not_after());
         self.config.send_replace(config);
         tracing::info!(
@@ -290,7 +314,7 @@ impl Pki {
             return;
         }
         if not_after.duration_since(now) < CA_EXPIRY_WARNING {
-            let remedy = if self.is_operator_ca {
+            let remedy = if self.operator_ca.is_some() {
                 "replace --ca-cert"
             } else {
                 "run `evenkeel-control-plane ca rotate`"
@@ -308,11 +332,12 @@ impl Pki {
 
     /// Renews certificates and reloads the operator's files periodically, until `stop` is cancelled.
     pub async fn run(&self, clock: Clock, stop: CancellationToken) {
-        let mut ticks = tokio::time::interval(if self.operator_serving.is_some() {
-            RELOAD_PERIOD
-        } else {
-            RENEWAL_CHECK_PERIOD
-        });
+        let mut ticks =
+            tokio::time::interval(if self.operator_ca.is_some() || self.sni.is_some() {
+                RELOAD_PERIOD
+            } else {
+                RENEWAL_CHECK_PERIOD
+            });
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -324,6 +349,15 @@ impl Pki {
 
     /// Renews or reloads the certificates once. An error is logged, and the current certificate stays in use.
     pub fn refresh(&self, now: Timestamp) {
+        if self.operator_ca.is_some()
+            && let Err(error) = self.reload_ca(now)
+        {
+            tracing::warn!(%error, "failed to reload the CA; keeping the current one");
+        }
+        let own = self.active.lock().leaf.clone();
+        if let Some(Err(error)) = self.sni.as_ref().map(|sni| sni.reload(&own, now)) {
+            tracing::warn!(%error, "failed to reload --tls-sni-cert; keeping the current one");
+        }
         if let Err(error) = self.renew_serving(now) {
             let last_error = error.to_string();
             let mut active = self.active.lock();
@@ -355,7 +389,12 @@ impl Pki {
         if active.leaf == serving.chain[0] {
             return Ok(());
         }
-        let config = tls::server_config(&serving, &authority, Arc::clone(&self.ticketer))?;
+        let config = tls::server_config(
+            &serving,
+            self.sni.clone(),
+            &authority,
+            Arc::clone(&self.ticketer),
+        )?;
         active.leaf = serving.chain[0].clone();
         active.not_after = serving.not_after();
         self.config.send_replace(config);

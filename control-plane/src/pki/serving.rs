@@ -3,6 +3,7 @@
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     path::PathBuf,
+    sync::Arc,
     time::Duration,
 };
 
@@ -13,6 +14,7 @@ use rustls::{
     client::verify_server_cert_signed_by_trust_anchor,
     pki_types::{CertificateDer, PrivateKeyDer, UnixTime},
     server::ParsedCertificate,
+    sign::CertifiedKey,
 };
 
 use super::{Authority, CertificateAuthority, PkiError, ca::subject, files, tls};
@@ -110,12 +112,8 @@ impl ServingCertificate {
         })
     }
 
-    /// Loads the operator's certificate and key, and checks that clients which trust the CA will accept them.
-    pub fn load(
-        paths: &ServingFiles,
-        ca: &CertificateAuthority,
-        now: Timestamp,
-    ) -> Result<Self, PkiError> {
+    /// Reads a certificate and its key.
+    pub fn read(paths: &ServingFiles) -> Result<Self, PkiError> {
         let path = &paths.certificate;
         let chain: Vec<_> = files::certificates(path, &files::read(path)?)?
             .into_iter()
@@ -124,6 +122,17 @@ impl ServingCertificate {
         let key = files::private_key(&paths.key, &files::read(&paths.key)?)?;
         let key = PrivateKeyDer::try_from(key)
             .map_err(|_| PkiError::file(&paths.key, "not a private key of a supported type"))?;
+        Ok(Self { chain, key })
+    }
+
+    /// Loads the operator's certificate and key, and checks that clients which trust the CA will accept them.
+    pub fn load(
+        paths: &ServingFiles,
+        ca: &CertificateAuthority,
+        now: Timestamp,
+    ) -> Result<Self, PkiError> {
+        let (path, certificate) = (&paths.certificate, Self::read(paths)?);
+        let chain = &certificate.chain;
         let invalid =
             |error: rustls::Error| PkiError::file(path, super::tls::describe_error(&error));
         let leaf = ParsedCertificate::try_from(&chain[0]).map_err(invalid)?;
@@ -138,9 +147,15 @@ impl ServingCertificate {
             tls::provider().signature_verification_algorithms.all,
         )
         .map_err(invalid)?;
-        rustls::sign::CertifiedKey::from_der(chain.clone(), key.clone_key(), &tls::provider())
-            .map_err(|error| PkiError::file(&paths.key, super::tls::describe_error(&error)))?;
-        Ok(Self { chain, key })
+        (certificate.certified_key())
+            .map_err(|error| PkiError::file(&paths.key, tls::describe_error(&error)))?;
+        Ok(certificate)
+    }
+
+    /// Returns the chain with its key, unless the two do not match.
+    pub fn certified_key(&self) -> Result<Arc<CertifiedKey>, rustls::Error> {
+        CertifiedKey::from_der(self.chain.clone(), self.key.clone_key(), &tls::provider())
+            .map(Arc::new)
     }
 
     /// Returns the expiry time of the leaf certificate.

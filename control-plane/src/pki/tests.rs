@@ -31,6 +31,7 @@ fn options(directory: &Path) -> PkiOptions {
         bind: "127.0.0.1:6443".parse().unwrap(),
         advertise: vec!["fleet.example.com".into()],
         operator_ca: None,
+        sni: None,
     }
 }
 
@@ -524,6 +525,99 @@ async fn operator_files_are_reloaded_unless_invalid() {
     );
     assert_eq!(pki.serving_not_after(), days(20));
     connect(&config(&pki), start(), &trusting).await.unwrap();
+}
+
+/// Returns whether a client that trusts one CA and asks for a name completes a handshake.
+async fn accepts(pki: &Pki, ca: &CertificateAuthority, name: &'static str) -> bool {
+    let (near, far) = tokio::io::duplex(1 << 16);
+    let server = tokio_rustls::TlsAcceptor::from(pki.server_config().borrow().clone());
+    let client = tokio_rustls::TlsConnector::from(client(ca, None, fixed(start())));
+    let (_, connected) = tokio::join!(
+        server.accept(near),
+        client.connect(name.try_into().unwrap(), far)
+    );
+    connected.is_ok()
+}
+
+#[tokio::test]
+async fn a_certificate_of_another_ca_is_served_for_the_names_that_agents_do_not_use() {
+    let (public, renewed, data) = (
+        Operator::new(),
+        Operator::new(),
+        tempfile::tempdir().unwrap(),
+    );
+    let files = ServingFiles {
+        certificate: public.path("tls.crt"),
+        key: public.path("tls.key"),
+    };
+    let write = |ca: &CertificateAuthority, name: &str| {
+        let (key, params) = (
+            KeyPair::generate().unwrap(),
+            CertificateParams::new([name.to_owned()]).unwrap(),
+        );
+        fs::write(
+            &files.certificate,
+            ca.issue(params, &key, DAY, start()).unwrap().pem(),
+        )
+        .unwrap();
+        fs::write(&files.key, key.serialize_pem()).unwrap();
+    };
+    let options = PkiOptions {
+        sni: Some(files.clone()),
+        ..options(data.path())
+    };
+    write(&public.ca, "fleet.example.com");
+    let error = Pki::open(&options, start()).unwrap_err().to_string();
+    assert!(
+        error.contains("needs a DNS name that --advertise"),
+        "{error}"
+    );
+
+    write(&public.ca, "*.example.com");
+    let pki = Pki::open(&options, start()).unwrap();
+    assert!(accepts(&pki, &public.ca, "ui.example.com").await);
+    for name in ["fleet.example.com", "localhost", "127.0.0.1"] {
+        assert!(accepts(&pki, &pki.ca(), name).await, "{name}");
+    }
+    fs::write(&files.key, "half a fi").unwrap();
+    pki.refresh(start());
+    assert!(accepts(&pki, &public.ca, "ui.example.com").await);
+    write(&renewed.ca, "ui.example.com");
+    pki.refresh(start());
+    assert!(accepts(&pki, &renewed.ca, "ui.example.com").await);
+}
+
+#[tokio::test]
+async fn an_operators_ca_is_reloaded_in_steps_that_lock_no_agent_out() {
+    let (old, new, files) = (Operator::new(), Operator::new(), Operator::new());
+    let set = |signer: &Operator, extra: &Operator| {
+        for (from, to) in [
+            (signer.path("ca.crt"), "ca.crt"),
+            (signer.path("ca.key"), "ca.key"),
+            (extra.path("ca.crt"), "extra.crt"),
+        ] {
+            fs::copy(from, files.path(to)).unwrap();
+        }
+    };
+    let data = tempfile::tempdir().unwrap();
+    let mut options = files.options(data.path());
+    let paths = options.operator_ca.as_mut().unwrap();
+    (paths.serving, paths.extra) = (None, Some(files.path("extra.crt")));
+    set(&old, &old);
+    let pki = Pki::open(&options, start()).unwrap();
+    let (agent, _) = client_certificate(&old.ca, DAY, start());
+    for (signer, extra, signs, is_trusted) in [
+        (&new, &new, &old, true),
+        (&old, &new, &old, true),
+        (&new, &new, &old, true),
+        (&new, &old, &new, true),
+        (&new, &new, &new, false),
+    ] {
+        set(signer, extra);
+        pki.refresh(start());
+        assert!(accepts(&pki, &signs.ca, "localhost").await);
+        assert_eq!(pki.authority().still_trusts(&agent), is_trusted);
+    }
 }
 
 #[test]

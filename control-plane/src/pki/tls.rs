@@ -8,7 +8,11 @@ use rustls::{
     server::{NoServerSessionStorage, ProducesTickets, WebPkiClientVerifier},
 };
 
-use super::{Authority, PkiError, serving::ServingCertificate};
+use super::{
+    Authority, PkiError,
+    serving::ServingCertificate,
+    sni::{Resolver, SniCertificate},
+};
 
 /// Returns the crypto provider that the whole workspace uses.
 pub fn provider() -> Arc<CryptoProvider> {
@@ -23,6 +27,7 @@ pub(super) fn ticketer() -> Result<Arc<dyn ProducesTickets>, PkiError> {
 /// Builds the TLS configuration. Client certificates are optional, and are verified against the trusted CAs when presented.
 pub(super) fn server_config(
     serving: &ServingCertificate,
+    sni: Option<Arc<SniCertificate>>,
     authority: &Authority,
     ticketer: Arc<dyn ProducesTickets>,
 ) -> Result<Arc<ServerConfig>, PkiError> {
@@ -37,7 +42,10 @@ pub(super) fn server_config(
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(serving.chain.clone(), serving.key.clone_key())?;
+        .with_cert_resolver(Arc::new(Resolver {
+            own: serving.certified_key()?,
+            sni,
+        }));
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     // One TLS record holds one chunk of a response, with its HTTP/2 frame header and the record header.
     config.max_fragment_size = Some(evenkeel_api::CHUNK_SIZE + 32);

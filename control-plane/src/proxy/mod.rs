@@ -53,12 +53,14 @@ pub struct Proxy {
     store: Store,
     members: Arc<Members>,
     owners: Arc<fleet::OwnerCache>,
+    index: Arc<fleet::PlacementIndex>,
     limits: Arc<StreamLimits>,
 }
 
 impl Proxy {
     pub fn new(store: Store, peers: Peers, streams_per_identity: usize, metrics: Metrics) -> Self {
         Self {
+            index: Arc::new(fleet::PlacementIndex::new(store.clone())),
             store,
             members: Arc::new(Members::new(Tunnels::new(peers, metrics.tunnels))),
             owners: Arc::default(),
@@ -78,6 +80,7 @@ impl Proxy {
                 server,
                 members: Arc::clone(&self.members),
                 owners: Arc::clone(&self.owners),
+                index: Arc::clone(&self.index),
             };
             pods.answer(call).await
         };
@@ -100,7 +103,12 @@ impl Relay for Proxy {
         )]
     }
 
-    fn claims(&self, attributes: &Attributes, is_aliased: bool, headers: &HeaderMap) -> bool {
+    fn rejects(&self, attributes: &Attributes, headers: &HeaderMap) -> Option<StatusError> {
+        let is_pod = attributes.group.is_empty() && attributes.resource == "pods";
+        is_pod.then(|| fleet::misdirected(&self.index, attributes, headers))?
+    }
+
+    fn claims(&self, attributes: &Attributes, is_aliased: bool, _: &HeaderMap) -> bool {
         match (
             attributes.group.as_str(),
             attributes.version.as_str(),
@@ -117,8 +125,7 @@ impl Relay for Proxy {
                     && attributes.subresource.is_empty()
                     && matches!(attributes.verb.as_str(), "get" | "list")
             }
-            ("", "v1", "pods") if is_aliased => fleet::claims(&self.store, attributes),
-            ("", "v1", "pods") => fleet::is_misdirected(&self.store, attributes, headers),
+            ("", "v1", "pods") => is_aliased && fleet::claims(&self.store, attributes),
             _ => false,
         }
     }

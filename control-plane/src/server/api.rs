@@ -31,6 +31,9 @@ use crate::{
     ui::{self, Ui},
 };
 
+/// The largest body of a request to the web UI or to an administrative endpoint. None takes more than a certificate.
+const MAX_ROUTE_BODY: usize = 32 << 10;
+
 #[expect(
     clippy::too_many_arguments,
     reason = "the API server is wired in one place"
@@ -141,6 +144,7 @@ pub(super) fn build(
             proxy_metrics.clone(),
         )))
         .limits(settings.limits.clone())
+        .max_route_body(MAX_ROUTE_BODY)
         .version(VersionInfo::of(env!("CARGO_PKG_VERSION")))
         .namespaces(namespaces)
         .record_authorship(|kind| {

@@ -6,9 +6,11 @@ pub mod backup;
 pub mod ca_rotation;
 mod controllers;
 pub mod encryption;
+mod etcd_tls;
 pub mod lock;
 pub mod log;
 pub mod metrics;
+pub mod notify;
 pub mod open_files;
 mod open_store;
 mod periodic;
@@ -30,10 +32,11 @@ use evenkeel_api::{
     Server, crd::CrdRegistrar, kind::Registry, loopback::Client, status::StatusError,
 };
 use evenkeel_cloud::transport::{ProxyError, TrustError};
+use evenkeel_program::listen::listen;
 use evenkeel_shared::well_known;
 use evenkeel_store::{CommitError, OpenError, Store, engine::EngineError};
 use futures::FutureExt as _;
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{
@@ -82,6 +85,8 @@ pub enum ServeError {
     },
     #[error("--data-dir: {0}")]
     Store(#[from] OpenError),
+    #[error("--data-dir: failed to read {}: {error}; give the directory and all in it to the user that runs the control plane", path.display())]
+    Unreadable { path: PathBuf, error: io::Error },
     #[error("--store: {0}")]
     Etcd(OpenError),
     #[error(transparent)]
@@ -146,6 +151,9 @@ pub struct ControlPlane {
 impl ControlPlane {
     /// Opens the store and the key material, starts the controllers, and begins to serve.
     pub async fn start(settings: Settings) -> Result<Self, ServeError> {
+        evenkeel_interpreter::script::run_all_through(|script| {
+            evenkeel_runtime::off_worker_thread(script);
+        });
         let stopwatch = Stopwatch::start();
         let lock = DirLock::acquire(&settings.data_dir)?;
         backup::remove_leftovers(&settings.data_dir);
@@ -153,8 +161,13 @@ impl ControlPlane {
             address: settings.bind,
             error,
         };
-        let listener = listen(settings.bind).map_err(bind)?;
-        let address = listener.local_addr().map_err(bind)?;
+        let listener = listen(settings.bind)
+            .and_then(TcpListener::from_std)
+            .map_err(bind)?;
+        let address = SocketAddr::new(
+            settings.bind.ip(),
+            listener.local_addr().map_err(bind)?.port(),
+        );
         let listener = Some(listener);
         Box::pin(Self::assemble(
             settings,
@@ -237,6 +250,7 @@ impl ControlPlane {
                     .map(|entry| entry.host.clone())
                     .collect(),
                 operator_ca: settings.ca_files.clone(),
+                sni: settings.sni_files.clone(),
             },
             clock::now(),
         )?);
@@ -474,18 +488,6 @@ impl ControlPlane {
     }
 }
 
-/// Listens with the largest backlog that `net.core.somaxconn` allows, because all agents of a fleet may connect at once. When
-/// the backlog is full, a connection attempt is dropped silently and the client retries only after seconds.
-fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = match address {
-        SocketAddr::V4(_) => TcpSocket::new_v4()?,
-        SocketAddr::V6(_) => TcpSocket::new_v6()?,
-    };
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(u16::MAX.into())
-}
-
 /// The administrative operations that also have a background task.
 #[derive(Clone)]
 struct Operations {
@@ -529,21 +531,5 @@ impl Readiness {
             }
             Some(_) => Ok(()),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The accept backlog must exceed the usual default of 128, because a whole fleet may connect at once.
-    #[tokio::test]
-    async fn hundreds_can_connect_before_the_first_is_accepted() {
-        let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap_or_default();
-        let listener = listen(([127, 0, 0, 1], 0).into()).unwrap();
-        let address = listener.local_addr().unwrap();
-        let connect = |_| std::net::TcpStream::connect_timeout(&address, Duration::from_secs(5));
-        let all = (0..allowed.trim().parse().unwrap_or(128).min(300)).map(connect);
-        all.collect::<io::Result<Vec<_>>>().unwrap();
     }
 }

@@ -31,6 +31,16 @@ fn reject_loss(
     Ok(())
 }
 
+/// Fails if the process may not look at a file of the data directory, which must not count as its loss.
+fn check_readable(dir: &std::path::Path) -> Result<(), ServeError> {
+    for path in ["pki/ca.crt", "pki/ca.key", "store.redb"].map(|name| dir.join(name)) {
+        if let Err(error) = path.try_exists() {
+            return Err(ServeError::Unreadable { path, error });
+        }
+    }
+    Ok(())
+}
+
 /// Checks that a generated CA is present, or has never existed.
 fn check_ca(settings: &Settings) -> Result<(), ServeError> {
     let dir = &settings.data_dir;
@@ -56,6 +66,7 @@ fn check_ca(settings: &Settings) -> Result<(), ServeError> {
 /// Opens the store with its encryption keys, and agrees on the CA with the other replicas.
 pub(super) async fn open(settings: &Settings) -> Result<Store, ServeError> {
     let (dir, key_file) = (&settings.data_dir, settings.encryption_key_file.as_deref());
+    check_readable(dir)?;
     let (keyring, options) = (
         Keyring::default(),
         StoreOptions::new(evenkeel_kinds::attributes()),
@@ -86,8 +97,12 @@ pub(super) async fn open(settings: &Settings) -> Result<Store, ServeError> {
                 .map_err(|error| explain(error.into()))?
         }
         Storage::Etcd(etcd) => {
-            let opened = Store::open_etcd_with_keys(etcd, options.clone(), keyring.clone()).await;
-            opened.map_err(|error| explain(ServeError::Etcd(error)))?
+            let opened =
+                Store::open_etcd_with_renewal(etcd, options.clone(), keyring.clone()).await;
+            let (store, renewal) = opened.map_err(|error| explain(ServeError::Etcd(error)))?;
+            let files = settings.etcd_tls_files.clone();
+            tokio::spawn(super::etcd_tls::reload(files, (**etcd).clone(), renewal));
+            store
         }
     };
     if store.has_unfinished_migration() {

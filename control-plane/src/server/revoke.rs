@@ -7,12 +7,13 @@ use evenkeel_api::{
     status::StatusError,
 };
 use evenkeel_runtime::Runtime;
-use evenkeel_store::Store;
+use evenkeel_store::{ListQuery, Object, Resource, Scope, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::admin_route::{Operation, internal};
 use crate::{
+    auth::sessions,
     clock,
     controllers::registration::{ClusterIndex, cluster_record::ClusterRecord, removals::Removal},
     pki,
@@ -28,7 +29,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 pub enum RevokeRequest {
     /// One client certificate, in PEM.
     Certificate(String),
-    /// All certificates that were issued to a user so far.
+    /// All certificates, ID tokens and sessions that were issued to a user so far.
     User(String),
     /// All certificates and tokens that were issued for a cluster so far.
     Cluster(String),
@@ -73,6 +74,33 @@ impl Revoker {
             );
         }
         Ok(())
+    }
+
+    /// Says what is known of a user, so that a misspelt name does not pass for a remedy. Certificates and ID tokens leave no record.
+    fn describe_user(&self, name: &str) -> String {
+        let names_user = |binding: &Object| {
+            let binding: Value = serde_json::from_slice(&binding.json).unwrap_or_default();
+            (binding["subjects"].as_array().into_iter().flatten())
+                .any(|subject| subject["kind"] == "User" && subject["name"] == name)
+        };
+        let count = |resource| {
+            let scope = Scope::all(Resource::new("rbac.authorization.k8s.io", resource));
+            let listing = self.store.list(&scope, &ListQuery::default(), &names_user);
+            listing.map_or(0, |listing| listing.objects.len())
+        };
+        let (bindings, sessions) = (
+            count("rolebindings") + count("clusterrolebindings"),
+            sessions::count(&self.store, &self.index, name),
+        );
+        let advice = if bindings + sessions == 0 && name != pki::kubeconfig::ADMIN {
+            " Unless the user has rights only through groups, check the name and its prefix."
+        } else {
+            ""
+        };
+        format!(
+            "{sessions} link(s) and session(s) of the web UI have ended, and {bindings} role binding(s) name the user.{advice} \
+             A new login works until the account is disabled at its issuer"
+        )
     }
 
     /// Keeps the admin kubeconfig valid until the runtime stops.
@@ -136,12 +164,15 @@ impl Operation for Revoker {
                         "a service account has tokens, which are revoked by deleting it",
                     ));
                 }
+                let found = self.describe_user(name);
                 let revoked = revocations
                     .update(now, |list| list.users.extend([(name.clone(), before)]))
                     .await;
                 (
                     revoked,
-                    format!("every certificate that was issued to {name:?} so far"),
+                    format!(
+                        "every certificate that was issued to {name:?} so far, and the ID tokens of that user's OpenID Connect logins. {found}"
+                    ),
                 )
             }
             RevokeRequest::Cluster(name) => {

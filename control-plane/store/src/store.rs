@@ -13,7 +13,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::task::AbortOnDropHandle;
 
 #[cfg(feature = "etcd")]
-use crate::engine::etcd::{EtcdEngine, EtcdOptions};
+use crate::engine::etcd::{EtcdEngine, EtcdOptions, TlsRenewal};
 use crate::{
     Body, CommitError, Expired, Handle, HandleListing, Key, ListQuery, Listing, Object, OpenError,
     Revision, Scope, Statistics, StoreOptions, Watch, Write,
@@ -96,15 +96,28 @@ impl Store {
         options: StoreOptions,
         keyring: Keyring,
     ) -> Result<Self, OpenError> {
+        Ok(Self::open_etcd_with_renewal(etcd, options, keyring)
+            .await?
+            .0)
+    }
+
+    /// Opens like [`open_etcd_with_keys`](Self::open_etcd_with_keys), and also returns the means to renew its certificates. It is internal.
+    #[cfg(feature = "etcd")]
+    #[doc(hidden)]
+    pub async fn open_etcd_with_renewal(
+        etcd: &EtcdOptions,
+        options: StoreOptions,
+        keyring: Keyring,
+    ) -> Result<(Self, TlsRenewal), OpenError> {
         let cipher = Arc::new(Cipher::new(keyring, Arc::clone(&options.attributes)));
         let failed = |error: EngineError| OpenError::Etcd {
             endpoints: etcd.endpoints.join(","),
             reason: error.to_string(),
         };
         let engine = EtcdEngine::open(etcd, &options).await.map_err(failed)?;
-        Self::decrypting(Box::new(engine), &options, cipher)
-            .await
-            .map_err(failed)
+        let renewal = engine.tls_renewal();
+        let store = Self::decrypting(Box::new(engine), &options, cipher).await;
+        Ok((store.map_err(failed)?, renewal))
     }
 
     /// Creates an in-memory store, which lives until its last handle is dropped.

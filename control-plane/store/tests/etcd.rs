@@ -409,6 +409,30 @@ async fn mutual_tls_rejects_untrusted_peers() {
     commit_create(&store, &key("n", "a"), "1").await;
     wait_until_writable(&store).await;
 
+    // A renewed certificate is used for later calls, and a key that does not match it is rejected.
+    let short = with_short_deadline(&etcd);
+    let opened =
+        Store::open_etcd_with_renewal(&short, options(), evenkeel_store::Keyring::default());
+    let (renewed, renewal) = opened.await.expect("a store");
+    let next = issue_certificate(&issuer, &["evenkeel"]);
+    let with = |identity: Option<(&str, &str)>| EtcdOptions {
+        identity: identity.map(|(certificate, key)| (certificate.into(), key.into())),
+        ..etcd.clone()
+    };
+    assert!(
+        renewal
+            .renew(&with(Some((&next.certificate, &server.key))))
+            .is_err()
+    );
+    commit_create(&renewed, &key("n", "b"), "1").await;
+    renewal.renew(&with(None)).expect("valid options");
+    assert!(renewed.catch_up().await.is_err());
+    renewal
+        .renew(&with(Some((&next.certificate, &next.key))))
+        .expect("valid options");
+    wait_until_writable(&renewed).await;
+    commit_create(&renewed, &key("n", "c"), "1").await;
+
     let mut no_client_cert = etcd.clone();
     no_client_cert.identity = None;
     let mut wrong_ca = etcd.clone();

@@ -72,6 +72,7 @@ fn pki(dir: &tempfile::TempDir, bind: std::net::SocketAddr) -> Pki {
         bind,
         advertise: Vec::new(),
         operator_ca: None,
+        sni: None,
     };
     Pki::open(&options, wall()).expect("a CA")
 }

@@ -30,6 +30,9 @@ rbac:
   deliverRules: null
   proxyRules: null
 
+# One replica is active, and the others stand by on other nodes.
+replicas: 2
+
 priorityClassName: system-cluster-critical
 resources:
   requests:
@@ -46,6 +49,8 @@ image:
   pullPolicy: ""
 imagePullSecrets: []
 
+# runAsUser, runAsGroup and fsGroup. By default the image or the platform chooses them.
+podSecurityContext: {}
 tolerations: []
 nodeSelector: {}
 affinity: {}

@@ -21,6 +21,8 @@ etcd:
 encryptionSecretName: evenkeel-encryption
 # A Secret with the CA's tls.crt and tls.key, if you want to hold the CA yourself. By default the control plane generates one.
 caSecretName: ""
+# A Secret with tls.crt and tls.key from a CA that browsers trust, for a name that is not in `advertise`.
+sniSecretName: ""
 
 # Whether a cloud's cluster is deleted only after a confirmation. If unset, a new installation has true, and an upgrade keeps what it had.
 confirmHostedDeletion: null
@@ -31,6 +33,12 @@ service:
   port: 6443
   # The port that agents dial if the type is NodePort.
   nodePort: 30443
+  # The default is Local for a LoadBalancer, which keeps the clients' addresses, and Cluster for a NodePort, so that every node answers.
+  externalTrafficPolicy: ""
+  annotations: {}
+
+serviceAccount:
+  # For a cloud's workload identity, such as eks.amazonaws.com/role-arn.
   annotations: {}
 
 # This suffices for 1,000 busy agents. Add about 100 kB for each further agent.
@@ -49,6 +57,8 @@ image:
   pullPolicy: ""
 imagePullSecrets: []
 
+# runAsUser, runAsGroup and fsGroup. By default all are 65532, or on OpenShift those that it assigns.
+podSecurityContext: {}
 tolerations: []
 nodeSelector: {}
 affinity: {}

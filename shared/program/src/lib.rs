@@ -1,8 +1,10 @@
-//! What the control plane and the agent do alike: reading flags and files as people write them, and serving metrics.
+//! What the control plane and the agent do alike: reading flags and files as people write them, listening, and serving metrics.
 #![deny(missing_docs)]
 
 pub mod duration;
 pub mod list;
+#[doc(hidden)]
+pub mod listen;
 pub mod log_filter;
 pub mod metrics;
 pub mod text;

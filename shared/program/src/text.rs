@@ -21,6 +21,17 @@ pub fn read(path: &Path) -> io::Result<String> {
     decode(&bytes).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
+/// Fails for a file that is missing or may never end, such as `/dev/zero`, before a reader without a limit gets it. It is internal.
+#[doc(hidden)]
+pub fn check_is_finite(path: &Path) -> io::Result<()> {
+    use std::os::unix::fs::FileTypeExt as _;
+    let kind = std::fs::metadata(path)?.file_type();
+    if (kind.is_char_device() && path != Path::new("/dev/null")) || kind.is_block_device() {
+        return Err(io::Error::other("it is a device, and not a file"));
+    }
+    Ok(())
+}
+
 /// Decodes UTF-8 or UTF-16. The result has no byte order marks at the start of a line, where `cat` leaves them, and its lines end
 /// with a line feed.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
@@ -91,5 +102,6 @@ mod tests {
                 .to_string()
                 .contains("too large")
         );
+        assert!(check_is_finite(Path::new("/dev/zero")).is_err());
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use evenkeel_tests::{
     ca::Validity,
-    harness::{Agent, ControlPlane, ServiceAccount, Target, eventually, throughout},
+    harness::{Agent, ControlPlane, ServiceAccount, Target, Timings, eventually, throughout},
     real::objects::Objects,
 };
 use jiff::SignedDuration;
@@ -22,20 +22,26 @@ const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 /// A member with the manifest applied, and the agent running as in its pod.
-struct Installation {
-    agent: Agent,
+pub struct Installation {
+    pub agent: Agent,
     member: Target,
-    objects: Objects,
+    pub objects: Objects,
+    /// The arguments of the agent's container.
+    arguments: Vec<String>,
     /// The namespace that the agent is installed in.
-    agent_namespace: String,
-    control_plane: ControlPlane,
+    pub agent_namespace: String,
+    pub control_plane: ControlPlane,
 }
 
 impl Installation {
     /// Installs the agent. `change` edits the manifest first, as a user might.
     async fn start(change: impl FnOnce(&str) -> String) -> Self {
+        Self::with_timings(Timings::SHORT, change).await
+    }
+
+    pub async fn with_timings(timings: Timings, change: impl FnOnce(&str) -> String) -> Self {
         ServiceAccount::require_mount_namespace();
-        let control_plane = ControlPlane::start().await;
+        let control_plane = ControlPlane::start_with(timings, &[]).await;
         let member = Target::real("alpha", 0).await;
         let objects = Objects(member.client.clone());
         // Use unique names, because a real cluster may already have an agent installed.
@@ -51,8 +57,8 @@ impl Installation {
             member.delete_on_drop(&format!("{}/{own}", ROLES.replace("roles", "rolebindings")));
         }
         // The test runs the agent itself, so the Deployment must not start a pod.
-        assert!(manifest.contains("replicas: 1"), "{manifest}");
-        let manifest = manifest.replace("replicas: 1", "replicas: 0");
+        assert!(manifest.contains("replicas: 2"), "{manifest}");
+        let manifest = manifest.replace("replicas: 2", "replicas: 0");
         member
             .kubectl()
             .ok_with(&["apply", "-f", "-"], &manifest)
@@ -86,9 +92,21 @@ impl Installation {
             agent,
             member,
             objects,
+            arguments,
             agent_namespace,
             control_plane,
         }
+    }
+
+    /// Starts another replica. It needs no token, because the replicas share their identity.
+    pub async fn start_replica(&self) -> Agent {
+        let account = ServiceAccount::in_cluster(
+            &self.member.admin_kubeconfig,
+            &self.agent_namespace,
+            "evenkeel-agent",
+        )
+        .await;
+        Agent::start_in_pod("alpha", &self.arguments, "", account, &self.control_plane)
     }
 
     /// Returns the agent's certificate and key from its Secret in the member.
@@ -291,7 +309,10 @@ async fn an_agent_with_the_narrow_role_reports_denied_requests() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_in_a_pod_keeps_its_identity_in_the_member_and_renews_it_there() {
-    let mut installed = Installation::start(str::to_owned).await;
+    // A replica that was killed would wait for its own Lease to expire.
+    let mut installed =
+        Installation::start(|manifest| manifest.replace("--leader-elect", "--leader-elect=false"))
+            .await;
     let requests = async |control_plane: &ControlPlane| {
         let all = control_plane.object(REQUESTS).await.unwrap();
         all["items"].as_array().map(Vec::len)

@@ -16,6 +16,7 @@ mod crash;
 mod crds;
 mod delivery;
 mod deploy;
+mod election;
 mod etcd;
 mod explanation;
 mod failover;

@@ -64,6 +64,10 @@ impl Impersonation {
     }
 
     async fn allows(&self, subject: Subject) -> Result<bool, RequestError> {
+        // GKE Autopilot denies such groups by name, whatever RBAC grants for all.
+        if subject.0 == "groups" && subject.2.starts_with("system:") {
+            return self.review(subject).await;
+        }
         Ok(self
             .review((subject.0, String::new(), String::new()))
             .await?

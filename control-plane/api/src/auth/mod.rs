@@ -76,6 +76,12 @@ pub trait Authenticator: Send + Sync {
         false
     }
 
+    /// Returns whether the token of a login would still be accepted as `user` if it had not expired. It is internal.
+    #[doc(hidden)]
+    fn login_holds(&self, _bearer: &str, _user: &UserInfo) -> bool {
+        true
+    }
+
     /// Returns the audiences of a bearer token, or `None` if this authenticator knows none. Such a token is for this server.
     fn audiences(&self, _bearer: &str) -> Option<Vec<String>> {
         None

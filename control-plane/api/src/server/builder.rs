@@ -63,6 +63,7 @@ impl ServerBuilder {
                 public_paths: ["/healthz", "/livez", "/readyz", "/version"]
                     .map(str::to_owned)
                     .to_vec(),
+                max_route_body: usize::MAX,
                 routes: Vec::new(),
                 controller_metrics: evenkeel_runtime::Metrics::register(&mut metrics_registry),
                 metrics_registry: Arc::new(Mutex::new(metrics_registry)),
@@ -202,6 +203,14 @@ impl ServerBuilder {
     #[must_use]
     pub fn route(mut self, path: impl Into<String>, route: Arc<dyn NonResourceHandler>) -> Self {
         self.server.routes.push((path.into(), route));
+        self
+    }
+
+    /// Lowers the size limit of a request body for all non-resource endpoints. It is internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn max_route_body(mut self, bytes: usize) -> Self {
+        self.server.max_route_body = bytes;
         self
     }
 

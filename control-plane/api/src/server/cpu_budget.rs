@@ -4,25 +4,29 @@
 //! Each user runs one costly request at a time, and has a budget of CPU time. Members of `system:masters` have neither limit.
 
 use std::{
-    collections::HashMap, future::poll_fn, num::NonZeroUsize, pin::Pin, sync::Arc, task::Poll,
-    thread::available_parallelism, time::Duration,
+    collections::HashMap,
+    future::poll_fn,
+    num::NonZeroUsize,
+    pin::{Pin, pin},
+    sync::Arc,
+    task::Poll,
+    thread::available_parallelism,
+    time::Duration,
 };
 
+use evenkeel_runtime::off_worker_thread;
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
-use tokio::{
-    runtime::{Handle, RuntimeFlavor},
-    sync::Semaphore,
-    time::Instant,
-};
+use tokio::{sync::Semaphore, time::Instant};
 
+use super::{PriorityLevel, Server};
 use crate::{
     auth::{MASTERS, UserInfo},
     status::StatusError,
 };
 
 /// A request is costly if its body and the object that it names have this many bytes together.
-pub(super) const COSTLY_BYTES: usize = 64 << 10;
+const COSTLY_BYTES: usize = 64 << 10;
 /// After a request that took this much CPU time, the user's next ones count as costly whatever their size.
 const COSTLY_TIME: Duration = Duration::from_millis(20);
 /// How long they count as costly.
@@ -50,6 +54,28 @@ struct AccountState {
     /// The time at which the budget is fully restored if the user sends nothing more.
     refilled_at: Instant,
     costly_until: Instant,
+}
+
+impl Server {
+    /// Runs the computation of a request: a costly one within its user's CPU budget, any other with a CPU slot of its level. `bytes`
+    /// is the size of its input, by which alone a heartbeat is judged.
+    pub(super) async fn compute<T, F>(
+        &self,
+        (user, level): (&UserInfo, PriorityLevel),
+        bytes: usize,
+        work: Pin<&mut F>,
+    ) -> Result<T, StatusError>
+    where
+        F: Future<Output = Result<T, StatusError>>,
+    {
+        let budget = &self.cpu_budget;
+        if bytes >= COSTLY_BYTES || (level != PriorityLevel::Heartbeats && budget.was_costly(user))
+        {
+            return budget.run_costly(user, work).await?;
+        }
+        let work = pin!(budget.run_cheap(user, work));
+        self.priority_levels.run_with_cpu_slot(level, work).await
+    }
 }
 
 impl CpuBudget {
@@ -157,15 +183,6 @@ impl CpuBudget {
 /// Returns the CPU time of the current thread. Unlike the wall clock, it does not charge a user for a busy machine.
 fn thread_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
-}
-
-/// Hands this thread's other tasks to another thread while `compute` runs.
-fn off_worker_thread<T>(compute: impl FnOnce() -> T) -> T {
-    if Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
-        tokio::task::block_in_place(compute)
-    } else {
-        compute()
-    }
 }
 
 #[cfg(test)]

@@ -57,7 +57,7 @@ impl Default for Limits {
             max_wait_of_agents: Duration::from_secs(2),
             max_watches: 200_000,
             max_body: 3 * 1024 * 1024,
-            max_url: 8 * 1024,
+            max_url: 60 * 1024,
             max_headers: 32 * 1024,
             handshake_timeout: Duration::from_secs(10),
             header_timeout: Duration::from_mins(1),

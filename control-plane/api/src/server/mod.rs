@@ -8,7 +8,8 @@
 //! - `watch_access`: ends a watch whose access is revoked
 //! - `peer`: the client of a connection, and its cached identity
 //! - `serve`: listeners, TLS, connections, shutdown
-//! - `handle`: the handler chain of a request
+//! - `handle`: the response to a request, its audit event and its metrics
+//! - `gate`: what every request passes before any costly work
 //! - `resource`, `verb`: resource requests
 //! - `non_resource`: the dispatch of non-resource requests
 //! - [`relay`]: requests that another server answers
@@ -19,6 +20,7 @@ pub mod body;
 pub mod builder;
 mod cpu_budget;
 pub(crate) mod discovery;
+mod gate;
 pub(crate) mod handle;
 pub(crate) mod health;
 pub mod limits;
@@ -131,6 +133,8 @@ pub struct Server {
     public_paths: Vec<String>,
     /// The paths of routes that decide for themselves who may do what.
     open_paths: Vec<String>,
+    /// The maximum size of the body of a non-resource request.
+    max_route_body: usize,
     routes: Vec<(String, Arc<dyn NonResourceHandler>)>,
     metrics_registry: Arc<Mutex<MetricsRegistry>>,
     metrics: metrics::Metrics,
@@ -219,7 +223,7 @@ impl Server {
         user: &UserInfo,
         attributes: &crate::auth::Attributes,
     ) -> Result<(), crate::status::StatusError> {
-        handle::authorize(self, user, attributes)
+        gate::authorize(self, user, attributes)
     }
 
     pub(crate) fn admissions(&self) -> &[Arc<dyn Admission>] {

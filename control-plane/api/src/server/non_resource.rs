@@ -10,9 +10,9 @@ use http::{
 };
 
 use super::{
-    Server,
+    NonResourceHandler, Server,
     body::Body,
-    handle::{JSON, RequestInfo, TEXT, error_response, header_text, read_body},
+    handle::{JSON, RequestInfo, TEXT, error_response, header_text},
     openapi, resource,
 };
 use crate::{
@@ -37,26 +37,53 @@ pub(super) fn page_not_found(server: &Arc<Server>) -> Response<Body> {
     text(server, StatusCode::NOT_FOUND, "404 page not found\n")
 }
 
-/// Handles a non-resource request that is authorized or goes to a public path.
-pub(super) async fn serve<B>(
+/// Answers a probe. It is outside the CPU budget, because the kubelet shares the anonymous user's budget with everyone.
+pub(super) fn probe(server: &Arc<Server>, parts: &Parts, query: &Query) -> Option<Response<Body>> {
+    let path = parts.uri.path();
+    let is_probe = ["/healthz", "/livez", "/readyz"].iter().any(|endpoint| {
+        (path.strip_prefix(endpoint)).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    });
+    if !is_probe
+        || !matches!(parts.method, Method::GET | Method::HEAD)
+        || find_route(server, path).is_some()
+    {
+        return None;
+    }
+    let mut response = match server.health(path, query) {
+        Some(health) => text(server, health.code, health.text),
+        None => page_not_found(server),
+    };
+    // Flux turns off its own rate limit if `/livez/ping` shows that the server has priority levels.
+    for name in [
+        "x-kubernetes-pf-flowschema-uid",
+        "x-kubernetes-pf-prioritylevel-uid",
+    ] {
+        response
+            .headers_mut()
+            .insert(name, HeaderValue::from_static("others"));
+    }
+    Some(response)
+}
+
+fn find_route<'a>(server: &'a Server, path: &str) -> Option<&'a Arc<dyn NonResourceHandler>> {
+    let found = server.routes.iter().find(|(pattern, _)| {
+        path == pattern || (pattern.ends_with('/') && path.starts_with(pattern.as_str()))
+    });
+    found.map(|(_, route)| route)
+}
+
+/// Handles a non-resource request that has passed the gate.
+pub(super) async fn serve(
     server: &Arc<Server>,
     peer: &super::peer::Peer,
     parts: &Parts,
     query: &Query,
     route: &Route,
-    body: B,
+    bytes: Bytes,
     info: &RequestInfo,
-) -> Result<Response<Body>, StatusError>
-where
-    B: http_body::Body<Data = Bytes> + Send + Unpin,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
+) -> Result<Response<Body>, StatusError> {
     let path = parts.uri.path();
-    let found = server.routes.iter().find(|(pattern, _)| {
-        path == pattern || (pattern.ends_with('/') && path.starts_with(pattern.as_str()))
-    });
-    if let Some((_, route)) = found {
-        let bytes = read_body(server, parts, body).await?;
+    if let Some(route) = find_route(server, path) {
         let mut parts = parts.clone();
         if let Some(der) = &peer.certificate {
             parts
@@ -75,15 +102,6 @@ where
             .map(|body| Body::relayed(server, super::relay::Relayed::new(server, body, false))));
     }
     let read_only = matches!(parts.method, Method::GET | Method::HEAD);
-    let health = ["/healthz", "/livez", "/readyz"]
-        .iter()
-        .any(|endpoint| path == *endpoint || path.starts_with(&format!("{endpoint}/")));
-    if health && read_only {
-        return Ok(match server.health(path, query) {
-            Some(health) => text(server, health.code, health.text),
-            None => page_not_found(server),
-        });
-    }
     match path {
         "/version" | "/version/" if read_only => {
             let body = serde_json::to_vec(&server.version).unwrap_or_default();

@@ -4,7 +4,7 @@
 
 use std::{
     future::ready,
-    pin::Pin,
+    pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll},
 };
@@ -28,12 +28,7 @@ use tokio_util::{
     sync::{CancellationToken, DropGuard, WaitForCancellationFutureOwned},
 };
 
-use super::{
-    Server,
-    body::Body,
-    handle::{self, RequestInfo},
-    watch_access::WatchAccess,
-};
+use super::{Server, body::Body, gate, handle::RequestInfo, watch_access::WatchAccess};
 use crate::{
     auth::{Attributes, UserInfo},
     request::{path, path::Route, query::Query},
@@ -73,7 +68,13 @@ pub trait Relay: Send + Sync {
         Vec::new()
     }
 
-    /// Returns whether this relay answers a request.
+    /// Returns the error for an authorized request outside its alias that the store must not answer. It is internal.
+    #[doc(hidden)]
+    fn rejects(&self, _attributes: &Attributes, _headers: &HeaderMap) -> Option<StatusError> {
+        None
+    }
+
+    /// Returns whether this relay answers a request. It is asked before authorization, and so must be cheap.
     fn claims(&self, attributes: &Attributes, is_aliased: bool, headers: &HeaderMap) -> bool;
 
     /// Answers a request that it has claimed.
@@ -107,7 +108,7 @@ pub(super) fn is_upgrade(parts: &Parts) -> bool {
 pub(super) fn inner_attributes(method: &Method, outer: &str, query: &Query) -> Option<Attributes> {
     let inner = format!("/{}", outer.splitn(8, '/').nth(7).unwrap_or_default());
     Some(match path::parse(&inner)? {
-        Route::Resource(resource) => handle::attributes(
+        Route::Resource(resource) => gate::attributes(
             path::verb(method, &resource, query.flag("watch"))?,
             &resource,
             query,
@@ -224,6 +225,7 @@ where
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     let mut headers = without_credentials(&parts.headers);
+    let mut size = 0;
     let (upgrade, body) = if let Some(protocol) = parts.headers.get(header::UPGRADE) {
         let connection = parts.extensions.get::<OnUpgrade>().cloned();
         let (upgrade, body) = PendingUpgrade::new(
@@ -232,7 +234,8 @@ where
         headers.insert(UPGRADE_HEADER, protocol.clone());
         (Some(upgrade), body)
     } else {
-        let bytes = handle::read_body(server, parts, body).await?;
+        let bytes = gate::read_body(server, parts, body).await?;
+        size = bytes.len();
         (
             None,
             Full::new(bytes)
@@ -252,10 +255,9 @@ where
         is_aliased: info.is_aliased,
         request,
     };
-    let (mut head, body) = Arc::clone(relay)
-        .relay(Arc::clone(server), request)
-        .await?
-        .into_parts();
+    let answering = pin!(Arc::clone(relay).relay(Arc::clone(server), request));
+    let response = server.compute((&info.user, info.priority_level), size, answering);
+    let (mut head, body) = response.await?.into_parts();
     head.version = http::Version::default();
     if let Some((record, AnsweredBy(cluster))) =
         info.audit_context.as_mut().zip(head.extensions.remove())
@@ -304,7 +306,7 @@ impl Relayed {
             || self
                 .access
                 .as_mut()
-                .is_some_and(|access| !access.is_valid_while_idle(server, context))
+                .is_some_and(|access| !access.allows_chunk(server, context))
     }
 
     pub fn poll_chunk(

@@ -16,7 +16,6 @@ use serde_json::json;
 use super::{
     Server,
     body::Body,
-    cpu_budget::COSTLY_BYTES,
     handle,
     handle::RequestInfo,
     non_resource,
@@ -310,7 +309,7 @@ impl ResourceHandler<'_> {
         B: http_body::Body<Data = Bytes> + Send + Unpin,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let bytes = handle::read_body(self.server, self.parts, body).await?;
+        let bytes = super::gate::read_body(self.server, self.parts, body).await?;
         if let Some(record) = self.audit_context {
             record.set_request_body(&bytes);
         }
@@ -382,17 +381,7 @@ impl ResourceHandler<'_> {
         ))
     }
 
-    /// Returns whether the request is expected to take much CPU time. A heartbeat is judged by its size alone.
-    fn is_costly(&self, body: &[u8]) -> bool {
-        let stored = self.server.store().get(&self.call.key(&self.call.name));
-        let bytes = body.len() + stored.map_or(0, |object| object.json.len());
-        match self.priority_level {
-            PriorityLevel::Heartbeats => bytes >= COSTLY_BYTES,
-            _ => bytes >= COSTLY_BYTES || self.server.cpu_budget.was_costly(&self.call.user),
-        }
-    }
-
-    /// Runs the computation of a request: a costly one within its user's CPU budget, any other with a CPU slot of its level.
+    /// Runs the computation of a request, whose input is its body and the object that it names.
     async fn compute<F>(
         &self,
         body: &[u8],
@@ -401,15 +390,12 @@ impl ResourceHandler<'_> {
     where
         F: Future<Output = Result<Response<Body>, StatusError>>,
     {
-        let (budget, user) = (&self.server.cpu_budget, &self.call.user);
-        if self.is_costly(body) {
-            return budget.run_costly(user, work).await?;
-        }
-        let work = pin!(budget.run_cheap(user, work));
-        self.server
-            .priority_levels
-            .run_with_cpu_slot(self.priority_level, work)
-            .await
+        let stored = self.server.store().get(&self.call.key(&self.call.name));
+        let bytes = body.len() + stored.map_or(0, |object| object.json.len());
+        (self
+            .server
+            .compute((&self.call.user, self.priority_level), bytes, work))
+        .await
     }
 
     fn media(&self) -> MediaType {

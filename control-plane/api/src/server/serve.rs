@@ -10,6 +10,7 @@ use hyper::{
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rustls::ServerConfig;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
@@ -23,6 +24,10 @@ use super::{Server, body::WireBody, handle::handle, limits::Limits, peer::Peer};
 
 /// The backoff after a failed accept, for example when the process has run out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+/// How long a connection may be silent before TCP probes it. HTTP/1.1 has no pings, and the clouds' load balancers drop a connection
+/// after four minutes of silence or more.
+const KEEPALIVE_TIME: Duration = Duration::from_mins(3);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// The HTTP/2 flow-control windows: how much of a body a client may send before it is read. They are small because they bound
 /// the memory that ten thousand connections can occupy. A typical status of 7 kB fits easily.
 const STREAM_WINDOW: u32 = 64 * 1024;
@@ -68,7 +73,8 @@ impl Server {
             };
             let connection = Connection {
                 server: Arc::clone(&self),
-                address,
+                // A dual-stack listener reports an IPv4 client as an IPv6 address.
+                address: SocketAddr::new(address.ip().to_canonical(), address.port()),
                 closing: self.drain_token(),
                 killed: killed.clone(),
                 tasks: connections.clone(),
@@ -140,6 +146,10 @@ impl Connection {
     async fn run(self, stream: TcpStream, tls: Option<Arc<ServerConfig>>) -> Result<(), String> {
         self.server.metrics.connections.inc();
         let _ = stream.set_nodelay(true);
+        let keepalive = TcpKeepalive::new()
+            .with_time(KEEPALIVE_TIME)
+            .with_interval(KEEPALIVE_INTERVAL);
+        let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
         match tls {
             Some(tls) => self.serve_tls(stream, tls).await,
             None => self.serve_plaintext(stream).await,
@@ -224,6 +234,7 @@ impl Connection {
         let Limits {
             max_streams,
             max_headers,
+            max_url,
             ping_interval,
             ping_timeout,
             ..
@@ -231,7 +242,9 @@ impl Connection {
         let connection = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .max_concurrent_streams(max_streams)
-            .max_header_list_size(max_headers)
+            .max_header_list_size(
+                max_headers.saturating_add(max_url.try_into().unwrap_or(u32::MAX)),
+            )
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .max_send_buf_size(SEND_BUFFER)

@@ -1,11 +1,16 @@
-//! Ends an open watch when its credential is revoked or its user loses the permission.
+//! Ends an open watch or stream when the gate would no longer admit its request.
 
 use std::{pin::Pin, sync::Arc, task::Context, time::Duration};
 
 use tokio::time::{Instant, Sleep};
 
-use super::{Server, handle::authenticate, peer::Peer, read_warning};
-use crate::auth::{Attributes, UserInfo, chain};
+use super::{
+    Server,
+    gate::{authenticate, check_impersonation},
+    peer::Peer,
+    read_warning,
+};
+use crate::auth::{Attributes, Authenticator, UserInfo, chain};
 
 /// A bearer token is verified again before an event is sent, but at most this often, because that takes a signature check.
 const TOKEN_CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -17,8 +22,10 @@ pub(super) struct WatchAccess {
     pub peer: Arc<Peer>,
     pub bearer: Option<String>,
     pub authenticated_user: Arc<UserInfo>,
-    /// Whether only the permission is checked. See [`crate::auth::Authenticator::is_login`].
-    pub is_login: bool,
+    /// The authenticator of the login, if the expiry of its token is forgiven. See [`Authenticator::is_login`].
+    pub login: Option<Arc<dyn Authenticator>>,
+    /// The identity that the request asked to impersonate, if any.
+    pub impersonated: Option<UserInfo>,
     /// The user that is authorized, which differs from the authenticated one under impersonation.
     pub user: Arc<UserInfo>,
     pub attributes: Attributes,
@@ -41,14 +48,35 @@ impl WatchAccess {
         let is_verified = self.verified.is_some_and(|(at, known)| {
             known == generation && (self.bearer.is_none() || at.elapsed() < TOKEN_CHECK_INTERVAL)
         });
-        if !is_verified && !self.is_login {
-            let user = authenticate(server, &self.peer, self.bearer.as_deref());
-            if !user.is_ok_and(|user| user == self.authenticated_user) {
+        if !is_verified {
+            let (bearer, known) = (self.bearer.as_deref(), &self.authenticated_user);
+            let holds = match self.login.as_ref().zip(bearer) {
+                Some((login, bearer)) => login.login_holds(bearer, known),
+                None => authenticate(server, &self.peer, bearer).is_ok_and(|user| user == *known),
+            };
+            if !holds {
                 return false;
             }
             self.verified = Some((Instant::now(), generation));
         }
-        chain::authorize(&server.authorizers, &self.user, &self.attributes).allowed
+        let may_impersonate = |requested: &UserInfo| {
+            check_impersonation(
+                server,
+                &self.authenticated_user,
+                requested,
+                &self.attributes,
+            )
+            .is_ok()
+        };
+        self.impersonated.as_ref().is_none_or(may_impersonate)
+            && chain::authorize(&server.authorizers, &self.user, &self.attributes).allowed
+    }
+
+    /// Returns whether a relayed stream may go on. A revocation ends it before its next chunk, and any other change at the next check.
+    pub fn allows_chunk(&mut self, server: &Server, context: &mut Context<'_>) -> bool {
+        let is_current = (self.verified)
+            .is_some_and(|(_, known)| known == chain::edition(&server.authenticators));
+        (is_current || self.is_valid(server)) && self.is_valid_while_idle(server, context)
     }
 
     /// Returns whether the watch may send an event. It ends instead if a Warning has arisen since its headers were sent.

@@ -26,6 +26,18 @@ fn strings(value: Value) -> Result<Vec<String>, String> {
 
 impl Mapping {
     fn all(&self, claims: &Value) -> Result<Vec<String>, String> {
+        let elsewhere = claims["_claim_names"].as_object().into_iter().flatten();
+        let is_used = |name: &&String| {
+            self.claim.as_ref() == Some(*name)
+                || (self.expression.as_ref())
+                    .is_some_and(|expression| expression.text.contains(*name))
+        };
+        if let Some(name) = elsewhere.map(|(name, _)| name).find(is_used) {
+            return Err(format!(
+                "the claim {name} is not in the token but at another address, as Entra ID does above 200 groups: use app roles, or send only \
+                 the groups that are assigned to the application"
+            ));
+        }
         let value = match (&self.claim, &self.expression) {
             (Some(claim), _) => claims[claim].clone(),
             (None, Some(expression)) => expression.evaluate("claims", claims)?,
@@ -140,6 +152,17 @@ mod tests {
             (EMAIL, json!({"email": ""}), "no user name"),
             (
                 EMAIL,
+                json!({"email": "a@b", "_claim_names": {"groups": "src1"}}),
+                "use app roles",
+            ),
+            (
+                r#"claimMappings: {username: {expression: 'type(claims.sub) == string ? claims.sub : ""'},
+                    groups: {expression: 'dyn(claims.groups).filter(g, g.startsWith("k8s-")).map(g, "oidc:" + g)'}}"#,
+                json!({"sub": "a@b", "groups": ["k8s-x", "y"]}),
+                "a@b oidc:k8s-x",
+            ),
+            (
+                EMAIL,
                 json!({"email": "a@b", "groups": [1]}),
                 "not a string",
             ),
@@ -213,6 +236,26 @@ mod tests {
                 "not a CEL expression",
             ),
             ("claimMapping: {}", "line 1"),
+            (
+                "claimMappings: {username: {expression: 'claims.sub.lowerAsci()'}}",
+                "lowerAsci",
+            ),
+            (
+                "claimMappings: {username: {expression: user.name}}",
+                "username.expression: not a CEL expression",
+            ),
+            (
+                "claimMappings: {username: {expression: claims.sub}}, userValidationRules: [{expression: '1'}]",
+                "userValidationRules[0].expression: must give a boolean",
+            ),
+            (
+                &format!(
+                    "claimMappings: {{username: {{expression: '{}1{}'}}}}",
+                    "(".repeat(2000),
+                    ")".repeat(2000)
+                ),
+                "nested deeper",
+            ),
             (
                 "claimMappings: {username: {expression: claims.sub}, extra: [{key: bootstrap.evenkeel.io/a, valueExpression: claims.a}]}",
                 "extra[0].key",

@@ -118,12 +118,63 @@ pub fn parse(text: &str) -> Result<Vec<Jwt>, String> {
             .all(|other| other.issuer.url != jwt.issuer.url);
         require(is_first, "issuer.url", "is that of an earlier issuer")
             .and_then(|()| jwt.validate())
+            .and_then(|()| jwt.validate_expressions())
             .map_err(|error| format!("jwt[{index}].{error}"))?;
     }
     Ok(file.jwt)
 }
 
 impl Jwt {
+    /// Returns whether the user name is an address that the issuer lets people choose, and marks as neither verified nor unverified.
+    pub fn trusts_unverified_email(&self) -> bool {
+        let is_entra = (["https://login.microsoftonline.", "https://sts.windows.net/"].iter())
+            .any(|start| self.issuer.url.starts_with(start));
+        is_entra && self.claim_mappings.username.claim.as_deref() == Some("email")
+    }
+
+    /// Rejects the expressions that would fail for every token.
+    fn validate_expressions(&self) -> Result<(), String> {
+        let check = |field: String, expression: Option<&Expression>, variable, is_rule| {
+            let checked = expression.map_or(Ok(()), |one| one.check(variable, is_rule));
+            checked.map_err(|why| format!("{field}: {why}"))
+        };
+        let mappings = &self.claim_mappings;
+        for (name, mapping) in [
+            ("username", &mappings.username),
+            ("groups", &mappings.groups),
+            ("uid", &mappings.uid),
+        ] {
+            check(
+                format!("claimMappings.{name}.expression"),
+                mapping.expression.as_ref(),
+                "claims",
+                false,
+            )?;
+        }
+        for (index, extra) in mappings.extra.iter().enumerate() {
+            let field = format!("claimMappings.extra[{index}].valueExpression");
+            check(field, Some(&extra.value_expression), "claims", false)?;
+        }
+        for (name, rules, variable) in [
+            (
+                "claimValidationRules",
+                &self.claim_validation_rules,
+                "claims",
+            ),
+            ("userValidationRules", &self.user_validation_rules, "user"),
+        ] {
+            for (index, rule) in rules.iter().enumerate() {
+                check(
+                    format!("{name}[{index}].expression"),
+                    rule.expression.as_ref(),
+                    variable,
+                    true,
+                )?;
+            }
+        }
+        Ok(())
+    }
+
     fn validate(&self) -> Result<(), String> {
         let Self {
             issuer,

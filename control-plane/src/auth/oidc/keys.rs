@@ -7,7 +7,7 @@ use evenkeel_cloud::{
     env::EnvVars,
     transport::{HttpClient, Limits, Proxy, TrustStore},
 };
-use http::Request;
+use http::{Request, Uri, header};
 use jsonwebtoken::{DecodingKey, Validation, errors::ErrorKind, jwk::Jwk};
 use parking_lot::RwLock;
 use serde::Deserialize as _;
@@ -20,6 +20,11 @@ use super::config::{Issuer, is_https};
 /// How often the keys are fetched, and how often at most if tokens have an unknown key or the issuer is down.
 const REFRESH_PERIOD: Duration = Duration::from_mins(5);
 const MIN_REFRESH_PERIOD: Duration = Duration::from_secs(5);
+const MAX_REDIRECTS: usize = 5;
+/// Firewall products reject requests without one.
+pub const USER_AGENT: &str = concat!("evenkeel-control-plane/", env!("CARGO_PKG_VERSION"));
+/// The error after which the keys are fetched again.
+pub const UNKNOWN_KEY: &str = "no known key of the issuer has signed the token";
 
 /// A key with its ID.
 type Key = (Option<String>, DecodingKey);
@@ -114,7 +119,7 @@ impl KeySet {
             }
         }
         self.shared.wanted.notify_one();
-        Err("no known key of the issuer has signed the token".to_owned())
+        Err(UNKNOWN_KEY.to_owned())
     }
 }
 
@@ -168,14 +173,52 @@ async fn fetch(shared: &Shared, issuer: &str, discovery: &str) -> Result<Vec<Key
         .collect())
 }
 
+/// Returns the target of a redirect from `url`, if that is a path on the same server or an `https` URL.
+fn redirected(url: &str, location: &str) -> Option<String> {
+    let server = url.parse::<Uri>().ok()?.into_parts().authority?;
+    if location.starts_with('/') && !location.starts_with("//") {
+        return Some(format!("https://{server}{location}"));
+    }
+    is_https(location).then(|| location.to_owned())
+}
+
 async fn get(client: &HttpClient, url: &str) -> Result<Value, String> {
     let failed = |error: &dyn std::fmt::Display| format!("{url}: {error}");
-    let request = Request::get(url)
-        .body(Bytes::new())
-        .map_err(|error| failed(&error))?;
-    let response = client.send(request).await.map_err(|error| failed(&error))?;
+    let (mut target, mut redirects) = (url.to_owned(), 0..MAX_REDIRECTS);
+    let response = loop {
+        let request = Request::get(&target).header(header::USER_AGENT, USER_AGENT);
+        let request = request.body(Bytes::new()).map_err(|error| failed(&error))?;
+        let response = client.send(request).await.map_err(|error| failed(&error))?;
+        let location = (response.headers.get(header::LOCATION))
+            .filter(|_| response.status.is_redirection() && redirects.next().is_some())
+            .and_then(|location| redirected(&target, location.to_str().ok()?));
+        match location {
+            Some(next) => target = next,
+            None => break response,
+        }
+    };
     if !response.status.is_success() {
         return Err(failed(&response.status));
     }
     serde_json::from_slice(&response.body).map_err(|error| failed(&error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirect_is_followed_only_over_https() {
+        for (location, expected) in [
+            ("/keys", Some("https://id.example:8443/keys")),
+            ("https://keys.example/a", Some("https://keys.example/a")),
+            ("http://id.example/keys", None),
+            ("//other.example/keys", None),
+        ] {
+            assert_eq!(
+                redirected("https://id.example:8443/a/b", location).as_deref(),
+                expected
+            );
+        }
+    }
 }

@@ -1,10 +1,12 @@
 //! Authenticates the ID tokens of OpenID Connect, as kube-apiserver does with an `AuthenticationConfiguration`.
 //!
+//! - [`authenticator`]: its place in the chain, and revocation
 //! - [`config`]: the file
 //! - [`claims`]: the rules and the mappings that turn claims into a user, with the CEL of [`expression`]
 //! - [`keys`]: the issuer's keys, which are fetched in the background, so that no request waits for the issuer
 //! - [`login`]: the web UI's side of the authorization code flow
 
+pub mod authenticator;
 mod claims;
 mod config;
 mod expression;
@@ -20,7 +22,7 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_api::auth::{Authenticator, BadCredential, Credentials, UserInfo};
+use evenkeel_api::auth::UserInfo;
 use evenkeel_cloud::env::EnvVars;
 use jsonwebtoken::{AlgorithmFamily, Validation};
 use parking_lot::{Mutex, RwLock};
@@ -33,12 +35,19 @@ pub const RELOAD_PERIOD: Duration = Duration::from_secs(2);
 /// How far the issuer's clock may be ahead. As in kube-apiserver, `exp` has no such leeway.
 const CLOCK_SKEW_SECONDS: u64 = 60;
 
+/// Whether a token's expiry counts. It does not for a stream that is open already.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Expiry {
+    Enforced,
+    Forgiven,
+}
+
 struct Issuer {
     config: Jwt,
     keys: Arc<KeySet>,
 }
 
-/// The authenticator.
+/// The issuers of the file.
 pub struct Oidc {
     path: PathBuf,
     environment: EnvVars,
@@ -75,6 +84,12 @@ impl Oidc {
             .into_iter()
             .enumerate()
         {
+            if config.trusts_unverified_email() {
+                tracing::warn!(
+                    issuer = config.issuer.url,
+                    "Entra ID does not verify the claim email, so a user may choose another's name: map the user name from oid"
+                );
+            }
             // Known keys are kept, because the issuer may be down.
             let known = self
                 .issuers
@@ -110,7 +125,8 @@ impl Oidc {
 }
 
 impl Issuer {
-    fn verify(&self, token: &str) -> Result<UserInfo, String> {
+    /// Returns the user and the claims of a valid token.
+    fn verify(&self, token: &str, expiry: Expiry) -> Result<(UserInfo, Value), String> {
         let header = jsonwebtoken::decode_header(token).map_err(|error| error.to_string())?;
         if header.alg.family() == AlgorithmFamily::Hmac {
             return Err("the token is not signed with an asymmetric key".to_owned());
@@ -124,33 +140,13 @@ impl Issuer {
             validation.leeway,
             validation.reject_tokens_expiring_in_less_than,
         ) = (true, CLOCK_SKEW_SECONDS, CLOCK_SKEW_SECONDS);
+        validation.validate_exp = expiry == Expiry::Enforced;
         let claims = self
             .keys
             .verify(token, header.kid.as_deref(), &validation)?;
-        claims::user(&self.config, &claims).inspect_err(|error| {
+        let user = claims::user(&self.config, &claims).inspect_err(|error| {
             tracing::info!(issuer = self.config.issuer.url, subject = %claims["sub"], error, "a valid ID token was rejected");
-        })
-    }
-}
-
-impl Authenticator for Oidc {
-    fn authenticate(
-        &self,
-        credentials: &Credentials<'_>,
-    ) -> Result<Option<UserInfo>, BadCredential> {
-        let Some(token) = super::own_bearer(credentials) else {
-            return Ok(None);
-        };
-        self.issuer_of(token)
-            .map(|issuer| issuer.verify(token).map_err(BadCredential))
-            .transpose()
-    }
-
-    fn edition(&self) -> u64 {
-        self.edition.load(Ordering::Acquire)
-    }
-
-    fn is_login(&self, bearer: &str) -> bool {
-        self.issuer_of(bearer).is_some()
+        })?;
+        Ok((user, claims))
     }
 }

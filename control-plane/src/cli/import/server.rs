@@ -77,6 +77,8 @@ impl Server {
     ) -> Result<Self, ImportError> {
         let invalid =
             |why: String| ImportError::Server(format!("{flag}: {}: {why}", kubeconfig.display()));
+        evenkeel_program::text::check_is_finite(kubeconfig)
+            .map_err(|error| invalid(error.to_string()))?;
         let file = Kubeconfig::read_from(kubeconfig).map_err(|error| invalid(error.to_string()))?;
         let options = KubeConfigOptions {
             context,

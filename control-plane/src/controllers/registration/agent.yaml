@@ -116,7 +116,7 @@ subjects:
     name: evenkeel-agent
     namespace: evenkeel-system
 ---
-# The agent stores its key and certificate in one Secret.
+# The agent stores its key and certificate in one Secret. Its replicas elect their leader with a Lease.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -127,6 +127,13 @@ rules:
     resources: ["secrets"]
     resourceNames: ["evenkeel-agent-identity"]
     verbs: ["get", "patch"]
+  - apiGroups: ["coordination.k8s.io"]
+    resources: ["leases"]
+    resourceNames: ["evenkeel-agent"]
+    verbs: ["get", "patch"]
+  - apiGroups: ["coordination.k8s.io"]
+    resources: ["leases"]
+    verbs: ["create"]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -169,10 +176,13 @@ metadata:
     app.kubernetes.io/name: evenkeel-agent
     app.kubernetes.io/part-of: evenkeel
 spec:
-  replicas: 1
-  # Two agents of one member would undo each other's work.
+  # One replica is active. A new one stands by before an old one stops, so a slow image pull costs no heartbeat.
+  replicas: 2
   strategy:
-    type: Recreate
+    type: RollingUpdate
+    rollingUpdate:
+      maxSurge: 1
+      maxUnavailable: 0
   selector:
     matchLabels:
       app.kubernetes.io/name: evenkeel-agent
@@ -181,15 +191,25 @@ spec:
       labels:
         app.kubernetes.io/name: evenkeel-agent
         app.kubernetes.io/part-of: evenkeel
+        agent.evenkeel.io/leader-elect: "true"
     spec:
+      nodeSelector:
+        kubernetes.io/os: linux
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: evenkeel-agent
+          matchLabelKeys: ["pod-template-hash"]
       serviceAccountName: evenkeel-agent
       automountServiceAccountToken: true
       priorityClassName: system-cluster-critical
+      # The image has a user other than root, and OpenShift assigns one of its own.
       securityContext:
         runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -201,6 +221,7 @@ spec:
             - --cluster-name={{cluster_name}}
             - --token-file=/etc/evenkeel/token
             - --health-bind=0.0.0.0:10357
+            - --leader-elect
             - --log-format=json
           ports:
             - name: health
@@ -237,5 +258,3 @@ spec:
           secret:
             secretName: evenkeel-agent-token
             optional: true
-            # This is 0440. YAML 1.1 and 1.2 write octal numbers differently.
-            defaultMode: 288

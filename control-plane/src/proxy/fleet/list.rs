@@ -128,7 +128,7 @@ impl FleetPods {
     }
 
     pub(super) async fn list(&self, selection: &Selection) -> Outcome {
-        let placements = &Placements::read(self.server.store(), &selection.namespace);
+        let placements = &*self.index.read(&selection.namespace);
         let (clusters, size) = (selection.clusters(placements), &AtomicUsize::new(0));
         let requests: Vec<_> = clusters
             .iter()

@@ -2,6 +2,7 @@
 //! the pods, so only those of placed workloads are ever shown or reached.
 //!
 //! - [`placed`]: which clusters to ask, and which of their pods belong to a placed workload
+//! - [`index`]: keeps that for the next request
 //! - [`list`], [`watch`]: the merged collection
 //! - [`format`]: pods and Table rows, and the merged resourceVersion
 //! - [`single`]: requests for one pod
@@ -9,6 +10,7 @@
 //! - [`related`]: the pods' events and metrics
 
 mod format;
+mod index;
 mod list;
 mod placed;
 mod related;
@@ -29,8 +31,8 @@ use http_body_util::{BodyExt as _, Limited};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
-use self::{format::Format, placed::Placements, selection::Selection};
-pub use self::{placed::OwnerCache, related::claims_events};
+use self::{format::Format, selection::Selection};
+pub use self::{index::PlacementIndex, placed::OwnerCache, related::claims_events};
 use super::{Outcome, members::Members, unavailable};
 
 /// How long one request to a member may take.
@@ -62,15 +64,25 @@ pub fn claims(store: &Store, request: &Attributes) -> bool {
     }
 }
 
-/// Returns whether kubectl looks for a pod to connect to in the plain API, in a namespace whose pods run in members.
-pub fn is_misdirected(store: &Store, request: &Attributes, headers: &HeaderMap) -> bool {
+/// Returns the error for a kubectl that looks for a pod to connect to in the plain API, in a namespace whose pods run in members.
+pub fn misdirected(
+    index: &PlacementIndex,
+    request: &Attributes,
+    headers: &HeaderMap,
+) -> Option<StatusError> {
     let command = headers
         .get("kubectl-command")
         .and_then(|command| command.to_str().ok()?.strip_prefix("kubectl "));
-    matches!(
+    let connects = matches!(
         command,
         Some("logs" | "exec" | "attach" | "port-forward" | "cp")
-    ) && !Placements::read(store, &request.namespace).is_empty()
+    );
+    (connects && !index.read(&request.namespace).is_empty()).then(|| {
+        StatusError::bad_request(
+            "pods run in the member clusters, and the control plane holds only their templates; add --context fleet, with a kubeconfig from \
+             `evenkeel-control-plane kubeconfig`",
+        )
+    })
 }
 
 /// Escapes text for a path segment or a query.
@@ -130,16 +142,11 @@ pub struct FleetPods {
     pub server: Arc<Server>,
     pub members: Arc<Members>,
     pub owners: Arc<OwnerCache>,
+    pub index: Arc<PlacementIndex>,
 }
 
 impl FleetPods {
     pub async fn answer(self, call: RelayRequest) -> Outcome {
-        if !call.is_aliased {
-            return Err(StatusError::bad_request(
-                "pods run in the member clusters, and the control plane holds only their templates; add --context fleet, with a kubeconfig from \
-                 `evenkeel-control-plane kubeconfig`",
-            ));
-        }
         // An upgrade is authorized as `create`, which must not grant a read.
         let is_stream = matches!(
             call.attributes.subresource.as_str(),
@@ -157,7 +164,7 @@ impl FleetPods {
         }
         let query = Query::parse(call.request.uri().query().unwrap_or_default());
         let format = Format::of(call.request.headers(), &query);
-        let selection = || Selection::new(self.server.store(), &call.attributes, format);
+        let selection = || Selection::new(&self.index, &call.attributes, format);
         match call.attributes.verb.as_str() {
             _ if call.attributes.resource == "events" => {
                 self.events(call.user, &call.attributes, format).await

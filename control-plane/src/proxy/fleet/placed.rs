@@ -9,7 +9,7 @@ use std::{
 use evenkeel_api::status::StatusError;
 use evenkeel_propagation::template::group_of;
 use evenkeel_shared::{binding::ResourceBindingSpec, well_known::MANAGED_LABEL};
-use evenkeel_store::{ListQuery, Resource, Scope, Store};
+use evenkeel_store::Object;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
@@ -43,50 +43,48 @@ fn may_have_pods(group: &str, kind: &str) -> bool {
     }
 }
 
-impl Placements {
-    /// Reads the bindings of a namespace, or of all if it is empty.
-    pub fn read(store: &Store, namespace: &str) -> Self {
+/// The object of one binding, which may have pods.
+pub struct PlacedObject {
+    namespace: String,
+    name: Name,
+    uid: String,
+    /// The clusters that have it, also those that it is leaving.
+    clusters: Vec<String>,
+}
+
+impl PlacedObject {
+    /// Decodes a binding. Returns `None` if its object has no pods.
+    pub fn of(binding: &Object) -> Option<Self> {
         #[derive(Deserialize)]
         struct Binding {
             spec: ResourceBindingSpec,
         }
-        let bindings = Resource::new("work.karmada.io", "resourcebindings");
-        let scope = if namespace.is_empty() {
-            Scope::all(bindings)
-        } else {
-            Scope::namespace(bindings, namespace)
-        };
+        let Binding { spec } = serde_json::from_slice(&binding.json).ok()?;
+        let (resource, tasks) = (spec.resource, spec.graceful_eviction_tasks);
+        let group = group_of(&resource.api_version).to_owned();
+        may_have_pods(&group, &resource.kind).then(|| Self {
+            namespace: binding.key.namespace().unwrap_or_default().to_owned(),
+            name: (group, resource.kind, resource.name),
+            uid: resource.uid,
+            clusters: (spec.clusters.into_iter().map(|target| target.name))
+                .chain(tasks.into_iter().map(|task| task.from_cluster))
+                .collect(),
+        })
+    }
+}
+
+impl Placements {
+    pub fn of<'a>(objects: impl Iterator<Item = &'a PlacedObject>) -> Self {
         let mut placements = Self::default();
-        for object in store
-            .list(&scope, &ListQuery::default(), &|_| true)
-            .iter()
-            .flat_map(|listing| &listing.objects)
-        {
-            let Ok(Binding { spec }) = serde_json::from_slice(&object.json) else {
-                continue;
-            };
-            let (group, kind) = (group_of(&spec.resource.api_version), &spec.resource.kind);
+        for object in objects {
+            let (group, kind, name) = &object.name;
             if group == "batch" && kind == "Job" {
-                placements
-                    .jobs
-                    .push((spec.resource.uid.clone(), spec.resource.name.clone()));
+                placements.jobs.push((object.uid.clone(), name.clone()));
             }
-            let leaving = spec
-                .graceful_eviction_tasks
-                .iter()
-                .map(|task| &task.from_cluster);
-            for cluster in spec
-                .clusters
-                .iter()
-                .map(|target| &target.name)
-                .chain(leaving)
-                .filter(|_| may_have_pods(group, kind))
-            {
+            for cluster in &object.clusters {
                 let namespaces = placements.objects.entry(cluster.clone()).or_default();
-                let names = namespaces
-                    .entry(object.key.namespace().unwrap_or_default().to_owned())
-                    .or_default();
-                names.insert((group.to_owned(), kind.clone(), spec.resource.name.clone()));
+                let names = namespaces.entry(object.namespace.clone()).or_default();
+                names.insert(object.name.clone());
             }
         }
         placements
@@ -100,8 +98,8 @@ impl Placements {
         self.objects.keys().cloned().collect()
     }
 
-    pub fn jobs(self) -> Vec<(String, String)> {
-        self.jobs
+    pub fn jobs(&self) -> &[(String, String)] {
+        &self.jobs
     }
 
     /// Returns whether a pod's name has no random part, and its workload is in several clusters. The workload of an operator's pod is

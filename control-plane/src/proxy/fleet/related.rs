@@ -103,7 +103,7 @@ impl FleetPods {
         };
         let gathered = self
             .gather(&Related {
-                pods: Selection::new(self.server.store(), &pods, Format::Metadata),
+                pods: Selection::new(&self.index, &pods, Format::Metadata),
                 path: path(&format!(
                     "involvedObject.kind=Pod,{}",
                     fields.replace(name, unqualified(name))
@@ -136,7 +136,7 @@ impl FleetPods {
             asked,
         } = self
             .gather(&Related {
-                pods: Selection::new(self.server.store(), request, Format::Metadata),
+                pods: Selection::new(&self.index, request, Format::Metadata),
                 path: format!("/apis/{VERSION}{}/pods", scope(&request.namespace)),
                 format: Format::Pods,
                 reference: "/metadata",
@@ -174,7 +174,7 @@ impl FleetPods {
 
     async fn gather(&self, related: &Related<'_>) -> Gathered {
         let (placements, size) = (
-            &Placements::read(self.server.store(), &related.pods.namespace),
+            &*self.index.read(&related.pods.namespace),
             &AtomicUsize::new(0),
         );
         let requests: Vec<_> = (related.pods.clusters(placements).into_iter())

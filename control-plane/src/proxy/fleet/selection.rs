@@ -1,10 +1,9 @@
 //! Translates the selectors of a request in the `fleet` context into those of a member.
 
 use evenkeel_api::auth::Attributes;
-use evenkeel_store::Store;
 use serde_json::Value;
 
-use super::{escaped, format::Format, placed::Placements};
+use super::{escaped, format::Format, index::PlacementIndex, placed::Placements};
 
 /// The pods that a client asks for.
 pub struct Selection {
@@ -32,7 +31,7 @@ pub fn unqualified(name: &str) -> &str {
 }
 
 impl Selection {
-    pub fn new(store: &Store, request: &Attributes, format: Format) -> Self {
+    pub fn new(index: &PlacementIndex, request: &Attributes, format: Format) -> Self {
         // A name in the path is all that the client is authorized for.
         let named = (!request.name.is_empty()).then(|| format!("metadata.name={}", request.name));
         let fields: Vec<_> = named
@@ -45,7 +44,7 @@ impl Selection {
         let mut labels = request.label_selector.clone().unwrap_or_default();
         // A Job selects its pods by its UID, which differs in each member.
         if labels.contains("controller-uid=") {
-            for (uid, name) in Placements::read(store, &request.namespace).jobs() {
+            for (uid, name) in index.read(&request.namespace).jobs() {
                 labels = labels.replace(
                     &format!("controller-uid={uid}"),
                     &format!("job-name={name}"),

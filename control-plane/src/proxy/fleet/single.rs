@@ -10,8 +10,8 @@ use futures::StreamExt as _;
 use http::{Method, StatusCode};
 
 use super::{
-    CONCURRENCY, FleetPods, METADATA_ONLY, Outcome, describe, escaped, format::Format,
-    placed::Placements, respond, unavailable, warn,
+    CONCURRENCY, FleetPods, METADATA_ONLY, Outcome, describe, escaped, format::Format, respond,
+    unavailable, warn,
 };
 
 impl FleetPods {
@@ -39,7 +39,7 @@ impl FleetPods {
             return Err(not_found());
         }
         let path = &format!("/api/v1/namespaces/{}/pods/{name}", escaped(namespace));
-        let placements = &Placements::read(self.server.store(), namespace);
+        let placements = &*self.index.read(namespace);
         let clusters = placements
             .clusters()
             .into_iter()

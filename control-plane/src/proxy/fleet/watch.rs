@@ -183,7 +183,7 @@ impl Source {
         let mut name = self.shown.get(&uid).cloned();
         let was_shown = name.is_some();
         if let Some(namespace) = metadata["namespace"].as_str().filter(|_| !was_shown) {
-            let placements = &Placements::read(pods.server.store(), namespace);
+            let placements = &*pods.index.read(namespace);
             let is_placed = pods.is_placed(placements, &self.cluster, metadata).await?;
             name = is_placed.then(|| selection.name_of(placements, &self.cluster, metadata));
         }
@@ -227,11 +227,8 @@ impl Source {
             let events = match opened.take() {
                 Some(events) => Ok(events),
                 None => {
-                    self.connect(&Placements::read(
-                        merged.pods.server.store(),
-                        &merged.selection.namespace,
-                    ))
-                    .await
+                    self.connect(&merged.pods.index.read(&merged.selection.namespace))
+                        .await
                 }
             };
             let ended = match events {
@@ -263,7 +260,7 @@ async fn supervise(
             () = tokio::time::sleep(pause) => {}
         }
         let started = Instant::now();
-        let placements = Placements::read(merged.pods.server.store(), &merged.selection.namespace);
+        let placements = merged.pods.index.read(&merged.selection.namespace);
         for cluster in merged.selection.clusters(&placements) {
             if clusters.insert(cluster.clone()) {
                 sources.spawn(Source::new(&merged, cluster, None).run(None));
@@ -292,7 +289,7 @@ impl FleetPods {
         let timeout = seconds.map_or(DEFAULT_TIMEOUT, |seconds| {
             Duration::from_secs(seconds.into())
         });
-        let placements = &Placements::read(self.server.store(), &selection.namespace);
+        let placements = &*self.index.read(&selection.namespace);
         let clusters: HashSet<_> = selection.clusters(placements).into_iter().collect();
         // The client would never hear of the deletion of its pods in a cluster that is no longer asked.
         if versions.keys().any(|cluster| !clusters.contains(cluster)) {

@@ -7,9 +7,12 @@ metadata:
     app.kubernetes.io/name: evenkeel-agent
     app.kubernetes.io/part-of: evenkeel
 spec:
-  replicas: 1
+  replicas: {{ dig "replicas" 2 .Values.AsMap }}
   strategy:
-    type: Recreate
+    type: RollingUpdate
+    rollingUpdate:
+      maxSurge: 1
+      maxUnavailable: 0
   selector:
     matchLabels:
       app.kubernetes.io/name: evenkeel-agent
@@ -18,6 +21,7 @@ spec:
       labels:
         app.kubernetes.io/name: evenkeel-agent
         app.kubernetes.io/part-of: evenkeel
+        agent.evenkeel.io/leader-elect: "true"
         {{- with .Values.podLabels }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -31,9 +35,16 @@ spec:
       {{- with .Values.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      nodeSelector: {{- merge (dict) .Values.nodeSelector (dict "kubernetes.io/os" "linux") | toYaml | nindent 8 }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: evenkeel-agent
+          matchLabelKeys: ["pod-template-hash"]
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -42,11 +53,11 @@ spec:
       priorityClassName: {{ .Values.priorityClassName | quote }}
       securityContext:
         runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
+        {{- with .Values.podSecurityContext }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       containers:
         - name: agent
           image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
@@ -59,6 +70,7 @@ spec:
             - {{ printf "--cluster-name=%s" (required "clusterName is required: `evenkeel-control-plane token create` prints it" .Values.clusterName) | quote }}
             - --token-file=/etc/evenkeel/token
             - --health-bind=0.0.0.0:10357
+            - --leader-elect
             - --log-format=json
             {{- if ne (include "evenkeel.clusterProxy" .) "true" }}
             - --cluster-proxy=false
@@ -121,4 +133,3 @@ spec:
           secret:
             secretName: {{ .Values.existingTokenSecret | default "evenkeel-agent-token" | quote }}
             optional: true
-            defaultMode: 288

@@ -12,7 +12,7 @@ metadata:
 spec:
   type: {{ .Values.service.type }}
   {{- if ne .Values.service.type "ClusterIP" }}
-  externalTrafficPolicy: Local
+  externalTrafficPolicy: {{ .Values.service.externalTrafficPolicy | default (ternary "Cluster" "Local" (eq .Values.service.type "NodePort")) }}
   {{- end }}
   selector:
     app.kubernetes.io/name: evenkeel-control-plane

@@ -11,7 +11,21 @@
 {{- $needsPort := and (not (contains ":" .)) (ne $port 6443) }}
 {{- $names = append $names (ternary (printf "%s:%d" . $port) . $needsPort) }}
 {{- end }}
-{{- $secrets := dict "etcd" (ternary .Values.etcd.secretName "" $onEtcd) "encryption" .Values.encryptionSecretName "ca" .Values.caSecretName }}
+{{- $secrets := dict "etcd" (ternary .Values.etcd.secretName "" $onEtcd) "encryption" .Values.encryptionSecretName "ca" .Values.caSecretName "sni" .Values.sniSecretName }}
+{{- $ids := dict "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532 }}
+{{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
+{{- $ids = dict }}
+{{- end }}
+{{- /* A new EKS cluster has no default StorageClass, and an upgrade cannot change the class of a StatefulSet. */}}
+{{- if and .Release.IsInstall (not $onEtcd) (not .Values.persistence.storageClassName) (contains "-eks-" .Capabilities.KubeVersion.Version) }}
+{{- $hasDefault := false }}
+{{- range (lookup "storage.k8s.io/v1" "StorageClass" "" "").items }}
+{{- $hasDefault = or $hasDefault (eq (dig "metadata" "annotations" "storageclass.kubernetes.io/is-default-class" "" .) "true") }}
+{{- end }}
+{{- if not $hasDefault }}
+{{- fail "this EKS cluster has no default StorageClass: install the EBS CSI driver, and set persistence.storageClassName, such as gp2" }}
+{{- end }}
+{{- end }}
 {{- $confirms := .Values.confirmHostedDeletion }}
 {{- if not (kindIs "bool" $confirms) }}
 {{- $confirms = .Release.IsInstall }}
@@ -74,16 +88,14 @@ spec:
       {{- with .Values.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      nodeSelector: {{- merge (dict) .Values.nodeSelector (dict "kubernetes.io/os" "linux") | toYaml | nindent 8 }}
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
       serviceAccountName: evenkeel-control-plane
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 45
+      terminationGracePeriodSeconds: {{ ternary 70 45 $onEtcd }}
       {{- if $onEtcd }}
       topologySpreadConstraints:
         - maxSkew: 1
@@ -103,9 +115,9 @@ spec:
       {{- end }}
       securityContext:
         runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
+        {{- with merge (dict) (default dict .Values.podSecurityContext) $ids }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
         {{- if not $onEtcd }}
         fsGroupChangePolicy: OnRootMismatch
         {{- end }}
@@ -134,6 +146,10 @@ spec:
             {{- if $secrets.ca }}
             - --ca-cert=/etc/evenkeel/ca/tls.crt
             - --ca-key=/etc/evenkeel/ca/tls.key
+            {{- end }}
+            {{- if $secrets.sni }}
+            - --tls-sni-cert=/etc/evenkeel/sni/tls.crt
+            - --tls-sni-key=/etc/evenkeel/sni/tls.key
             {{- end }}
             - --log-format=json
             {{- with .Values.extraArgs }}
@@ -179,7 +195,7 @@ spec:
           lifecycle:
             preStop:
               sleep:
-                seconds: 5
+                seconds: {{ ternary 30 5 $onEtcd }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
             allowPrivilegeEscalation: false
@@ -189,7 +205,7 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /var/lib/evenkeel
-            {{- range $name := list "etcd" "encryption" "ca" }}
+            {{- range $name := list "etcd" "encryption" "ca" "sni" }}
             {{- if get $secrets $name }}
             - name: {{ $name }}
               mountPath: /etc/evenkeel/{{ $name }}
@@ -206,7 +222,7 @@ spec:
             medium: Memory
             sizeLimit: 16Mi
         {{- end }}
-        {{- range $name := list "etcd" "encryption" "ca" }}
+        {{- range $name := list "etcd" "encryption" "ca" "sni" }}
         {{- with get $secrets $name }}
         - name: {{ $name }}
           secret:

@@ -126,7 +126,40 @@ async fn the_charts_render_the_objects_of_the_manifests() {
         .unwrap();
         assert_eq!(rendered.contains("CONFIRM_DELETION"), confirms, "{flags}");
     }
+    let plain = "evenkeel-control-plane --set=advertise={a}";
+    for (flags, text, is_there) in [
+        ("", "runAsUser: 65532", true),
+        ("--api-versions=security.openshift.io/v1", "65532", false),
+        (
+            "--set=podSecurityContext.runAsUser=1000",
+            "runAsUser: 1000",
+            true,
+        ),
+        (
+            "--set=service.type=NodePort",
+            "externalTrafficPolicy: Cluster",
+            true,
+        ),
+        (
+            "--set=serviceAccount.annotations.role=fleet",
+            "role: fleet",
+            true,
+        ),
+        ("--set=sniSecretName=public", "--tls-sni-cert", true),
+        (
+            "--kube-version=v1.34.1-eks-1 --set=persistence.storageClassName=gp2",
+            "gp2",
+            true,
+        ),
+    ] {
+        let rendered = offline(&format!("template {plain} {flags}")).await.unwrap();
+        assert_eq!(rendered.contains(text), is_there, "{flags}");
+    }
     let rejected = [
+        (
+            format!("{plain} --kube-version=v1.34.1-eks-1"),
+            "no default StorageClass",
+        ),
         (format!("{agent},regoin=eu"), "regoin"),
         (format!("{agent},caPin=abc"), "caPin"),
         (

@@ -131,15 +131,31 @@ async fn people_log_in_with_id_tokens_and_agents_do_not_need_the_issuer() {
             .await;
     }
 
+    // The stream of a login ends when the file gives its token another user, and when that user is revoked.
+    let watch = async |token: &str| {
+        let mut watch = ann.start(&with(token, "get pods --watch"));
+        watch.line_with(&["web-"]).await;
+        watch
+    };
+    let open = watch(&token).await;
     drop(running);
     provider.configure("oidc:");
+    open.ends().await;
     ann.sees(&with(&token, "auth whoami"), "oidc:ann@example.com")
         .await;
     // The provider has a new key after a restart.
     let _running = provider.start();
-    ann.sees(
-        &with(&provider.login("fleet", "shop").await, "get deployments"),
-        "web ",
-    )
-    .await;
+    let token = provider.login("fleet", "shop").await;
+    ann.sees(&with(&token, "get deployments"), "web ").await;
+
+    let open = watch(&token).await;
+    let said = fleet
+        .control_plane
+        .command(&["revoke", "--user=oidc:ann@example.com"]);
+    assert!(said.contains("0 role binding(s) name the user"), "{said}");
+    open.ends().await;
+    ann.sees(&with(&token, "get deployments"), "must be logged in")
+        .await;
+    let token = provider.login("fleet", "shop").await;
+    ann.sees(&with(&token, "get deployments"), "web ").await;
 }

@@ -4,6 +4,7 @@ mod agents;
 mod authorship;
 mod ca_rotation;
 mod encryption;
+mod gate;
 mod joining;
 mod load;
 mod quota;

@@ -113,7 +113,7 @@ pub(crate) fn over_budget_message(what: &str, cost: u64, budget: u64) -> String 
 }
 
 /// Parses an expression and checks its types.
-fn compile_expression<'p>(
+pub(super) fn compile_expression<'p>(
     text: &str,
     names: Vec<(String, Type<'p>)>,
 ) -> Result<(IdedExpr, Type<'p>), String> {

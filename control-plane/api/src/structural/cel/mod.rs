@@ -10,6 +10,7 @@
 //! - [`estimate`]: a rule's cost from its schema; [`cost`]: its cost for one object; [`meter`]: its cost at run time
 //! - [`value`]: converts JSON to CEL values
 //! - [`run`]: evaluates all rules of a schema on an object
+//! - [`standalone`]: expressions without a schema
 
 mod check;
 pub(crate) mod compile;
@@ -21,5 +22,6 @@ mod meter;
 mod position;
 mod precheck;
 pub(crate) mod run;
+pub(crate) mod standalone;
 mod types;
 mod value;

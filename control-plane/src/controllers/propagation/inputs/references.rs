@@ -111,7 +111,8 @@ impl Inputs {
         Ok(references)
     }
 
-    /// Resolves a dependency of an object in the namespace `own`. That object's author may have no rights outside it.
+    /// Resolves a dependency of an object in the namespace `own`. That object's author may have no rights outside it, and none to the
+    /// roles and limits within it.
     fn resolve(
         &self,
         dependency: &Dependency,
@@ -131,6 +132,11 @@ impl Inputs {
         };
         if own.is_some() && namespace != own {
             return Err("it is outside the workload's namespace");
+        }
+        let is_guardrail = kind.group == "rbac.authorization.k8s.io"
+            || (kind.group.is_empty() && matches!(kind.kind, "ResourceQuota" | "LimitRange"));
+        if own.is_some() && is_guardrail {
+            return Err("only a policy that selects it can deliver this kind");
         }
         let mut keys = vec![Key::new(kind.resource(), namespace, &dependency.name)];
         if let Some(labels) = dependency

@@ -26,12 +26,12 @@ use evenkeel_propagation::{
     },
     reservation::{ReservationRequest, Reserve, place_and_reserve, with_placement},
 };
-use evenkeel_runtime::WorkQueue;
+use evenkeel_runtime::{WorkQueue, off_worker_thread};
 use evenkeel_shared::{
     binding::{ResourceBinding, WorkloadAffinityGroups},
     condition, well_known,
 };
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use self::{
@@ -45,6 +45,8 @@ use crate::clock::Stopwatch;
 const RESERVATION_TIMEOUT: Duration = Duration::from_secs(REPORT_DELAY_SECONDS.unsigned_abs());
 /// The minimum time between two requeues of the templates that wait for capacity.
 const CAPACITY_DEBOUNCE: Duration = Duration::from_secs(1);
+/// How long a worker thread may wait for the reservations.
+const SHORT_WAIT: Duration = Duration::from_millis(10);
 
 pub(super) struct Reservations {
     inputs: Inputs,
@@ -82,6 +84,12 @@ impl Reservations {
         }
     }
 
+    /// Locks the reservations. Their holder may be running a script, so a longer wait leaves the worker thread.
+    fn tracker(&self) -> MutexGuard<'_, ReservationTracker<TemplateKey>> {
+        (self.tracker.try_lock_for(SHORT_WAIT))
+            .unwrap_or_else(|| off_worker_thread(|| self.tracker.lock()))
+    }
+
     /// Places a template, and reserves its capacity and its quota atomically. `admit_move` is asked if the placement starts a move.
     pub fn place<'a>(
         &self,
@@ -94,7 +102,7 @@ impl Reservations {
         if snapshot.claim.is_some() && snapshot.binding.is_none() {
             fleet::prefetch(snapshot.fleet);
         }
-        let mut tracker = self.tracker.lock();
+        let mut tracker = self.tracker();
         let moment = self.monotonic_seconds();
         if tracker.settle(moment, |cluster| self.reported(cluster)) {
             self.reserved.store(true, Ordering::Release);
@@ -176,7 +184,7 @@ impl Reservations {
 
     /// Sets a template's reservation to that of its stored binding, or removes it if `binding` is `None`.
     pub fn set(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
-        let mut tracker = self.tracker.lock();
+        let mut tracker = self.tracker();
         self.record_quota_usage(key, binding, None);
         let Some(binding) = binding else {
             self.queue.add_all(tracker.remove(key));
@@ -190,7 +198,7 @@ impl Reservations {
     }
 
     pub fn remembers(&self, key: &TemplateKey) -> bool {
-        self.tracker.lock().remembers(key)
+        self.tracker().remembers(key)
     }
 
     /// On a replica that does not lead, takes over what the leader decided for a template: its reservation, and whether it waits.
@@ -200,8 +208,7 @@ impl Reservations {
         self.update_waiting(key, 0, binding.as_ref());
         if binding.is_some() {
             self.set(key, binding.as_ref());
-            self.tracker
-                .lock()
+            self.tracker()
                 .settle(self.monotonic_seconds(), |cluster| self.reported(cluster));
         }
     }
@@ -212,14 +219,13 @@ impl Reservations {
         key: &TemplateKey,
         groups: Option<&WorkloadAffinityGroups>,
     ) -> OtherWorkloads {
-        self.tracker
-            .lock()
+        self.tracker()
             .others_of(key, key.namespace().unwrap_or_default(), groups)
     }
 
     /// Returns a copy of the reservations, and the time on their clock.
     pub fn copy(&self) -> (ReservationTracker<TemplateKey>, i64) {
-        let (mut copy, moment) = (self.tracker.lock().clone(), self.monotonic_seconds());
+        let (mut copy, moment) = (self.tracker().clone(), self.monotonic_seconds());
         copy.settle(moment, |cluster| self.reported(cluster));
         (copy, moment)
     }

@@ -19,6 +19,7 @@ use evenkeel_api::{
     status::StatusError,
 };
 use evenkeel_propagation::simulation::{losses, summary};
+use evenkeel_runtime::off_worker_thread;
 use evenkeel_shared::{
     field::FieldError,
     simulation::{
@@ -294,22 +295,22 @@ impl Simulations {
         let scheduler = self
             .scheduler()
             .ok_or_else(|| StatusError::busy("the scheduler is starting; try again later"))?;
-        let status = tokio::task::spawn_blocking(move || {
+        // The first poll of a request holds a slot that other users wait for. All polls count against the user's CPU budget.
+        tokio::task::yield_now().await;
+        body["status"] = off_worker_thread(move || {
             let _held = (ticket, permit);
             let mut assumed = Assumptions::new(&scheduler);
             for (kind, object) in objects {
                 assumed.assume(&scheduler, &kind, object)?;
             }
             let unknown = losses::unknown(&assumed.fleet, &spec.without);
-            if !unknown.is_empty() {
+            // The error would tell which clusters and labels exist.
+            if !unknown.is_empty() && self.may_get(&user, &fleet::resource(), None, "") {
                 return Err(invalid(&unknown));
             }
             assumed.lose(&scheduler, &spec.without);
             encode(&self.status(&scheduler, &user, assumed)?)
-        });
-        body["status"] = status
-            .await
-            .map_err(|error| StatusError::internal(error.to_string()))??;
+        })?;
         Ok(body)
     }
 
@@ -440,11 +441,6 @@ impl Admission for Simulations {
         attributes: &Attributes,
         object: &Value,
     ) -> Vec<String> {
-        let preview = || self.preview(user, attributes, object).unwrap_or_default();
-        // Other requests must not wait for this thread.
-        match tokio::runtime::Handle::current().runtime_flavor() {
-            tokio::runtime::RuntimeFlavor::MultiThread => tokio::task::block_in_place(preview),
-            _ => preview(),
-        }
+        off_worker_thread(|| self.preview(user, attributes, object).unwrap_or_default())
     }
 }

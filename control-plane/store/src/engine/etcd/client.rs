@@ -40,7 +40,7 @@ type Token = MetadataValue<Ascii>;
 
 /// An etcd client that uses one endpoint until it fails and then switches to the next.
 pub struct Client {
-    channels: Vec<Channel>,
+    channels: RwLock<Vec<Channel>>,
     /// The index of the endpoint in use.
     current: watch::Sender<usize>,
     login: Option<EtcdCredentials>,
@@ -92,13 +92,8 @@ impl Client {
         if options.endpoints.is_empty() {
             return Err(EngineError::failed("no endpoint is configured"));
         }
-        let channels = options
-            .endpoints
-            .iter()
-            .map(|endpoint| channel(endpoint, options))
-            .collect::<Result<_, _>>()?;
         Ok(Self {
-            channels,
+            channels: RwLock::new(channels(options)?),
             // Start at a random endpoint to spread the replicas over the etcd members.
             current: watch::Sender::new(rand::random_range(0..options.endpoints.len())),
             login: options.login.clone(),
@@ -108,6 +103,15 @@ impl Client {
             deadline: options.deadline,
             last_response: Mutex::new(Instant::now()),
         })
+    }
+
+    /// Makes later calls connect with the certificates of `options`, which has the same endpoints. Open watches keep their connection.
+    pub fn renew_tls(&self, options: &EtcdOptions) -> Result<(), EngineError> {
+        let renewed = channels(options)?;
+        for (channel, renewed) in self.channels.write().iter_mut().zip(renewed) {
+            *channel = renewed;
+        }
+        Ok(())
     }
 
     /// Makes a unary call. It retries only after a rejected auth token, when etcd is known not to have executed the call.
@@ -224,7 +228,7 @@ impl Client {
 
     /// Switches from the endpoint at `index` to the next one.
     fn fail_over(&self, index: usize) {
-        let next = (index + 1) % self.channels.len();
+        let next = (index + 1) % self.channels.read().len();
         self.current.send_if_modified(|current| {
             // Concurrent failures on the same endpoint advance the index only once.
             let switched = *current == index && next != index;
@@ -298,8 +302,8 @@ impl Client {
 
     fn grpc(&self) -> (usize, Grpc<Channel>) {
         let index = *self.current.borrow();
-        let grpc =
-            Grpc::new(self.channels[index].clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
+        let grpc = Grpc::new(self.channels.read()[index].clone())
+            .max_decoding_message_size(MAX_RESPONSE_BYTES);
         (index, grpc)
     }
 
@@ -345,6 +349,13 @@ fn is_token_rejected(status: &Status) -> bool {
     ];
     status.code() == Code::Unauthenticated
         || texts.iter().any(|text| status.message().contains(text))
+}
+
+fn channels(options: &EtcdOptions) -> Result<Vec<Channel>, EngineError> {
+    let endpoints = options.endpoints.iter();
+    endpoints
+        .map(|endpoint| channel(endpoint, options))
+        .collect()
 }
 
 fn channel(address: &str, options: &EtcdOptions) -> Result<Channel, EngineError> {

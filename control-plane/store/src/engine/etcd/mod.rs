@@ -129,7 +129,33 @@ pub struct EtcdEngine {
     in_flight: Semaphore,
 }
 
+/// Gives an open store new certificates for etcd. It is internal.
+#[doc(hidden)]
+pub struct TlsRenewal {
+    client: std::sync::Weak<Client>,
+    ended: tokio_util::sync::CancellationToken,
+}
+
+impl TlsRenewal {
+    /// Uses the CA and the identity of `options` from now on. After an error the earlier ones stay in use.
+    pub fn renew(&self, options: &EtcdOptions) -> Result<(), EngineError> {
+        (self.client.upgrade().ok_or(EngineError::Closed)?).renew_tls(options)
+    }
+
+    /// Waits until the store no longer follows etcd.
+    pub async fn closed(&self) {
+        self.ended.cancelled().await;
+    }
+}
+
 impl EtcdEngine {
+    pub(crate) fn tls_renewal(&self) -> TlsRenewal {
+        TlsRenewal {
+            client: Arc::downgrade(&self.client),
+            ended: self.watch_state.ended.clone(),
+        }
+    }
+
     /// Validates the options and the format version under the prefix. An empty prefix gets the current format version.
     pub async fn open(etcd: &EtcdOptions, options: &StoreOptions) -> Result<Self, EngineError> {
         let engine = Self::new(etcd, options)?;

@@ -1,0 +1,74 @@
+//! Expressions over JSON without a schema, with the functions and the limits of validation rules.
+
+use std::{collections::HashMap, sync::LazyLock};
+
+use kube_cel::cel::{Context, IdedExpr, Value};
+use serde_json::Value as Json;
+
+use super::{compile::compile_expression, meter, types::Type, value};
+
+/// The cost limit of one evaluation, which is that of one validation rule in kube-apiserver.
+const BUDGET: u64 = 1_000_000;
+
+static FUNCTIONS: LazyLock<Context<'static>> = LazyLock::new(value::context);
+
+/// A compiled CEL expression. It is internal.
+#[doc(hidden)]
+pub struct Expression {
+    compiled: IdedExpr,
+    may_be_boolean: bool,
+}
+
+impl Expression {
+    /// Compiles an expression that may use these variables.
+    pub fn compile(text: &str, variables: &[&str]) -> Result<Self, String> {
+        let names = variables.iter().map(|name| ((*name).to_owned(), Type::Dyn));
+        let (compiled, type_) = compile_expression(text, names.collect())?;
+        Ok(Self {
+            compiled,
+            may_be_boolean: matches!(type_, Type::Bool | Type::Dyn),
+        })
+    }
+
+    /// Returns whether the result can be a boolean.
+    pub fn may_be_boolean(&self) -> bool {
+        self.may_be_boolean
+    }
+
+    /// Evaluates the expression with one variable. The result must be null, a boolean, a string or a list of those.
+    pub fn evaluate(&self, name: &str, value: &Json) -> Result<Json, String> {
+        let (mut context, mut budget) = (FUNCTIONS.new_inner_scope(), BUDGET);
+        context.add_variable_from_value(name, to_cel(value));
+        let result = meter::run(&self.compiled, &context, &mut budget)
+            .ok_or("the expression exceeds its cost limit")?
+            .map_err(|error| error.to_string())?;
+        to_json(&result).ok_or_else(|| "the result is neither a boolean nor strings".to_owned())
+    }
+}
+
+fn to_cel(value: &Json) -> Value {
+    match value {
+        Json::Null => Value::Null,
+        Json::Bool(value) => (*value).into(),
+        Json::Number(number) => number
+            .as_i64()
+            .map_or_else(|| number.as_f64().unwrap_or_default().into(), Into::into),
+        Json::String(text) => text.clone().into(),
+        Json::Array(items) => items.iter().map(to_cel).collect::<Vec<_>>().into(),
+        Json::Object(fields) => fields
+            .iter()
+            .map(|(name, value)| (name.clone(), to_cel(value)))
+            .collect::<HashMap<_, _>>()
+            .into(),
+    }
+}
+
+fn to_json(value: &Value) -> Option<Json> {
+    Some(match value {
+        Value::Null => Json::Null,
+        Value::Bool(value) => (*value).into(),
+        Value::String(text) => text.as_str().into(),
+        Value::List(items) => items.iter().map(to_json).collect::<Option<_>>()?,
+        _ => return None,
+    })
+}
