@@ -4,7 +4,8 @@
 //! 2. The leader writes to the member only within [`RENEW_DEADLINE`] of its last renewal, so two replicas never do at once.
 //! 3. A leader that cannot reach the member goes on with its heartbeats, and so reports that the member is down.
 //! 4. A leader stops when it learns of a successor: from the Lease, or from the annotation that each new leader sets on the Cluster.
-//! 5. No replica leads while a pod of the agent runs that takes no part in the election, as during an upgrade from such a one.
+//! 5. A leader that cannot reach the control plane says so on the Lease, and hands over to a standby that can.
+//! 6. No replica becomes the leader while a pod of the agent runs that takes no part in the election, as during an upgrade from such a one.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -24,7 +25,9 @@ use tokio::{
 };
 use tower::BoxError;
 
-use crate::{annotations::annotation, readiness::Readiness, register::CLUSTERS_PATH};
+use crate::{
+    annotations::annotation, contact::Contact, readiness::Readiness, register::CLUSTERS_PATH,
+};
 
 const LEASE: &str = "evenkeel-agent";
 /// With a heartbeat every 10 s, a successor's first one follows within 30 s, which is inside the default grace period.
@@ -36,6 +39,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// Selects the pods of the agent that act without a Lease.
 const UNELECTED_PODS: &str =
     "app.kubernetes.io%2Fname%3Devenkeel-agent,!agent.evenkeel.io%2Fleader-elect";
+/// On the Lease, while its holder cannot reach the control plane.
+const CUT_OFF_ANNOTATION: &str = "agent.evenkeel.io/cut-off";
+/// On the Lease: a standby that can.
+const VOLUNTEER_ANNOTATION: &str = "agent.evenkeel.io/volunteer";
 /// On the Cluster: the replica that became the leader last.
 const LEADER_ANNOTATION: &str = "agent.evenkeel.io/leader";
 
@@ -44,6 +51,7 @@ pub struct Election {
     member: ApiClient,
     namespace: String,
     identity: String,
+    readiness: Arc<Readiness>,
     /// When the last renewal was sent, and the resourceVersion that it gave the Lease.
     renewed: Mutex<Option<(Instant, Value)>>,
     successor: watch::Sender<Option<String>>,
@@ -53,13 +61,20 @@ fn holder(lease: &Value) -> &str {
     lease["spec"]["holderIdentity"].as_str().unwrap_or_default()
 }
 
+fn mark<'a>(lease: &'a Value, name: &str) -> Option<&'a str> {
+    lease["metadata"]["annotations"][name]
+        .as_str()
+        .filter(|value| !value.is_empty())
+}
+
 impl Election {
-    pub fn new(member: kube::Client, namespace: &str) -> Arc<Self> {
+    pub fn new(member: kube::Client, namespace: &str, readiness: Arc<Readiness>) -> Arc<Self> {
         let pod = std::env::var("HOSTNAME").unwrap_or_default();
         Arc::new(Self {
             member: ApiClient::new(member, REQUEST_TIMEOUT),
             namespace: namespace.to_owned(),
             identity: format!("{pod}_{:08x}", rand::random::<u32>()),
+            readiness,
             renewed: Mutex::default(),
             successor: watch::Sender::default(),
         })
@@ -83,9 +98,10 @@ impl Election {
 
     /// Writes a holder into the Lease if that still has `version`, or creates the Lease if `version` is null.
     async fn write(&self, holder: &str, version: &Value) -> Result<(), RequestError> {
+        let marks = json!({CUT_OFF_ANNOTATION: self.readiness.is_cut_off().then_some("true"), VOLUNTEER_ANNOTATION: null});
         let lease = json!({
             "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
-            "metadata": {"name": LEASE, "resourceVersion": version},
+            "metadata": {"name": LEASE, "resourceVersion": version, "annotations": marks},
             "spec": {"holderIdentity": holder, "leaseDurationSeconds": DURATION.as_secs(), "renewTime": format!("{:.6}", clock::now())},
         });
         let sent = Instant::now();
@@ -102,13 +118,15 @@ impl Election {
     }
 
     /// Waits as a standby until this replica leads.
-    pub async fn acquire(&self, readiness: &Readiness) {
+    pub async fn acquire(&self, mut contact: Contact) {
         let (mut seen, mut last) = (None, None);
         loop {
-            let outcome = match self.try_acquire(&mut seen).await {
+            let outcome = match self.try_acquire(&mut seen, &mut contact).await {
                 Ok(None) => break,
-                Ok(Some(leader)) => Ok(leader),
-                Err(error) if error.is_conflict() => Ok("another replica".to_owned()),
+                Ok(Some(leader)) => contact.readiness().map(|()| leader),
+                Err(error) if error.is_conflict() => {
+                    contact.readiness().map(|()| "another replica".to_owned())
+                }
                 Err(error) => {
                     // The leader may not reach the member either, and gets a whole duration once it does.
                     seen = seen.map(|(version, _)| (version, Instant::now()));
@@ -122,14 +140,14 @@ impl Election {
                 _ if last.as_ref() == Some(&outcome) => {}
                 Ok(leader) => tracing::info!(leader, "standing by"),
                 Err(error) => {
-                    tracing::warn!(error, "failed to take part in the election, retrying");
+                    tracing::warn!(error, "this standby could not take over, retrying");
                 }
             }
-            readiness.set_standby(Some(outcome.clone().map(drop)));
+            self.readiness.set_standby(Some(outcome.clone().map(drop)));
             last = Some(outcome);
             sleep(RETRY_PERIOD).await;
         }
-        readiness.set_standby(None);
+        self.readiness.set_standby(None);
         tracing::info!(identity = self.identity, "elected as the leader");
     }
 
@@ -137,6 +155,7 @@ impl Election {
     async fn try_acquire(
         &self,
         seen: &mut Option<(Value, Instant)>,
+        contact: &mut Contact,
     ) -> Result<Option<String>, RequestError> {
         let lease = self.read().await?;
         let version = &lease["metadata"]["resourceVersion"];
@@ -147,10 +166,22 @@ impl Election {
             seen.take_if(|(known, _)| known != version);
             let (_, since) = seen.get_or_insert_with(|| (version.clone(), Instant::now()));
             if since.elapsed() < DURATION {
+                let is_cut_off = mark(&lease, CUT_OFF_ANNOTATION).is_some();
+                if contact.is_better_placed(is_cut_off).await
+                    && mark(&lease, VOLUNTEER_ANNOTATION).is_none()
+                {
+                    let patch =
+                        json!({"metadata": {"annotations": {VOLUNTEER_ANNOTATION: self.identity}}});
+                    (self
+                        .member
+                        .merge::<_, Value>(&format!("{}/{LEASE}", self.leases()), &patch))
+                    .await?;
+                }
                 return Ok(Some(holder(&lease).to_owned()));
             }
         }
         if let Some(pod) = self.unelected_pod().await? {
+            contact.is_better_placed(false).await;
             return Ok(Some(pod));
         }
         self.write(&self.identity, version).await.map(|()| None)
@@ -210,6 +241,13 @@ impl Election {
             let mut lease = self.read().await?;
             if !["", &self.identity].contains(&holder(&lease)) {
                 self.yield_to(holder(&lease));
+                return Ok(());
+            }
+            if let Some(volunteer) =
+                mark(&lease, VOLUNTEER_ANNOTATION).filter(|_| self.readiness.is_cut_off())
+            {
+                // The Lease is released once all work has stopped.
+                self.successor.send_replace(Some(volunteer.to_owned()));
                 return Ok(());
             }
             version = lease["metadata"]["resourceVersion"].take();

@@ -7,6 +7,7 @@ mod annotations;
 mod cluster_watch;
 mod collector;
 pub mod config;
+mod contact;
 mod election;
 pub mod health;
 mod identity;

@@ -78,6 +78,11 @@ impl Readiness {
         self.metrics.control_plane_up.set(0);
     }
 
+    /// Returns whether the last attempt to reach the control plane has failed.
+    pub fn is_cut_off(&self) -> bool {
+        matches!(self.state.lock().control_plane, CheckState::Failing(_))
+    }
+
     /// Records the result of a health probe of the member.
     pub fn set_member_health(&self, trouble: Option<&str>) {
         let check_state = trouble.map_or(CheckState::Passing, |why| {

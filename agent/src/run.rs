@@ -24,6 +24,7 @@ use crate::{
     cluster_watch::ClusterSink,
     collector::StatusCollector,
     config::{IdentityLocation, Settings},
+    contact::Contact,
     election::Election,
     health, identity,
     identity::{Bootstrapper, IdentityError, IdentityStore, Rejoiner},
@@ -62,9 +63,7 @@ pub enum RunError {
     Health(std::io::Error),
     #[error("failed to read the pod's namespace from {NAMESPACE_FILE}: {0}")]
     Namespace(std::io::Error),
-    #[error(
-        "the replica {0} has become the leader, so this one stops, and stands by after its restart"
-    )]
+    #[error("the replica {0} takes over, so this one stops, and stands by after its restart")]
     Replaced(String),
     #[error("a background task exited unexpectedly: {0}")]
     Task(String),
@@ -161,6 +160,31 @@ async fn pod_namespace() -> Result<String, RunError> {
     Ok(text.map_err(RunError::Namespace)?.trim().to_owned())
 }
 
+async fn identity_store(
+    settings: &Settings,
+    member: &ApiClient,
+) -> Result<IdentityStore, RunError> {
+    Ok(match &settings.identity {
+        IdentityLocation::Directory(directory) => IdentityStore::Directory(directory.clone()),
+        IdentityLocation::Secret { name } => IdentityStore::Secret {
+            member: member.clone(),
+            namespace: pod_namespace().await?,
+            name: name.clone(),
+        },
+    })
+}
+
+fn bootstrapper(settings: &Settings, readiness: &Arc<Readiness>) -> Bootstrapper {
+    Bootstrapper {
+        servers: settings.servers.clone(),
+        cluster: settings.cluster.clone(),
+        token: settings.token.clone(),
+        trust: settings.trust.clone(),
+        pending_key: Arc::default(),
+        readiness: Arc::clone(readiness),
+    }
+}
+
 /// Runs the agent, and with `--leader-elect` only while it leads. Leaves the `election` for the caller to end.
 async fn lead(
     settings: &Settings,
@@ -169,8 +193,17 @@ async fn lead(
 ) -> Result<Infallible, RunError> {
     let mut clients = connect_member(&settings.member).await?;
     if settings.leader_elect {
-        let own = election.insert(Election::new(clients.client, &pod_namespace().await?));
-        own.acquire(readiness).await;
+        let member = ApiClient::new(clients.client.clone(), MEMBER_TIMEOUT);
+        let contact = Contact::new(
+            &bootstrapper(settings, readiness),
+            &identity_store(settings, &member).await?,
+        );
+        let own = Election::new(
+            clients.client,
+            &pod_namespace().await?,
+            Arc::clone(readiness),
+        );
+        election.insert(Arc::clone(&own)).acquire(contact).await;
         clients.client = own.fenced();
     }
     let running = Box::pin(run_agent(settings, readiness, clients, election.clone()));
@@ -195,22 +228,10 @@ async fn run_agent(
         tracing::warn!("the cluster proxy is off, because the kubeconfig impersonates a user");
     }
     let proxy = clients.for_proxy.filter(|_| settings.serves_proxy);
-    let store = match &settings.identity {
-        IdentityLocation::Directory(directory) => IdentityStore::Directory(directory.clone()),
-        IdentityLocation::Secret { name } => IdentityStore::Secret {
-            member: member.clone(),
-            namespace: pod_namespace().await?,
-            name: name.clone(),
-        },
-    };
-    let bootstrapper = Bootstrapper {
-        servers: settings.servers.clone(),
-        cluster: settings.cluster.clone(),
-        token: settings.token.clone(),
-        trust: settings.trust.clone(),
-        pending_key: Arc::default(),
-        readiness: Arc::clone(readiness),
-    };
+    let (store, bootstrapper) = (
+        identity_store(settings, &member).await?,
+        bootstrapper(settings, readiness),
+    );
     let mut identity = identity::load_or_bootstrap(&bootstrapper, &store).await?;
     let channel = Channel::new(
         &settings.servers,

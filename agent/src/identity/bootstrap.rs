@@ -124,13 +124,9 @@ async fn try_load_or_bootstrap(
         }
         stored => stored?,
     };
-    let pin = match &bootstrapper.trust {
-        Some(TrustAnchor::Pin(pin)) => Some(pin),
-        _ => None,
-    };
     let action = startup_action(
         stored.as_ref(),
-        pin,
+        bootstrapper.pin(),
         bootstrapper.token.is_some(),
         clock::now(),
     );
@@ -150,17 +146,46 @@ impl Bootstrapper {
         Ok(identity)
     }
 
+    fn pin(&self) -> Option<&[u8; 32]> {
+        match &self.trust {
+            Some(TrustAnchor::Pin(pin)) => Some(pin),
+            _ => None,
+        }
+    }
+
+    async fn trusted_cas(&self) -> Result<String, IdentityError> {
+        match &self.trust {
+            Some(TrustAnchor::Pin(pin)) => {
+                discover::discover_ca(&self.servers, pin, &self.readiness).await
+            }
+            Some(TrustAnchor::CaFile(path)) => evenkeel_program::text::read(path)
+                .map_err(|error| IdentityError::CaFile(path.clone(), error.to_string())),
+            None => Err(IdentityError::NoTrust),
+        }
+    }
+
+    /// Checks that a control plane answers which the agent would trust. It needs no token and writes nothing.
+    pub async fn probe(&self, store: &IdentityStore) -> Result<(), IdentityError> {
+        let stored = store.load(&self.cluster).await.ok().flatten();
+        let action = startup_action(stored.as_ref(), self.pin(), true, clock::now());
+        let ca_pem = match (action, stored) {
+            (StartupAction::UseStored, Some(identity)) => identity.ca_pem,
+            _ => self.trusted_cas().await?,
+        };
+        let credentials = Credentials {
+            tls: client_config(&certificates(&ca_pem)?, None)?,
+            bearer: None,
+        };
+        let channel = Channel::new(&self.servers, credentials, Arc::clone(&self.readiness));
+        let caller = ApiClient::new(channel.client(), REQUEST_TIMEOUT);
+        let version = caller.get::<serde::de::IgnoredAny>("/version").await;
+        version.map(drop).map_err(IdentityError::Control)
+    }
+
     /// Makes one attempt to exchange the bootstrap token for an identity.
     pub async fn bootstrap(&self) -> Result<Identity, IdentityError> {
         let token = self.token()?;
-        let ca_pem = match &self.trust {
-            Some(TrustAnchor::Pin(pin)) => {
-                discover::discover_ca(&self.servers, pin, &self.readiness).await?
-            }
-            Some(TrustAnchor::CaFile(path)) => evenkeel_program::text::read(path)
-                .map_err(|error| IdentityError::CaFile(path.clone(), error.to_string()))?,
-            None => return Err(IdentityError::NoTrust),
-        };
+        let ca_pem = self.trusted_cas().await?;
         let mut bearer = HeaderValue::from_str(&format!("Bearer {token}"))
             .map_err(|_| IdentityError::NoToken)?;
         bearer.set_sensitive(true);

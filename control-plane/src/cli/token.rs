@@ -209,6 +209,10 @@ async fn create(flags: &CreateFlags) -> Result<String, TokenCommandError> {
             "the agent will dial {}, which inside its pod is the pod itself. Start the control plane with --advertise NAME[:PORT], \
              an address that the member can reach, and create the manifest again.", joining.server));
     }
+    if narrowing.is_unelected {
+        warnings.push("this manifest has one replica, because the present agent takes no part in an election and must not run twice. \
+            Once the new agent runs, create and apply the manifest again to add its standby.".to_owned());
+    }
     if narrowing.keeps_roles {
         warnings.push(format!(
             "this manifest leaves out the roles evenkeel-agent-deliver and evenkeel-agent-proxy, because those of {} were narrowed or its \
@@ -256,7 +260,11 @@ async fn narrowing(
             Narrowing::record_name(name)
         );
         narrowing = match client.find(&format!("{CLUSTERS}/{name}")).await? {
-            Some(cluster) if cluster["spec"]["id"].is_string() => Narrowing::of_cluster(&cluster),
+            Some(cluster) if cluster["spec"]["id"].is_string() => Narrowing {
+                is_unelected: cluster["metadata"]["annotations"]["agent.evenkeel.io/leader"]
+                    .is_null(),
+                ..Narrowing::of_cluster(&cluster)
+            },
             _ => client
                 .find(&record)
                 .await?

@@ -158,7 +158,7 @@ impl Pki {
         };
         let ticketer = tls::ticketer()?;
         let sni = (options.sni.as_ref())
-            .map(|files| SniCertificate::open(files, &serving.chain[0], now).map(Arc::new));
+            .map(|files| SniCertificate::open(files, &serving.chain[0]).map(Arc::new));
         let sni = sni.transpose()?;
         let config = tls::server_config(&serving, sni.clone(), &authority, Arc::clone(&ticketer))?;
         let pki = Self {

@@ -56,9 +56,8 @@ fn load(files: &ServingFiles, own: &[u8], now: Timestamp) -> Result<Arc<Certifie
             "--tls-sni-cert needs a DNS name that --advertise and --tls-cert do not have, because agents trust only the fleet's CA",
         );
     }
-    // An expired certificate must not keep the control plane from starting, because agents do not need it.
     if certificate.not_after() < now {
-        tracing::warn!(path = %files.certificate.display(), "the certificate of --tls-sni-cert has expired");
+        return invalid("the certificate has expired");
     }
     let key = certificate.certified_key();
     key.map_err(|error| PkiError::file(&files.key, super::describe_error(&error)))
@@ -66,9 +65,10 @@ fn load(files: &ServingFiles, own: &[u8], now: Timestamp) -> Result<Arc<Certifie
 
 impl SniCertificate {
     /// Loads the files. `own` is the fleet's own serving certificate.
-    pub fn open(files: &ServingFiles, own: &[u8], now: Timestamp) -> Result<Self, PkiError> {
+    pub fn open(files: &ServingFiles, own: &[u8]) -> Result<Self, PkiError> {
+        // An expired certificate must not keep the control plane from starting, because agents do not need it. Each reload reports it.
         Ok(Self {
-            current: RwLock::new(load(files, own, now)?),
+            current: RwLock::new(load(files, own, Timestamp::MIN)?),
             files: files.clone(),
         })
     }

@@ -583,6 +583,8 @@ async fn a_certificate_of_another_ca_is_served_for_the_names_that_agents_do_not_
     pki.refresh(start());
     assert!(accepts(&pki, &public.ca, "ui.example.com").await);
     write(&renewed.ca, "ui.example.com");
+    pki.refresh(days(2));
+    assert!(accepts(&pki, &public.ca, "ui.example.com").await);
     pki.refresh(start());
     assert!(accepts(&pki, &renewed.ca, "ui.example.com").await);
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evenkeel_tests::harness::{Timings, eventually, throughout};
+use evenkeel_tests::harness::{Timings, eventually, free_port, throughout};
 use serde_json::json;
 
 use super::{ARRIVES, JOINS, in_cluster::Installation};
@@ -10,15 +10,10 @@ use super::{ARRIVES, JOINS, in_cluster::Installation};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_standby_takes_over_within_the_grace_period_and_never_acts_beside_another() {
     let mut installed = Installation::with_timings(Timings::DEFAULT, str::to_owned).await;
-    let mut second = installed.start_replica().await;
+    let mut second = installed.start_replica(None).await;
     second.process().wait_for_log("standing by").await;
     second.wait_for_readyz(200, JOINS).await;
-    assert!(
-        !second
-            .process()
-            .log()
-            .contains("connected to the control plane")
-    );
+    assert!(!second.process().log().contains("cluster registered"));
 
     // The leader's node hangs.
     installed.agent.process().signal("STOP");
@@ -70,4 +65,29 @@ async fn a_standby_takes_over_within_the_grace_period_and_never_acts_beside_anot
             .ok_or(checks)
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_cannot_reach_the_control_plane_is_not_ready_and_hands_over() {
+    let mut installed = Installation::with_timings(Timings::DEFAULT, str::to_owned).await;
+    let closed = format!("https://127.0.0.1:{}", free_port());
+    let mut cut_off = installed.start_replica(Some(&closed)).await;
+    cut_off.process().wait_for_log("could not take over").await;
+    let (code, checks) = cut_off.health("/readyz").await.unwrap();
+    assert!(
+        code != 200 && checks.contains("failed to reach the control plane"),
+        "{checks}"
+    );
+
+    installed.agent.process().terminate(ARRIVES).await;
+    cut_off
+        .process()
+        .wait_for_log("elected as the leader")
+        .await;
+    let mut healthy = installed.start_replica(None).await;
+    healthy
+        .process()
+        .wait_for_log("elected as the leader")
+        .await;
+    assert!(cut_off.process().log().contains("takes over"));
 }

@@ -98,15 +98,20 @@ impl Installation {
         }
     }
 
-    /// Starts another replica. It needs no token, because the replicas share their identity.
-    pub async fn start_replica(&self) -> Agent {
+    /// Starts another replica, which may dial another address. It needs no token, because the replicas share their identity.
+    pub async fn start_replica(&self, server: Option<&str>) -> Agent {
+        let mut arguments = self.arguments.clone();
+        if let Some(server) = server {
+            arguments.retain(|argument| !argument.starts_with("--server="));
+            arguments.push(format!("--server={server}"));
+        }
         let account = ServiceAccount::in_cluster(
             &self.member.admin_kubeconfig,
             &self.agent_namespace,
             "evenkeel-agent",
         )
         .await;
-        Agent::start_in_pod("alpha", &self.arguments, "", account, &self.control_plane)
+        Agent::start_in_pod("alpha", &arguments, "", account, &self.control_plane)
     }
 
     /// Returns the agent's certificate and key from its Secret in the member.

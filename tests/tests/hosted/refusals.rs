@@ -12,6 +12,7 @@ use super::{
 /// Makes the next creations of a pool be refused, or fail.
 fn break_creations(env: &CloudFixture, provider: Provider, kind: &str, times: u32) {
     let (method, path, code) = match provider {
+        Provider::Eks if kind == "fails" => ("POST", "/node-groups", "NodeCreationFailure"),
         Provider::Eks => ("POST", "/node-groups", "InvalidParameterException"),
         Provider::Aks => ("PUT", "/agentPools/new", "QuotaExceeded"),
         Provider::Gke => ("POST", "/nodePools", "INVALID_ARGUMENT"),
@@ -229,9 +230,12 @@ async fn a_failed_update_whose_values_aks_keeps_can_be_taken_back() {
 
 #[tokio::test]
 async fn a_failed_creation_shows_the_reason_of_the_cloud() {
-    for provider in [Provider::Eks, Provider::Gke] {
+    for (provider, code) in [
+        (Provider::Eks, "ResourceLimitExceeded"),
+        (Provider::Gke, "RESOURCE_EXHAUSTED"),
+    ] {
         let env = CloudFixture::new().await;
-        env.inject_fault(json!({"kind": "fails", "method": "POST", "path": "/clusters", "code": "Stockout", "message": "no machines left"}));
+        env.inject_fault(json!({"kind": "fails", "method": "POST", "path": "/clusters", "code": code, "message": "no machines left"}));
         let mut hosted =
             HostedFixture::new(&ApiFixture::new(), &env, provider, config(provider, "c")).await;
         hosted.wait_for_reason("FailedInCloud").await;

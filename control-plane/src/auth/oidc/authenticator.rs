@@ -20,8 +20,9 @@ impl IdTokens {
             return Ok(user);
         };
         // A refreshed token keeps the `auth_time` of its login. A token without any time may be from before the revocation.
-        let times = ["auth_time", "iat"].map(|claim| claims[claim].as_i64());
-        if times.into_iter().flatten().min() >= Some(before.as_second()) {
+        let times = ["auth_time", "iat"].map(|claim| claims[claim].as_f64());
+        if times.into_iter().flatten().reduce(f64::min) >= Some(before.as_duration().as_secs_f64())
+        {
             return Ok(user);
         }
         tracing::info!(

@@ -151,6 +151,12 @@ mod tests {
             ),
             (EMAIL, json!({"email": ""}), "no user name"),
             (
+                "claimMappings: {username: {expression: claims.sub}}, claimValidationRules: [{expression: 'claims.exp - claims.iat - 60.0 < 1.0'},
+                    {expression: 'timestamp(int(claims.exp)) > timestamp(0)'}]",
+                json!({"sub": "a@b", "exp": 61, "iat": 1}),
+                "a@b",
+            ),
+            (
                 EMAIL,
                 json!({"email": "a@b", "_claim_names": {"groups": "src1"}}),
                 "use app roles",
@@ -236,6 +242,18 @@ mod tests {
                 "not a CEL expression",
             ),
             ("claimMapping: {}", "line 1"),
+            (
+                "claimMappings: {username: {expression: 'claims.sub == 1'}}",
+                "must give a string",
+            ),
+            (
+                "claimMappings: {username: {expression: 'claims.?sub'}}",
+                "needs orValue",
+            ),
+            (
+                "claimMappings: {username: {expression: claims.sub}}, userValidationRules: [{expression: 'user.name != 1'}]",
+                "user has no field name",
+            ),
             (
                 "claimMappings: {username: {expression: 'claims.sub.lowerAsci()'}}",
                 "lowerAsci",

@@ -26,10 +26,28 @@ impl TryFrom<String> for Expression {
 }
 
 impl Expression {
-    /// Checks that the expression uses no other variable than the one of its place in the file, and that a rule gives a boolean.
+    /// Checks that the expression uses no other variable than the one of its place in the file, and can give what that place needs.
     pub fn check(&self, variable: &str, is_rule: bool) -> Result<(), String> {
         if is_rule && !self.compiled.may_be_boolean() {
             return Err("must give a boolean".to_owned());
+        }
+        if !is_rule && !self.compiled.may_be_strings() {
+            return Err(
+                "must give a string or a list of strings; an optional value needs orValue()"
+                    .to_owned(),
+            );
+        }
+        let mut fields = self
+            .compiled
+            .fields_of("user")
+            .into_iter()
+            .filter(|_| variable == "user");
+        if let Some(field) =
+            fields.find(|field| !["username", "uid", "groups", "extra"].contains(field))
+        {
+            return Err(format!(
+                "user has no field {field}, only username, uid, groups and extra"
+            ));
         }
         compile(&self.text, &[variable]).map(drop)
     }

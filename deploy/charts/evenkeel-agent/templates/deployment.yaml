@@ -7,7 +7,7 @@ metadata:
     app.kubernetes.io/name: evenkeel-agent
     app.kubernetes.io/part-of: evenkeel
 spec:
-  replicas: {{ dig "replicas" 2 .Values.AsMap }}
+  replicas: {{ min (dig "replicas" 2 .Values.AsMap) (ternary 1 100 (eq (include "evenkeel.isUnelected" .) "true")) }}
   strategy:
     type: RollingUpdate
     rollingUpdate:
@@ -35,7 +35,7 @@ spec:
       {{- with .Values.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
-      nodeSelector: {{- merge (dict) .Values.nodeSelector (dict "kubernetes.io/os" "linux") | toYaml | nindent 8 }}
+      nodeSelector: {{- merge (dict) (default dict .Values.nodeSelector) (dict "kubernetes.io/os" "linux") | toYaml | nindent 8 }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname

@@ -16,10 +16,16 @@
 {{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
 {{- $ids = dict }}
 {{- end }}
+{{- range $key, $id := .Values.podSecurityContext }}
+{{- $_ := set $ids $key $id }}
+{{- if kindIs "string" $id }}{{ $_ = unset $ids $key }}{{ end }}
+{{- end }}
 {{- /* A new EKS cluster has no default StorageClass, and an upgrade cannot change the class of a StatefulSet. */}}
 {{- if and .Release.IsInstall (not $onEtcd) (not .Values.persistence.storageClassName) (contains "-eks-" .Capabilities.KubeVersion.Version) }}
-{{- $hasDefault := false }}
-{{- range (lookup "storage.k8s.io/v1" "StorageClass" "" "").items }}
+{{- /* Without a connection to the cluster, a lookup is empty. */}}
+{{- $classes := lookup "storage.k8s.io/v1" "StorageClass" "" "" }}
+{{- $hasDefault := empty $classes }}
+{{- range $classes.items }}
 {{- $hasDefault = or $hasDefault (eq (dig "metadata" "annotations" "storageclass.kubernetes.io/is-default-class" "" .) "true") }}
 {{- end }}
 {{- if not $hasDefault }}
@@ -88,7 +94,7 @@ spec:
       {{- with .Values.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
-      nodeSelector: {{- merge (dict) .Values.nodeSelector (dict "kubernetes.io/os" "linux") | toYaml | nindent 8 }}
+      nodeSelector: {{- merge (dict) (default dict .Values.nodeSelector) (dict "kubernetes.io/os" "linux") | toYaml | nindent 8 }}
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -115,7 +121,7 @@ spec:
       {{- end }}
       securityContext:
         runAsNonRoot: true
-        {{- with merge (dict) (default dict .Values.podSecurityContext) $ids }}
+        {{- with $ids }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
         {{- if not $onEtcd }}

@@ -129,6 +129,12 @@ async fn the_charts_render_the_objects_of_the_manifests() {
     let plain = "evenkeel-control-plane --set=advertise={a}";
     for (flags, text, is_there) in [
         ("", "runAsUser: 65532", true),
+        (
+            "--set=podSecurityContext.fsGroup=0,nodeSelector=null",
+            "fsGroup: 0",
+            true,
+        ),
+        ("--set=podSecurityContext.fsGroup=", "fsGroup:", false),
         ("--api-versions=security.openshift.io/v1", "65532", false),
         (
             "--set=podSecurityContext.runAsUser=1000",
@@ -146,20 +152,12 @@ async fn the_charts_render_the_objects_of_the_manifests() {
             true,
         ),
         ("--set=sniSecretName=public", "--tls-sni-cert", true),
-        (
-            "--kube-version=v1.34.1-eks-1 --set=persistence.storageClassName=gp2",
-            "gp2",
-            true,
-        ),
+        ("--kube-version=v1.34.1-eks-1", "StatefulSet", true),
     ] {
         let rendered = offline(&format!("template {plain} {flags}")).await.unwrap();
         assert_eq!(rendered.contains(text), is_there, "{flags}");
     }
     let rejected = [
-        (
-            format!("{plain} --kube-version=v1.34.1-eks-1"),
-            "no default StorageClass",
-        ),
         (format!("{agent},regoin=eu"), "regoin"),
         (format!("{agent},caPin=abc"), "caPin"),
         (

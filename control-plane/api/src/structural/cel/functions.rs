@@ -50,6 +50,7 @@ const OVERLOADS: &[Overload] = &[
     ("bytes", "", "y", 'y'),
     ("timestamp", "", "s", 't'),
     ("timestamp", "", "t", 't'),
+    ("timestamp", "", "i", 't'),
     ("duration", "", "s", 'r'),
     ("duration", "", "r", 'r'),
     ("dyn", "", "a", 'a'),

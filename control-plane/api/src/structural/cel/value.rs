@@ -27,12 +27,25 @@ pub(super) fn context() -> Context<'static> {
     context.add_function("type", |value: Value| {
         Ok::<_, ExecutionError>(type_name(name_of(&value)))
     });
+    context.add_function("timestamp", timestamp);
     context.add_function(KEYS, keys);
     meter::register(&mut context);
     for name in TYPE_NAMES {
         context.add_variable_from_value(name, type_name(name));
     }
     context
+}
+
+/// Converts text, or the seconds since 1970.
+fn timestamp(value: Value) -> Result<Value, ExecutionError> {
+    match value {
+        Value::String(text) => kube_cel::cel::functions::timestamp(text),
+        Value::Int(seconds) => jiff::Timestamp::from_second(seconds)
+            .map_err(|error| ExecutionError::function_error("timestamp", error))
+            .and_then(|time| timestamp(time.to_string().into())),
+        Value::Timestamp(_) => Ok(value),
+        _ => Err(ExecutionError::NoSuchOverload),
+    }
 }
 
 fn type_name(name: &str) -> Value {

@@ -109,6 +109,7 @@ impl MemberClient {
         });
         Ok(Narrowing {
             keeps_roles: binding.is_some() || agent.is_some(),
+            is_unelected: arguments.is_some_and(|all| !all.contains(&"--leader-elect".into())),
             is_without_proxy: arguments
                 .is_some_and(|all| all.contains(&"--cluster-proxy=false".into())),
         })
