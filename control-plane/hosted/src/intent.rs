@@ -146,12 +146,10 @@ impl Situation<'_> {
         let (old_base, adopted) = (self.leaves(self.base), self.leaves(&outcome.config));
         // After a creation, only the merge's own base knows what the request has carried.
         let next_base = self.leaves(&outcome.synced);
-        let is_in_base = |path: &str| base.contains_key(path) || next_base.contains_key(path);
+        // While a base has the pool, its removal is still pushed if the console creates it again.
         let is_gone = |stale: &&StaleValue| {
-            let is_present = desired.contains_key(&stale.path)
-                || upstream.contains_key(&stale.path)
-                || (is_about_spec(&stale.cause) && is_in_base(&stale.path));
-            stale.value.is_none() && !is_present
+            let sides = [&desired, &upstream, &base, &next_base];
+            stale.value.is_none() && !sides.iter().any(|side| side.contains_key(&stale.path))
         };
         let gone: BTreeSet<_> = status
             .stale_values

@@ -38,6 +38,10 @@ fn what_a_reconcile_cannot_know_it_does_not_assume() {
             570_273,
             "the console creates and deletes a pool between two reads, while its creation is pending",
         ),
+        (
+            606_087,
+            "the console deletes and re-creates a pool whose removal is held",
+        ),
     ];
     for (seed, what) in schedules {
         assert_eq!(Schedule::run(seed).violation, None, "{seed}: {what}");
