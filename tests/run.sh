@@ -2,9 +2,9 @@
 # Runs the checks and installs what they need. Ends with the time of each stage and the count of tests.
 #
 #   ./tests/run.sh            format, lints, licences, unit, property and end-to-end tests, the promises and the demo; CI runs this
-#   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, the promises on more seeds and on real members, semver, the demo on real members, installs, upgrades and the accuracy of the capacity estimate
+#   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, the promises on more seeds and on real members, semver, the demo on real members, installs, a real node, upgrades and the accuracy of the capacity estimate
 #   ./tests/run.sh STAGE…     some stages: format licences build clients scripts test models promises demo lint;
-#                             moto fuzz schedules known-violations real-promises semver real-demo install upgrade accuracy
+#                             moto fuzz schedules known-violations real-promises semver real-demo install node upgrade accuracy
 #   ./tests/run.sh benchmarks the scale benchmarks beside 0.1.0, in release builds
 #
 # A test that cannot run on this machine is listed as skipped. With CI=true a missing program fails the run.
@@ -450,7 +450,7 @@ stage() {
 }
 
 default=(format licences build clients scripts test models promises demo lint)
-all=("${default[@]}" real-demo install upgrade accuracy moto schedules known-violations real-promises semver fuzz)
+all=("${default[@]}" real-demo install node upgrade accuracy moto schedules known-violations real-promises semver fuzz)
 case $* in
     "") chosen=("${default[@]}") ;;
     --full) chosen=("${all[@]}") ;;
@@ -466,6 +466,7 @@ need
 for name in "${chosen[@]}"; do
     case $name in
         test) stage test run_tests ;;
+        node) stage node tests/node/run.sh ;;
         install) stage install tests/install.sh ;;
         *) stage "$name" "${name/-/_}" ;;
     esac
