@@ -57,7 +57,7 @@ image:
   pullPolicy: ""
 imagePullSecrets: []
 
-# runAsUser, runAsGroup and fsGroup. By default all are 65532, or on OpenShift those that it assigns. "" leaves one unset.
+# runAsUser, runAsGroup and fsGroup. By default all are 65532, or on OpenShift those that it assigns. null or "" leaves one unset.
 podSecurityContext: {}
 tolerations: []
 nodeSelector: {}

@@ -18,7 +18,7 @@
 {{- end }}
 {{- range $key, $id := .Values.podSecurityContext }}
 {{- $_ := set $ids $key $id }}
-{{- if kindIs "string" $id }}{{ $_ = unset $ids $key }}{{ end }}
+{{- if or (kindIs "string" $id) (kindIs "invalid" $id) }}{{ $_ = unset $ids $key }}{{ end }}
 {{- end }}
 {{- /* A new EKS cluster has no default StorageClass, and an upgrade cannot change the class of a StatefulSet. */}}
 {{- if and .Release.IsInstall (not $onEtcd) (not .Values.persistence.storageClassName) (contains "-eks-" .Capabilities.KubeVersion.Version) }}
