@@ -90,7 +90,7 @@ where
         impersonate(server, &parts.headers, info)?;
         let priority_level = (server.classify_priority)(&info.user, &info.attributes);
         info.priority_level = priority_level;
-        let _share = acquire_user_permit(server, peer, info, priority_level)?;
+        let _share = acquire_user_permit(server, peer, info, priority_level).await?;
         match (server.request_filter)(&info.user, &info.attributes) {
             Some(Intervention::Reject(status_error)) => return Err(status_error),
             Some(Intervention::LimitToName(name)) => {
@@ -126,7 +126,7 @@ where
     set_audit_level(server, info);
     impersonate(server, &parts.headers, info)?;
     let priority_level = (server.classify_priority)(&info.user, &info.attributes);
-    let _share = acquire_user_permit(server, peer, info, priority_level)?;
+    let _share = acquire_user_permit(server, peer, info, priority_level).await?;
     if !is_public(server, path, &parts.method) {
         authorize_and_audit(server, info)?;
     }
@@ -145,15 +145,23 @@ where
         .await
 }
 
-/// Counts the request against the limits of its effective user.
-fn acquire_user_permit<'a>(
+/// How long the 429 of a user's own limit is held back. Agents and controllers get theirs at once.
+const REJECTION_DELAY: std::time::Duration = std::time::Duration::from_millis(250);
+
+/// Counts the request against the limits of its effective user. A rejection is delayed, so that a client which ignores Retry-After
+/// cannot keep the server busy with rejecting it.
+async fn acquire_user_permit<'a>(
     server: &'a Server,
     peer: &Peer,
     info: &RequestInfo,
     priority_level: PriorityLevel,
 ) -> Result<Option<UserPermit<'a>>, StatusError> {
     let shares = &server.user_limiter;
-    shares.try_acquire(&info.user, peer.address, priority_level, &server.metrics)
+    let acquired = shares.try_acquire(&info.user, peer.address, priority_level, &server.metrics);
+    if acquired.is_err() && priority_level == PriorityLevel::Others {
+        tokio::time::sleep(REJECTION_DELAY).await;
+    }
+    acquired
 }
 
 async fn acquire_seat(
