@@ -1,4 +1,4 @@
-//! Records which parts of an object its users have written. The module is internal.
+//! Records which parts of an object its users have written, and who edited it last. The module is internal.
 //!
 //! managedFields cannot tell that, because a manager that creates or updates an object owns its defaults too. The record is a stored
 //! object of its own, so that clients see what kube-apiserver would show. It is named by the object's UID, is written and deleted in
@@ -32,6 +32,9 @@ struct Record {
     /// The group, the plural and the path of the object.
     of: (String, String, String),
     authorship: Authorship,
+    /// The user who last changed more than the object's replicas and its status.
+    #[serde(default)]
+    editor: String,
 }
 
 /// Returns the store's resource for the records.
@@ -51,6 +54,31 @@ fn decode(record: Option<&Object>) -> Option<Record> {
 pub fn read(store: &Store, object: &Value) -> Authorship {
     let record = decode(store.get(&key(meta::uid(object))).as_deref());
     record.map(|record| record.authorship).unwrap_or_default()
+}
+
+/// Returns the user who last edited an object, or the empty string. The creation of an object without defaults is not recorded.
+pub fn last_editor(store: &Store, object: &Value) -> String {
+    let record = decode(store.get(&key(meta::uid(object))).as_deref());
+    record.map(|record| record.editor).unwrap_or_default()
+}
+
+/// Returns whether a write changes more than an object's replicas, its status and the metadata that the server keeps.
+fn is_edit(old: &Value, new: &Value) -> bool {
+    let differs =
+        |old: &Value, new: &Value, ignored: &[&str]| match old.as_object().zip(new.as_object()) {
+            Some((before, after)) => (before.keys().chain(after.keys()))
+                .any(|name| !ignored.contains(&name.as_str()) && old[name] != new[name]),
+            None => old != new,
+        };
+    let (before, after) = (&old["metadata"], &new["metadata"]);
+    differs(old, new, &["metadata", "spec", "status"])
+        || differs(&old["spec"], &new["spec"], &["replicas"])
+        || before["labels"] != after["labels"]
+        || differs(
+            &before["annotations"],
+            &after["annotations"],
+            &[defaults::LAST_APPLIED],
+        )
 }
 
 /// Returns the key of the object that a record describes.
@@ -77,19 +105,20 @@ pub(crate) fn deletion(store: &Store, of: &Key) -> Option<Write> {
     })
 }
 
-/// Returns the write that brings the record up to date with `new`, unless it is. `old` is the stored and the decoded object.
+/// Returns the write that brings the record up to date with `new`, unless it is. `old` is the stored and the decoded object, and `user`
+/// is `None` for a controller.
 pub(crate) fn update(
     store: &Store,
     (kind, of): (&Kind, &Key),
-    sent: &Sent,
+    (sent, user): (&Sent, Option<&str>),
     old: Option<(&Object, &Value)>,
     new: &Value,
     is_unchanged: bool,
 ) -> Option<Write> {
     let key = key(meta::uid(new));
     let record = store.get(&key);
-    let before = decode(record.as_deref())
-        .map(|record| record.authorship)
+    let (before, last_editor) = decode(record.as_deref())
+        .map(|record| (record.authorship, record.editor))
         .unwrap_or_default();
     let mut known = before.defaults.clone();
     // Decoding adds the defaults that a CRD has gained since the object was stored.
@@ -111,7 +140,12 @@ pub(crate) fn update(
             .defaults
             .retain(|pointer, _| before.defaults.contains_key(pointer));
     }
-    if authorship == before {
+    let editor = user
+        .filter(|user| {
+            *user != last_editor && !is_unchanged && old.is_none_or(|old| is_edit(old, new))
+        })
+        .unwrap_or(&last_editor);
+    if authorship == before && (old.is_none() || editor == last_editor) {
         return None;
     }
     let head = r#"{"apiVersion":"internal.evenkeel.io/v1","kind":"Authorship","metadata":{"#;
@@ -120,8 +154,9 @@ pub(crate) fn update(
         json!([of.resource.group(), of.resource.plural(), &*of.path]),
     );
     let json = format!(
-        r#"{head}"name":{name}}},"of":{of},"authorship":{}}}"#,
-        json!(authorship)
+        r#"{head}"name":{name}}},"of":{of},"authorship":{},"editor":{}}}"#,
+        json!(authorship),
+        json!(editor)
     );
     Some(Write {
         key,

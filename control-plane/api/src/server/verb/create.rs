@@ -170,7 +170,10 @@ pub(crate) async fn insert_with_unchecked(
     let change = Change::Put(encode::encode_sparse(&object, kind, verbatim.as_slice()));
     let is_recorded = request.is_external && sent.object.is_some();
     let record = is_recorded
-        .then(|| authorship::update(server.store(), (kind, &key), &sent, None, &object, false))
+        .then(|| {
+            let by = (&sent, Some(request.user.name.as_str()));
+            authorship::update(server.store(), (kind, &key), by, None, &object, false)
+        })
         .flatten();
     drop((object, sent));
     let write = Write {

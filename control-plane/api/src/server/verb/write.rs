@@ -470,7 +470,7 @@ pub(crate) async fn store(
             authorship::update(
                 server.store(),
                 (kind, &current.key),
-                &sent,
+                (&sent, request.is_external.then_some(&request.user.name)),
                 Some((current, &old)),
                 &new,
                 is_unchanged,
