@@ -10,6 +10,7 @@
 //! - [`admission`]: the permissions that policies and Secret references need, deletion protection, and warnings
 //! - [`pki`]: the CA, the serving certificate and the admin kubeconfig
 //! - [`proxy`]: the cluster proxy, and the pods of the `fleet` context
+//! - `reports`: what needs a person, what runs where, why, and what changed
 //! - [`ui`]: the web UI's files, sign-in and reduced views of objects
 //! - [`controllers`]: one module per controller
 //! - [`cache`]: the in-memory caches of clusters and their topology
@@ -32,5 +33,6 @@ pub mod controllers;
 mod permission;
 pub mod pki;
 pub mod proxy;
+mod reports;
 pub mod server;
 pub mod ui;

@@ -2,11 +2,11 @@
 
 use std::{io::Write as _, process::ExitCode};
 
-use clap::{CommandFactory, Parser};
+use clap::CommandFactory;
 use evenkeel_control_plane::{
     cli::{
         Cli, Command, approve, backup, ca, cordon, discover, doctor, drain, encryption, import,
-        kubeconfig, migrate, restore, revoke, survivability, token, ui, unjoin,
+        kubeconfig, migrate, reports, restore, revoke, survivability, token, ui, unjoin,
     },
     config::{ServeFlags, Settings},
     server::{ControlPlane, log, notify, open_files},
@@ -29,10 +29,10 @@ static ALLOCATOR_SETTINGS: &u8 =
     lg_tcache_max:13,tcache_nslots_small_max:1000,lg_tcache_nslots_mul:4"
         .to_bytes_with_nul()[0];
 
-type Outcome = Result<(), Box<dyn std::error::Error>>;
+type Outcome = Result<ExitCode, Box<dyn std::error::Error>>;
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = Cli::of_process();
     let runtime = match tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("evenkeel")
@@ -42,7 +42,7 @@ fn main() -> ExitCode {
         Err(error) => return report_failure(&error),
     };
     match runtime.block_on(run(cli)) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(code) => code,
         Err(error) => report_failure(error.as_ref()),
     }
 }
@@ -56,6 +56,11 @@ async fn run(cli: Cli) -> Outcome {
     let output = match cli.command {
         None => return serve(cli.serve).await,
         Some(Command::Serve(flags)) => return serve(*flags).await,
+        Some(Command::Status(flags)) => return Ok(reports::status(&flags).await?.print()?),
+        Some(Command::Where(flags)) => return Ok(reports::locate(&flags).await?.print()?),
+        Some(Command::Why(flags)) => return Ok(reports::why(&flags).await?.print()?),
+        Some(Command::Diff(flags)) => return Ok(reports::diff(&flags).await?.print()?),
+        Some(Command::History(flags)) => return Ok(reports::history(&flags).await?.print()?),
         Some(Command::Token(command)) => token::run(&command).await?,
         Some(Command::Kubeconfig(flags)) => kubeconfig::run(&flags).await?,
         Some(Command::Ui(flags)) => ui::run(&flags).await?,
@@ -63,7 +68,8 @@ async fn run(cli: Cli) -> Outcome {
         Some(Command::Uncordon(flags)) => cordon::uncordon(&flags).await?,
         Some(Command::Drain(flags)) => drain::run(&flags).await?,
         Some(Command::Unjoin(flags)) => unjoin::run(&flags).await?,
-        Some(Command::Approve(flags)) => approve::run(&flags).await?,
+        Some(Command::Approve(flags)) => approve::run(&flags, false).await?,
+        Some(Command::Reject(flags)) => approve::run(&flags, true).await?,
         Some(Command::Survivability(flags)) => survivability::run(&flags).await?,
         Some(Command::Doctor(flags)) => doctor::run(&flags).await?,
         Some(Command::Completion { shell }) => {
@@ -86,7 +92,8 @@ async fn run(cli: Cli) -> Outcome {
         Some(Command::Migrate(command)) => migrate::run(&command).await?,
         Some(Command::Version) => Cli::command().render_version().trim_end().to_owned(),
     };
-    Ok(writeln!(std::io::stdout(), "{output}")?)
+    writeln!(std::io::stdout(), "{output}")?;
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn serve(flags: ServeFlags) -> Outcome {
@@ -115,5 +122,5 @@ async fn serve(flags: ServeFlags) -> Outcome {
     }
     control_plane.run_until(shutdown).await?;
     tracing::info!("stopped");
-    Ok(())
+    Ok(ExitCode::SUCCESS)
 }

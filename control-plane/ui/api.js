@@ -6,6 +6,7 @@ export const CLUSTER_API = "cluster.karmada.io/v1alpha1";
 export const HOSTED_API = "hosted.evenkeel.io/v1alpha1";
 export const PLACEMENT_API = "placement.evenkeel.io/v1alpha1";
 export const ROLLOUT_API = "rollout.evenkeel.io/v1alpha1";
+export const REPORTS = "/evenkeel/reports";
 export const WORK_API = "work.karmada.io/v1alpha2";
 
 export class ApiError extends Error {
@@ -53,7 +54,7 @@ export function pathOf(apiVersion, plural, { namespace, name } = {}) {
 export async function send(path, { method = "GET", query, body, signal, isAnonymous } = {}) {
   const bearer = isAnonymous ? null : token.get();
   const headers = new Headers(bearer ? { Authorization: `Bearer ${bearer}` } : {});
-  if (body) headers.set("Content-Type", method === "PATCH" ? "application/merge-patch+json" : "application/json");
+  if (body) headers.set("Content-Type", method === "PATCH" ? `application/${Array.isArray(body) ? "json" : "merge"}-patch+json` : "application/json");
   const url = query ? `${path}?${new URLSearchParams(query)}` : path;
   // A member answers the requests for logs, and must not redirect the token anywhere.
   const init = /** @type {const} */ ({ credentials: "omit", redirect: "error", cache: "no-store" });

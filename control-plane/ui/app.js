@@ -8,6 +8,7 @@ import { clusterPage } from "./pages/cluster.js";
 import { fleetPage, LIST_CLUSTERS } from "./pages/fleet.js";
 import { hostedPage } from "./pages/hosted.js";
 import { hostedListPage, LIST_HOSTED } from "./pages/hosted-list.js";
+import { overviewPage } from "./pages/overview.js";
 import { signInPage } from "./pages/sign-in.js";
 import { SIMULATE, whatIfPage } from "./pages/what-if.js";
 import { workloadPage } from "./pages/workload.js";
@@ -20,6 +21,7 @@ import { address, heading, notice, pending } from "./widgets.js";
 
 /** @type {Section[]} */
 const SECTIONS = [
+  { path: "overview", title: "Overview", open: overviewPage },
   { path: "clusters", title: "Fleet", needs: LIST_CLUSTERS, open: (page, name) => (name ? clusterPage(page, name) : fleetPage(page)) },
   { path: "workloads", title: "Workloads", open: (page, scope, name) => (scope && name ? workloadPage(page, scope, name) : workloadsPage(page, scope)) },
   { path: "hosted", title: "Hosted clusters", needs: LIST_HOSTED, open: (page, name) => (name ? hostedPage(page, name) : hostedListPage(page)) },
@@ -96,7 +98,7 @@ function route() {
 
 function navigate() {
   if (!frame) return;
-  const [path = frame.can(LIST_CLUSTERS) ? "clusters" : "workloads", ...rest] = route() ?? [""];
+  const [path = "overview", ...rest] = route() ?? [""];
   const section = SECTIONS.find((section) => section.path === path);
   const page = new Page(frame.user, update);
   current.page?.close();

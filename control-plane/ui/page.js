@@ -1,12 +1,13 @@
 // What a page reads and does. All of it ends when the user leaves the page.
 
-import { ApiError, call, sleep } from "./api.js";
+import { ApiError, call, REPORTS, sleep } from "./api.js";
 import { Live } from "./live.js";
 
 /** @typedef {{verb: string, group: string, resource: string, subresource?: string, namespace?: string, name?: string}} Access */
 /** @typedef {() => import("./dom.js").Child} View */
 
 const RETRY_MILLISECONDS = 5000;
+const POLL_MILLISECONDS = 3000;
 /** How long a success is shown. A failure stays until it is dismissed. */
 const SUCCESS_MILLISECONDS = 8000;
 /** How long clicks are ignored after a write. The button under the pointer may by then be the one that undoes it. */
@@ -18,6 +19,10 @@ export class Page {
   #watches = new Map();
   /** @type {Map<string, {value?: unknown, error?: ApiError}>} */
   #answers = new Map();
+  /** @type {Map<string, {value?: unknown, error?: ApiError}>} */
+  #polls = new Map();
+  /** Ends the pauses of the polls. */
+  #pause = new AbortController();
   signal = this.#lifetime.signal;
   /** Whether a write is in flight. */
   isBusy = false;
@@ -36,7 +41,7 @@ export class Page {
 
   /** Whether the page shows objects that may be out of date. A 503 comes from a member, and concerns only its section. */
   get isStale() {
-    return [...this.#watches.values()].some((live) => live.isStale && live.error?.code !== 503);
+    return [...this.#watches.values()].some((live) => live.isStale && live.error?.code !== 503) || [...this.#polls.values()].some((poll) => poll.value && poll.error);
   }
 
   restartWatches() {
@@ -77,6 +82,31 @@ export class Page {
     return /** @type {{value?: T}} */ (this.#answers.get(key));
   }
 
+  /**
+   * Returns the latest answer of a report, which is read again for as long as the page is visible.
+   * @template T @param {string} route @param {Dictionary} query @returns {{value?: T, error?: ApiError}}
+   */
+  report(route, query) {
+    const key = JSON.stringify([route, query]);
+    if (!this.#polls.has(key)) {
+      this.#polls.set(key, {});
+      void (async () => {
+        while (!this.signal.aborted) {
+          const started = Date.now();
+          if (!document.hidden || !this.#polls.get(key)?.value) {
+            const value = await call(`${REPORTS}/${route}`, { query, signal: this.signal }).catch(ApiError.from);
+            const kept = value instanceof ApiError && ![403, 404].includes(value.code) ? this.#polls.get(key)?.value : undefined;
+            this.#polls.set(key, value instanceof ApiError ? { value: kept, error: value } : { value });
+            this.update();
+          }
+          // A report that is costly is read less often.
+          await sleep(Math.max(POLL_MILLISECONDS, 10 * Math.min(Date.now() - started, POLL_MILLISECONDS)), AbortSignal.any([this.signal, this.#pause.signal]));
+        }
+      })();
+    }
+    return /** @type {{value?: T}} */ (this.#polls.get(key));
+  }
+
   /** Returns whether the user may do something, or `undefined` until that is known. @param {Access} resourceAttributes */
   can(resourceAttributes) {
     const body = { apiVersion: "authorization.k8s.io/v1", kind: "SelfSubjectAccessReview", spec: { resourceAttributes } };
@@ -101,6 +131,8 @@ export class Page {
       void sleep(SUCCESS_MILLISECONDS).then(() => this.outcome === outcome && this.dismiss());
       this.update(true);
       await sleep(DOUBLE_CLICK_MILLISECONDS);
+      this.#pause.abort();
+      this.#pause = new AbortController();
     } catch (error) {
       this.outcome = { tone: "bad", text: ApiError.from(error).message };
     }

@@ -73,23 +73,12 @@ interface ApiEvent extends ApiObject {
   lastTimestamp?: string;
 }
 
-/** The status of an object in a member, whose kind decides the types. */
-interface MemberStatus {
-  conditions?: unknown;
-  replicas?: unknown;
-  readyReplicas?: unknown;
-}
-
 interface Binding extends ApiObject {
   spec: { resource: Reference; replicas?: number };
-  status?: {
-    conditions?: Condition[];
-    aggregatedStatus?: { clusterName: string; appliedMessage?: string; status?: MemberStatus }[];
-  };
 }
 
 interface BindingSummary extends Binding {
-  summary: { clusters: number; healthy: number; inCluster?: { replicas: number; health: string; isLeaving: boolean } };
+  summary: { state: string; message?: string; clusters: number; healthy: number; inCluster?: { replicas: number; health: string; isLeaving: boolean } };
 }
 
 interface SpreadConstraint {
@@ -104,6 +93,7 @@ interface PlacedCluster {
   name: string;
   replicas?: number;
   running?: number;
+  ready?: number;
   health?: string;
   reason?: string;
 }
@@ -179,6 +169,7 @@ interface Operation {
   retryAfter?: string;
 }
 
+type Upstream = { upstreamSpec?: { kubernetesVersion?: string } };
 type Config = Record<string, unknown>;
 
 interface HostedCluster extends ApiObject {
@@ -187,6 +178,9 @@ interface HostedCluster extends ApiObject {
     phase?: string;
     conditions?: Condition[];
     effectiveSpec?: Config;
+    aksStatus?: Upstream;
+    eksStatus?: Upstream;
+    gkeStatus?: Upstream;
     managedFields?: string[];
     conflicts?: Difference[];
     drift?: Difference[];
@@ -216,4 +210,80 @@ interface SimulatedWorkload {
 
 interface Simulation {
   status?: { partial?: boolean; workloads?: SimulatedWorkload[]; clusters?: { name: string; lost?: boolean; shortfall?: Dictionary }[] };
+}
+
+// The reports below /evenkeel/reports, which omit no field.
+
+interface Summary {
+  kind: string;
+  namespace: string;
+  name: string;
+  binding: string;
+  policy: string;
+  state: string;
+  message: string;
+  since: string | null;
+  staleClusters: string[];
+}
+
+interface Problem extends Omit<Summary, "policy" | "staleClusters"> {
+  severity: "Critical" | "Warning";
+  nextStep: string;
+  affected: Summary[];
+  affectedCount: number;
+}
+
+interface Status {
+  problems: Problem[];
+  problemCount: number;
+  states: Record<string, number>;
+  readyClusters: number | null;
+  clusters: number | null;
+}
+
+interface ClusterReport {
+  name: string;
+  health: string;
+  images: string[];
+  revision: number | null;
+  generation: number | null;
+  ready: number | null;
+  wanted: number | null;
+  overrides: string[];
+  message: string;
+}
+
+interface WorkloadReport extends Summary {
+  nextStep: string;
+  revision: number | null;
+  waitingStage: string | null;
+  clusters: ClusterReport[];
+}
+
+type Used = WorkloadReport & { usedBy: string[] };
+
+interface Application {
+  templates: Used[];
+  omitted: number;
+}
+
+interface ObjectChange {
+  kind: string;
+  name: string;
+  changedBy: string;
+  note: string;
+  fields: { path: string; before: string | null; after: string | null }[];
+}
+
+interface Diff {
+  revision: number;
+  isStaged: boolean;
+  groups: { clusters: string[]; from: number; objects: ObjectChange[] }[];
+}
+
+interface HistoryEntry {
+  time: string;
+  cause: string;
+  change: string;
+  message?: string;
 }

@@ -28,7 +28,7 @@ export function badge(tone, text) {
 
 /** @param {string} [health] */
 export function healthBadge(health = "Unknown") {
-  return badge(health === "Healthy" ? "good" : health === "Unhealthy" ? "bad" : "warn", health);
+  return badge(health === "Healthy" ? "good" : health === "Unhealthy" ? "bad" : health === "Pending" || health === "Leaving" ? "neutral" : "warn", health);
 }
 
 /** @param {Tone} tone @param {Child} text */
@@ -136,6 +136,19 @@ export function loaded(live, what, empty, view) {
     !live.isLoaded && pending(undefined, `more of ${what}`),
     items.length > 0 ? view(items) : muted(empty),
   ];
+}
+
+/**
+ * Shows a report, or says that it is loading or forbidden.
+ * @template T @param {{value?: T, error?: import("./api.js").ApiError}} report @param {string} what @param {(value: T) => Child} view
+ */
+export function reported({ value, error }, what, view) {
+  return value ? view(value) : pending(error, what);
+}
+
+/** Marks numbers that are the last report of a cluster which is not Ready. @param {boolean} isStale @param {Child} numbers */
+export function staleIf(isStale, numbers) {
+  return isStale && numbers && numbers !== NONE ? h("span.stale", { title: "As last reported" }, numbers) : numbers;
 }
 
 /** @param {Page} page @param {Condition[]} [conditions] */

@@ -50,6 +50,8 @@ pub mod rollout;
 pub mod selector;
 pub mod simulation;
 #[doc(hidden)]
+pub mod state;
+#[doc(hidden)]
 pub mod substitution;
 pub mod taint;
 pub mod topology;

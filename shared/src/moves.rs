@@ -1,6 +1,7 @@
 //! The names and fields with which Evenkeel's programs coordinate moves and rollouts. The module is internal.
 
 use crate::{
+    rollout::StagedRollout,
     wire::{wire, words},
     work::Work,
 };
@@ -35,6 +36,20 @@ pub const CLAIMS_DETACHED: &str = "ClaimsDetached";
 /// On a StagedRollout: the stages, separated by commas, that require an approval and have none for the stable revision.
 pub const UNAPPROVED_ANNOTATION: &str = "rollout.evenkeel.io/unapproved-stages";
 
+/// On a StagedRollout: the last [`Rejection`], as JSON.
+pub const REJECTED_ANNOTATION: &str = "rollout.evenkeel.io/rejected";
+
+/// Returns the rejection of a rollout's latest revision, if there is one.
+pub fn rejection(rollout: &StagedRollout) -> Option<Rejection> {
+    let text = rollout
+        .metadata
+        .annotations
+        .as_ref()?
+        .get(REJECTED_ANNOTATION)?;
+    let rejection: Rejection = serde_json::from_str(text).ok()?;
+    (rejection.revision == rollout.status.as_ref()?.revision).then_some(rejection)
+}
+
 /// Returns the value of a Work's [`RAISE_ANNOTATION`].
 pub fn raise_to(work: &Work) -> Option<i64> {
     work.metadata
@@ -64,6 +79,22 @@ words! {
 }
 
 wire! {
+    /// A user's decision against a revision.
+    pub struct Rejection {
+        /// The number of the revision.
+        pub revision: i64,
+        /// The stage that it may not enter.
+        pub stage: String,
+        /// The user who rejected it.
+        pub user: String,
+    }
+
+    /// The fields that Evenkeel adds to the spec of a RolloutApproval.
+    pub struct RolloutApprovalExtensions {
+        /// Rejects the revision instead. All clusters return to the stable revision, whatever the strategy's `onFailure`.
+        pub reject: bool,
+    }
+
     /// The fields that Evenkeel adds to `failover.cluster` of a propagation policy.
     pub struct ClusterFailoverExtensions {
         /// With `purgeMode: Directly`, what lets a replacement start while the old cluster is not Ready: the `Timeout` (default), or

@@ -34,8 +34,13 @@ export function apply(...items) {
   return kubectl("apply --validate=false -f -", { apiVersion: "v1", kind: "List", items });
 }
 
+/** Returns what a command of the control plane prints, whatever its exit code. */
+export function command(...words) {
+  return run(join(BIN_DIR, "evenkeel-control-plane"), [...words, "--data-dir", DATA_DIR]).catch((error) => error.stdout || Promise.reject(error));
+}
+
 export function link(...flags) {
-  return run(join(BIN_DIR, "evenkeel-control-plane"), ["ui", "--data-dir", DATA_DIR, ...flags]);
+  return command("ui", ...flags);
 }
 
 /** Asks the Rust test to do something, and waits until it has. */

@@ -69,9 +69,10 @@ await scenario(async (open) => {
     }, expected);
   await clickUntil(["Cordon"], "theirs cluster.karmada.io/unschedulable");
   await page.getByRole("button", { name: "Drain…" }).click();
+  await sees(page, "Draining moves the workloads of paris");
   await check(page, "drain");
   await clickUntil(["Drain…", "Drain paris"], "theirs cluster.karmada.io/unschedulable cluster.evenkeel.io/drain");
-  await sees(page, "Ready, draining");
+  await sees(page, "Ready, drained");
   await clickUntil(["Uncordon"], "theirs");
 
   // Another origin in the same browser can neither write as the user nor frame the page.

@@ -27,6 +27,18 @@ await scenario(async (open) => {
   await page.getByRole("link", { name: "lisbon" }).click();
   await sees(page, "In sync");
 
+  const pool = section(page, "Node pools");
+  await pool.getByRole("button", { name: "Edit the pool workers" }).click();
+  await pool.getByLabel("Size").fill("3");
+  await pool.getByRole("button", { name: "Preview" }).click();
+  await sees(pool.getByRole("list", { name: "The plan" }), "nodePools[workers]");
+  await check(page, "hosted-pool-edit");
+  assert.equal(await field(".spec.gkeConfig.nodePools[0].initialNodeCount"), "1");
+  const size = () => field(".status.gkeStatus.upstreamSpec.nodePools[0].initialNodeCount");
+  await eventually(() => pool.getByRole("button", { name: "Apply the edit" }).click({ timeout: 1000 }).catch(String).then(size), "3");
+  nodePools[0].initialNodeCount = 3;
+  await sees(page, "In sync");
+
   // The console's edit runs until it is told to finish, so that the two edits meet.
   await cloud("edit", "lisbon", "/resourceLabels", JSON.stringify({ team: MARKUP, tier: "silver" }), "--takes=1h");
   await sees(section(page, "Operation"), /^.?Running/);
@@ -39,6 +51,7 @@ await scenario(async (open) => {
   await check(page, "hosted-conflict");
 
   const viewer = await open(await link("--user=viewer"));
+  await sees(section(viewer, "What needs a person"), "lisbon", "labels[team]");
   await viewer.getByRole("link", { name: "Hosted clusters" }).click();
   await sees(viewer, "2 conflicts");
   await check(viewer, "hosted-list");

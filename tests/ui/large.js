@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { check, kubectl, link, scenario, sees } from "./browser.js";
+import { check, go, kubectl, link, scenario, sees } from "./browser.js";
 
 const size = Number(process.env.CLUSTERS);
 const last = `c${String(size - 1).padStart(5, "0")}`;
@@ -15,11 +15,13 @@ await scenario(async (open) => {
     page.on("response", (response) => /clusters\?.*limit/.test(response.url()) && lists.push(response.text()));
     await page.route(/continue=[^&]/, (route) => released.then(() => route.continue()));
   });
+  await sees(page, `${size - 1} of ${size}`);
+  await go(page, "clusters");
   await sees(page, "c00000", "250 clusters so far");
   release();
   await sees(page, `${size.toLocaleString("en")} clusters in 8 regions`);
   assert.ok((await Promise.all(lists)).every((text) => !/apiEnablements|managedFields/.test(text)));
-  assert.match(await page.locator("tbody tr").nth(1).innerText(), new RegExp(`^${last}[^]*Not ready`));
+  assert.match(await page.locator("tbody tr").first().innerText(), new RegExp(`^${last}[^]*Not ready`));
   await check(page, "large");
 
   await page.unroute(/continue=[^&]/);
@@ -40,15 +42,20 @@ await scenario(async (open) => {
   });
   console.log(`While scrolling, a frame took ${frames[50].toFixed(0)} ms (median) and ${frames[95].toFixed(0)} ms (p95).`);
   await page.keyboard.press("End");
-  await page.getByRole("row").and(page.locator(`[aria-rowindex="${size + 10}"]`)).waitFor();
+  await page.getByRole("row").and(page.locator(`[aria-rowindex="${size + 1}"]`)).waitFor();
   assert.ok((await page.getByRole("row").count()) < 50);
+
+  await page.getByRole("button", { name: "Cluster", exact: true }).click();
+  await page.keyboard.press("Home");
+  await page.locator('tr[aria-rowindex="2"]', { hasText: "c00000" }).waitFor();
 
   await kubectl("label cluster c00123 ring=canary");
   const names = async (text, first) => {
     await page.getByLabel("Search clusters").fill(text);
-    await page.locator("tbody tr:nth-child(2):last-child", { hasText: first }).waitFor();
+    await page.locator("tbody tr:only-child", { hasText: first }).waitFor();
   };
   await names("ring=canary", "c00123");
+  await sees(page.locator("tbody"), "ring=canary");
   await names("C00321", "c00321");
   await page.getByLabel("Search clusters").fill("ring=can");
   await sees(page, "No cluster matches the search.");

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { apply, ask, check, eventually, go, kubectl, link, MARKUP, scenario, section, sees } from "./browser.js";
+import { apply, ask, check, command, eventually, go, kubectl, link, MARKUP, scenario, section, sees } from "./browser.js";
 
 const { NS: namespace } = process.env;
 const labels = { app: "web" };
@@ -41,16 +41,34 @@ await apply(
 );
 await kubectl(`create rolebinding team -n ${namespace} --clusterrole=view --group=team`);
 
+/** Waits until the page, the command, kubectl's table and the gauge all give web this state. */
+async function agree(page, state, title) {
+  await sees(page.locator(".heading"), title);
+  await eventually(async () => JSON.parse(await command("where", "deploy/web", "-n", namespace, "-o", "json")).state, state);
+  assert.match(await kubectl(`get resourcebinding web-deployment -n ${namespace}`), new RegExp(` ${state} `));
+  assert.ok((await kubectl("get --raw /metrics")).includes(`evenkeel_workloads{workload_namespace="${namespace}",state="${state}"}`));
+}
+
 await scenario(async (open) => {
   const page = await open(await link());
-  await page.getByRole("link", { name: "Workloads" }).click();
+  await sees(section(page, "What needs a person"), "spare");
+  await page.getByRole("link", { name: "Workloads", exact: true }).click();
   await sees(page.getByRole("row", { name: "Deployment" }), "2 of 2");
   await check(page, "workloads");
+  await page.getByRole("link", { name: namespace }).first().click();
+  await sees(page.getByRole("row", { name: "Deployment" }), "app:1", "2/2");
+  assert.equal(await page.getByRole("link", { name: "key" }).count(), 0);
+  await page.getByRole("button", { name: "Show 1 object that it uses" }).click();
+  await sees(page.getByRole("row", { name: "Secret" }), "Healthy");
+  await check(page, "application");
 
   const requests = [];
   page.on("request", (request) => requests.push(request.url()));
   await page.getByRole("link", { name: "key" }).click();
   await sees(section(page, "Health in each cluster"), "m2");
+  await page.getByRole("button", { name: "Show the manifest for m2" }).click();
+  await sees(page.getByRole("group", { name: "Manifest" }), '"kind": "Secret"');
+  assert.doesNotMatch(await page.locator("main").innerText(), /hunter2|aHVudGVy/);
   await check(page, "secret");
   assert.ok(!requests.some((url) => /secrets|works/.test(new URL(url).pathname)), "the page of a Secret reads its content");
 
@@ -60,16 +78,23 @@ await scenario(async (open) => {
   await sees(section(page, "Why not the other clusters"), "spare");
   await sees(section(page, "Events"), MARKUP);
   await kubectl(`set image -n ${namespace} deployment/web markup=app:2`);
-  await sees(section(page, "Rollout"), "Needs approval", "Passed");
+  await sees(section(page, "Rollout"), "Needs approval", "Passed", "Revision 1 → 2 in m1, m2");
+  await sees(section(page, "Rollout").locator("del"), "app:1");
+  await sees(section(page, "Rollout").locator("ins"), "app:2");
+  await agree(page, "NeedsApproval", "Needs approval");
+  await page.getByRole("button", { name: "Show the manifest for m1" }).click();
+  await sees(page.getByRole("group", { name: "Manifest" }), '"image": "app:2"');
   await page.getByRole("button", { name: /Show log of .*@m2/ }).first().click();
   await sees(page.getByRole("log"), "<img src=x onerror=alert(1)><b>log</b>", /(tick\s+){3}/);
   await check(page, "workload");
 
   const team = await open(await link("--user=ann", "--group=team"));
+  await sees(section(team, "What needs a person"), "Needs approval", "kubectl evenkeel approve");
+  await check(team, "overview-team");
   await team.getByRole("link", { name: "web", exact: true }).click();
   await sees(team, "Needs approval", "Show log", "Zones");
   await check(team, "team");
-  assert.deepEqual(await team.getByRole("navigation").getByRole("link").allInnerTexts(), ["Workloads", "What if"]);
+  assert.deepEqual(await team.getByRole("navigation").getByRole("link").allInnerTexts(), ["Overview", "Workloads", "What if"]);
   assert.equal(await team.getByRole("button", { name: /Approve/ }).count(), 0);
   await go(team, "clusters");
   await sees(team, "You may not read the clusters.");
@@ -82,12 +107,20 @@ await scenario(async (open) => {
   await kubectl(`set image -n ${namespace} deployment/web markup=registry.example/missing:broken`);
   await sees(section(page, "Health in each cluster").getByRole("row", { name: /^m1/ }), "ImagePullBackOff");
   await sees(section(page, "Pods"), "ImagePullBackOff");
+  await agree(page, "Degraded", "Degraded");
   await check(page, "workload-unhealthy");
+  await kubectl(`set image -n ${namespace} deployment/web markup=app:4`);
+  await page.getByRole("button", { name: "Reject revision 4" }).click();
+  await agree(page, "RolledBack", "Rolled back");
   await kubectl(`set image -n ${namespace} deployment/web markup=app:2`);
-  await sees(page.locator(".heading"), /^.?Healthy/);
+  await agree(page, "Healthy", /^.?Healthy/);
+  await sees(section(page, "Timeline"), "m1", "Revision");
 
   await kubectl("delete cluster spare");
   await page.getByRole("link", { name: "What if" }).click();
+  await sees(section(page, "Survivability").getByRole("row", { name: "region us-east" }), "Yes");
+  assert.match(await command("survivability", "--lose=region"), /us-east +yes/);
+  await check(page, "survivability");
   await page.getByLabel("Name").fill("us-east");
   await page.keyboard.press("Enter");
   await sees(section(page, "What would move"), "m1: 2 → 4", "m2: 2 → 0");
@@ -101,6 +134,9 @@ await scenario(async (open) => {
 
   await go(page, "clusters", "m2");
   await sees(section(page, "Workloads").getByRole("row", { name: "Deployment" }), "Healthy");
+  await page.getByRole("button", { name: "Drain…" }).click();
+  await sees(page.getByRole("list", { name: "The plan" }), "web");
+  await check(page, "drain-plan");
   await page.getByRole("link", { name: "Fleet" }).click();
   const row = page.getByRole("row", { name: /^m2/ });
   await sees(row, "Ready", "s ago");
@@ -110,7 +146,7 @@ await scenario(async (open) => {
   await sees(section(team, "Pods"), "cluster m2 did not answer");
   assert.equal(await section(team, "Pods").getByRole("row", { name: /m2.*Running/ }).count(), 0);
   await sees(row, "ClusterStatusUnknown");
-  await eventually(async () => (await page.locator("tbody tr").nth(1).innerText()).slice(0, 2), "m2");
+  await eventually(async () => (await page.locator("tbody tr").first().innerText()).slice(0, 2), "m2");
   await check(page, "fleet");
   await row.getByRole("link").click();
   await sees(section(page, "Workloads").getByRole("row", { name: "Deployment" }), "Unknown");
@@ -121,4 +157,8 @@ await scenario(async (open) => {
   await sees(section(page, "Placement"), "2? of 2");
   await check(page, "workload-unknown");
   assert.equal(await page.locator(".heading .good, .chart .good").count(), 0, "a workload in a dead cluster is shown as healthy");
+  await agree(page, "ClusterNotReady", "Cluster not ready");
+  await page.getByRole("link", { name: "Overview" }).click();
+  await sees(page, "problem needs a person", "It affects 2 objects", "kubectl evenkeel doctor m2");
+  await check(page, "overview");
 });

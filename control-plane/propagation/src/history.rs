@@ -72,7 +72,9 @@ pub fn plan(workload: &Value, mut records: Vec<Value>) -> Vec<Step> {
     steps
 }
 
-fn revision(record: &Value) -> i64 {
+/// Returns the number of a record. It is internal.
+#[doc(hidden)]
+pub fn revision(record: &Value) -> i64 {
     let annotated = || {
         record["metadata"]["annotations"][REVISION_ANNOTATION]
             .as_str()?

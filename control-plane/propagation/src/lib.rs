@@ -15,6 +15,7 @@
 //! - [`work`], [`overrides`]: render the Work for each cluster
 //! - [`status`]: computes the status of the binding, and the reports from which the interpreter computes the template's
 //! - [`events`], [`explain`]: produce Events and PlacementExplanations
+//! - `state`, `placements`, `report`: sum a template up, record its moves, and say what runs where
 //!
 //! [`namespaces`] propagates a Namespace to the clusters that get its objects, and [`skipped`] lists the namespaces that are
 //! never propagated. [`affected`] determines which templates to reconcile after a cluster changes. [`simulation`] runs the
@@ -33,16 +34,21 @@ pub mod jobs;
 pub mod lazy;
 pub mod namespaces;
 pub mod overrides;
+#[doc(hidden)]
+pub mod placements;
 pub mod plan;
 pub mod policies;
 pub mod quota;
 #[doc(hidden)]
 pub mod render_inputs;
+#[doc(hidden)]
+pub mod report;
 pub mod reservation;
 pub mod restriction;
 pub mod rollout;
 pub mod simulation;
 pub mod skipped;
+mod state;
 pub mod status;
 pub mod template;
 pub mod work;

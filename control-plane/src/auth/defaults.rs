@@ -259,6 +259,18 @@ pub fn objects() -> Vec<DefaultObject> {
     ];
     for role in [
         cluster_role("evenkeel:rollout-approver", &[], &approver.concat()),
+        // A policy names clusters and strategies, which a RoleBinding cannot open.
+        cluster_role(
+            "evenkeel:policy-author",
+            &[],
+            &rules(
+                &[
+                    ("cluster.karmada.io", &["clusters"]),
+                    (ROLLOUT_GROUP, &["rolloutstrategies"]),
+                ],
+                READ,
+            ),
+        ),
         cluster_role(
             SIMULATOR,
             &[],

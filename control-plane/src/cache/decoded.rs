@@ -1,4 +1,4 @@
-//! Decodes the objects of a small resource once per change. They are read from the store, so a write applies to the very next
+//! Decodes the objects of a resource once per change. They are read from the store, so a write applies to the very next
 //! decision.
 
 use std::{collections::HashMap, sync::Arc};
@@ -29,18 +29,14 @@ impl<T> DecodedCache<T> {
         let listing = store.list(&Scope::all(resource), &ListQuery::default(), &|_| true);
         let objects = listing.map(|listing| listing.objects).unwrap_or_default();
         let mut decoded = self.0.lock();
-        if decoded.len() > objects.len() {
-            decoded.clear();
-        }
+        let mut before = std::mem::take(&mut *decoded);
         let current = objects.iter().map(|object| {
-            let fresh = || (object.revision, Arc::new(decode(object)));
-            let entry = decoded
-                .entry(Arc::clone(&object.key.path))
-                .or_insert_with(fresh);
-            if entry.0 != object.revision {
-                *entry = fresh();
-            }
-            Arc::clone(&entry.1)
+            let known = before.remove(&object.key.path);
+            let entry = known
+                .filter(|(revision, _)| *revision == object.revision)
+                .unwrap_or_else(|| (object.revision, Arc::new(decode(object))));
+            decoded.insert(Arc::clone(&object.key.path), entry.clone());
+            entry.1
         });
         current.collect()
     }

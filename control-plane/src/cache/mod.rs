@@ -1,6 +1,6 @@
 //! Caches of stored objects that are shared by several controllers and by admission.
 
-mod decoded;
+pub(crate) mod decoded;
 pub mod fleet;
 pub mod interpreters;
 pub mod quotas;

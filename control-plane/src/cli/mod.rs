@@ -14,6 +14,7 @@ pub mod import;
 pub mod kubeconfig;
 pub mod migrate;
 pub mod remote;
+pub mod reports;
 pub mod restore;
 pub mod revoke;
 pub mod survivability;
@@ -23,12 +24,15 @@ pub mod unjoin;
 
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, FromArgMatches as _, Parser, Subcommand};
 
 use crate::config::{flags::ServeFlags, settings::SettingsError};
 
 const ABOUT: &str = "The control plane for a fleet of Kubernetes clusters: an API server for kubectl, and the \
 controllers that monitor member clusters and propagate workloads to them.";
+
+/// The name under which the program is the kubectl plugin `kubectl evenkeel`, which serves nothing.
+const PLUGIN: &str = "kubectl-evenkeel";
 
 const AFTER_HELP: &str = "\
 Each flag has an environment variable, such as EVENKEEL_DATA_DIR for --data-dir.
@@ -67,6 +71,16 @@ pub enum Command {
     Token(token::TokenCommand),
     /// Print a kubeconfig for the administrator, a user or an OIDC login, with the context `fleet`. The control plane must be running
     Kubeconfig(Box<kubeconfig::KubeconfigFlags>),
+    /// List all that needs a person, with the next step. Exits with 3 if there is any
+    Status(reports::StatusFlags),
+    /// Show a template's image, revision, replicas and overrides in each cluster. Exits with 3 unless it is Healthy
+    Where(reports::WhereFlags),
+    /// Say why a template is in some clusters and not in others. Exits with 3 if it is not in --cluster
+    Why(reports::WhyFlags),
+    /// Show what a rollout changes in each cluster, or else the last change of the pod template. Exits with 3 during a rollout
+    Diff(reports::TemplateFlags),
+    /// List a template's last placements, moves and pod templates, with their times and causes
+    History(reports::TemplateFlags),
     /// Print a link that signs you in to the web UI. The control plane must be running
     Ui(ui::UiFlags),
     /// Keep new workloads away from a cluster
@@ -77,8 +91,10 @@ pub enum Command {
     Drain(drain::DrainFlags),
     /// Remove a cluster from the fleet. The objects that were delivered to it are deleted
     Unjoin(unjoin::UnjoinFlags),
-    /// Let a revision of a staged rollout enter a stage that requires approval
+    /// Show the diff of a revision that waits for an approval, and let it enter its stage
     Approve(approve::ApproveFlags),
+    /// Show the diff of a revision that waits for an approval, and roll it back
+    Reject(approve::ApproveFlags),
     /// Say whether the fleet survives the loss of each region, zone, provider and cluster. Fails if it does not
     Survivability(survivability::SurvivabilityFlags),
     /// Check connectivity, certificates, RBAC, clocks and versions, and say what to fix
@@ -110,6 +126,29 @@ pub enum Command {
     },
     /// Print the version
     Version,
+}
+
+impl Cli {
+    /// Parses the arguments of the program, or of the kubectl plugin.
+    pub fn of_process() -> Self {
+        let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+        if program.file_name().is_none_or(|name| name != PLUGIN) {
+            return Self::parse();
+        }
+        let plugin = Command::augment_subcommands(clap::Command::new(PLUGIN))
+            .bin_name("kubectl evenkeel")
+            .about("Reads and operates an Evenkeel fleet, with the current context of kubectl.")
+            .version(env!("CARGO_PKG_VERSION"))
+            .subcommand_required(true)
+            .arg_required_else_help(true)
+            .mut_subcommand("serve", |serve| serve.hide(true));
+        let command =
+            Command::from_arg_matches(&plugin.get_matches()).unwrap_or_else(|error| error.exit());
+        Self {
+            command: Some(command),
+            ..Self::parse_from([PLUGIN])
+        }
+    }
 }
 
 /// The data directory of a control plane, which holds its store and `admin.kubeconfig`.

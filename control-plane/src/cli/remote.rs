@@ -18,7 +18,7 @@ use kube::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::{admin_route::Operation, config::advertise::is_loopback};
+use crate::{admin_route::Operation, config::advertise::is_loopback, pki::kubeconfig::FLEET_PATH};
 
 /// The timeout of one request to the control plane.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,29 +27,20 @@ pub const CLUSTERS: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a response body, in bytes.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
+const KUBECTLS: &str = "the kubeconfig of kubectl";
 const PAGE_SIZE: usize = 250;
 
-/// The control plane that a command is for. `$KUBECONFIG` is no default, because it often names a member cluster.
+/// The control plane that a command is for. Without a flag it is that of kubectl's current context.
 #[derive(Clone, Debug, Args)]
 pub struct Connection {
     /// The data directory of a control plane on this machine
-    #[arg(
-        long,
-        env = "EVENKEEL_DATA_DIR",
-        value_name = "DIR",
-        required_unless_present = "kubeconfig"
-    )]
+    #[arg(long, env = "EVENKEEL_DATA_DIR", value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// A kubeconfig of the control plane, in place of --data-dir
+    /// A kubeconfig of the control plane, in place of --data-dir [default: that of kubectl]
     #[arg(long, env = "EVENKEEL_KUBECONFIG", value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
-    /// The context in --kubeconfig [default: its current context]
-    #[arg(
-        long,
-        env = "EVENKEEL_CONTEXT",
-        value_name = "NAME",
-        requires = "kubeconfig"
-    )]
+    /// The context in the kubeconfig [default: its current context]
+    #[arg(long, env = "EVENKEEL_CONTEXT", value_name = "NAME")]
     pub context: Option<String>,
 }
 
@@ -73,19 +64,31 @@ impl Connection {
 
     pub async fn open(&self) -> Result<AdminClient, AdminClientError> {
         if let Some(directory) = self.local()? {
+            if self.context.is_some() {
+                let why = "--context needs a kubeconfig, and --data-dir is set";
+                return Err(AdminClientError::Config(why.to_owned()));
+            }
             return AdminClient::open(directory).await;
         }
-        let client = AdminClient::from_kubeconfig(
-            "--kubeconfig",
-            &self.kubeconfig.clone().unwrap_or_default(),
-            self.context.clone(),
-        )
-        .await?;
+        let context = self.context.clone();
+        let (source, mut client) = match &self.kubeconfig {
+            Some(path) => (
+                "--kubeconfig",
+                AdminClient::from_kubeconfig("--kubeconfig", path, context).await?,
+            ),
+            None => (KUBECTLS, AdminClient::from_kubectl(context).await?),
+        };
+        if let Some(server) = client.server.strip_suffix(FLEET_PATH) {
+            let mut config = client.config.clone();
+            config.cluster_url = server.parse().unwrap_or(config.cluster_url);
+            client = AdminClient::new(config)
+                .map_err(|error| AdminClientError::Config(error.to_string()))?;
+        }
         // A member cluster would accept a bootstrap token too.
         match client.find("/apis/topology.evenkeel.io").await? {
             Some(_) => Ok(client),
             None => Err(AdminClientError::Config(format!(
-                "--kubeconfig: {} is not an Evenkeel control plane: check the file and --context",
+                "{source}: {} is not an Evenkeel control plane: check the file and --context",
                 client.server
             ))),
         }
@@ -161,7 +164,7 @@ impl AdminClient {
                 path.display()
             )));
         }
-        Self::load("--data-dir", &path, None, false).await
+        Self::read("--data-dir", &path, None, false).await
     }
 
     /// Reads the kubeconfig that `flag` names.
@@ -170,25 +173,48 @@ impl AdminClient {
         path: &Path,
         context: Option<String>,
     ) -> Result<Self, AdminClientError> {
-        Self::load(flag, path, context, true).await
+        Self::read(flag, path, context, true).await
     }
 
-    async fn load(
+    /// Reads the files of `$KUBECONFIG`, or else `~/.kube/config`.
+    async fn from_kubectl(context: Option<String>) -> Result<Self, AdminClientError> {
+        let file = Kubeconfig::from_env()
+            .transpose()
+            .unwrap_or_else(Kubeconfig::read)
+            .map_err(|error| {
+                let cause = error_chain(&error);
+                AdminClientError::Config(format!(
+                    "name the control plane with --data-dir or --kubeconfig; {KUBECTLS}: {cause}"
+                ))
+            })?;
+        Self::load(KUBECTLS, file, context, true).await
+    }
+
+    async fn read(
         flag: &str,
         path: &Path,
         context: Option<String>,
         is_remote: bool,
     ) -> Result<Self, AdminClientError> {
+        let source = format!("{flag}: {}", path.display());
         let invalid = |error: &(dyn std::error::Error + 'static)| {
-            AdminClientError::Config(format!(
-                "{flag}: {}: {}",
-                path.display(),
-                error_chain(error)
-            ))
+            AdminClientError::Config(format!("{source}: {}", error_chain(error)))
         };
         std::fs::File::open(path).map_err(|error| invalid(&error))?;
         evenkeel_program::text::check_is_finite(path).map_err(|error| invalid(&error))?;
         let file = Kubeconfig::read_from(path).map_err(|error| invalid(&error))?;
+        Self::load(&source, file, context, is_remote).await
+    }
+
+    async fn load(
+        source: &str,
+        file: Kubeconfig,
+        context: Option<String>,
+        is_remote: bool,
+    ) -> Result<Self, AdminClientError> {
+        let invalid = |error: &(dyn std::error::Error + 'static)| {
+            AdminClientError::Config(format!("{source}: {}", error_chain(error)))
+        };
         let contexts: Vec<_> = file
             .contexts
             .iter()
@@ -220,11 +246,7 @@ impl AdminClient {
         let mut config = Config::from_custom_kubeconfig(file, &options)
             .await
             .map_err(|error| invalid(&error))?;
-        let server = config
-            .cluster_url
-            .to_string()
-            .trim_end_matches('/')
-            .to_owned();
+        let server = config.cluster_url.to_string();
         if !config
             .proxy_url
             .as_ref()
@@ -232,7 +254,7 @@ impl AdminClient {
         {
             // As for kubectl, HTTPS_PROXY does not apply to loopback and to the hosts in NO_PROXY.
             let is_proxied = is_remote
-                && !is_loopback(&server)
+                && !is_loopback(server.trim_end_matches('/'))
                 && Matcher::from_env().intercept(&config.cluster_url).is_some();
             config.proxy_url = config.proxy_url.filter(|_| is_proxied);
         }
@@ -241,10 +263,17 @@ impl AdminClient {
             config.read_timeout,
             config.default_retry,
         ) = (Some(CONNECT_TIMEOUT), None, false);
-        let client = kube::Client::try_from(config.clone()).map_err(|error| invalid(&error))?;
+        Self::new(config).map_err(|error| invalid(&error))
+    }
+
+    fn new(config: Config) -> Result<Self, kube::Error> {
         Ok(Self {
-            server,
-            client,
+            server: config
+                .cluster_url
+                .to_string()
+                .trim_end_matches('/')
+                .to_owned(),
+            client: kube::Client::try_from(config.clone())?,
             config,
         })
     }
@@ -257,13 +286,7 @@ impl AdminClient {
             .map_err(|error: http::uri::InvalidUri| invalid(error.to_string()))?;
         let mut config = self.config.clone();
         (config.cluster_url, config.tls_server_name) = (cluster_url, None);
-        let client =
-            kube::Client::try_from(config.clone()).map_err(|error| invalid(error.to_string()))?;
-        Ok(Self {
-            server: server.to_owned(),
-            client,
-            config,
-        })
+        Self::new(config).map_err(|error| invalid(error.to_string()))
     }
 
     /// Returns the URL of the server.

@@ -19,6 +19,9 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
 
+/// On a record whose pod template has returned: the Unix time of its last return. `kubectl rollout undo` would copy an annotation.
+pub(crate) const RETURNED_LABEL: &str = "rollout.evenkeel.io/returned";
+
 /// Returns whether an object records the history of a workload, and is therefore not a template.
 pub fn is_record(object: &Object) -> bool {
     object
@@ -131,7 +134,19 @@ impl Controller {
                     .insert(key);
                 Ok(())
             }
-            Step::Update(record) => self.client.replace(kind, namespace, record).await,
+            Step::Update(mut record) => {
+                let key = Key::new(kind.resource(), namespace, &name_of(&record));
+                let stored = self.client.server().store().get(&key);
+                let stored =
+                    stored.and_then(|object| serde_json::from_slice::<Value>(&object.json).ok());
+                if stored
+                    .is_some_and(|stored| history::revision(&stored) != history::revision(&record))
+                {
+                    record["metadata"]["labels"][RETURNED_LABEL] =
+                        crate::clock::now().as_second().to_string().into();
+                }
+                self.client.replace(kind, namespace, record).await
+            }
             Step::UpdateStatus(record) => self.client.replace_status(kind, namespace, record).await,
             Step::Delete(record) => {
                 self.client

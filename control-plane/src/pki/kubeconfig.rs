@@ -12,6 +12,8 @@ use super::{Authority, PkiError, ca::subject};
 
 /// The user of the administrator's certificate.
 pub const ADMIN: &str = "evenkeel-admin";
+/// The path of the context `fleet`, which shows the pods of all members. It is Karmada's.
+pub const FLEET_PATH: &str = "/apis/search.karmada.io/v1alpha1/proxying/karmada/proxy";
 const LIFETIME: Duration = Duration::from_hours(365 * 24);
 
 /// Returns a kubeconfig with only the CAs and a server, as cluster-info publishes it.
@@ -78,7 +80,7 @@ pub(super) fn is_up_to_date(
     ) else {
         return false;
     };
-    let [cluster] = existing.clusters.as_slice() else {
+    let [cluster, _fleet] = existing.clusters.as_slice() else {
         return false;
     };
     cluster.cluster.server == server
@@ -106,9 +108,10 @@ pub(super) fn admin(
     let encode = |text: String| BASE64_STANDARD.encode(text);
     Ok(format!(
         "apiVersion: v1\nkind: Config\nclusters:\n- name: evenkeel\n  cluster:\n    server: {server}\n    \
+         certificate-authority-data: {ca}\n- name: fleet\n  cluster:\n    server: {server}{FLEET_PATH}\n    \
          certificate-authority-data: {ca}\nusers:\n- name: {ADMIN}\n  user:\n    client-certificate-data: {certificate}\n    \
          client-key-data: {key}\ncontexts:\n- name: evenkeel\n  context:\n    cluster: evenkeel\n    user: {ADMIN}\n\
-         current-context: evenkeel\npreferences: {{}}\n",
+         - name: fleet\n  context:\n    cluster: fleet\n    user: {ADMIN}\ncurrent-context: evenkeel\npreferences: {{}}\n",
         ca = encode(authority.bundle()),
         certificate = encode(super::ca::certificate_pem(certificate.der())),
         key = encode(key.serialize_pem()),

@@ -34,8 +34,7 @@ use self::{
     fleet::FleetPods, limits::StreamLimits, members::Members, peers::Peers, tunnels::Tunnels,
 };
 
-/// The path of the `fleet` context, which is Karmada's.
-pub const FLEET_PATH: &str = "/apis/search.karmada.io/v1alpha1/proxying/karmada/proxy";
+pub use crate::pki::kubeconfig::FLEET_PATH;
 
 type Outcome = Result<Response<ProxyBody>, StatusError>;
 

@@ -28,6 +28,10 @@ use crate::{
     controllers::cluster_health::{heartbeat_column, heartbeats::Heartbeats, isolation::Isolation},
     pki::Pki,
     proxy::{self, Proxy, peers::Peers},
+    reports::{
+        self, Reports,
+        census::{self, Census},
+    },
     ui::{self, Ui},
 };
 
@@ -135,8 +139,17 @@ pub(super) fn build(
             .open_route(ui::PATH, Arc::new(routes))
             .views(ui::views::of(Arc::clone(&last_heartbeats)));
     }
+    let skipped = settings.skipped_namespaces.clone();
+    let census = Arc::new(Census::new(store.clone(), Arc::clone(registry), skipped));
+    let reports = Reports::new(
+        Arc::clone(&census),
+        Arc::clone(pki),
+        Arc::clone(&chains.authorizers),
+        operations.simulations.clone(),
+    );
     let proxy_metrics = proxy::Metrics::default();
     let server = builder
+        .open_route(reports::PATH, Arc::new(reports))
         .relay(Arc::new(Proxy::new(
             store.clone(),
             peers,
@@ -154,7 +167,7 @@ pub(super) fn build(
         .lane_of(Arc::new(auth::priority_level))
         .observer(Arc::clone(heartbeats) as Arc<dyn Observer>)
         .cores_per_identity(settings.cores_per_identity)
-        .table_source(last_heartbeats)
+        .table_source(census::table_source(Arc::clone(&census), last_heartbeats))
         .download(
             backup::DOWNLOAD_PATH,
             Arc::new(BackupDownload {
@@ -209,6 +222,8 @@ pub(super) fn build(
         .build();
     proxy_metrics.register(&mut server.metrics_registry().lock());
     metrics::register_certificates(&mut server.metrics_registry().lock(), Arc::clone(pki));
+    let gauges = Box::new(census::Gauges(census));
+    server.metrics_registry().lock().register_collector(gauges);
     if let Some(log) = audit {
         log.register(&mut server.metrics_registry().lock());
     }

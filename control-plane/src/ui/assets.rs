@@ -11,9 +11,10 @@ macro_rules! files {
 
 const FILES: &[(&str, &str)] = files! {
     "api.js" "app.js" "dom.js" "format.js" "icon.svg" "index.html" "live.js" "page.js" "pages/add-cluster.js"
-    "pages/cluster-state.js" "pages/cluster.js" "pages/effective-spec.js" "pages/events.js" "pages/fleet.js"
-    "pages/hosted-list.js" "pages/hosted.js" "pages/log.js" "pages/pods.js" "pages/rollout.js" "pages/sign-in.js"
-    "pages/spread.js" "pages/what-if.js" "pages/workload.js" "pages/workloads.js" "session.js" "style.css" "widgets.js"
+    "pages/application.js" "pages/changes.js" "pages/cluster-state.js" "pages/cluster.js" "pages/copies.js" "pages/effective-spec.js"
+    "pages/events.js" "pages/fleet.js" "pages/hosted-list.js" "pages/hosted.js" "pages/log.js" "pages/node-pools.js" "pages/overview.js"
+    "pages/pods.js" "pages/rollout.js" "pages/sign-in.js" "pages/spread.js" "pages/state.js" "pages/survivability.js"
+    "pages/what-if.js" "pages/workload.js" "pages/workloads.js" "session.js" "style.css" "widgets.js"
 };
 
 /// Returns the file at a path below `/ui/`.

@@ -7,7 +7,10 @@ use evenkeel_api::{
     schema::TypeRef,
     server::{TableSourceFn, ViewFn},
 };
-use evenkeel_shared::well_known::FULLY_APPLIED;
+use evenkeel_shared::{
+    state::WorkloadState,
+    well_known::{FULLY_APPLIED, READY},
+};
 use serde_json::{Value, json};
 
 const COMMON: &str = "/apiVersion /kind /metadata/name /metadata/namespace /metadata/resourceVersion /metadata/deletionTimestamp";
@@ -15,13 +18,13 @@ const CLUSTER: &str = "/metadata/labels /metadata/annotations/hosted.evenkeel.io
     /spec/zone /spec/zones /spec/taints /status/kubernetesVersion /status/lastHeartbeatTime /status/conditions /status/nodeSummary \
     /status/resourceSummary/allocatable/cpu /status/resourceSummary/allocatable/memory /status/resourceSummary/allocated/cpu \
     /status/resourceSummary/allocated/memory";
-const CLUSTER_DETAIL: &str =
-    "/status/resourceSummary/allocatable/pods /status/resourceSummary/allocated/pods";
+const CLUSTER_DETAIL: &str = "/metadata/annotations /status/resourceSummary/allocatable/pods /status/resourceSummary/allocated/pods";
 const BINDING: &str = "/spec/resource /spec/replicas /status/conditions /summary";
 const BINDING_DETAIL: &str = "/status/aggregatedStatus";
 const HOSTED: &str = "/metadata/generation /status/observedGeneration \
     /spec/aksConfig/resourceLocation /spec/eksConfig/region /spec/gkeConfig/region /spec/gkeConfig/zone /status/phase \
-    /status/conditions /status/conflicts /status/heldOperations /status/lastRefreshTime";
+    /status/aksStatus/upstreamSpec/kubernetesVersion /status/eksStatus/upstreamSpec/kubernetesVersion \
+    /status/gkeStatus/upstreamSpec/kubernetesVersion /status/conditions /status/conflicts /status/heldOperations /status/lastRefreshTime";
 
 #[derive(Clone, Copy)]
 enum Subject {
@@ -72,7 +75,14 @@ fn binding_summary(binding: &Value, cluster: &str) -> Value {
     } else {
         targets.len()
     };
-    let mut summary = json!({"clusters": total, "healthy": healthy.count()});
+    let ready =
+        items(&binding["status"]["conditions"]).find(|condition| condition["type"] == READY);
+    let ready = ready.unwrap_or(&Value::Null);
+    let state = WorkloadState::of_binding(
+        ready["reason"].as_str().unwrap_or_default(),
+        !binding["metadata"]["deletionTimestamp"].is_null(),
+    );
+    let mut summary = json!({"clusters": total, "healthy": healthy.count(), "state": state, "message": ready["message"]});
     let is_leaving =
         items(&spec["gracefulEvictionTasks"]).any(|task| task["fromCluster"] == cluster);
     if is_leaving || targets.contains(cluster) {

@@ -2,7 +2,7 @@
 
 import { call, CLUSTER_API, pathOf } from "../api.js";
 import { ago, conditionOf, NONE, quantity, secondsSince } from "../format.js";
-import { meter } from "../widgets.js";
+import { meter, staleIf } from "../widgets.js";
 
 export const CLUSTERS = pathOf(CLUSTER_API, "clusters");
 export const CORDON = { key: "cluster.karmada.io/unschedulable", effect: "NoSchedule" };
@@ -52,7 +52,12 @@ export function readiness(cluster) {
 /** @param {Cluster} cluster @param {string} resource */
 export function capacity(cluster, resource) {
   const { allocated, allocatable } = cluster.status?.resourceSummary ?? {};
-  return meter(resource, quantity(allocated?.[resource]), quantity(allocatable?.[resource]));
+  return staleIf(isStale(cluster), meter(resource, quantity(allocated?.[resource]), quantity(allocatable?.[resource])));
+}
+
+/** Returns whether a cluster's numbers are those of its last report. @param {Cluster} cluster */
+export function isStale(cluster) {
+  return conditionOf(cluster, "Ready")?.status !== "True";
 }
 
 /**

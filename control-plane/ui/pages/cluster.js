@@ -1,32 +1,34 @@
 // One cluster: its conditions, zones, workloads and events, and cordon and drain.
 
-import { CLUSTER_API, patchShown, pathOf, WORK_API } from "../api.js";
+import { ApiError, CLUSTER_API, patchShown, pathOf, send, warningsOf, WORK_API } from "../api.js";
 import { h } from "../dom.js";
 import { byName, groupBy, NONE, pairs, quantity } from "../format.js";
 import { keyOf } from "../live.js";
-import { badge, button, chips, conditionTable, facts, heading, healthBadge, link, loaded, meter, muted, notice, section, table } from "../widgets.js";
-import { capacity, CLUSTERS, CORDON, DRAIN, hasTaint, heartbeats, isSameTaint, providerOf, readiness, zonesOf } from "./cluster-state.js";
+import { badge, button, chips, conditionTable, facts, heading, healthBadge, link, loaded, meter, muted, notice, pending, section, staleIf, table } from "../widgets.js";
+import { capacity, CLUSTERS, CORDON, DRAIN, hasTaint, heartbeats, isSameTaint, isStale, providerOf, readiness, zonesOf } from "./cluster-state.js";
 import { eventSection } from "./events.js";
 import { workloadLink } from "./workloads.js";
 
 /** @typedef {import("../page.js").Page} Page */
 
-/** @param {Page} page @param {string} name */
-function zoneSection(page, name) {
+const AGENT_VERSION = "agent.evenkeel.io/version";
+
+/** @param {Page} page @param {string} name @param {boolean} isOld */
+function zoneSection(page, name, isOld) {
   /** @type {import("../live.js").Live<ClusterTopology>} */
   const live = page.watchOne(pathOf("topology.evenkeel.io/v1alpha1", "clustertopologies"), name);
   const zones = groupBy(live.item?.spec.cells ?? [], (cell) => cell.labels?.["topology.kubernetes.io/zone"] ?? "No zone");
   /** @typedef {(typeof zones)[number]} Zone */
   const sum = (/** @type {Zone} */ [, cells], /** @type {(cell: Zone[1][number]) => number} */ of) => cells.reduce((total, cell) => total + of(cell), 0);
   const requested = (/** @type {string} */ resource) => (/** @type {Zone} */ zone) =>
-    meter(resource, sum(zone, (cell) => quantity(cell.requested?.[resource])), sum(zone, (cell) => quantity(cell.allocatable?.[resource])));
+    staleIf(isOld, meter(resource, sum(zone, (cell) => quantity(cell.requested?.[resource])), sum(zone, (cell) => quantity(cell.allocatable?.[resource]))));
   const empty = "The cluster has reported no nodes.";
   const view = () =>
     zones.length === 0
       ? muted(empty)
       : table(page, "Zones", zones, ([zone]) => zone, {
           Zone: ([zone]) => zone,
-          "Ready nodes": (zone) => `${sum(zone, (cell) => cell.ready ?? 0)} of ${sum(zone, (cell) => cell.nodes ?? 0)}`,
+          "Ready nodes": (zone) => staleIf(isOld, `${sum(zone, (cell) => cell.ready ?? 0)} of ${sum(zone, (cell) => cell.nodes ?? 0)}`),
           "CPU requested": requested("cpu"),
           "Memory requested": requested("memory"),
         });
@@ -39,7 +41,8 @@ function workloadSection(page, cluster) {
   const live = page.watch(pathOf(WORK_API, "resourcebindings"), { view: "summary", cluster });
   const empty = "No namespaced object is placed in this cluster.";
   const view = (/** @type {BindingSummary[]} */ all) => {
-    const bindings = all.filter((binding) => binding.summary.inCluster).sort(byName);
+    const rank = (/** @type {BindingSummary} */ { summary }) => ["Unhealthy", "Unknown", "Healthy"].indexOf(summary.inCluster?.health ?? "");
+    const bindings = all.filter((binding) => binding.summary.inCluster).sort((a, b) => rank(a) - rank(b) || byName(a, b));
     if (bindings.length === 0) return live.isLoaded && muted(empty);
     return table(page, "Workloads", bindings, keyOf, {
       Name: (binding) => workloadLink(binding),
@@ -57,19 +60,37 @@ export function clusterPage(page, name) {
   /** @type {import("../live.js").Live<Cluster>} */
   const live = page.watchOne(CLUSTERS, name, { view: "detail" });
   const lastHeartbeat = heartbeats(page);
-  let isConfirmingDrain = false;
+  /** What a drain would do, while it waits to be confirmed. @type {{lines?: string[], error?: ApiError} | undefined} */
+  let plan;
+  const path = pathOf(CLUSTER_API, "clusters", { name });
 
-  /** @param {boolean} isOpen */
-  function confirmDrain(isOpen) {
-    isConfirmingDrain = isOpen;
+  /** Returns the taints of a cluster, with those of cordon and drain replaced. @param {Cluster} cluster @param {Taint[]} wanted */
+  function withTaints(cluster, wanted) {
+    const kept = (cluster.spec.taints ?? []).filter((taint) => ![CORDON, DRAIN].some((own) => isSameTaint(own, taint)));
+    return { spec: { taints: [...kept, ...wanted] } };
+  }
+
+  /** Asks for the plan with a dry run. @param {Cluster} cluster */
+  async function planDrain(cluster) {
+    /** @type {NonNullable<typeof plan>} */
+    const asked = (plan = {});
+    page.update(true);
+    await send(path, { method: "PATCH", query: { dryRun: "All" }, body: withTaints(cluster, [CORDON, DRAIN]) }).then(
+      (response) => (asked.lines = warningsOf(response)),
+      (error) => (asked.error = ApiError.from(error)),
+    );
     page.update(true);
   }
 
-  /** Replaces the taints of cordon and drain, and keeps all others. @param {Cluster} cluster @param {Taint[]} wanted @param {string} success */
+  function cancelDrain() {
+    plan = undefined;
+    page.update(true);
+  }
+
+  /** @param {Cluster} cluster @param {Taint[]} wanted @param {string} success */
   function setTaints(cluster, wanted, success) {
-    const kept = (cluster.spec.taints ?? []).filter((taint) => ![CORDON, DRAIN].some((own) => isSameTaint(own, taint)));
-    isConfirmingDrain = false;
-    return page.act(() => patchShown(pathOf(CLUSTER_API, "clusters", { name }), cluster, { spec: { taints: [...kept, ...wanted] } }), success);
+    plan = undefined;
+    return page.act(() => patchShown(path, cluster, withTaints(cluster, wanted)), success);
   }
 
   /** @param {Cluster} cluster */
@@ -79,7 +100,7 @@ export function clusterPage(page, name) {
       hasTaint(cluster, CORDON) || hasTaint(cluster, DRAIN)
         ? button(page, "Uncordon", () => setTaints(cluster, [], `Cluster ${name} takes workloads again.`))
         : button(page, "Cordon", () => setTaints(cluster, [CORDON], `Cluster ${name} takes no new workloads.`)),
-      !hasTaint(cluster, DRAIN) && button(page, "Drain…", () => confirmDrain(true)),
+      !hasTaint(cluster, DRAIN) && button(page, "Drain…", () => planDrain(cluster)),
     ];
   }
 
@@ -87,10 +108,11 @@ export function clusterPage(page, name) {
   function drainQuestion(cluster) {
     return notice("warn", [
       h("p", `Draining moves the workloads of ${name} to other clusters. Each leaves once its replacement serves. A duplicated workload that no further cluster can take is deleted here without a replacement.`),
+      !plan?.lines ? pending(plan?.error, "the plan") : plan.lines.length > 0 ? h("ul.plan", { "aria-label": "The plan" }, plan.lines.map((line) => h("li", line))) : h("p", "No workload would move."),
       h(
         "div.actions",
         button(page, `Drain ${name}`, () => setTaints(cluster, [CORDON, DRAIN], `Cluster ${name} is being drained.`), { style: "primary" }),
-        button(page, "Cancel", () => confirmDrain(false)),
+        button(page, "Cancel", cancelDrain),
       ),
     ]);
   }
@@ -103,7 +125,8 @@ export function clusterPage(page, name) {
     const isHosted = cluster.metadata.annotations?.["hosted.evenkeel.io/provider"];
     return [
       heading(name, [badge(tone, text), reason], [isHosted && link(["hosted", name], "Hosted cluster"), link(["what-if", "cluster", name], "What if it is lost?"), actions(cluster)]),
-      isConfirmingDrain && drainQuestion(cluster),
+      plan && drainQuestion(cluster),
+      isStale(cluster) && notice(tone, ["Its numbers are those of its last report. Check that its agent runs and can reach the control plane. ", h("code", `kubectl evenkeel doctor ${name}`), " says more."]),
       section(
         "Overview",
         facts([
@@ -112,7 +135,8 @@ export function clusterPage(page, name) {
           ["Provider", providerOf(cluster)],
           ["Version", cluster.status?.kubernetesVersion],
           ["Last heartbeat", cluster.spec.syncMode === "Push" ? "None, in push mode" : lastHeartbeat(cluster)],
-          ["Ready nodes", `${readyNum} of ${totalNum}`],
+          ["Agent", cluster.metadata.annotations?.[AGENT_VERSION]],
+          ["Ready nodes", staleIf(isStale(cluster), `${readyNum} of ${totalNum}`)],
           ["CPU requested", capacity(cluster, "cpu")],
           ["Memory requested", capacity(cluster, "memory")],
           ["Pods", capacity(cluster, "pods")],
@@ -120,9 +144,9 @@ export function clusterPage(page, name) {
           ["Taints", chips((cluster.spec.taints ?? []).map(({ key, value, effect }) => `${key}${value ? `=${value}` : ""}:${effect}`))],
         ]),
       ),
-      section("Conditions", conditionTable(page, cluster.status?.conditions)),
-      zoneSection(page, name),
       workloadSection(page, name),
+      zoneSection(page, name, isStale(cluster)),
+      section("Conditions", conditionTable(page, cluster.status?.conditions)),
       eventSection(page, { kind: "Cluster", name }),
     ];
   };

@@ -43,10 +43,11 @@ export function effectiveSpecSection(page, hosted) {
     const own = cloudOf(hosted).config[path];
     return h("span.muted", own !== undefined && typeof own !== "object" ? "Identity or access" : "Not managed");
   };
+  const isSet = (/** @type {[string, unknown]} */ [path, value]) => managed.has(path) || !["null", '""', "[]", "{}"].includes(JSON.stringify(value));
   return section(
     "Effective spec",
-    muted("A managed field is in the spec, and is kept in sync. The others show what the cloud reports."),
-    table(page, "Effective spec", leaves(effectiveSpec, "", managed), ([path]) => path, {
+    muted("A managed field is in the spec, and is kept in sync. The others show what the cloud reports, unless they are empty."),
+    table(page, "Effective spec", leaves(effectiveSpec, "", managed).filter(isSet), ([path]) => path, {
       Field: ([path]) => h("code", path),
       Value: ([, value]) => valueView(value),
       Management: ([path]) => mark(path),

@@ -1,17 +1,30 @@
-// The fleet: clusters with problems, then the others by region. Only the rows near the screen are in the document.
+// The fleet: one row for each cluster, by default with problems first. Only the rows near the screen are in the document.
 
 import { h } from "../dom.js";
-import { byName, count, groupBy, NONE, pairs } from "../format.js";
+import { byName, compareText, count, NONE, pairs, quantity } from "../format.js";
 import { badge, heading, link, loaded, muted, search } from "../widgets.js";
-import { capacity, heartbeats, NO_REGION, providerOf, readiness, watchClusters } from "./cluster-state.js";
+import { capacity, heartbeats, providerOf, readiness, watchClusters } from "./cluster-state.js";
 
 export const LIST_CLUSTERS = { verb: "list", group: "cluster.karmada.io", resource: "clusters" };
-const COLUMNS = ["Cluster", "Readiness", "Last heartbeat", "Version", "Provider", "CPU", "Memory"];
-const ROW_REMS = 3.25;
+const ROW_REMS = 2.5;
 /** The rows that are rendered above and below the screen, so that the keyboard can reach the next one. */
 const SPARE_ROWS = 10;
 
-/** @typedef {{title: string, note: string}} Group */
+/** @param {string} resource */
+const load = (resource) => (/** @type {Cluster} */ { status }) => -quantity(status?.resourceSummary?.allocated?.[resource]) / (quantity(status?.resourceSummary?.allocatable?.[resource]) || 1);
+
+/** The columns, each with the value that it sorts by. @type {Record<string, ((cluster: Cluster) => string | number) | undefined>} */
+const COLUMNS = {
+  Cluster: (cluster) => cluster.metadata.name,
+  Readiness: (cluster) => ["bad", "warn", "good"].indexOf(readiness(cluster).tone),
+  Region: (cluster) => cluster.spec.region ?? "",
+  Version: (cluster) => cluster.status?.kubernetesVersion ?? "",
+  Provider: providerOf,
+  Heartbeat: undefined,
+  CPU: load("cpu"),
+  Memory: load("memory"),
+  Labels: (cluster) => pairs(cluster.metadata.labels).join(),
+};
 
 /** Each word must be part of the name, the region, the provider or a label. A word with `=` must be a whole label. @param {string} text */
 function matcher(text) {
@@ -24,16 +37,11 @@ function matcher(text) {
     });
 }
 
-/** @param {Cluster[]} clusters @returns {(Cluster | Group)[]} */
-function arrange(clusters) {
-  const { bad = [], warn = [] } = Object.groupBy(clusters.sort(byName), (cluster) => readiness(cluster).tone);
-  const problems = new Set([...bad, ...warn]);
-  const regions = groupBy(clusters, (cluster) => cluster.spec.region ?? NO_REGION).flatMap(([title, members]) => {
-    const fine = members.filter((cluster) => !problems.has(cluster));
-    const above = members.length - fine.length;
-    return fine.length > 0 ? [{ title, note: count(fine.length, "cluster") + (above ? `, and ${above} above` : "") }, ...fine] : [];
-  });
-  return problems.size > 0 ? [{ title: "Needs attention", note: count(problems.size, "cluster") }, ...problems, ...regions] : regions;
+/** @param {Cluster[]} clusters @param {{title: string, isReversed: boolean}} order */
+function arrange(clusters, { title, isReversed }) {
+  const keyed = clusters.map((cluster) => ({ cluster, key: COLUMNS[title]?.(cluster) ?? "" }));
+  const compare = (/** @type {string | number} */ a, /** @type {string | number} */ b) => (typeof a === "number" ? a - Number(b) : compareText(a, String(b)));
+  return keyed.sort((a, b) => (isReversed ? -1 : 1) * compare(a.key, b.key) || byName(a.cluster, b.cluster)).map(({ cluster }) => cluster);
 }
 
 /** @param {Cluster[]} clusters @param {boolean} isLoaded */
@@ -50,27 +58,36 @@ export function fleetPage(page) {
   const live = watchClusters(page);
   const lastHeartbeat = heartbeats(page);
   let filter = "";
-  let shown = { version: -1, filter, rows: /** @type {(Cluster | Group)[]} */ ([]), totals: /** @type {string | false} */ (false) };
+  let order = { title: "Readiness", isReversed: false };
+  let shown = { version: -1, filter, order, rows: /** @type {Cluster[]} */ ([]), totals: /** @type {string | false} */ (false) };
   for (const type of ["scroll", "resize"]) addEventListener(type, () => page.update(true), { signal: page.signal, passive: true });
 
-  /** @param {Cluster | Group} item @param {number} index */
+  /** @param {Cluster} item @param {number} index */
   function row(item, index) {
-    const position = { "aria-rowindex": index + 2 };
-    if ("title" in item) {
-      return h("tr.group", { key: `group ${item.title}`, ...position }, h("th", { colspan: 2, scope: "colgroup" }, item.title, h("span.muted", item.note)), h("td", { colspan: 5 }));
-    }
-    const { name } = item.metadata;
+    const { name, labels } = item.metadata;
     const { tone, text, reason } = readiness(item);
     const cells = [
-      [link(["clusters", name], name), tone !== "good" && h("small", item.spec.region ?? NO_REGION)],
-      [badge(tone, text), reason && h("small", { title: reason }, reason)],
-      lastHeartbeat(item),
+      link(["clusters", name], name),
+      [badge(tone, text), reason && h("span.muted", { title: reason }, ` ${reason}`)],
+      item.spec.region ?? NONE,
       item.status?.kubernetesVersion ?? NONE,
       providerOf(item),
+      lastHeartbeat(item),
       capacity(item, "cpu"),
       capacity(item, "memory"),
+      h("span.labels", { title: pairs(labels).join("\n") }, pairs(labels).map((label) => h("span", label))),
     ];
-    return h("tr", { key: name, ...position }, cells.map((cell) => h("td", cell)));
+    return h("tr", { key: name, "aria-rowindex": index + 2 }, cells.map((cell) => h("td", cell)));
+  }
+
+  /** @param {string} title */
+  function columnHead(title) {
+    const isCurrent = order.title === title;
+    const onclick = () => {
+      order = { title, isReversed: isCurrent && !order.isReversed };
+      page.update(true);
+    };
+    return h("th", { scope: "col", "aria-sort": isCurrent && (order.isReversed ? "descending" : "ascending") }, COLUMNS[title] ? h("button.sort", { type: "button", onclick }, title) : title);
   }
 
   function grid() {
@@ -86,14 +103,14 @@ export function fleetPage(page) {
     return h(
       "table.fleet",
       { "aria-label": "Clusters", "aria-rowcount": rows.length + 1, "--row": `${ROW_REMS}rem` },
-      h("thead", h("tr", { "aria-rowindex": 1 }, COLUMNS.map((title) => h("th", { scope: "col" }, title)))),
+      h("thead", h("tr", { "aria-rowindex": 1 }, Object.keys(COLUMNS).map(columnHead))),
       h("tbody", spacer("above", first), visible.map((item, index) => row(item, first + index)), spacer("below", rows.length - first - visible.length)),
     );
   }
 
   return () => {
-    if (shown.version !== live.version || shown.filter !== filter) {
-      shown = { version: live.version, filter, rows: arrange(live.items.filter(matcher(filter))), totals: totals(live.items, live.isLoaded) };
+    if (shown.version !== live.version || shown.filter !== filter || shown.order !== order) {
+      shown = { version: live.version, filter, order, rows: arrange(live.items.filter(matcher(filter)), order), totals: totals(live.items, live.isLoaded) };
     }
     const box = search("Search clusters", "Name, region or label=value", (text) => {
       filter = text;

@@ -2,7 +2,7 @@
 
 import { HOSTED_API, pathOf } from "../api.js";
 import { h } from "../dom.js";
-import { ago, byName, conditionOf, count, NONE } from "../format.js";
+import { byName, conditionOf, count, NONE } from "../format.js";
 import { keyOf } from "../live.js";
 import { badge, heading, link, loaded, table } from "../widgets.js";
 
@@ -15,12 +15,17 @@ export function cloudOf({ spec }) {
   return { provider, config, location: String(config.resourceLocation || config.region || config.zone || NONE) };
 }
 
+/** Returns the Kubernetes version that the cloud reports. @param {HostedCluster} hosted */
+export function versionOf({ status }) {
+  return (status?.aksStatus ?? status?.eksStatus ?? status?.gkeStatus)?.upstreamSpec?.kubernetesVersion;
+}
+
 /** @param {HostedCluster} hosted @returns {{tone: Tone, text: string, reason?: string}} */
 export function syncState(hosted) {
   const { conflicts = [], heldOperations = [], phase } = hosted.status ?? {};
   const [synced, credentials] = [conditionOf(hosted, "Synced"), conditionOf(hosted, "CredentialsValid")];
   const held = heldOperations.filter((operation) => !operation.confirmed);
-  if (credentials?.status === "False") return { tone: "bad", text: "Credential rejected", reason: credentials.message };
+  if (credentials?.status === "False") return { tone: "bad", text: "No valid credential", reason: credentials.message };
   if (conflicts.length > 0) return { tone: "bad", text: count(conflicts.length, "conflict") };
   if (held.length > 0) return { tone: "warn", text: count(held.length, "held operation") };
   if (hosted.metadata.deletionTimestamp) return { tone: "warn", text: "Being deleted", reason: synced?.status === "True" ? undefined : synced?.message };
@@ -44,7 +49,7 @@ export function hostedListPage(page) {
       Phase: (hosted) => hosted.status?.phase ?? NONE,
       Provider: (hosted) => cloudOf(hosted).provider,
       Location: (hosted) => cloudOf(hosted).location,
-      "Last refresh": (hosted) => ago(hosted.status?.lastRefreshTime),
+      Version: (hosted) => versionOf(hosted) ?? NONE,
     });
   return () => [heading("Hosted clusters"), h("section", loaded(live, "the hosted clusters", "There is no HostedCluster yet.", view))];
 }

@@ -6,7 +6,8 @@ import { ago, conditionOf, valueText } from "../format.js";
 import { badge, button, conditionTable, heading, loaded, muted, notice, section, table, valueView } from "../widgets.js";
 import { effectiveSpecSection } from "./effective-spec.js";
 import { eventSection } from "./events.js";
-import { cloudOf, HOSTED_CLUSTERS, syncState } from "./hosted-list.js";
+import { cloudOf, HOSTED_CLUSTERS, syncState, versionOf } from "./hosted-list.js";
+import { nodePoolSection } from "./node-pools.js";
 
 const CONFIRM = "hosted.evenkeel.io/confirm";
 const RESOLVE = "hosted.evenkeel.io/resolve";
@@ -118,21 +119,23 @@ function operationSection(hosted) {
 export function hostedPage(page, name) {
   /** @type {import("../live.js").Live<HostedCluster>} */
   const live = page.watchOne(HOSTED_CLUSTERS, name);
+  const nodePools = nodePoolSection(page, name);
   return () => {
     const hosted = live.item;
     if (!hosted) return [heading(name), loaded(live, "this hosted cluster", "There is no HostedCluster of this name.", () => undefined)];
     const { tone, text, reason } = syncState(hosted);
     const { provider, location } = cloudOf(hosted);
-    const about = [`${provider} in ${location}`, hosted.status?.phase, hosted.status?.lastRefreshTime && `refreshed ${ago(hosted.status.lastRefreshTime)}`];
+    const about = [`${provider} in ${location}`, versionOf(hosted), hosted.status?.phase];
     return [
       heading(name, [badge(tone, text), about.filter(Boolean).join(" · ")]),
       reason && notice(tone, reason),
       heldSection(page, hosted),
       differenceSection(page, hosted),
+      nodePools(hosted, mayEdit(page, hosted)),
       operationSection(hosted),
-      effectiveSpecSection(page, hosted),
       section("Conditions", conditionTable(page, hosted.status?.conditions)),
       eventSection(page, { kind: "HostedCluster", name }),
+      effectiveSpecSection(page, hosted),
     ];
   };
 }

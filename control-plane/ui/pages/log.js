@@ -55,8 +55,9 @@ export class Log {
         end && h("button", { type: "button", onclick: () => this.open(path, pod, containers, container) }, "Follow again"),
         h("button", { type: "button", key: "close", onclick: () => this.#close() }, "Close"),
       ),
+      end instanceof ApiError && notice("bad", `The log broke off: ${end.message}`),
       h("div.log", { role: "log", "aria-live": "off", "aria-label": "Log", tabindex: "0" }, h("pre", lines.join("\n"))),
-      end instanceof ApiError ? notice("bad", `The log broke off: ${end.message}`) : muted(end ? "The log has ended." : `Following. The last ${MAX_LINES} lines are kept.`),
+      !(end instanceof ApiError) && muted(end ? "The log has ended." : `Following. The last ${MAX_LINES} lines are kept.`),
     );
   }
 }

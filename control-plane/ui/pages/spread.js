@@ -3,7 +3,7 @@
 import { h } from "../dom.js";
 import { compareText, groupBy } from "../format.js";
 import { badge, muted, notice, section } from "../widgets.js";
-import { NO_REGION, watchClusters } from "./cluster-state.js";
+import { NO_REGION, watchClusters, zonesOf } from "./cluster-state.js";
 import { LIST_CLUSTERS } from "./fleet.js";
 
 const REGION = "topology.kubernetes.io/region";
@@ -54,9 +54,22 @@ function regionChart(page, clusters) {
   return chart("Regions", regions);
 }
 
+/**
+ * Returns whether a domain has a cluster that is not Ready. Every domain may, if that cluster's own are not known.
+ * @param {import("../page.js").Page} page @param {string[]} stale @param {string} key @returns {(domain: string) => boolean}
+ */
+function staleDomains(page, stale, key) {
+  const fleet = stale.length > 0 && page.can(LIST_CLUSTERS) ? watchClusters(page).items : [];
+  const own = stale.map((name) => {
+    const cluster = fleet.find((one) => one.metadata.name === name);
+    return cluster && key === ZONE ? zonesOf(cluster) : cluster?.spec.region && key === REGION ? [cluster.spec.region] : [];
+  });
+  return (domain) => own.some((domains) => domains.length === 0 || domains.includes(domain));
+}
+
 /** @param {import("../page.js").Page} page @param {Explanation} explanation @param {string[]} stale Clusters that are not Ready. @param {string} kind */
 export function spreadSection(page, { status: { clusters: placed = [], constraints = [], summary } }, stale, kind) {
-  const clusters = placed.map(({ name, replicas, running }) => ({ value: name, planned: replicas, actual: running, isStale: stale.includes(name) }));
+  const clusters = placed.map(({ name, replicas, running, ready }) => ({ value: name, planned: replicas, actual: ready ?? running, isStale: stale.includes(name) }));
   // A Job that has finished lacks no replicas.
   if (!clusters.some(({ planned, actual }) => actual || (planned && kind !== "Job"))) return section("Placement", h("p", summary));
   const titles = /** @type {Dictionary} */ ({ [REGION]: "Regions", [ZONE]: "Zones" });
@@ -65,8 +78,8 @@ export function spreadSection(page, { status: { clusters: placed = [], constrain
     .filter((constraint) => constraint.topologyKey !== CLUSTER)
     .toSorted((a, b) => Number(b.topologyKey === REGION) - Number(a.topologyKey === REGION))
     .map((constraint) => {
-      // An explanation does not say which clusters a domain has.
-      const domains = (constraint.domains ?? []).map((domain) => ({ ...domain, isStale: stale.length > 0 }));
+      const isStale = staleDomains(page, stale, constraint.topologyKey);
+      const domains = (constraint.domains ?? []).map((domain) => ({ ...domain, isStale: isStale(domain.value) }));
       return chart(titles[constraint.topologyKey] ?? constraint.topologyKey, domains, constraint);
     });
   return section(

@@ -1,17 +1,15 @@
 // Simulates the loss of a region, a zone or a cluster.
 
-import { ApiError, pathOf, PLACEMENT_API, send, warningsOf } from "../api.js";
+import { ApiError, send, warningsOf } from "../api.js";
 import { h, valueOf } from "../dom.js";
 import { compareText, count, NONE, pairs } from "../format.js";
 import { address, badge, chips, heading, muted, notice, section, select, table } from "../widgets.js";
-import { watchClusters, zonesOf } from "./cluster-state.js";
+import { watchClusters } from "./cluster-state.js";
 import { LIST_CLUSTERS } from "./fleet.js";
+import { DOMAINS, shortfall, simulationOf, SIMULATIONS, survivabilitySection } from "./survivability.js";
 
 export const SIMULATE = { verb: "create", group: "placement.evenkeel.io", resource: "placementsimulations" };
 const MAX_SUGGESTIONS = 100;
-
-/** @type {Record<string, (cluster: Cluster) => string[]>} */
-const DOMAINS = { region: ({ spec }) => (spec.region ? [spec.region] : []), zone: zonesOf, cluster: ({ metadata }) => [metadata.name] };
 
 /** @typedef {import("../page.js").Page} Page */
 
@@ -26,19 +24,15 @@ function moves({ before = [], after = [] }) {
 }
 
 /** @param {Page} page @param {Simulation} simulation */
-function results(page, { status: { workloads = [], clusters = [], partial } = {} }) {
+function results(page, simulation) {
+  const { workloads = [], clusters = [], partial } = simulation.status ?? {};
   const { short = [], stuck = [], moved = [] } = Object.groupBy(workloads, (workload) => (workload.unplacedReplicas ? "short" : workload.reason ? "stuck" : "moved"));
-  const overfull = clusters.filter((cluster) => pairs(cluster.shortfall).length > 0);
   const name = (/** @type {SimulatedWorkload} */ { resource }) => `${resource.kind} ${[resource.namespace, resource.name].filter(Boolean).join("/")}`;
   const change = (/** @type {SimulatedWorkload} */ workload) => chips(moves(workload)) || NONE;
-  const faults = [
-    short.length > 0 && `${count(short.length, "workload")} would not run in full.`,
-    overfull.length > 0 && `${count(overfull.length, "cluster")} would lack capacity.`,
-    stuck.length > 0 && `${count(stuck.length, "object")} would not be placed as asked.`,
-  ].filter(Boolean);
-  const verdict = faults.length > 0 ? faults.join(" ") : moved.length > 0 ? `${count(moved.length, "workload")} would move, and all replicas would find capacity.` : "No workload would move.";
+  const faults = shortfall(simulation);
+  const verdict = faults || `The fleet survives. ${moved.length > 0 ? `${count(moved.length, "workload")} would move, and all replicas would find capacity.` : "No workload would move."}`;
   return [
-    h("div", { role: "status" }, notice(faults.length > 0 ? "bad" : partial ? "neutral" : "good", [verdict, partial && " This covers only what you may read."])),
+    h("div", { role: "status" }, notice(faults ? "bad" : partial ? "neutral" : "good", [verdict, partial && " This covers only what you may read."])),
     short.length > 0 &&
       section("What would not run", table(page, "Unplaced", short, name, {
         Workload: name,
@@ -47,7 +41,7 @@ function results(page, { status: { workloads = [], clusters = [], partial } = {}
         Moves: change,
       })),
     stuck.length > 0 &&
-      section("What would not be placed as asked", table(page, "Stuck", stuck, name, { Object: name, Why: (workload) => workload.message ?? workload.reason, Moves: change })),
+      section("What would keep running, but not as its policy asks", table(page, "Stuck", stuck, name, { Object: name, Why: (workload) => h("details", h("summary", workload.reason), workload.message), Moves: change })),
     moved.length > 0 && section("What would move", table(page, "Moves", moved, name, { Workload: name, Replicas: change })),
     clusters.length > 0 &&
       section("Affected clusters", table(page, "Affected clusters", clusters, (cluster) => cluster.name, {
@@ -65,12 +59,10 @@ export function whatIfPage(page, askedKey = "region", askedValue = "") {
   let outcome;
 
   async function simulate() {
-    const without = key === "cluster" ? { clusters: [value] } : { domains: [{ key, value }] };
-    const body = { apiVersion: PLACEMENT_API, kind: "PlacementSimulation", spec: { without } };
     outcome = h("p.muted", { "aria-busy": "true" }, "Simulating…");
     page.update(true);
     try {
-      const response = await send(pathOf(PLACEMENT_API, "placementsimulations"), { method: "POST", body, signal: page.signal });
+      const response = await send(SIMULATIONS, { method: "POST", body: simulationOf(key, value), signal: page.signal });
       const [simulation, time] = [await response.json(), new Date().toLocaleTimeString()];
       outcome = () => [warningsOf(response).map((warning) => notice("warn", warning)), results(page, simulation), muted(`Simulated at ${time}.`)];
     } catch (error) {
@@ -93,6 +85,7 @@ export function whatIfPage(page, askedKey = "region", askedValue = "") {
     page.update(true);
   }
 
+  const survivability = survivabilitySection(page);
   if (value) void simulate();
   return () => {
     const known = page.can(LIST_CLUSTERS) ? [...new Set(watchClusters(page).items.flatMap((cluster) => DOMAINS[key]?.(cluster) ?? []))] : [];
@@ -112,6 +105,7 @@ export function whatIfPage(page, askedKey = "region", askedValue = "") {
         ),
       ),
       typeof outcome === "function" ? outcome() : outcome,
+      !askedValue && page.can(LIST_CLUSTERS) && survivability(),
     ];
   };
 }

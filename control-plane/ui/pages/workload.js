@@ -1,57 +1,18 @@
-// One placed object: where it is and why, its health in each cluster, its rollout and its pods.
+// One template: where it is and why, its version and health in each cluster, its rollout, its pods and its timeline.
 
 import { pathOf, PLACEMENT_API, WORK_API } from "../api.js";
 import { h } from "../dom.js";
-import { count, NONE } from "../format.js";
-import { badge, heading, healthBadge, link, loaded, muted, notice, section, table } from "../widgets.js";
+import { ago, count } from "../format.js";
+import { heading, link, loaded, muted, notice, pending, section, table } from "../widgets.js";
+import { timelineSection } from "./changes.js";
+import { clusterName, copySections } from "./copies.js";
 import { eventSection } from "./events.js";
-import { LIST_CLUSTERS } from "./fleet.js";
 import { podSections } from "./pods.js";
 import { rolloutSection } from "./rollout.js";
 import { spreadSection } from "./spread.js";
-import { CLUSTER_SCOPED, workloadState } from "./workloads.js";
+import { CLUSTER_SCOPED, stateBadge, toneOf } from "./state.js";
 
 /** @typedef {import("../page.js").Page} Page */
-
-/** In the reason for a cluster, the member's diagnosis follows this. */
-const PROBLEM = "; pods not running: ";
-
-/** Returns the clusters that are not Ready, so that only their last report is known. @param {Binding} binding */
-function staleClusters(binding) {
-  const reports = binding.status?.aggregatedStatus ?? [];
-  return reports.filter((report) => report.appliedMessage?.includes("stale:")).map((report) => report.clusterName);
-}
-
-/** @param {Page} page @param {string} name */
-function clusterName(page, name) {
-  return page.can(LIST_CLUSTERS) ? link(["clusters", name], name) : name;
-}
-
-/** @param {Page} page @param {Explanation} explanation @param {Binding | undefined} binding */
-function healthSection(page, explanation, binding) {
-  const reports = new Map(binding?.status?.aggregatedStatus?.map((report) => [report.clusterName, report]));
-  const clusters = (explanation.status.clusters ?? []).toSorted((a, b) => Number(a.health === "Healthy") - Number(b.health === "Healthy"));
-  if (clusters.length === 0) return undefined;
-  const words = (/** @type {PlacedCluster} */ { name, reason = "" }) => {
-    const { appliedMessage, status: { conditions, replicas, readyReplicas = 0 } = {} } = reports.get(name) ?? {};
-    const messages = [
-      appliedMessage,
-      reason.split(PROBLEM)[1],
-      typeof replicas === "number" && `${readyReplicas} of ${count(replicas, "replica")} ready`,
-      ...(Array.isArray(conditions) ? conditions.map((condition) => condition?.message) : []),
-    ].filter(Boolean);
-    return messages.length > 0 ? messages.map((message) => h("div", String(message))) : NONE;
-  };
-  return section(
-    "Health in each cluster",
-    table(page, "Health", clusters, (cluster) => cluster.name, {
-      Cluster: (cluster) => h("span.nowrap", clusterName(page, cluster.name)),
-      Health: (cluster) => healthBadge(cluster.health),
-      "The member says": words,
-      Placement: (cluster) => cluster.reason?.split(PROBLEM)[0],
-    }),
-  );
-}
 
 /** @param {Page} page @param {Explanation} explanation */
 function otherClustersSection(page, { status: { others = [], tried = [] } }) {
@@ -66,34 +27,44 @@ function otherClustersSection(page, { status: { others = [], tried = [] } }) {
   return others.length + tried.length > 0 && section("Why not the other clusters", others.length > 0 && groups, terms);
 }
 
-/** @param {Page} page @param {string} scope @param {string} name The name of the binding. @returns {import("../page.js").View} */
+/** @param {Page} page @param {string} scope @param {string} name The name of a binding, or `TYPE/NAME`. @returns {import("../page.js").View} */
 export function workloadPage(page, scope, name) {
   const [namespace, prefix] = scope === CLUSTER_SCOPED ? [undefined, "cluster"] : [scope, ""];
-  const bindings = pathOf(WORK_API, `${prefix}resourcebindings`, { namespace });
-  /** @type {import("../live.js").Live<BindingSummary>} */
-  const live = page.watchOne(bindings, name, { view: "detail" });
-  /** @type {import("../live.js").Live<Explanation>} */
-  const explanations = page.watchOne(pathOf(PLACEMENT_API, `${prefix}placementexplanations`, { namespace }), name);
-  const pods = podSections(page);
-  return () => {
-    const [binding, explanation] = [live.item, explanations.item];
-    if (!binding) return [heading(name), loaded(live, "this workload", "No workload of this name is placed.", () => undefined)];
-    const { resource, replicas } = binding.spec;
-    const { tone, text, reason } = workloadState(binding);
-    const stale = staleClusters(binding);
-    const policy = explanation?.spec.policy;
-    const about = [`${resource.kind}${namespace ? ` in ${namespace}` : ""}`, replicas && count(replicas, "replica"), policy && `policy ${policy}`];
+  const query = { namespace: namespace ?? "", name };
+  const [pods, copies] = [podSections(page), copySections(page, query)];
+
+  /** @param {WorkloadReport} report @param {import("../dom.js").Child} rollout */
+  function boundSections(report, rollout) {
+    /** @type {import("../live.js").Live<Binding>} */
+    const { item: binding } = page.watchOne(pathOf(WORK_API, `${prefix}resourcebindings`, { namespace }), report.binding, { view: "summary" });
+    /** @type {import("../live.js").Live<Explanation>} */
+    const explanations = page.watchOne(pathOf(PLACEMENT_API, `${prefix}placementexplanations`, { namespace }), report.binding);
+    const explanation = explanations.item;
     return [
-      heading(resource.name, [badge(tone, text), about.filter(Boolean).join(" · ")]),
-      reason && notice(tone, reason),
-      rolloutSection(page, namespace, name),
-      loaded(explanations, "the placement", "The scheduler has not explained this placement yet.", () => explanation && [
-        spreadSection(page, explanation, stale, resource.kind),
-        healthSection(page, explanation, binding),
-        otherClustersSection(page, explanation),
-      ]),
-      pods(binding, stale),
-      eventSection(page, resource),
+      rollout,
+      copies(report, explanation),
+      // An approver may read no more than the report.
+      explanations.error?.code !== 403 &&
+        loaded(explanations, "the placement", "The scheduler has not explained this placement yet.", () => explanation && [spreadSection(page, explanation, report.staleClusters, report.kind), otherClustersSection(page, explanation)]),
+      binding && pods(binding, report.staleClusters),
+      timelineSection(page, query),
+      binding && eventSection(page, binding.spec.resource),
+    ];
+  }
+
+  return () => {
+    /** @type {{value?: WorkloadReport, error?: import("../api.js").ApiError}} */
+    const { value: report, error } = page.report("where", query);
+    if (!report) return [heading(name), error?.code === 404 ? muted("No workload of this name is placed, or you may not read it.") : pending(error, "this workload")];
+    const { kind, state, message, policy, since, binding, nextStep, clusters } = report;
+    const wanted = clusters.reduce((sum, copy) => sum + (copy.health === "Leaving" ? 0 : (copy.wanted ?? 0)), 0);
+    const about = [wanted > 0 && count(wanted, "replica"), policy && `policy ${policy}`, since && `changed ${ago(since)}`].filter(Boolean).map((text) => ` · ${text}`);
+    const rollout = binding && rolloutSection(page, namespace, binding, report, query);
+    const isTold = rollout && ["NeedsApproval", "RolledBack", "RolloutPaused", "RollingOut"].includes(state);
+    return [
+      heading(report.name, [stateBadge(state), kind, namespace && [" in ", link(["workloads", namespace], namespace)], about]),
+      message && !isTold && notice(toneOf(state), [message, !binding && h("small", `Next: ${nextStep}`)]),
+      binding && boundSections(report, rollout),
     ];
   };
 }

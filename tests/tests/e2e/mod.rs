@@ -14,6 +14,7 @@ mod contention;
 mod cost;
 mod crash;
 mod crds;
+mod daily;
 mod delivery;
 mod deploy;
 mod election;

@@ -1,4 +1,4 @@
-//! RolloutApproval and ClusterRolloutApproval: requests that record an approval in a staged rollout.
+//! RolloutApproval and ClusterRolloutApproval: requests that record an approval or a rejection in a staged rollout.
 
 use std::sync::Arc;
 
@@ -10,7 +10,10 @@ use evenkeel_api::{
 use evenkeel_shared::{
     condition,
     field::FieldError,
-    moves::UNAPPROVED_ANNOTATION,
+    moves::{
+        self, REJECTED_ANNOTATION, Rejection, RolloutApprovalExtensions, UNAPPROVED_ANNOTATION,
+    },
+    openapi::Shape,
     rollout::{
         ClusterRolloutApproval, ClusterStagedRollout, GROUP, RolloutApproval, RolloutApprovalSpec,
         RolloutStrategy, StageApproval, StagedRollout,
@@ -22,7 +25,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::typed::Typed;
+use super::{
+    extension::{Extended, Extension},
+    typed::Typed,
+};
 
 /// The attempts to update a rollout that the controller writes at the same time.
 const MAX_ATTEMPTS: usize = 20;
@@ -34,7 +40,19 @@ const APPROVAL: Typed<RolloutApprovalSpec> = Typed {
     status: None,
 };
 
-/// Approves the rollouts of one kind.
+pub const EXTENSIONS: [Extension; 1] = [Extension {
+    path: &["spec"],
+    shape: RolloutApprovalExtensions::shape,
+    fields: &["reject"],
+}];
+
+const STRATEGY: Extended<RolloutApprovalSpec, RolloutApprovalExtensions> = Extended {
+    released: APPROVAL,
+    extensions: &EXTENSIONS,
+    validate: |_| Vec::new(),
+};
+
+/// Approves or rejects the rollouts of one kind.
 #[derive(Clone, Copy)]
 struct Approver {
     kind: &'static str,
@@ -44,7 +62,7 @@ struct Approver {
 pub fn kinds() -> [Kind; 2] {
     let kind = |kind, plural, singular, rollouts| Kind {
         storage: Storage::Deed(Arc::new(Approver { kind, rollouts })),
-        strategy: Arc::new(APPROVAL),
+        strategy: Arc::new(STRATEGY),
         ..Kind::new(GROUP, "v1alpha1", kind, plural, singular)
     };
     [
@@ -75,7 +93,7 @@ impl ActionHandler for Approver {
     ) -> BoxFuture<'static, Result<Value, StatusError>> {
         let this = *self;
         Box::pin(async move {
-            let errors = APPROVAL.validate(&body);
+            let errors = STRATEGY.validate(&body);
             if !errors.is_empty() {
                 return Err(StatusError::invalid(
                     GROUP,
@@ -85,8 +103,8 @@ impl ActionHandler for Approver {
                 ));
             }
             let spec: RolloutApprovalSpec = decode(&body["spec"])?;
-            let mut attempts = 1;
-            while let Err(failure) = this.approve(&client, &context, &spec).await {
+            let (rejects, mut attempts) = (body["spec"]["reject"] == true, 1);
+            while let Err(failure) = this.approve(&client, &context, &spec, rejects).await {
                 if failure.reason != "Conflict" || attempts == MAX_ATTEMPTS {
                     return Err(failure);
                 }
@@ -107,6 +125,7 @@ impl Approver {
         client: &Client,
         context: &RequestContext,
         spec: &RolloutApprovalSpec,
+        rejects: bool,
     ) -> Result<(), StatusError> {
         let table = client.server().registry().table();
         let kind = |name| {
@@ -133,9 +152,10 @@ impl Approver {
             .and_then(|all| all.get(UNAPPROVED_ANNOTATION));
         let was_left_out =
             unapproved.is_some_and(|stages| stages.split(',').any(|stage| stage == spec.stage));
+        let rejection = moves::rejection(&rollout);
         let status = rollout.status.get_or_insert_default();
-        let is_open =
-            status.is_running() || (was_left_out && status.revision == status.stable_revision);
+        let is_open = status.is_running()
+            || (was_left_out && status.revision == status.stable_revision && !rejects);
         let gated = strategy
             .spec
             .stages
@@ -152,7 +172,12 @@ impl Approver {
                 "the latest revision of {} is {}",
                 spec.rollout_name, status.revision
             ))
-        } else if is_approved {
+        } else if let Some(rejection) = rejection {
+            if rejects {
+                return Ok(());
+            }
+            revision(&format!("{} has rejected it", rejection.user))
+        } else if is_approved && !rejects {
             return Ok(());
         } else if !is_open {
             let phase = status
@@ -170,11 +195,19 @@ impl Approver {
         } else if !gated.contains(&spec.stage.as_str()) {
             FieldError::not_supported("spec.stage", &spec.stage.as_str().into(), &gated)
         } else {
-            status.approvals.push(StageApproval {
-                stage: spec.stage.clone(),
-                user: context.user.name.clone(),
-                time: Some(Time(condition::whole_second(context.now))),
-            });
+            let (stage, user) = (spec.stage.clone(), context.user.name.clone());
+            if rejects {
+                let rejection = json!(Rejection {
+                    revision: spec.revision,
+                    stage,
+                    user
+                });
+                let annotations = rollout.metadata.annotations.get_or_insert_default();
+                annotations.insert(REJECTED_ANNOTATION.to_owned(), rejection.to_string());
+            } else {
+                let time = Some(Time(condition::whole_second(context.now)));
+                status.approvals.push(StageApproval { stage, user, time });
+            }
             if !context.dry_run {
                 client.replace(rollouts, namespace, json!(rollout)).await?;
             }

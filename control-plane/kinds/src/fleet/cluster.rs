@@ -133,7 +133,7 @@ fn columns() -> Vec<Column> {
         column(
             "Status",
             0,
-            "Whether the cluster is Active, Cordoned, Draining or Terminating.",
+            "Whether the cluster is Active, Joining, NotReady, Cordoned, Draining, Drained or Terminating.",
             |object, _| lifecycle(object).into(),
         ),
         column(
@@ -174,6 +174,10 @@ fn lifecycle(cluster: &Value) -> &'static str {
         }
     } else if has_taint(well_known::TAINT_UNSCHEDULABLE) {
         "Cordoned"
+    } else if condition(cluster, well_known::READY).is_none() {
+        "Joining"
+    } else if condition(cluster, well_known::READY).is_some_and(|ready| ready["status"] != "True") {
+        "NotReady"
     } else {
         "Active"
     }

@@ -36,7 +36,7 @@ pub fn kinds(
                 "placementexplanations",
                 "placementexplanation",
                 namespaced,
-                &PlacementExplanation::shape(),
+                &with_ready(PlacementExplanation::shape()),
             )
         },
         Kind {
@@ -47,10 +47,20 @@ pub fn kinds(
                 "clusterplacementexplanations",
                 "clusterplacementexplanation",
                 cluster_scoped,
-                &ClusterPlacementExplanation::shape(),
+                &with_ready(ClusterPlacementExplanation::shape()),
             )
         },
     ]
+}
+
+/// Adds the field that the released type of a cluster's explanation cannot take.
+fn with_ready(mut shape: Value) -> Value {
+    let cluster =
+        &mut shape["properties"]["status"]["properties"]["clusters"]["items"]["properties"];
+    cluster["ready"] = cluster["running"].clone();
+    cluster["ready"]["description"] =
+        "The available replicas that the cluster has last reported.".into();
+    shape
 }
 
 fn columns() -> Vec<Column> {
@@ -71,7 +81,10 @@ fn columns() -> Vec<Column> {
             |object, _| {
                 let chosen = items(object, "/status/clusters").iter();
                 let chosen = chosen
-                    .filter(|one| text(one, "/reason") == "chosen")
+                    .filter(|one| {
+                        let reason = text(one, "/reason");
+                        !reason.starts_with("being evicted") && !reason.starts_with("no longer")
+                    })
                     .count();
                 format!("{chosen}/{}", object["status"]["fleet"]).into()
             },
@@ -79,13 +92,13 @@ fn columns() -> Vec<Column> {
         shown(
             "Replicas",
             "string",
-            "Running replicas / assigned replicas, summed over all clusters.",
+            "Ready replicas / assigned replicas, summed over all clusters.",
             |object, _| {
                 let clusters = items(object, "/status/clusters").iter();
                 let sum = |field: &str| -> i64 {
                     clusters.clone().filter_map(|one| one[field].as_i64()).sum()
                 };
-                format!("{}/{}", sum("running"), sum("replicas")).into()
+                format!("{}/{}", sum("ready"), sum("replicas")).into()
             },
         ),
         shown(

@@ -47,7 +47,7 @@ use serde_json::Value;
 use self::typed::Typed;
 pub(super) use self::typed::{prune_fields, type_errors};
 use super::{
-    column::{custom, wide},
+    column::{custom, shown, wide},
     status,
 };
 use crate::json::{items, text};
@@ -102,8 +102,10 @@ fn shape(kind: &str) -> Option<Value> {
         StagedRollout::KIND => StagedRollout::shape(),
         ClusterStagedRollout::KIND => ClusterStagedRollout::shape(),
         RolloutSnapshot::KIND => RolloutSnapshot::shape(),
-        RolloutApproval::KIND => RolloutApproval::shape(),
-        ClusterRolloutApproval::KIND => ClusterRolloutApproval::shape(),
+        RolloutApproval::KIND => extension::shape::<RolloutApproval>(&approval::EXTENSIONS),
+        ClusterRolloutApproval::KIND => {
+            extension::shape::<ClusterRolloutApproval>(&approval::EXTENSIONS)
+        }
         _ => return None,
     })
 }
@@ -177,6 +179,13 @@ fn policy() -> Vec<Kind> {
                     Value::Null => Value::Null,
                     priority => priority.to_string().into(),
                 },
+            ),
+            // The control plane adds this field for tables only.
+            shown(
+                "MATCHED",
+                "integer",
+                "The number of resource templates that the policy has claimed.",
+                |object, _| object["status"]["matched"].clone(),
             ),
             wide("RESOURCES", "string", "The selectors.", |object, _| {
                 let selectors = items(object, "/spec/resourceSelectors").iter();

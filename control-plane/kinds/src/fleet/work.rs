@@ -1,12 +1,14 @@
 //! `work.karmada.io`: bindings and Works. Karmada's table columns come first, followed by Evenkeel's.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_api::{
     kind::{Column, Conversion, Kind, KindScope},
     schema::TypeRef,
 };
-use evenkeel_shared::{binding::ResourceBinding, openapi::Shape as _};
+use evenkeel_shared::{
+    binding::ResourceBinding, openapi::Shape as _, state::WorkloadState, well_known::READY,
+};
 use jiff::Timestamp;
 use serde_json::Value;
 
@@ -14,7 +16,7 @@ use super::{age_column, computed, fleet_kind, typed};
 use crate::{
     column::{shown, wide},
     json::{condition, items, text},
-    status,
+    print, status,
 };
 
 pub fn kinds() -> Vec<Kind> {
@@ -170,8 +172,8 @@ fn binding_columns() -> Vec<Column> {
         shown(
             "CLUSTERS",
             "integer",
-            "The number of target clusters.",
-            |object, _| items(object, "/spec/clusters").len().into(),
+            "The number of target clusters, with those of the workloads that depend on the object.",
+            |object, _| targets(object).len().into(),
         ),
         shown(
             "REPLICAS",
@@ -189,6 +191,24 @@ fn binding_columns() -> Vec<Column> {
                 format!("{}/{}", healthy.count(), copies.len()).into()
             },
         ),
+        shown(
+            "STATE",
+            "string",
+            "What matters most about the object: the reason of the Ready condition.",
+            |object, _| {
+                let reason = condition(object, READY).map_or("", |ready| text(ready, "/reason"));
+                let is_terminating = !object["metadata"]["deletionTimestamp"].is_null();
+                WorkloadState::of_binding(reason, is_terminating)
+                    .to_string()
+                    .into()
+            },
+        ),
+        wide(
+            "CLUSTER-NAMES",
+            "string",
+            "The first target clusters, with their replicas.",
+            cluster_names,
+        ),
         wide(
             "WHY-NOT",
             "string",
@@ -202,6 +222,39 @@ fn binding_columns() -> Vec<Column> {
         ),
         age_column(),
     ]
+}
+
+/// Returns the clusters of a binding and of those that require it, each with the binding's own replicas there.
+fn targets(binding: &Value) -> BTreeMap<&str, i64> {
+    let required = items(binding, "/spec/requiredBy")
+        .iter()
+        .flat_map(|other| items(other, "/clusters"));
+    let own = items(binding, "/spec/clusters").iter();
+    let own = own.map(|target| {
+        (
+            text(target, "/name"),
+            target["replicas"].as_i64().unwrap_or(0),
+        )
+    });
+    required
+        .map(|target| (text(target, "/name"), 0))
+        .chain(own)
+        .collect()
+}
+
+fn cluster_names(binding: &Value, _: Timestamp) -> Value {
+    const MAX_NAMES: usize = 5;
+    let targets = targets(binding);
+    let named = targets.iter().take(MAX_NAMES).map(|target| match target {
+        (name, 0) => (*name).to_owned(),
+        (name, replicas) => format!("{name}:{replicas}"),
+    });
+    let more = (targets.len() > MAX_NAMES).then(|| format!("+{}", targets.len() - MAX_NAMES));
+    print::or(
+        &named.chain(more).collect::<Vec<_>>().join(","),
+        print::NONE,
+    )
+    .into()
 }
 
 fn replicas(object: &Value, _: Timestamp) -> Value {

@@ -163,7 +163,7 @@ pub fn due_evictions(
     evictions
 }
 
-fn behavior(spec: &ResourceBindingSpec) -> Option<&ApplicationFailoverBehavior> {
+pub(crate) fn behavior(spec: &ResourceBindingSpec) -> Option<&ApplicationFailoverBehavior> {
     spec.failover.as_ref()?.application.as_ref()
 }
 

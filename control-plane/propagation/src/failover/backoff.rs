@@ -6,7 +6,7 @@ use evenkeel_shared::{binding::ResourceBinding, condition};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{APPLICATION_PRODUCER, observed::ObservedState};
+use super::{APPLICATION_PRODUCER, application, observed::ObservedState};
 use crate::binding;
 
 /// On a binding: the [`Backoff`] of each cluster, as JSON.
@@ -37,14 +37,12 @@ pub(crate) fn avoided(binding: &ResourceBinding, now: Timestamp) -> BTreeMap<Str
     all.filter(|(_, until)| *until > now).collect()
 }
 
-/// Ends the backoff of the clusters that `ends` selects.
-pub(crate) fn forget(binding: &mut ResourceBinding, ends: impl Fn(&str) -> bool) {
-    let mut all = read(binding);
-    all.retain(|cluster, _| !ends(cluster));
-    binding::write_json(binding, ANNOTATION, &all);
+/// Ends all backoffs.
+pub(crate) fn forget(binding: &mut ResourceBinding) {
+    binding::annotate(binding, ANNOTATION, None);
 }
 
-/// Begins a backoff for each application failover, and forgets the failures of a cluster in which the workload serves again. Returns
+/// Begins a backoff for each application failover, and forgets the failures of a cluster in which the workload serves after it. Returns
 /// the seconds until the next backoff ends.
 pub(crate) fn update(binding: &mut ResourceBinding, observed: ObservedState<'_>) -> Option<i64> {
     let (mut all, now) = (read(binding), condition::whole_second(observed.now));
@@ -56,7 +54,9 @@ pub(crate) fn update(binding: &mut ResourceBinding, observed: ObservedState<'_>)
     });
     for task in &binding.spec.graceful_eviction_tasks {
         let known = all.get(&task.from_cluster);
-        if task.producer == APPLICATION_PRODUCER && known.is_none_or(|backoff| backoff.until <= now)
+        if task.producer == APPLICATION_PRODUCER
+            && application::behavior(&binding.spec).is_some()
+            && known.is_none_or(|backoff| backoff.until <= now)
         {
             let failures = known.map_or(0, |backoff| backoff.failures);
             let until = end(now, failures);

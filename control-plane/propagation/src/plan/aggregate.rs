@@ -29,7 +29,7 @@ use crate::{
     in_sync, jobs, quota,
     render_inputs::RenderInputs,
     rollout::RolloutPlan,
-    status,
+    state, status,
     template::{TemplateInfo, group_of},
 };
 
@@ -110,6 +110,7 @@ pub(super) fn aggregate_status(
     } = works;
     let ttl = jobs::time_to_live(object, now);
     steps.append(&mut rollout.steps);
+    let rollout_state = rollout.state.take();
     plan.rollout_events = std::mem::take(&mut rollout.events);
     plan.requeue_after = [plan.requeue_after, next, ttl, rollout.requeue_after]
         .into_iter()
@@ -207,6 +208,14 @@ pub(super) fn aggregate_status(
     plan.problem_events.extend(detached);
     plan.problem_events
         .extend(in_sync::update(&mut status, &snapshot.works, now));
+    let facts = state::Facts {
+        delivery: &delivery,
+        problems: &problems,
+        rollout: rollout_state,
+        is_finished: jobs::is_finished(object),
+        is_ready: &is_ready,
+    };
+    state::update(&mut status, facts, now);
     // A held eviction is reported when the condition's message changes, not on every reconcile.
     let scheduled_message = |status: Option<&ResourceBindingStatus>| {
         let scheduled = condition::find(&status?.conditions, well_known::SCHEDULED)?;

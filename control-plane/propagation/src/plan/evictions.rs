@@ -41,8 +41,8 @@ pub(super) fn observe(
     } else {
         application::Timers::new()
     };
-    if binding::is_reschedule_requested(binding) {
-        backoff::forget(binding, |_| true);
+    if binding::is_reschedule_requested(binding) || application::behavior(&binding.spec).is_none() {
+        backoff::forget(binding);
     }
     let moves = Moves::of(binding, observed, rules, needed_in);
     let preemption = &scheduler.inputs.preemption;
@@ -170,7 +170,6 @@ fn cancel(
     graceful_eviction::cancel(&mut trial.spec, &cluster);
     shares::restore(&mut trial);
     preemption::cancel(&mut trial, &cluster);
-    backoff::forget(&mut trial, |name| name == cluster);
     let terms = (binding.spec.placement.iter()).flat_map(|placement| &placement.cluster_affinities);
     let terms: Vec<_> = [binding::affinity_in_use(binding)]
         .into_iter()

@@ -43,7 +43,7 @@ use self::{
     preemption::search::{Owner, Reports, nominate},
     works::plan_works,
 };
-use crate::{binding, claim_marks, imported, jobs, quota, rollout};
+use crate::{binding, claim_marks, imported, jobs, placements, quota, rollout};
 
 /// Returns the next writes for a template, whose policy [`crate::policies::activated`] has matched into the snapshot. Applying
 /// plan after plan leads to a state whose plan is empty.
@@ -98,7 +98,8 @@ fn plan_binding(
 ) -> Plan {
     let Some(current) = &snapshot.binding else {
         return match placed {
-            Some(Placed { binding, .. }) => {
+            Some(Placed { mut binding, .. }) => {
+                placements::record(&mut binding, None, &[], template.now);
                 let reason = "a policy claims the template, or a workload depends on it";
                 let marks = snapshot
                     .template
@@ -122,7 +123,7 @@ fn plan_binding(
     if binding::has_former_owner(current, &info) {
         return Plan::of([step(Action::DeleteBinding, "the template was recreated")]);
     }
-    let Some(placed) = placed else {
+    let Some(mut placed) = placed else {
         return removal::unneeded(current, template.now);
     };
     let released = removal::release_with_dependents(snapshot, &placed.binding);
@@ -130,6 +131,8 @@ fn plan_binding(
         return Plan::of(released);
     }
     if placed.binding.metadata != current.metadata || placed.binding.spec != current.spec {
+        let evictions = &placed.adjusted.events;
+        placements::record(&mut placed.binding, Some(current), evictions, template.now);
         let marks = mark_template(object, &placed.binding);
         let mut plan = update_binding(placed);
         plan.steps.extend(marks);

@@ -1,6 +1,7 @@
 //! Rebalancing: moves replicas when the running pods violate the policy's topology spread constraints.
 //!
-//! 1. Only a stable workload is examined: it is rolled out everywhere, has no evictions, and its placement is unchanged.
+//! 1. Only a stable workload is examined: it is rolled out everywhere, has no evictions, and its placement is unchanged. After an
+//!    application failover it waits for the backoff, because a move could bring about the next failure.
 //! 2. The constraints have to stay violated for `--rebalance-after`.
 //! 3. Few replicas move at a time. The target clusters scale up first, and the sources scale down once those are healthy.
 //! 4. Any other change of the placement cancels the move, and so does the deletion of a target cluster.
@@ -22,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::scheduler::Scheduler;
 use crate::failover::{
-    FailoverState, GateState, SPREAD_REASON,
+    FailoverState, GateState, SPREAD_REASON, backoff,
     eviction::{AdjustedDecision, EvictionEvent, RebalanceStage, Transition},
     observed::ObservedState,
 };
@@ -221,7 +222,8 @@ pub(super) fn adjust(
         }
     } else if let Some(delay) = delay {
         let mut names = binding.spec.clusters.iter().map(|target| &*target.name);
-        if is_stable && names.all(|name| observed.is_rolled_out(name)) {
+        let has_failed = !backoff::avoided(binding, observed.now).is_empty();
+        if is_stable && !has_failed && names.all(|name| observed.is_rolled_out(name)) {
             start_move(
                 &mut state,
                 &mut adjusted,

@@ -9,6 +9,7 @@ use evenkeel_shared::{
     delivery::{AUTHORSHIP_ANNOTATION, Authorship},
     moves::{DELETION_ANNOTATION, Deletion},
     policy::PurgeMode,
+    state::WorkloadState,
     work::Work,
 };
 use jiff::Timestamp;
@@ -20,6 +21,7 @@ use crate::{
     binding::{annotate, annotation, finalizer},
     in_sync,
     render_inputs::RenderInputs,
+    state,
     template::{TemplateInfo, is_volume},
     work::targets,
 };
@@ -235,6 +237,9 @@ pub(super) fn terminating(
             .status
             .as_mut()
             .and_then(|status| in_sync::update(status, &snapshot.works, now));
+        if let Some((status, event)) = binding.status.as_mut().zip(event.as_ref()) {
+            state::set(status, WorkloadState::OutOfSync, &event.message, now);
+        }
         plan.problem_events.extend(event);
         if binding != *existing {
             plan.steps.push(step(

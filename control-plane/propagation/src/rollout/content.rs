@@ -109,7 +109,7 @@ impl Content {
     }
 
     /// Returns the object after the overrides for a cluster, or `None` if they fail.
-    pub(super) fn overridden(&self, cluster: &ClusterView) -> Option<Value> {
+    pub(crate) fn overridden(&self, cluster: &ClusterView) -> Option<Value> {
         render_inputs::overrider(&self.object, &self.overrides)(cluster)
     }
 

@@ -267,6 +267,21 @@ pub(super) fn update_clusters(
         }
     }
     clusters.sort_by(|a, b| a.name.cmp(&b.name));
+    // A revision that no cluster of a stage has applied is not why the workload has left that stage.
+    draft.status.stages.retain(|stage| {
+        let mut left = before
+            .clusters
+            .iter()
+            .filter(|one| one.stage == stage.name)
+            .peekable();
+        let is_untouched = |one: &ClusterRolloutStatus| {
+            one.state == Some(State::Pending) || one.previous_revision.is_some()
+        };
+        stage.end_time.is_some()
+            || clusters.iter().any(|one| one.stage == stage.name)
+            || left.peek().is_none()
+            || !left.all(is_untouched)
+    });
     for cluster in clusters
         .iter()
         .filter(|one| one.state == Some(State::Failed))

@@ -44,6 +44,7 @@ use evenkeel_shared::{
         RevisionObject, RolloutPhase, RolloutSnapshot, StagedRollout, StagedRolloutSpec,
         StagedRolloutStatus,
     },
+    state::WorkloadState,
     work::Work,
 };
 use jiff::Timestamp;
@@ -265,6 +266,8 @@ pub(crate) struct RolloutPlan {
     pub is_unfinished: bool,
     /// Why the latest revision failed.
     pub failure: Option<String>,
+    /// What the rollout makes of the template's state, with a message.
+    pub state: Option<(WorkloadState, String)>,
 }
 
 /// The status of a rollout while it is being advanced.
@@ -272,12 +275,31 @@ struct Draft {
     status: StagedRolloutStatus,
     /// The stages that require an approval, and have none for the stable revision.
     unapproved: BTreeSet<String>,
+    /// What keeps the rollout from going on without a person, apart from a failure.
+    obstacle: Option<WorkloadState>,
     events: Vec<RolloutEvent>,
     requeue_after: Option<i64>,
     now: Timestamp,
 }
 
 impl Draft {
+    /// Returns the template's state as far as the rollout decides it. The message of a rollout that goes well is brief, because
+    /// each change of it is a write of the binding.
+    fn state(&self) -> Option<(WorkloadState, String)> {
+        let status = &self.status;
+        let state = match (status.phase.as_ref()?, self.obstacle) {
+            (RolloutPhase::RolledBack, _) => WorkloadState::RolledBack,
+            (RolloutPhase::Paused, _) => WorkloadState::RolloutPaused,
+            (_, Some(obstacle)) => obstacle,
+            (RolloutPhase::Progressing, None) => {
+                let message = format!("Revision {} is in stage {}.", status.revision, status.stage);
+                return Some((WorkloadState::RollingOut, message));
+            }
+            _ => return None,
+        };
+        Some((state, status.message.clone()))
+    }
+
     /// Records an event about the latest revision. `subject` is the stage or the cluster that it is about.
     fn record(&mut self, event: TemplateEvent, subject: &str) {
         debug_assert!(EVENT_REASONS.contains(&event.reason));
@@ -342,6 +364,7 @@ pub(crate) fn plan(
             .map(str::to_owned)
             .collect(),
         status,
+        obstacle: None,
         events: Vec::new(),
         requeue_after: None,
         now: evenkeel_shared::condition::whole_second(now),
@@ -363,6 +386,7 @@ pub(crate) fn plan(
         || health::is_any_updating(snapshot);
     revisions::drop_unused(&mut draft.status, may_have_old_pods);
 
+    let state = draft.state();
     let Draft {
         status,
         unapproved,
@@ -381,6 +405,7 @@ pub(crate) fn plan(
         requeue_after,
         is_unfinished: !(has_succeeded(&status) && before.is_none_or(has_succeeded)),
         failure: (is_failure_stored && status.has_failed()).then(|| status.message.clone()),
+        state,
     };
     let spec = StagedRolloutSpec {
         resource: binding.spec.resource.clone(),

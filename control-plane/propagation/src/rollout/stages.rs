@@ -9,8 +9,10 @@
 //!    concurrency. A revision that takes clusters down therefore cannot go from one to the next.
 //! 5. No cluster gets the revision while one of an earlier stage is unhealthy with it.
 
-use evenkeel_shared::rollout::{
-    ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StageStatus,
+use evenkeel_shared::{
+    moves,
+    rollout::{ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StageStatus},
+    state::WorkloadState,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -43,9 +45,20 @@ pub(super) fn advance(
     if draft.status.phase == Some(RolloutPhase::RolledBack) {
         return watch_rollback(draft, participants);
     }
+    let rejection = selector.own().stored.as_ref().and_then(moves::rejection);
+    if let Some(rejection) =
+        rejection.filter(|one| one.revision == draft.status.revision && draft.status.is_running())
+    {
+        let why = format!("The user {} rejected it.", rejection.user);
+        return fail(draft, true, &rejection.stage, ("was rejected for", &why));
+    }
     let Some(strategy) = selector.own().strategy.as_deref() else {
         draft.status.message =
             format!("Changes wait for RolloutStrategy {strategy_name} to be created.");
+        draft.obstacle = draft
+            .status
+            .is_running()
+            .then_some(WorkloadState::RolloutPaused);
         return;
     };
     let mut progress = Progress {
@@ -57,9 +70,81 @@ pub(super) fn advance(
     if !progress.draft.status.is_running() {
         progress.catch_up();
     } else if let Some(failed) = progress.intolerable_failure() {
-        progress.fail(&failed);
+        let why = format!("Cluster {}: {}", failed.name, failed.message);
+        fail(
+            draft,
+            strategy.rolls_back,
+            &failed.stage,
+            ("failed in", &why),
+        );
     } else {
         progress.run();
+    }
+}
+
+/// Ends the latest revision in a stage: rolls it back if `rolls_back` and there is a stable one, and else pauses it. `verb` and `why` surround
+/// that outcome in the message.
+fn fail(draft: &mut Draft, rolls_back: bool, stage: &str, (verb, why): (&str, &str)) {
+    let status = &mut draft.status;
+    let (revision, stable, was_paused) =
+        (status.revision, status.stable_revision, status.has_failed());
+    let rolls_back = rolls_back && stable > 0;
+    let changed: Vec<_> = status
+        .clusters
+        .iter()
+        .filter(|cluster| ![0, stable].contains(&cluster.revision))
+        .map(|cluster| cluster.name.clone())
+        .collect();
+    let (phase, reason, outcome) = if rolls_back {
+        (
+            RolloutPhase::RolledBack,
+            "RolloutRolledBack",
+            format!("was rolled back to revision {stable}"),
+        )
+    } else {
+        (
+            RolloutPhase::Paused,
+            "RolloutPaused",
+            "is paused".to_owned(),
+        )
+    };
+    let why = why.trim_end_matches('.');
+    status.message = format!("Revision {revision} {verb} stage {stage} and {outcome}. {why}.");
+    stage.clone_into(&mut status.stage);
+    status.phase = Some(phase);
+    for cluster in status
+        .clusters
+        .iter_mut()
+        .filter(|cluster| rolls_back && cluster.revision > 0)
+    {
+        let has_failed = is(cluster, &State::Failed);
+        *cluster = ClusterRolloutStatus {
+            name: std::mem::take(&mut cluster.name),
+            stage: std::mem::take(&mut cluster.stage),
+            revision: stable,
+            state: Some(if has_failed {
+                State::Failed
+            } else {
+                State::Pending
+            }),
+            message: if has_failed {
+                std::mem::take(&mut cluster.message)
+            } else {
+                String::new()
+            },
+            ..ClusterRolloutStatus::default()
+        };
+    }
+    if rolls_back || !was_paused {
+        let event = TemplateEvent::warning(reason, &status.message);
+        if rolls_back {
+            status.message = format!(
+                "{}{ROLLBACK_PENDING}{}.",
+                status.message,
+                join_truncated(changed)
+            );
+        }
+        draft.record(event, "");
     }
 }
 
@@ -161,77 +246,6 @@ impl Progress<'_> {
             .cloned()
     }
 
-    fn fail(&mut self, failed: &ClusterRolloutStatus) {
-        let status = &mut self.draft.status;
-        let (revision, stable, was_paused) =
-            (status.revision, status.stable_revision, status.has_failed());
-        let rolls_back = self.strategy.rolls_back && stable > 0;
-        let changed: Vec<_> = status
-            .clusters
-            .iter()
-            .filter(|cluster| ![0, stable].contains(&cluster.revision))
-            .map(|cluster| cluster.name.clone())
-            .collect();
-        let (phase, reason, outcome) = if rolls_back {
-            (
-                RolloutPhase::RolledBack,
-                "RolloutRolledBack",
-                format!("was rolled back to revision {stable}"),
-            )
-        } else {
-            (
-                RolloutPhase::Paused,
-                "RolloutPaused",
-                "is paused".to_owned(),
-            )
-        };
-        let ClusterRolloutStatus {
-            name,
-            stage,
-            message,
-            ..
-        } = failed;
-        status.message = format!(
-            "Revision {revision} failed in stage {stage} and {outcome}. Cluster {name}: {message}"
-        );
-        status.stage.clone_from(stage);
-        status.phase = Some(phase);
-        for cluster in status
-            .clusters
-            .iter_mut()
-            .filter(|cluster| rolls_back && cluster.revision > 0)
-        {
-            let has_failed = is(cluster, &State::Failed);
-            *cluster = ClusterRolloutStatus {
-                name: std::mem::take(&mut cluster.name),
-                stage: std::mem::take(&mut cluster.stage),
-                revision: stable,
-                state: Some(if has_failed {
-                    State::Failed
-                } else {
-                    State::Pending
-                }),
-                message: if has_failed {
-                    std::mem::take(&mut cluster.message)
-                } else {
-                    String::new()
-                },
-                ..ClusterRolloutStatus::default()
-            };
-        }
-        if rolls_back || !was_paused {
-            let event = TemplateEvent::warning(reason, &status.message);
-            if rolls_back {
-                status.message = format!(
-                    "{}{ROLLBACK_PENDING}{}.",
-                    status.message,
-                    join_truncated(changed)
-                );
-            }
-            self.draft.record(event, "");
-        }
-    }
-
     /// Gives the stable revision to the clusters that were skipped.
     fn catch_up(&mut self) {
         for stage in &self.strategy.stages {
@@ -240,6 +254,12 @@ impl Progress<'_> {
             }
         }
         let status = &mut self.draft.status;
+        let is_withheld = |one: &ClusterRolloutStatus| {
+            one.revision == 0 && self.draft.unapproved.contains(&one.stage)
+        };
+        if status.clusters.iter().any(is_withheld) {
+            self.draft.obstacle = Some(WorkloadState::NeedsApproval);
+        }
         let behind = status
             .clusters
             .iter()
@@ -346,9 +366,9 @@ impl Progress<'_> {
                 && self.selector.snapshot.rollout.dependents.is_empty()
                 && coverage::allowed(self.selector, self.strategy, stage)
                     .any(|cluster| status.cluster(&cluster.name).is_none());
-            let why = is_down
-                .then(no_cluster)
-                .or(has_left.filter(|_| changes_anything));
+            let has_left = has_left.filter(|_| changes_anything && !is_down);
+            self.draft.obstacle = has_left.as_ref().map(|_| WorkloadState::RolloutPaused);
+            let why = is_down.then(no_cluster).or(has_left);
             return why.or_else(|| may_spread.then(|| self.await_approval(stage))?);
         }
         if !is_open {
@@ -418,6 +438,7 @@ impl Progress<'_> {
             "Waiting for the approval of revision {} for stage {}.",
             self.draft.status.revision, stage.name
         );
+        self.draft.obstacle = Some(WorkloadState::NeedsApproval);
         if self.draft.status.message != why {
             self.draft.record(
                 TemplateEvent::normal("RolloutAwaitingApproval", &why),

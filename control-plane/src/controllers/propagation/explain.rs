@@ -9,7 +9,7 @@ use evenkeel_api::{
 use evenkeel_propagation::{
     binding, explain,
     plan::dry_run_with,
-    quota,
+    quota, report,
     status::{Delivery, Problems},
     template::TemplateInfo,
 };
@@ -49,7 +49,7 @@ impl Scheduler {
         }
     }
 
-    fn explain(&self, object: &Object) -> Result<Option<Value>, StatusError> {
+    pub(crate) fn explain(&self, object: &Object) -> Result<Option<Value>, StatusError> {
         let current: ResourceBinding = decode(&object.json)?;
         let table = self.inputs.registry.table();
         let unscheduled = |message: &str| ExplanationStatus {
@@ -104,7 +104,21 @@ impl Scheduler {
             }
             None => unscheduled("no policy claims the template, and no workload depends on it"),
         };
-        Ok(Some(explanation_object(&current, &status)))
+        let mut explanation = explanation_object(&current, &status);
+        let copies = report::clusters(&snapshot);
+        let clusters = explanation
+            .pointer_mut("/status/clusters")
+            .and_then(Value::as_array_mut);
+        for cluster in clusters.into_iter().flatten() {
+            let name = cluster["name"].as_str().unwrap_or_default();
+            let copy = copies
+                .binary_search_by(|copy| copy.name.as_str().cmp(name))
+                .ok();
+            if let Some(ready) = copy.and_then(|at| copies[at].ready) {
+                cluster["ready"] = ready.into();
+            }
+        }
+        Ok(Some(explanation))
     }
 }
 

@@ -95,6 +95,18 @@ impl Scheduler {
         self.synced.load(Ordering::Acquire)
     }
 
+    /// Calls `read` with the snapshot of a template, and with the `Lazy` policy that waits for an edit of it.
+    pub(crate) fn inspect<T>(
+        &self,
+        kind: &Arc<Kind>,
+        key: &TemplateKey,
+        read: impl FnOnce(&Snapshot<'_>, Option<&str>) -> T,
+    ) -> Result<T, StatusError> {
+        let subject = self.inputs.subject(kind, key)?;
+        let (snapshot, context) = self.inputs.snapshot(&subject)?;
+        Ok(read(&snapshot, context.deferred.as_deref()))
+    }
+
     /// Reads the snapshot for a reconcile, and records what the template waits for, so that a change of that enqueues it.
     fn read<'a>(&self, subject: &'a Subject<'_>) -> Result<(Snapshot<'a>, Context), StatusError> {
         let (key, (mut snapshot, context)) = (subject.key, self.inputs.snapshot(subject)?);

@@ -6,11 +6,13 @@
 //! - [`access`]: authentication and authorization
 //! - [`population`]: the initial nodes and pods
 //! - [`front`], [`switches`]: fault injection
+//! - `logs`: the logs of pods
 //! - [`webhook`]: a mutating admission webhook
 
 pub mod access;
 pub mod controllers;
 pub mod front;
+mod logs;
 pub mod population;
 pub mod steps;
 pub mod switches;
@@ -126,6 +128,9 @@ impl Member {
             .admission(Arc::new(webhook::Webhook(switches.clone())))
             .namespaces(Resource::new("", "namespaces"))
             .openapi(evenkeel_kinds::definitions())
+            .relay(Arc::new(logs::Logs {
+                cluster: options.name.clone(),
+            }))
             .version(VersionInfo {
                 major: "1".into(),
                 minor: "36".into(),

@@ -4,12 +4,12 @@ mod history;
 mod input;
 mod stages;
 
-const ROLLOUT: &str = "rollout.evenkeel.io/v1alpha1/stagedrollouts/web-deployment";
+pub const ROLLOUT: &str = "rollout.evenkeel.io/v1alpha1/stagedrollouts/web-deployment";
 const SNAPSHOTS: &str = "/rollout.evenkeel.io/v1alpha1/rolloutsnapshots";
-const IMAGE: &str = "/spec/template/spec/containers/0/image";
+pub const IMAGE: &str = "/spec/template/spec/containers/0/image";
 
 /// Returns the RolloutStrategy `staged`. `canary` and `production` are further fields of its stages, and `spec` of its spec.
-fn strategy(canary: &str, production: &str, spec: &str) -> String {
+pub fn strategy(canary: &str, production: &str, spec: &str) -> String {
     format!(
         "{{apiVersion: rollout.evenkeel.io/v1alpha1, kind: RolloutStrategy, metadata: {{name: staged}}, spec: {{stages: [
           {{name: canary, labelSelector: {{matchLabels: {{ring: canary}}}}, {canary}}},

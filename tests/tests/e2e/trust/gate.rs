@@ -23,7 +23,14 @@ async fn every_route_refuses_strangers_and_large_bodies_in_few_words() {
     ];
     let administrative = ["backup", "revoke", "ca", "encryption", "user-certificates"]
         .map(|name| format!("/evenkeel/{name}"));
-    let open = ["oidc", "session", "links", "join"].map(|name| format!("/ui/api/{name}"));
+    let open = [
+        "/ui/api/oidc",
+        "/ui/api/session",
+        "/ui/api/links",
+        "/ui/api/join",
+        "/evenkeel/reports/status",
+    ]
+    .map(str::to_owned);
     let other = [
         "/metrics",
         "/openapi/v2",
@@ -47,7 +54,7 @@ async fn every_route_refuses_strangers_and_large_bodies_in_few_words() {
         for stranger in [&anonymous, &nobody] {
             let code = post(stranger, &long).await;
             let expected: &[u16] = if open.contains(&path) {
-                &[400, 401, 404]
+                &[400, 401, 404, 405]
             } else {
                 &[403]
             };

@@ -101,7 +101,7 @@ impl Simulations {
         *self.0.scheduler.write() = Arc::downgrade(scheduler);
     }
 
-    fn scheduler(&self) -> Option<Arc<Scheduler>> {
+    pub(crate) fn scheduler(&self) -> Option<Arc<Scheduler>> {
         self.0
             .scheduler
             .read()

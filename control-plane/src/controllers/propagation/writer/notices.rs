@@ -187,7 +187,7 @@ impl Writer {
                     let hint = "It is a hook, and the release waits for it to finish. Create the policy before the release.";
                     TemplateEvent::warning("NoPolicy", &format!("{message} {hint}"))
                 } else {
-                    TemplateEvent::normal("NoPolicy", message)
+                    TemplateEvent::warning("NoPolicy", message)
                 }
             }
             _ => return None,

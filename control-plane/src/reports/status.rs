@@ -1,0 +1,196 @@
+//! Lists all that needs a person, each with the next step.
+
+use std::collections::{BTreeMap, HashMap};
+
+use evenkeel_shared::state::WorkloadState as State;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Reader,
+    census::{Summary, bindings},
+    fleet,
+};
+
+/// How long a move, an update or a deletion may take before it is a problem: the default of the eviction timeout and of a
+/// Deployment's progress deadline.
+const STUCK_SECONDS: i64 = 600;
+const MAX_PROBLEMS: usize = 500;
+const MAX_AFFECTED: usize = 50;
+const MAX_MESSAGE_CHARS: usize = 2000;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Severity {
+    /// Something does not run as it was asked to.
+    Critical,
+    /// Something waits for a decision, or will fail later.
+    #[default]
+    Warning,
+}
+
+/// A template, a Cluster, a HostedCluster or a certificate that needs a person.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Problem {
+    pub severity: Severity,
+    pub kind: String,
+    pub namespace: String,
+    pub name: String,
+    /// The name of a template's binding.
+    pub binding: String,
+    pub state: String,
+    pub message: String,
+    pub since: Option<Timestamp>,
+    pub next_step: String,
+    /// The first templates that a cluster's problem affects.
+    pub affected: Vec<Summary>,
+    pub affected_count: usize,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Status {
+    /// The first problems, most severe first.
+    pub problems: Vec<Problem>,
+    pub problem_count: usize,
+    /// The templates that the user may read, by state.
+    pub states: BTreeMap<State, usize>,
+    /// The clusters that are Ready, and all clusters. Both are absent if the user may not list them.
+    pub ready_clusters: Option<usize>,
+    pub clusters: Option<usize>,
+}
+
+/// Returns the templates of a namespace, or of all, that a user may read or whose bindings the user may read.
+pub(super) fn visible(
+    reader: &Reader<'_>,
+    namespace: &str,
+    now: Timestamp,
+) -> Vec<std::sync::Arc<Summary>> {
+    let census = &reader.reports.census;
+    let (table, mut all) = (census.registry.table(), census.all(now));
+    let mut granted = HashMap::new();
+    all.retain(|one| {
+        let may_get = |name: &str, binding: &str| {
+            let template = table
+                .find_kind(&one.group, &one.kind)
+                .map(|kind| kind.resource());
+            template.is_some_and(|resource| reader.may("get", &resource, &one.namespace, name))
+                || (!one.binding.is_empty()
+                    && reader.may("get", &bindings(&one.namespace), &one.namespace, binding))
+        };
+        if !namespace.is_empty() && one.namespace != namespace {
+            return false;
+        }
+        let class = (
+            one.namespace.clone(),
+            one.group.clone(),
+            one.kind.clone(),
+            one.binding.is_empty(),
+        );
+        *granted.entry(class).or_insert_with(|| may_get("", ""))
+            || (one.state != State::Healthy
+                && (may_get(&one.name, &one.binding) || super::workload::is_approver(reader, one)))
+    });
+    all
+}
+
+/// Returns the next step for a template that needs a person, or whose state has lasted too long.
+pub(super) fn next_step(one: &Summary, now: Timestamp) -> Option<String> {
+    let is_stuck = one
+        .since
+        .is_some_and(|since| now.as_second() - since.as_second() >= STUCK_SECONDS);
+    let (command, then) = match one.state {
+        State::RolledBack => (
+            "diff",
+            " shows the revision. Correct the template, or undo the change",
+        ),
+        State::RolloutPaused => (
+            "diff",
+            " shows the revision. Correct the template, or remove the cause",
+        ),
+        State::Unplaced => ("why", ""),
+        State::ApplyFailed | State::Degraded | State::OutOfSync => ("where", ""),
+        State::NeedsApproval => ("approve", ", or reject"),
+        State::Moving | State::Progressing | State::Deleting if is_stuck => ("where", ""),
+        State::NoPolicy => {
+            return Some(format!(
+                "kubectl get propagationpolicies -n {} -o wide shows what the policies select",
+                one.namespace
+            ));
+        }
+        _ => return None,
+    };
+    Some(format!(
+        "kubectl evenkeel {command} {}{then}",
+        one.arguments()
+    ))
+}
+
+pub(super) fn report(reader: &Reader<'_>, namespace: &str, now: Timestamp) -> Status {
+    let mut status = Status::default();
+    let mut problems = reader.reports.fleet.list(reader, &mut status, now);
+    let mut affected = BTreeMap::<String, Vec<_>>::new();
+    for one in visible(reader, namespace, now) {
+        *status.states.entry(one.state).or_default() += 1;
+        for cluster in &one.stale_clusters {
+            affected
+                .entry(cluster.clone())
+                .or_default()
+                .push(one.clone());
+        }
+        // One dead cluster is one problem.
+        let is_consequence = !one.stale_clusters.is_empty()
+            && matches!(one.state, State::Unplaced | State::Moving | State::Deleting);
+        let Some(next_step) = next_step(&one, now).filter(|_| !is_consequence) else {
+            continue;
+        };
+        let is_critical = matches!(
+            one.state,
+            State::Unplaced | State::ApplyFailed | State::Degraded
+        );
+        problems.push(Problem {
+            severity: if is_critical {
+                Severity::Critical
+            } else {
+                Severity::Warning
+            },
+            kind: one.kind.clone(),
+            namespace: one.namespace.clone(),
+            name: one.name.clone(),
+            binding: one.binding.clone(),
+            state: one.state.to_string(),
+            message: one.message.clone(),
+            since: one.since,
+            next_step,
+            ..Problem::default()
+        });
+    }
+    for (cluster, mut templates) in affected {
+        let known = problems
+            .iter()
+            .position(|one| one.state == fleet::NOT_READY && one.name == cluster);
+        let at = known.unwrap_or_else(|| {
+            problems.push(fleet::not_ready(
+                &cluster,
+                "The cluster is not Ready.",
+                None,
+            ));
+            problems.len() - 1
+        });
+        templates.sort_by_key(|one| (one.state, one.group != "apps"));
+        problems[at].affected_count = templates.len();
+        problems[at].affected = (templates.iter().take(MAX_AFFECTED))
+            .map(|one| Summary {
+                stale_clusters: Vec::new(),
+                ..Summary::clone(one)
+            })
+            .collect();
+    }
+    problems.sort_by_key(|one| (one.severity, one.state != fleet::NOT_READY));
+    status.problem_count = problems.len();
+    problems.truncate(MAX_PROBLEMS);
+    for problem in &mut problems {
+        problem.message = format!("{:.MAX_MESSAGE_CHARS$}", problem.message);
+    }
+    Status { problems, ..status }
+}

@@ -1,0 +1,65 @@
+// The first page: all that needs a person, with the next step.
+
+import { h } from "../dom.js";
+import { ago, count } from "../format.js";
+import { address, badge, heading, link, muted, notice, reported, section } from "../widgets.js";
+import { stateBadge, templateLink, urgency } from "./state.js";
+
+/** @param {Problem} problem @param {boolean} mayReadClusters */
+function subject(problem, mayReadClusters) {
+  const { kind, namespace, name } = problem;
+  const isFleet = !problem.binding && !namespace;
+  const own = !isFleet ? templateLink(problem) : kind === "HostedCluster" ? link(["hosted", name], name) : kind === "Cluster" && mayReadClusters ? link(["clusters", name], name) : name;
+  return h("strong", h("span.muted", `${kind} `), namespace && [link(["workloads", namespace], namespace), " / "], own);
+}
+
+/** @param {Problem} problem @param {boolean} mayReadClusters */
+function problemItem(problem, mayReadClusters) {
+  const { kind, namespace, name, state, severity, message, since, nextStep, affected, affectedCount } = problem;
+  const tone = severity === "Critical" ? "bad" : "warn";
+  const item = (/** @type {Summary} */ one) => h("li", h("span", `${one.kind} ${one.namespace && `${one.namespace} / `}`, templateLink(one)), stateBadge(one.state));
+  const [, command, rest] = /^((?:kubectl|evenkeel-control-plane) .*?)((?: shows |, or ).*)?$/.exec(nextStep) ?? [];
+  return h(
+    `li.problem.${tone}`,
+    { key: `${kind}/${namespace}/${name}` },
+    h("div.title", subject(problem, mayReadClusters), stateBadge(state, tone), since && h("span.muted", `began ${ago(since)}`)),
+    message && h("p", message),
+    affectedCount > 0 &&
+      h("details", { open: affectedCount <= 5 }, h("summary", `It affects ${count(affectedCount, "object")}`), h("ul.affected", affected.map(item), affectedCount > affected.length && h("li", `and ${affectedCount - affected.length} more`))),
+    h("small", "Next: ", command ? [h("code", command), rest] : nextStep),
+  );
+}
+
+/** @param {Status} status */
+function tiles({ problemCount, states, readyClusters, clusters }) {
+  const total = Object.values(states).reduce((sum, number) => sum + number, 0);
+  const tile = (/** @type {Tone} */ tone, /** @type {string} */ figure, /** @type {string} */ text, /** @type {string} */ path) => h(`a.tile.${tone}`, { href: address([path]) }, h("strong", figure), text);
+  const counted = Object.entries(states).sort(([a], [b]) => urgency(a) - urgency(b));
+  return [
+    h(
+      "div.tiles",
+      tile(problemCount > 0 ? "bad" : "good", String(problemCount), problemCount === 1 ? "problem needs a person" : "problems need a person", "overview"),
+      typeof clusters === "number" && tile(readyClusters === clusters ? "good" : "bad", `${readyClusters} of ${clusters}`, "clusters are Ready", "clusters"),
+      tile((states.Healthy ?? 0) === total ? "good" : "warn", `${states.Healthy ?? 0} of ${total}`, "objects are healthy", "workloads"),
+    ),
+    counted.length > 1 && h("ul.states", { "aria-label": "Objects by state" }, counted.map(([state, number]) => h("li", { key: state }, stateBadge(state), ` ${number}`))),
+  ];
+}
+
+/** @param {import("../page.js").Page} page @returns {import("../page.js").View} */
+export function overviewPage(page) {
+  /** @param {Status} status */
+  const view = (status) => {
+    const { problems, problemCount, clusters } = status;
+    return [
+      tiles(status),
+      clusters === 0 && notice("neutral", ["No cluster has joined yet. ", link(["add-cluster"], "Add a cluster"), "."]),
+      section(
+        "What needs a person",
+        problemCount === 0 ? h("p", badge("good", "Nothing needs a person.")) : h("ul.problems", problems.map((problem) => problemItem(problem, typeof clusters === "number"))),
+        problemCount > problems.length && muted(`${problemCount - problems.length} more are not shown.`),
+      ),
+    ];
+  };
+  return () => [heading("Overview"), reported(page.report("status", {}), "the overview", view)];
+}
