@@ -198,7 +198,8 @@ impl Player<'_> {
                     .retain(|object| manifests::path(object) != path);
                 self.apply_manifests().await?;
             }
-            Action::Approve(name) => self.approve(name).await?,
+            Action::Approve(name) => self.approve(name, false).await?,
+            Action::Reject(name) => self.approve(name, true).await?,
             Action::Rebalance(name) => self.rebalance(name).await?,
             Action::Drain(cluster) | Action::Uncordon(cluster) | Action::OutOfService(cluster) => {
                 self.update_taints(*cluster).await?;
@@ -237,18 +238,23 @@ impl Player<'_> {
         Ok(true)
     }
 
-    /// Approves the rollouts of an application. Its Service has one of its own.
-    async fn approve(&mut self, name: &str) -> Result<(), String> {
+    /// Approves or rejects an application's rollout. Its Service has one of its own, which is approved with it.
+    async fn approve(&mut self, name: &str, reject: bool) -> Result<(), String> {
         let app = &self.intent.apps[name].app;
         let (workload, team) = (app.binding_name(), app.team());
-        if app.has_service {
-            self.approve_rollout(team, &format!("{name}-service"))
+        if app.has_service && !reject {
+            self.approve_rollout(team, &format!("{name}-service"), false)
                 .await?;
         }
-        self.approve_rollout(team, &workload).await
+        self.approve_rollout(team, &workload, reject).await
     }
 
-    async fn approve_rollout(&mut self, namespace: Team, rollout: &str) -> Result<(), String> {
+    async fn approve_rollout(
+        &mut self,
+        namespace: Team,
+        rollout: &str,
+        reject: bool,
+    ) -> Result<(), String> {
         let base = format!("/apis/rollout.evenkeel.io/v1alpha1/namespaces/{namespace}");
         self.request(async |fleet| {
             let found = fleet.control_plane.get(&format!("{base}/stagedrollouts/{rollout}")).await?;
@@ -257,7 +263,7 @@ impl Player<'_> {
             };
             let approval = json!({
                 "apiVersion": "rollout.evenkeel.io/v1alpha1", "kind": "RolloutApproval", "metadata": {"name": rollout},
-                "spec": {"rolloutName": rollout, "revision": found["status"]["revision"], "stage": "production"},
+                "spec": {"rolloutName": rollout, "revision": found["status"]["revision"], "stage": "production", "reject": reject},
             });
             // The control plane rejects the approval of a stage that needs none, or of a revision that was just superseded.
             match fleet.control_plane.create(&format!("{base}/rolloutapprovals"), &approval).await {

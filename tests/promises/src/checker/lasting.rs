@@ -73,7 +73,7 @@ impl Checker {
         let is_target =
             exists && binding.is_some_and(|binding| binding.clusters.contains_key(&cluster));
         let is_leaving = binding.is_some_and(|binding| binding.evictions.contains_key(&cluster));
-        let is_green = binding.is_none_or(Binding::is_green);
+        let is_green = binding.is_none_or(|one| one.is_green() || one.state == "Healthy");
         let is_warned = |object: &str| {
             (self.reported.warnings.iter()).any(|warning| {
                 warning.object == object && warning.message.contains(&cluster.to_string())
@@ -178,7 +178,7 @@ impl Checker {
         }
         if app.kind.serves()
             && is_target
-            && binding.is_some_and(|binding| binding.healthy.contains(&cluster))
+            && binding.is_some_and(|one| one.healthy.contains(&cluster) || one.state == "Healthy")
             && copy.is_some_and(|copy| copy.replicas > held.serving(name))
         {
             found.push((
@@ -229,6 +229,7 @@ impl Checker {
                 .iter()
                 .any(|complaint| !complaint.starts_with("FullyApplied"))
         });
+        let is_held = is_held || self.is_withheld(written, cluster);
         if is_planned && is_stale && !is_held && app.kind.serves() && hangs(false) && !hangs(true) {
             found.push((
                 Rule::DeliveryStarved,

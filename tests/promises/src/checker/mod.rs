@@ -177,6 +177,15 @@ impl Checker {
         self.reported.bindings.get(&written.app.binding_name())
     }
 
+    /// Returns whether a rollout gives a cluster no revision yet, as promise 7 demands.
+    fn is_withheld(&self, written: &Written, cluster: Cluster) -> bool {
+        let rollout = self.reported.rollouts.get(&written.app.binding_name());
+        rollout.is_some_and(|status| {
+            world::items(&status["clusters"])
+                .any(|one| one["name"] == cluster.to_string().as_str() && one["revision"] == 0)
+        })
+    }
+
     /// Returns whether an application has existed, without a re-creation, and has met a condition, from `start` on.
     fn has_always(
         &self,

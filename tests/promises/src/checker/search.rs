@@ -58,6 +58,21 @@ impl<'a> Search<'a> {
         })
     }
 
+    /// Returns the CPU and the GPUs of other applications' replicas that are placed in a cluster, and wait for their stage.
+    fn withheld(&self, cluster: Cluster) -> (u32, u32) {
+        let checker = self.checker;
+        let waiting = checker.intent.now().apps.values().filter(|other| {
+            other.app.name != self.written.app.name && checker.is_withheld(other, cluster)
+        });
+        waiting.fold((0, 0), |(millicpus, gpus), other| {
+            let replicas = checker.binding(other).map_or(0, |one| one.share(cluster));
+            (
+                millicpus + replicas * other.app.millicpus,
+                gpus + replicas * u32::from(other.app.gpu),
+            )
+        })
+    }
+
     /// Returns the zone of each node of a cluster, and the replicas that fit onto it beside the pods of other applications.
     fn nodes(&self, cluster: Cluster) -> Vec<(String, u32)> {
         let (app, nodes) = (&self.written.app, self.checker.setup.clusters[cluster.0]);
@@ -79,11 +94,11 @@ impl<'a> Search<'a> {
                     !self.preempts || pod.node.is_none() || !self.is_victim(&pod.app, cluster)
                 })
         };
+        let (withheld_millicpus, withheld_gpus) = self.withheld(cluster);
         // A pending pod of another application may take any node.
-        let pending: u32 = others()
+        let pending = others()
             .filter(|pod| pod.node.is_none())
-            .map(|pod| pod.millicpus)
-            .sum();
+            .fold(withheld_millicpus, |sum, pod| sum + pod.millicpus);
         let node = |index: usize| {
             let name = format!("node-{index}");
             let used: u32 = others()
@@ -98,7 +113,7 @@ impl<'a> Search<'a> {
                 .map(|pod| u32::from(pod.has_gpu))
                 .sum();
             let most = if app.gpu {
-                nodes.gpus(index).saturating_sub(gpus)
+                nodes.gpus(index).saturating_sub(gpus + withheld_gpus)
             } else {
                 u32::MAX
             };

@@ -150,6 +150,8 @@ pub struct Binding {
     pub evictions: BTreeMap<Cluster, (String, bool)>,
     /// The conditions that report a problem.
     pub complaints: Vec<String>,
+    /// The reason of its `Ready` condition, which sums the others up.
+    pub state: String,
     pub healthy: BTreeSet<Cluster>,
     pub waits_for_quota: bool,
     /// Whether it says that an autoscaler exceeds a quota.
@@ -168,7 +170,8 @@ impl Binding {
             Some((cluster(&task["fromCluster"])?, why))
         };
         let is_complaint = |condition: &&Value| {
-            (condition["status"] == "True") == (condition["type"] == "Degraded")
+            condition["type"] != "Ready"
+                && (condition["status"] == "True") == (condition["type"] == "Degraded")
         };
         let complaints = items(&status["conditions"]).filter(is_complaint);
         let healthy = items(&status["aggregatedStatus"]).filter(|item| item["health"] == "Healthy");
@@ -182,6 +185,10 @@ impl Binding {
             complaints: complaints
                 .map(|one| format!("{}: {}", text(&one["type"]), text(&one["message"])))
                 .collect(),
+            state: items(&status["conditions"])
+                .find(|one| one["type"] == "Ready")
+                .map_or("", |one| text(&one["reason"]))
+                .to_owned(),
             waits_for_quota: items(&status["conditions"])
                 .any(|one| one["reason"] == "QuotaExceeded"),
             blames_autoscaler: items(&status["conditions"])

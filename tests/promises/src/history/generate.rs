@@ -72,12 +72,28 @@ pub fn history(seed: u64, driver: Driver) -> History {
         ]);
         setup.settings.extend(scarce);
     }
+    let rejects = seed >= FIRST_REJECTING_SEED && generator.chance(30);
     let mut steps = generator.steps;
+    if rejects {
+        reject_every_other_revision(&mut steps);
+    }
     make_scarce(&setup, &mut steps);
     if setup.has(Setting::OutOfService) {
         declare_out_of_service(&mut steps);
     }
     History { seed, setup, steps }
+}
+
+/// The first seed whose users reject revisions. The earlier ones keep the histories in which they found faults.
+const FIRST_REJECTING_SEED: u64 = 8000;
+
+fn reject_every_other_revision(steps: &mut [Step]) {
+    let approvals = (steps.iter_mut()).filter(|step| matches!(step.action, Action::Approve(_)));
+    for step in approvals.step_by(2) {
+        if let Action::Approve(name) = &mut step.action {
+            step.action = Action::Reject(std::mem::take(name));
+        }
+    }
 }
 
 /// Gives applications the GPUs and the priorities of the settings.

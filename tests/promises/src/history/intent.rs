@@ -87,7 +87,7 @@ impl Intent {
                 self.deleted.extend(written.clone());
                 written.is_some()
             }
-            Action::Approve(name) => {
+            Action::Approve(name) | Action::Reject(name) => {
                 (self.apps.get(name)).is_some_and(|written| written.app.policy.strategy.is_some())
             }
             Action::Rebalance(name) => kind_of(name).is_some(),

@@ -169,6 +169,8 @@ pub enum Action {
     Recreate(String, Edit),
     /// Approves the latest revision for the stage after the canary.
     Approve(String),
+    /// Rejects the latest revision for the stage after the canary.
+    Reject(String),
     /// Creates a WorkloadRebalancer.
     Rebalance(String),
     /// Creates or edits many ConfigMaps for all clusters.
@@ -278,6 +280,7 @@ impl fmt::Display for Action {
             Self::Edit(app, edit) => format!("A user edits {app}: {edit}"),
             Self::Delete(app) => format!("A user deletes {app}"),
             Self::Recreate(app, edit) => format!("A user re-creates {app}: {edit}"),
+            Self::Reject(app) => format!("A user rejects the latest revision of {app}"),
             Self::Approve(app) => format!("A user approves the latest revision of {app}"),
             Self::Rebalance(app) => format!("A user rebalances {app}"),
             Self::Bulk(team) => format!("A user of {team} writes many ConfigMaps"),

@@ -105,6 +105,7 @@ impl Settled<'_> {
         );
         let is_needed = |cluster: &Cluster| self.intent.allows(self.written, *cluster);
         checker.has_always(name, 0, is_sound)
+            && !checker.has_step(0, |step| matches!(step, Action::Reject(own) if own == name))
             && (is_approved || self.written.active.strategy == Some(Strategy::Soak))
             && !self
                 .intent

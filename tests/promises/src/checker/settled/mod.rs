@@ -338,13 +338,8 @@ impl Settled<'_> {
             .iter()
             .any(|(cluster, (_, is_direct))| *is_direct && !self.live.contains(cluster));
         // By promise 7, a cluster runs nothing before its stage is reached.
-        let rollout = checker
-            .reported
-            .rollouts
-            .get(&self.written.app.binding_name());
-        let is_gated = rollout.is_some_and(|status| {
-            super::world::items(&status["clusters"]).any(|cluster| cluster["revision"] == 0)
-        });
+        let is_gated =
+            (checker.setup.clusters()).any(|cluster| checker.is_withheld(self.written, cluster));
         if placed < best && !waits_for_purge && !is_gated {
             let rule = if best == wanted {
                 Rule::ReplicasUnplaced
