@@ -130,3 +130,29 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, phase: RolledBack}
             exp_annotations: {summary: "A staged rollout is RolledBack. kubectl get stagedrollouts -A says why."}
+  - interval: 1m
+    input_series:
+      - {series: 'evenkeel_workloads{job="evenkeel",instance="a",workload_namespace="shop",state="Degraded"}', values: 1x70}
+      - {series: 'evenkeel_workloads{job="evenkeel",instance="a",workload_namespace="bank",state="Healthy"}', values: 9x70}
+      - {series: 'evenkeel_workloads{job="evenkeel",instance="a",workload_namespace="bank",state="NeedsApproval"}', values: 1x70}
+      - {series: 'evenkeel_hosted_oldest_refresh_age_seconds{job="evenkeel",instance="a",provider="EKS"}', values: 0+60x70}
+      - {series: 'evenkeel_leader{job="evenkeel",instance="a"}', values: 1x70}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: EvenkeelWorkloadsBroken}
+      - eval_time: 6m
+        alertname: EvenkeelWorkloadsBroken
+        exp_alerts:
+          - exp_labels: {severity: critical, job: evenkeel, workload_namespace: shop}
+            exp_annotations: {summary: "Workloads in shop do not run as asked. Run kubectl evenkeel status -A."}
+      - {eval_time: 59m, alertname: EvenkeelWorkloadsNeedAttention}
+      - eval_time: 61m
+        alertname: EvenkeelWorkloadsNeedAttention
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evenkeel, workload_namespace: bank, state: NeedsApproval}
+            exp_annotations: {summary: "Workloads in bank have had the state NeedsApproval for an hour. Run kubectl evenkeel status -A."}
+      - {eval_time: 30m, alertname: EvenkeelHostedClusterNotRefreshed}
+      - eval_time: 40m
+        alertname: EvenkeelHostedClusterNotRefreshed
+        exp_alerts:
+          - exp_labels: {severity: warning, job: evenkeel, instance: a, provider: EKS}
+            exp_annotations: {summary: "A hosted cluster in EKS has not been read from its cloud for 30 minutes. Check its credential with kubectl get hostedclusters."}

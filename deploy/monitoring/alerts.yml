@@ -69,6 +69,20 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Workloads wait for capacity. kubectl get placementexplanations -A says why."
+      - alert: EvenkeelWorkloadsBroken
+        expr: >-
+          sum by (job, workload_namespace) (evenkeel_workloads{state=~"Degraded|ApplyFailed|Unplaced"} and on (job, instance) evenkeel_leader == 1) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Workloads in {{ $labels.workload_namespace }} do not run as asked. Run kubectl evenkeel status -A."
+      - alert: EvenkeelWorkloadsNeedAttention
+        expr: >-
+          sum by (job, workload_namespace, state) (evenkeel_workloads{state=~"NeedsApproval|NoPolicy|OutOfSync|Moving|Deleting"} and on (job, instance) evenkeel_leader == 1) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Workloads in {{ $labels.workload_namespace }} have had the state {{ $labels.state }} for an hour. Run kubectl evenkeel status -A."
       - alert: EvenkeelRolloutFailed
         expr: >-
           evenkeel_rollouts{phase=~"Paused|RolledBack"} > 0
@@ -83,6 +97,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A hosted cluster in {{ $labels.provider }} was edited both in its spec and in the cloud. See kubectl get hostedclusters."
+      - alert: EvenkeelHostedClusterNotRefreshed
+        expr: >-
+          evenkeel_hosted_oldest_refresh_age_seconds > 1800 and on (job, instance) evenkeel_leader == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A hosted cluster in {{ $labels.provider }} has not been read from its cloud for 30 minutes. Check its credential with kubectl get hostedclusters."
       - alert: EvenkeelAuditLinesLost
         expr: >-
           increase(evenkeel_audit_lines_dropped_total[10m]) + increase(evenkeel_audit_lines_failed_total[10m]) > 0
