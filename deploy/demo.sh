@@ -150,7 +150,7 @@ free_port() {
     fail "no free port"
 }
 
-hub() { kubectl --kubeconfig "$data_dir/admin.kubeconfig" --cache-dir "$work/cache" "$@"; }
+hub() { PATH=$work/bin:$PATH KUBECONFIG=$data_dir/admin.kubeconfig KUBECACHEDIR=$work/cache kubectl "$@"; }
 member() { local name=$1; shift; kubectl --kubeconfig "$work/$name.kubeconfig" --cache-dir "$work/cache" "$@"; }
 reported() { [ -n "$(hub get cluster "$1" -o "jsonpath={.status.kubernetesVersion}")" ]; }
 condition() { [ "$(hub get cluster "$1" -o "jsonpath={.status.conditions[?(@.type==\"Ready\")].status}")" = "$2" ]; }
@@ -185,6 +185,9 @@ if [ -z "$bin" ]; then
     fi
     cargo build --locked --profile "$profile" -p evenkeel-control-plane -p evenkeel-agent -p evenkeel-simulate --bins
 fi
+
+mkdir "$work/bin"
+ln -s "$(realpath "$bin/evenkeel-control-plane")" "$work/bin/kubectl-evenkeel"
 
 # Judged faster than by default, so that the demo need not be waited for.
 hub_timings=(--cluster-monitor-period=1s --cluster-monitor-grace-period=8s)
@@ -329,11 +332,16 @@ await 30 "the status is back" aggregated ${#clusters[@]}
 
 say "The placement and the aggregated status"
 show hub get deployments,resourcebindings -n shop
-show hub get works -A
+show hub evenkeel where deployment/web -n shop || [ $? = 3 ]
 say "Ready pods by cluster and zone"
 zones "${clusters[@]}"
 
 if [ -z "$kubeconfig" ]; then
+    say "The pods of all clusters, and a log, through the agents' connections"
+    await 30 "the fleet lists its pods" hub --context fleet logs deployment/web -n shop
+    show hub --context fleet get pods -n shop
+    show hub --context fleet logs deployment/web -n shop
+
     say "One policy runs a whole namespace in every cluster, and its status is that of the worst cluster"
     hub create namespace tools
     hub apply -f - <<MANIFESTS
@@ -370,6 +378,7 @@ MANIFESTS
     show hub set image deployment/web -n shop web=registry.example/missing:broken
     ! show hub rollout status deployment/web -n shop --timeout=90s || fail "the rollout of a bad image succeeded"
     show hub get stagedrollouts -n shop
+    show hub evenkeel diff deployment/web -n shop || [ $? = 3 ]
     await 60 "the canary runs its old image again" has_image "${clusters[0]}" "$image"
     for name in "${clusters[@]}"; do
         seen=$(member "$name" get replicasets -n shop -o 'jsonpath={.items[*].spec.template.spec.containers[0].image}')
@@ -437,8 +446,10 @@ if [ -z "$kubeconfig" ]; then
     await 120 "three pods run in every remaining zone" spread 3 "${clusters[@]:0:2}"
     await 30 "the other clusters report web as healthy" settled 2
     zones "${clusters[@]:0:2}"
-    show hub get events -n shop --field-selector involvedObject.kind=Deployment
+    show hub evenkeel history deployment/web -n shop
 fi
+say "All that needs a person"
+show hub evenkeel status || [ $? = 3 ]
 
 say "Restarting the agent of $last"
 start_agent "$last"
@@ -453,19 +464,19 @@ if $once; then
     say "The demo passed."
     exit 0
 fi
-path=
-[ "$(command -v kubectl)" != "$programs/bin/kubectl" ] || path=" PATH=\$PATH:$programs/bin"
+path=" PATH=\$PATH:$work/bin"
+[ "$(command -v kubectl)" != "$programs/bin/kubectl" ] || path+=":$programs/bin"
 cat <<USE
 
 Everything stays up until Ctrl-C. Try, in another terminal:
 
   export KUBECONFIG=$data_dir/admin.kubeconfig$path
-  kubectl get clusters -w
-  kubectl describe cluster $last
+  kubectl evenkeel status
+  kubectl evenkeel where deployment/web -n shop
+  kubectl --context fleet get pods -n shop
   kubectl scale deployment web -n shop --replicas=18
   kubectl describe hostedcluster lisbon
-  kubectl get works -A
-  $bin/evenkeel-control-plane ui --data-dir $data_dir
+  kubectl evenkeel ui
   kubectl --kubeconfig $work/$last.kubeconfig get pods -A
 
 Logs are in $work/logs.

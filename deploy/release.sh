@@ -45,6 +45,7 @@ archive() {
         "${completion[@]}" zsh >"$tree/share/zsh/site-functions/_$program"
         "${completion[@]}" fish >"$tree/share/fish/vendor_completions.d/$program.fish"
     done
+    ln -s evenkeel-control-plane "$tree/bin/kubectl-evenkeel"
     install -D -m 0644 -t "$tree/lib/systemd/system" deploy/evenkeel-control-plane.service
     cp -r README.md CHANGELOG.md LICENSE docs "$tree/share/doc/evenkeel"
     cp -rL deploy/{agent.yaml,control-plane.yaml,charts,examples,monitoring} "$tree/share/doc/evenkeel/deploy"
