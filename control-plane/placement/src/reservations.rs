@@ -91,7 +91,8 @@ impl Reservation {
         let is_new =
             reported.is_some_and(|reported| reported - self.observed_at >= STALE_REPORT_SECONDS);
         if self.seen < self.counted || is_new || now - self.observed_at >= REPORT_DELAY_SECONDS {
-            self.counted = self.seen;
+            // A rolling update has more pods than replicas, and those were never reserved.
+            self.counted = self.seen.min(self.replicas);
         }
         if now - self.reserved_at >= RESERVATION_TTL_SECONDS {
             self.counted = self.replicas;
@@ -517,6 +518,14 @@ mod tests {
             "released although the summary is unchanged"
         );
         assert!(world.tracker.taken.is_empty() && world.tracker.workloads.is_empty());
+    }
+
+    #[test]
+    fn the_surge_of_an_update_releases_no_more_than_was_reserved() {
+        let mut world = fixture();
+        world.put(1, 0, &[("a", 4, 0)]);
+        world.put(1, 1, &[("a", 4, 6)]);
+        assert_eq!(world.settle(1 + REPORT_DELAY_SECONDS), 0);
     }
 
     #[test]
