@@ -108,8 +108,11 @@ impl Attempts<'_> {
             (spec.graceful_eviction_tasks.iter()).any(|task| task.producer == PREEMPTION_PRODUCER);
         let Some(lost) = (self.loss)().filter(|_| !is_preempted || !is_indivisible(spec)) else {
             // A topology spread places as many as fit by itself.
-            let is_short =
-                strict.message.contains("insufficient capacity") && !is_indivisible(spec);
+            // Of several affinity terms, the message has the failure of only one.
+            let has_terms =
+                (spec.placement.iter()).any(|placement| placement.cluster_affinities.len() > 1);
+            let is_short = (has_terms || strict.message.contains("insufficient capacity"))
+                && !is_indivisible(spec);
             return if is_short {
                 self.in_part(spec, strict, "")
             } else {

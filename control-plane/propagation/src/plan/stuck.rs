@@ -407,6 +407,7 @@ fn find_move(
     let mut avoided = backoff::avoided(binding, scheduler.now);
     let left = (read(binding).into_iter()).filter_map(|(name, record)| Some((name, record.until?)));
     avoided.extend(left.filter(|(_, until)| *until > scheduler.now));
+    let is_full = |name: &str| name != cluster && is_stuck_in(binding, name);
     // The scheduler must not undo the move, and nothing may move to where it would be stuck or fail again.
     let holds = |trial: &ResourceBinding, decision: &Decision| {
         let mut next = binding.clone();
@@ -414,7 +415,9 @@ fn find_move(
         binding::set_affinity_in_use(&mut next, &decision.affinity_name);
         share(&decision.clusters, cluster) <= share(&trial.spec.clusters, cluster)
             && (total(&decision.clusters) >= total(before) || !binding::is_divided(&binding.spec))
-            && (avoided.keys()).all(|name| share(&decision.clusters, name) <= share(before, name))
+            && (decision.clusters.iter())
+                .filter(|target| avoided.contains_key(&target.name) || is_full(&target.name))
+                .all(|target| target.replicas <= share(before, &target.name))
             && scheduler.overflowing(trial, &decision.clusters).is_empty()
             && scheduler.schedule(&next).clusters == decision.clusters
     };

@@ -78,7 +78,17 @@ pub(super) fn plan_works(
     };
     let pending_handover = handover::handover(&binding.spec, observed, rules, overridden);
     let leaving = updated_while_leaving(binding, observed, &selector);
-    let requested = with_moves(binding, observed, &pending_handover, &leaving);
+    let moves = Moves::of(binding, observed, rules, &snapshot.needed_in);
+    let mut requested = with_moves(binding, observed, &pending_handover, &leaving);
+    // A cluster that may not grow yet still gets the user's edits, at the size that it has.
+    if moves.awaits_purge() && binding.spec.resource.kind != "Job" {
+        for target in &mut requested.to_mut().spec.clusters {
+            let size = observed
+                .desired_replicas(&target.name)
+                .and_then(|size| i32::try_from(size).ok());
+            target.replicas = target.replicas.min(size.unwrap_or(i32::MAX));
+        }
+    }
     let job = jobs::assign(template, binding, &snapshot.works);
     let (mut targets, mut desired) = (
         work::targets(&binding.spec),
@@ -107,10 +117,7 @@ pub(super) fn plan_works(
             steps.extend(removal::remove_work(cluster, current, cause, Some(binding)));
         }
     }
-    let (moves, mut events) = (
-        Moves::of(binding, observed, rules, &snapshot.needed_in),
-        Vec::new(),
-    );
+    let mut events = Vec::new();
     let rules = WorkRules {
         snapshot,
         binding,

@@ -94,6 +94,8 @@ pub struct SimulatedTemplate<'a, K> {
     pub inputs: MoveInputs,
     /// Whether the control plane moves stuck replicas.
     pub moves_stuck: bool,
+    /// Whether the control plane rebalances, which a simulation does not.
+    pub rebalances: bool,
 }
 
 /// The result of placing a template once.
@@ -130,6 +132,7 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             is_retry,
             inputs: MoveInputs::default(),
             moves_stuck: false,
+            rebalances: false,
         };
         self.place_with(template, snapshot, |_, _| Owner::Protected)
             .0
@@ -227,6 +230,7 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
                     &overflowing,
                 );
                 if let Some((effect, placed)) = effect.as_mut().zip(placed) {
+                    self.add_caveats(effect, &placed.binding, simulated.rebalances);
                     add_obstacles(effect, &obstacles_of(snapshot, &template, &placed.binding));
                 }
                 Reserve::Placed
@@ -355,26 +359,31 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             reason.to_owned(),
             message.chars().take(MAX_MESSAGE_CHARS).collect(),
         );
-        if effect.before != effect.after {
-            for caveat in self.caveats(binding) {
-                if !effect.message.is_empty() {
-                    effect.message.push(' ');
-                }
-                effect.message.push_str(caveat);
-            }
-        }
         Some(effect)
     }
 
-    /// Returns the moves that may follow a change. Only the members decide how long a pod takes to start, on which node it runs, and
+    /// Names the moves that may follow a change. Only the members decide how long a pod takes to start, on which node it runs, and
     /// which pods a scale-down removes.
-    fn caveats(&self, binding: &ResourceBinding) -> impl Iterator<Item = &'static str> {
+    fn add_caveats(
+        &self,
+        effect: &mut SimulatedWorkload,
+        binding: &ResourceBinding,
+        rebalances: bool,
+    ) {
         let (spec, rules) = (&binding.spec, self.failover.rules);
         let may_fail_over = rules.enabled
             && (spec.failover.as_ref()).is_some_and(|failover| failover.application.is_some());
-        let may_rebalance = rules.rebalance.is_some() && plan::rebalance::is_enabled(spec);
-        (may_fail_over.then_some(MAY_FAIL_OVER).into_iter())
-            .chain(may_rebalance.then_some(MAY_REBALANCE))
+        let may_rebalance = rebalances && plan::rebalance::is_enabled(spec);
+        for (applies, caveat) in [
+            (may_fail_over, MAY_FAIL_OVER),
+            (may_rebalance, MAY_REBALANCE),
+        ] {
+            if applies && effect.before != effect.after {
+                effect.message = format!("{} {caveat}", effect.message)
+                    .trim_start()
+                    .to_owned();
+            }
+        }
     }
 
     /// Returns how many of `wanted` replicas are in no cluster that is left. A duplicated workload needs one such cluster.

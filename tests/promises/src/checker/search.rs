@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Checker;
 use crate::history::{
     Behaviour, Cluster,
-    app::{Kind, Mode},
+    app::{Kind, Mode, Start},
     intent::Written,
 };
 
@@ -53,7 +53,11 @@ impl<'a> Search<'a> {
     /// Returns whether an application has a low priority, and is not already on its way out of a cluster.
     fn is_victim(&self, app: &str, cluster: Cluster) -> bool {
         self.checker.written(app).is_some_and(|other| {
-            !self.checker.may_preempt(other)
+            let moves_along = other.active.grouped
+                && self.written.active.grouped
+                && other.app.team == self.written.app.team;
+            !moves_along
+                && !self.checker.may_preempt(other)
                 && (self.checker.binding(other)).is_some_and(|binding| binding.share(cluster) > 0)
         })
     }
@@ -126,9 +130,31 @@ impl<'a> Search<'a> {
                 },
             )
         };
-        (0..if has_lost_nodes { 1 } else { nodes.count })
+        let mut nodes: Vec<_> = (0..if has_lost_nodes { 1 } else { nodes.count })
             .map(node)
-            .collect()
+            .collect();
+        let mut surge = self.stalled_surge(cluster);
+        for (_, fits) in &mut nodes {
+            let taken = surge.min(*fits);
+            (surge, *fits) = (surge - taken, *fits - taken);
+        }
+        nodes
+    }
+
+    /// Returns the pods beyond its share with which a broken update occupies nodes for good, if the next one finds no node.
+    fn stalled_surge(&self, cluster: Cluster) -> u32 {
+        let (app, held) = (&self.written.app, self.checker.held(cluster));
+        let own = || held.pods.values().filter(|pod| pod.app == app.name);
+        let share = self
+            .checker
+            .binding(self.written)
+            .map_or(0, |one| one.share(cluster));
+        if app.image.start != Start::Never || share == 0 || own().all(|pod| pod.node.is_some()) {
+            return 0;
+        }
+        own()
+            .fold(0, |sum: u32, pod| sum + u32::from(pod.runs()))
+            .saturating_sub(share)
     }
 
     /// Returns the replicas that can run in a cluster, on its nodes and within its static assignment.

@@ -85,6 +85,8 @@ impl WorkloadName {
 pub struct Preemptible {
     pub priority: i32,
     name: WorkloadName,
+    /// The namespace and the name of its affinity group.
+    group: Option<(String, String)>,
     targets: BTreeSet<String>,
     /// The clusters that it is evicted from, each with whether that is a preemption. A cluster to which dispatching is suspended is
     /// here and not among the targets, because its copy is as little a candidate.
@@ -105,6 +107,14 @@ impl Preemptible {
                 .as_ref()
                 .map_or(0, |class| class.priority),
             name: WorkloadName::of(spec),
+            group: (spec.workload_affinity_groups.as_ref())
+                .filter(|groups| !groups.affinity_group.is_empty())
+                .map(|groups| {
+                    (
+                        spec.resource.namespace.clone(),
+                        groups.affinity_group.clone(),
+                    )
+                }),
             targets,
             evictions: (spec.graceful_eviction_tasks.iter())
                 .map(|task| {

@@ -1,6 +1,7 @@
 //! Chooses the victims of a preemptor.
 //!
-//! 1. A victim is a workload's whole copy in one cluster, and has a lower priority than the preemptor.
+//! 1. A victim is a workload's whole copy in one cluster, and has a lower priority than the preemptor. It is not in the preemptor's
+//!    affinity group, because the preemptor would follow it.
 //! 2. A set of victims counts only if the planner, with their pods taken off their nodes, places the whole preemptor. So its policy,
 //!    restrictions and quotas all hold.
 //! 3. The set is in as few clusters as possible. Then its highest priority is the lowest, then it has the fewest pods, and then the
@@ -176,6 +177,7 @@ impl<'a, K> Search<'a, K> {
         let scheduler = Scheduler::new(snapshot, template.info()?, Hold::Nothing, template.now);
         let (mut fleet, mut candidates, mut has_leaving) =
             (snapshot.fleet.to_vec(), Vec::new(), false);
+        let group = Preemptible::of(binding)?.group;
         for view in scheduler
             .open_clusters(&binding.spec)
             .filter(|view| view.ready)
@@ -197,7 +199,8 @@ impl<'a, K> Search<'a, K> {
                         continue;
                     }
                 };
-                let is_lower = workload.priority < snapshot.priority.value();
+                let is_lower = workload.priority < snapshot.priority.value()
+                    && (group.is_none() || group != workload.group);
                 match (
                     workload.targets.contains(&view.name),
                     workload.evictions.get(&view.name),

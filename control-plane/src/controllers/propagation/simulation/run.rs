@@ -320,6 +320,7 @@ impl Run {
                 ..MoveInputs::default()
             },
             moves_stuck: self.moves_stuck,
+            rebalances: inputs.eviction_gate.state().0.rules.rebalance.is_some(),
         };
         let owner = |cluster: &str, work: &str| inputs.owner_of_pods(cluster, work);
         let (mut outcome, nomination) = self.simulator.place_with(template, snapshot, owner);
