@@ -249,6 +249,7 @@ interface ClusterReport {
   generation: number | null;
   ready: number | null;
   wanted: number | null;
+  outdated: number;
   overrides: string[];
   message: string;
 }

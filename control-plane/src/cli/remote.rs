@@ -178,8 +178,14 @@ impl AdminClient {
 
     /// Reads the files of `$KUBECONFIG`, or else `~/.kube/config`.
     async fn from_kubectl(context: Option<String>) -> Result<Self, AdminClientError> {
-        let file = Kubeconfig::from_env()
-            .transpose()
+        // kubectl ignores the files that do not exist.
+        let paths = std::env::var_os("KUBECONFIG").unwrap_or_default();
+        let files = std::env::split_paths(&paths)
+            .filter(|path| path.exists())
+            .map(Kubeconfig::read_from);
+        let file = files
+            .reduce(|merged, next| merged?.merge(next?))
+            .or_else(|| Kubeconfig::from_env().transpose())
             .unwrap_or_else(Kubeconfig::read)
             .map_err(|error| {
                 let cause = error_chain(&error);

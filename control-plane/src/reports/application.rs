@@ -101,6 +101,9 @@ pub(super) fn report(reader: &Reader<'_>, namespace: &str) -> Result<Application
         reader.reports.census.registry.table(),
         status::visible(reader, namespace, clock::now()),
     );
+    if all.is_empty() {
+        status::require_scope(reader, namespace)?;
+    }
     reader.scheduler()?;
     all.sort_by_key(|one| {
         (

@@ -32,7 +32,7 @@ use tokio::time::Instant;
 use crate::{cache::decoded::DecodedCache, clock};
 
 /// The kinds of which an object without a binding is a problem.
-const WORKLOAD_KINDS: [(&str, &str); 5] = [
+pub(super) const WORKLOAD_KINDS: [(&str, &str); 5] = [
     ("apps", "DaemonSet"),
     ("apps", "Deployment"),
     ("apps", "StatefulSet"),

@@ -5,30 +5,49 @@ use std::sync::Arc;
 use evenkeel_shared::{condition, well_known};
 use evenkeel_store::{Object, Resource};
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
+use k8s_openapi::{
+    api::core::v1::Taint,
+    apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta},
+};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{
     Reader,
-    status::{Problem, Severity, Status},
+    census::bindings,
+    status::{Problem, STUCK_SECONDS, Severity, Status},
 };
 use crate::{
     cache::{decoded::DecodedCache, fleet},
-    controllers::registration::cluster_record::EXPIRY_ANNOTATION,
+    controllers::{
+        drain::{
+            self,
+            progress::{self, Progress},
+        },
+        registration::cluster_record::EXPIRY_ANNOTATION,
+    },
     pki::{self, Pki},
 };
 
 pub(super) const NOT_READY: &str = "NotReady";
 /// How long a hosted cluster may differ from its spec without an operation that runs.
 const UNSYNCED_SECONDS: i64 = 600;
+/// The most objects that the problem of a drain names.
+const MAX_BLOCKERS: usize = 5;
 
 /// What is read of a Cluster or a HostedCluster.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Head {
     metadata: ObjectMeta,
+    spec: HeadSpec,
     status: HeadStatus,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct HeadSpec {
+    taints: Vec<Taint>,
 }
 
 #[derive(Default, Deserialize)]
@@ -88,6 +107,11 @@ impl FleetProblems {
                 clusters
                     .iter()
                     .filter_map(|cluster| of_cluster(cluster, now)),
+            );
+            problems.extend(
+                clusters
+                    .iter()
+                    .filter_map(|cluster| of_drain(reader, cluster, now)),
             );
             let admin = pki::not_after(&self.pki.admin().certificate).unwrap_or_default();
             let certificates = [
@@ -198,6 +222,43 @@ fn of_cluster(cluster: &Head, now: Timestamp) -> Option<Problem> {
             )
         }
     }
+}
+
+/// Returns the drain of a Ready cluster, if something cannot leave it or it has lasted too long.
+fn of_drain(reader: &Reader<'_>, cluster: &Head, now: Timestamp) -> Option<Problem> {
+    let (name, mut taints) = (cluster.name(), cluster.spec.taints.iter());
+    let taint = taints.find(|taint| taint.key == well_known::TAINT_DRAIN && cluster.is_ready())?;
+    let since = taint.time_added.as_ref().map(|time| time.0);
+    let is_overdue =
+        since.is_some_and(|since| now.as_second() - since.as_second() >= STUCK_SECONDS);
+    let objects = progress::of_cluster(
+        name,
+        drain::bindings_in(&reader.reports.census.store, name)?,
+    );
+    let blockers: Vec<_> = (objects.iter())
+        .filter_map(|(object, progress)| match progress {
+            Progress::Leaving(state) if is_overdue || progress.is_blocked() => {
+                Some(format!("{object}: {}.", state.trim_end_matches('.')))
+            }
+            _ => None,
+        })
+        .collect();
+    let mut message = format!("The drain waits for {} object(s).", blockers.len());
+    if reader.may("list", &bindings("any"), "", "") {
+        message = format!(
+            "{message} {}",
+            blockers[..blockers.len().min(MAX_BLOCKERS)].join(" ")
+        );
+    }
+    (!blockers.is_empty()).then(|| Problem {
+        kind: "Cluster".to_owned(),
+        name: name.to_owned(),
+        state: "DrainBlocked".to_owned(),
+        message,
+        since,
+        next_step: format!("kubectl evenkeel drain {name} --dry-run shows what waits. Give it a place elsewhere, or uncordon"),
+        ..Problem::default()
+    })
 }
 
 fn of_hosted(hosted: &Head, now: Timestamp) -> Option<Problem> {

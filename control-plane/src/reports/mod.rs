@@ -78,7 +78,7 @@ impl Reader<'_> {
         let (namespace, cluster) = (query.text("namespace"), query.text("cluster"));
         let workload = || Workload::find(self, query);
         Ok(match route {
-            "/status" => json!(status::report(self, namespace, clock::now())),
+            "/status" => json!(status::report(self, namespace, clock::now())?),
             "/application" => json!(application::report(self, namespace)?),
             "/where" => json!(workload()?.report()?),
             "/why" => json!(workload()?.why(cluster)?),

@@ -8,13 +8,18 @@ use evenkeel_propagation::{
         diff::{self, Diff, Group, ObjectChange, Objects},
         fields,
     },
+    work,
 };
-use evenkeel_shared::rollout::RevisionObject;
+use evenkeel_shared::{
+    binding::ResourceBinding,
+    rollout::{RevisionObject, StagedRolloutStatus},
+    state::WorkloadState,
+};
 use evenkeel_store::{Key, ListQuery, Resource, Scope};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::workload::Workload;
+use super::{census::Summary, workload::Workload};
 use crate::controllers::history::{RETURNED_LABEL, is_record};
 
 impl Workload<'_> {
@@ -132,9 +137,55 @@ pub(super) fn diff(workload: &Workload<'_>) -> Result<Diff, StatusError> {
     })
 }
 
-/// Returns the last placements and pod templates, oldest first.
+/// Returns the recorded placements of a binding. One that has never changed has no record, and is still the first.
+fn placements_of(binding: &ResourceBinding) -> Vec<placements::Entry> {
+    let mut entries = placements::read(binding);
+    let clusters = work::desired_clusters(&binding.spec);
+    if let Some(created) = (binding.metadata.creation_timestamp.as_ref())
+        .filter(|_| entries.is_empty() && !clusters.is_empty())
+    {
+        entries.push(placements::Entry {
+            time: created.0,
+            cause: "Placed".to_owned(),
+            change: String::new(),
+            message: format!("now in {} cluster(s)", clusters.len()),
+        });
+    }
+    entries
+}
+
+/// Returns the approvals of a staged rollout's latest revision, and its rollback.
+fn decisions(rollout: &StagedRolloutStatus, summary: &Summary) -> Vec<placements::Entry> {
+    let entry = |time, cause: &str, message| placements::Entry {
+        time,
+        cause: cause.to_owned(),
+        change: format!("revision {} of the rollout", rollout.revision),
+        message,
+    };
+    let approvals = rollout.approvals.iter().filter_map(|one| {
+        Some(entry(
+            one.time.as_ref()?.0,
+            "Approved",
+            format!("by {} for stage {}", one.user, one.stage),
+        ))
+    });
+    let rollback = summary
+        .since
+        .filter(|_| summary.state == WorkloadState::RolledBack);
+    approvals
+        .chain(rollback.map(|time| entry(time, "RolledBack", summary.message.clone())))
+        .collect()
+}
+
+/// Returns the last placements, pod templates and decisions, oldest first.
 pub(super) fn history(workload: &Workload<'_>) -> Result<Vec<placements::Entry>, StatusError> {
-    workload.inspect(|snapshot, _| {
+    workload.inspect(|snapshot, summary| {
+        let rollout = snapshot
+            .rollout
+            .own
+            .stored
+            .iter()
+            .flat_map(|one| &one.status);
         let records = snapshot
             .template
             .filter(|_| workload.is_readable)
@@ -167,7 +218,8 @@ pub(super) fn history(workload: &Workload<'_>) -> Result<Vec<placements::Entry>,
             })
         });
         let mut entries: Vec<_> = revisions
-            .chain(snapshot.binding.iter().flat_map(placements::read))
+            .chain(snapshot.binding.iter().flat_map(placements_of))
+            .chain(rollout.flat_map(|status| decisions(status, &summary)))
             .collect();
         entries.sort_by_key(|entry| entry.time);
         entries

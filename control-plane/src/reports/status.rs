@@ -2,19 +2,22 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use evenkeel_shared::state::WorkloadState as State;
+use evenkeel_api::status::StatusError;
+use evenkeel_shared::{rollout, state::WorkloadState as State};
+use evenkeel_store::{Key, ListQuery, Resource, Scope};
+use http::StatusCode;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{
     Reader,
-    census::{Summary, bindings},
+    census::{Summary, WORKLOAD_KINDS, bindings},
     fleet,
 };
 
 /// How long a move, an update or a deletion may take before it is a problem: the default of the eviction timeout and of a
 /// Deployment's progress deadline.
-const STUCK_SECONDS: i64 = 600;
+pub(super) const STUCK_SECONDS: i64 = 600;
 const MAX_PROBLEMS: usize = 500;
 const MAX_AFFECTED: usize = 50;
 const MAX_MESSAGE_CHARS: usize = 2000;
@@ -94,6 +97,57 @@ pub(super) fn visible(
     all
 }
 
+/// Fails unless an empty answer about a namespace, or about all, means that there is nothing. A lack of rights must not look healthy.
+pub(super) fn require_scope(reader: &Reader<'_>, namespace: &str) -> Result<(), StatusError> {
+    let may_read = |namespace: &str| {
+        let workloads = WORKLOAD_KINDS
+            .iter()
+            .map(|(group, kind)| Resource::new(group, &format!("{}s", kind.to_lowercase())));
+        let others = [
+            bindings("any"),
+            Resource::new(rollout::GROUP, "stagedrollouts"),
+        ];
+        workloads
+            .chain(others)
+            .any(|resource| reader.may("get", &resource, namespace, ""))
+    };
+    let (store, namespaces) = (
+        &reader.reports.census.store,
+        Resource::new("", "namespaces"),
+    );
+    let forbidden = |place: &str| {
+        let message = format!(
+            "the user {:?} may not read the workloads of {place}",
+            reader.user.name
+        );
+        Err(StatusError::new(
+            StatusCode::FORBIDDEN,
+            "Forbidden",
+            message,
+        ))
+    };
+    if namespace.is_empty() {
+        let all = store.list(&Scope::all(namespaces), &ListQuery::default(), &|_| true);
+        let mut names = all
+            .iter()
+            .flat_map(|all| &all.objects)
+            .map(|one| one.key.name());
+        return if names.any(may_read) {
+            Ok(())
+        } else {
+            forbidden("any namespace")
+        };
+    }
+    if !may_read(namespace) {
+        return forbidden(&format!("the namespace {namespace:?}"));
+    }
+    let missing = || super::workload::not_found(format!("namespaces {namespace:?} not found"));
+    store
+        .get(&Key::new(namespaces, None, namespace))
+        .map(drop)
+        .ok_or_else(missing)
+}
+
 /// Returns the next step for a template that needs a person, or whose state has lasted too long.
 pub(super) fn next_step(one: &Summary, now: Timestamp) -> Option<String> {
     let is_stuck = one
@@ -126,11 +180,21 @@ pub(super) fn next_step(one: &Summary, now: Timestamp) -> Option<String> {
     ))
 }
 
-pub(super) fn report(reader: &Reader<'_>, namespace: &str, now: Timestamp) -> Status {
+pub(super) fn report(
+    reader: &Reader<'_>,
+    namespace: &str,
+    now: Timestamp,
+) -> Result<Status, StatusError> {
     let mut status = Status::default();
     let mut problems = reader.reports.fleet.list(reader, &mut status, now);
     let mut affected = BTreeMap::<String, Vec<_>>::new();
-    for one in visible(reader, namespace, now) {
+    let templates = visible(reader, namespace, now);
+    if templates.is_empty()
+        && (!namespace.is_empty() || (status.clusters.is_none() && problems.is_empty()))
+    {
+        require_scope(reader, namespace)?;
+    }
+    for one in templates {
         *status.states.entry(one.state).or_default() += 1;
         for cluster in &one.stale_clusters {
             affected
@@ -170,11 +234,10 @@ pub(super) fn report(reader: &Reader<'_>, namespace: &str, now: Timestamp) -> St
             .iter()
             .position(|one| one.state == fleet::NOT_READY && one.name == cluster);
         let at = known.unwrap_or_else(|| {
-            problems.push(fleet::not_ready(
-                &cluster,
-                "The cluster is not Ready.",
-                None,
-            ));
+            problems.push(Problem {
+                next_step: "Tell an administrator of the fleet".to_owned(),
+                ..fleet::not_ready(&cluster, "The cluster is not Ready.", None)
+            });
             problems.len() - 1
         });
         templates.sort_by_key(|one| (one.state, one.group != "apps"));
@@ -192,5 +255,5 @@ pub(super) fn report(reader: &Reader<'_>, namespace: &str, now: Timestamp) -> St
     for problem in &mut problems {
         problem.message = format!("{:.MAX_MESSAGE_CHARS$}", problem.message);
     }
-    Status { problems, ..status }
+    Ok(Status { problems, ..status })
 }

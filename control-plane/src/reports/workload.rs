@@ -69,7 +69,7 @@ pub(super) struct Workload<'a> {
     pub is_readable: bool,
 }
 
-fn not_found(message: String) -> StatusError {
+pub(super) fn not_found(message: String) -> StatusError {
     StatusError::new(StatusCode::NOT_FOUND, "NotFound", message)
 }
 
@@ -104,7 +104,9 @@ fn kind_named(reader: &Reader<'_>, word: &str) -> Result<Arc<Kind>, StatusError>
         ([kind.plural, kind.singular].contains(&name)
             || kind.short_names.contains(&name)
             || kind.kind.eq_ignore_ascii_case(name))
-            && group.is_none_or(|group| group == kind.group)
+            && group.is_none_or(|group| {
+                group == kind.group || group.split_once('.') == Some((kind.version, kind.group))
+            })
     });
     let kind = named
         .min_by_key(|kind| kind.custom)

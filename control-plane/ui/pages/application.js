@@ -19,7 +19,7 @@ function columnsOf(templates) {
 /** @param {ClusterReport | undefined} copy */
 function cell(copy) {
   if (!copy) return h("td.muted", NONE);
-  return h("td", { title: copy.message || undefined }, healthBadge(copy.health), copy.wanted !== null && [" ", readyReplicas(copy)], shortImages(copy.images), copy.overrides.length > 0 && h("small", "overridden"));
+  return h("td", { title: copy.message || undefined }, healthBadge(copy.health), copy.wanted !== null && [" ", readyReplicas(copy)], shortImages(copy.images), copy.outdated > 0 && h("small", `${copy.outdated} not updated`), copy.overrides.length > 0 && h("small", "overridden"));
 }
 
 /** @param {import("../page.js").Page} page @param {string} namespace @returns {(filter: string) => import("../dom.js").Child} */

@@ -14,6 +14,7 @@ const CAUSES = {
   PolicyChanged: "Policy changed",
   ReplicasStuck: "Stuck replicas moved",
   RequestsChanged: "Requests changed",
+  RolledBack: "Rolled back",
   SpreadViolated: "Spread restored",
   TaintUntolerated: "Evicted by a taint",
 };

@@ -117,6 +117,13 @@ export function clusterPage(page, name) {
     ]);
   }
 
+  function blockedDrain() {
+    /** @type {{value?: Status}} */
+    const { value: status } = page.report("status", {});
+    const problem = status?.problems.find((one) => one.state === "DrainBlocked" && one.name === name);
+    return problem && notice("warn", problem.message);
+  }
+
   return () => {
     const cluster = live.item;
     if (!cluster) return [heading(name), loaded(live, "this cluster", "The fleet has no cluster of this name.", () => undefined)];
@@ -126,6 +133,7 @@ export function clusterPage(page, name) {
     return [
       heading(name, [badge(tone, text), reason], [isHosted && link(["hosted", name], "Hosted cluster"), link(["what-if", "cluster", name], "What if it is lost?"), actions(cluster)]),
       plan && drainQuestion(cluster),
+      hasTaint(cluster, DRAIN) && blockedDrain(),
       isStale(cluster) && notice(tone, ["Its numbers are those of its last report. Check that its agent runs and can reach the control plane. ", h("code", `kubectl evenkeel doctor ${name}`), " says more."]),
       section(
         "Overview",

@@ -41,7 +41,7 @@ export function copySections(page, query) {
     const reasons = new Map(explanation?.status.clusters?.map(({ name, reason }) => [name, reason?.split(PROBLEM)[0]]));
     const version = (/** @type {ClusterReport} */ { images, revision, generation }) => [
       images.map((image) => h("code.image", image)),
-      h("small", revision ? `revision ${revision}` : generation && `generation ${generation}`),
+      h("small", revision ? `revision ${revision}` : Boolean(generation) && `generation ${generation}`),
     ];
     const columns = table(page, "Health", copies, (copy) => copy.name, {
       Cluster: (copy) => [h("span.nowrap", clusterName(page, copy.name)), reasons.get(copy.name) !== "chosen" && h("small", reasons.get(copy.name))],

@@ -21,7 +21,7 @@ function problemItem(problem, mayReadClusters) {
   const [, command, rest] = /^((?:kubectl|evenkeel-control-plane) .*?)((?: shows |, or ).*)?$/.exec(nextStep) ?? [];
   return h(
     `li.problem.${tone}`,
-    { key: `${kind}/${namespace}/${name}` },
+    { key: `${kind}/${namespace}/${name}/${state}` },
     h("div.title", subject(problem, mayReadClusters), stateBadge(state, tone), since && h("span.muted", `began ${ago(since)}`)),
     message && h("p", message),
     affectedCount > 0 &&

@@ -25,6 +25,7 @@ const STATES = {
   Deleting: ["neutral", "Deleting"],
   Healthy: ["good", "Healthy"],
   NotReady: ["bad", "Not ready"],
+  DrainBlocked: ["warn", "Drain blocked"],
   CertificateExpires: ["warn", "Certificate expires"],
   CredentialsInvalid: ["bad", "No valid credential"],
   OperationHeld: ["warn", "Operation held"],

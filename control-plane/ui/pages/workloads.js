@@ -55,6 +55,6 @@ export function workloadsPage(page, chosen) {
         page.update(true);
       }),
     ];
-    return [heading("Workloads", undefined, controls), h("section", application ? application(filter) : list())];
+    return [heading("Workloads", undefined, controls), h("section", application ? application(filter) : list()), scope === ALL && muted("Workloads without a policy are on the page of their namespace, and cluster-scoped objects have an entry of their own in the list above.")];
   };
 }

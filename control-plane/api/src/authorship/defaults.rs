@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 type Defaults = BTreeMap<String, Value>;
 
-pub(super) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 /// The fields of Kubernetes' kinds that the server derives from written ones, or keeps from an earlier write. A member would derive
 /// other values after an override, and none anew after an edit.
 const DERIVED: [&str; 11] = [

@@ -32,7 +32,7 @@ struct Record {
     /// The group, the plural and the path of the object.
     of: (String, String, String),
     authorship: Authorship,
-    /// The user who last changed more than the object's replicas and its status.
+    /// The user who last changed more than the object's metadata, its replicas and its status.
     #[serde(default)]
     editor: String,
 }
@@ -62,7 +62,7 @@ pub fn last_editor(store: &Store, object: &Value) -> String {
     record.map(|record| record.editor).unwrap_or_default()
 }
 
-/// Returns whether a write changes more than an object's replicas, its status and the metadata that the server keeps.
+/// Returns whether a write changes more than an object's replicas, its status and its metadata.
 fn is_edit(old: &Value, new: &Value) -> bool {
     let differs =
         |old: &Value, new: &Value, ignored: &[&str]| match old.as_object().zip(new.as_object()) {
@@ -70,15 +70,8 @@ fn is_edit(old: &Value, new: &Value) -> bool {
                 .any(|name| !ignored.contains(&name.as_str()) && old[name] != new[name]),
             None => old != new,
         };
-    let (before, after) = (&old["metadata"], &new["metadata"]);
     differs(old, new, &["metadata", "spec", "status"])
         || differs(&old["spec"], &new["spec"], &["replicas"])
-        || before["labels"] != after["labels"]
-        || differs(
-            &before["annotations"],
-            &after["annotations"],
-            &[defaults::LAST_APPLIED],
-        )
 }
 
 /// Returns the key of the object that a record describes.

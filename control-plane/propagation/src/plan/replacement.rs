@@ -1,6 +1,11 @@
 //! Finds the replacements that the control plane knows it cannot send, or that an override makes smaller.
 
-use evenkeel_shared::binding::{ResourceBinding, TargetCluster};
+use evenkeel_shared::{
+    binding::{ResourceBinding, TargetCluster},
+    policy::PurgeMode,
+    well_known,
+    work::Health,
+};
 
 use super::{Interpreted, Snapshot, find_cluster, staged::StagedRenderer};
 use crate::{
@@ -32,12 +37,54 @@ pub(crate) fn obstacles_of(
     let latest = Renderer::new(object, info, &snapshot.interpreter, &snapshot.overrides);
     let views = (binding.spec.clusters.iter())
         .filter_map(|target| find_cluster(snapshot.fleet, &target.name));
-    obstacles(
-        snapshot,
-        binding,
-        &selector,
-        &StagedRenderer::new(&selector, latest, views),
-    )
+    let renderer = StagedRenderer::new(&selector, latest, views);
+    let found = obstacles(snapshot, binding, &selector, &renderer);
+    unserving(snapshot, binding)
+        .into_iter()
+        .chain(found)
+        .collect()
+}
+
+/// Returns the copy that a drain would wait for, because it exists and does not serve. New copies are expected to serve.
+fn unserving(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obstacle> {
+    let spec = &binding.spec;
+    let task = spec.graceful_eviction_tasks.iter().find(|task| {
+        let mut taints = find_cluster(snapshot.fleet, &task.from_cluster)
+            .into_iter()
+            .flat_map(|view| &view.taints);
+        taints.any(|taint| taint.key == well_known::TAINT_DRAIN)
+            && task.purge_mode != Some(PurgeMode::Directly)
+    })?;
+    let is_divided = binding::is_divided(spec);
+    let fault = |TargetCluster { name, .. }: &TargetCluster| {
+        // A simulation reads no Works.
+        let mut copies = binding
+            .status
+            .iter()
+            .flat_map(|status| &status.aggregated_status);
+        let copy = copies.find(|copy| copy.cluster_name == *name)?;
+        let why = match find_cluster(snapshot.fleet, name)?.ready {
+            false if !is_divided => "is in a cluster that is not Ready",
+            true if copy.health == Some(Health::Unhealthy) => "is not healthy now",
+            _ => return None,
+        };
+        Some(format!("The replacement in {name} {why}."))
+    };
+    let mut faults: Vec<_> = spec.clusters.iter().filter_map(fault).collect();
+    // One sound copy replaces a duplicated one.
+    let is_blocked = is_divided || faults.len() == spec.clusters.len();
+    let is_leaving = spec
+        .clusters
+        .iter()
+        .all(|target| target.name != task.from_cluster);
+    faults
+        .pop()
+        .filter(|_| is_blocked && is_leaving)
+        .map(|message| Obstacle {
+            is_blocking: true,
+            replicas: 0,
+            message,
+        })
 }
 
 pub(super) fn obstacles(

@@ -1,6 +1,6 @@
 //! Says what the latest revision of a staged rollout changes in each cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::rollout::{RevisionObject, StagedRolloutStatus};
@@ -9,7 +9,9 @@ use serde_json::Value;
 
 use super::fields::{self, FieldChange};
 use crate::{
+    binding::full_name,
     plan::{Snapshot, find_cluster},
+    rollout::content::Content,
     template::TemplateInfo,
     work::Renderer,
 };
@@ -42,9 +44,9 @@ pub struct Group {
 pub struct ObjectChange {
     pub kind: String,
     pub name: String,
-    /// The user who last edited the object, if that is known and the object itself differs.
+    /// The user who last edited the object, if that is known and more than its metadata differs before overrides.
     pub changed_by: String,
-    /// Why there are no fields.
+    /// Why there are no fields, or which override policies have changed.
     pub note: String,
     pub fields: Vec<FieldChange>,
 }
@@ -105,6 +107,57 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
+    fn content(&self, revision: i64, object: &RevisionObject) -> Option<&Content> {
+        let mut objects = self.status.objects(revision).iter();
+        let found = objects.find(|one| one.is_same_object(object))?;
+        self.snapshot.rollout.own.snapshots.get(&found.snapshot)
+    }
+
+    /// Returns a sentence for each override policy of an object that differs between two revisions.
+    fn changed_overrides(&self, revisions: [i64; 2], object: &RevisionObject) -> String {
+        let [before, after] = revisions.map(|revision| {
+            let policies = self
+                .content(revision, object)
+                .into_iter()
+                .flat_map(|one| &one.overrides);
+            policies
+                .map(|one| ((&*one.namespace, &*one.name), &one.spec))
+                .collect::<BTreeMap<_, _>>()
+        });
+        let names: BTreeSet<_> = before.keys().chain(after.keys()).copied().collect();
+        let sentence = |key @ (namespace, name): (&str, &str)| {
+            let change = match (before.get(&key), after.get(&key)) {
+                (None, _) => "is new",
+                (_, None) => "no longer applies",
+                (old, new) if old != new => "changes",
+                _ => return None,
+            };
+            let kind = if namespace.is_empty() {
+                "ClusterOverridePolicy"
+            } else {
+                "OverridePolicy"
+            };
+            let editor = self.objects.last_editor(&RevisionObject {
+                group: "policy.karmada.io".to_owned(),
+                kind: kind.to_owned(),
+                namespace: namespace.to_owned(),
+                name: name.to_owned(),
+                ..RevisionObject::default()
+            });
+            let by = if editor.is_empty() {
+                editor
+            } else {
+                format!(", and was last edited by {editor}")
+            };
+            Some(format!("The {kind} {} {change}{by}.", full_name(key)))
+        };
+        names
+            .into_iter()
+            .filter_map(sentence)
+            .collect::<Vec<_>>()
+            .join(" ")
+    }
+
     /// Returns an object of a revision as a cluster gets it. It is null if the revision lacks it, and `None` if it cannot be rendered.
     fn render(
         &self,
@@ -112,18 +165,13 @@ impl Comparison<'_> {
         object: &RevisionObject,
         cluster: Option<&ClusterView>,
     ) -> Option<Value> {
-        let objects = self.status.objects(revision);
-        let position = objects.iter().position(|one| one.is_same_object(object));
-        let Some(content) = position.and_then(|at| {
-            self.snapshot
-                .rollout
-                .own
-                .snapshots
-                .get(&objects[at].snapshot)
-        }) else {
+        let Some(content) = self.content(revision, object) else {
             return Some(Value::Null);
         };
-        let mut rendered = match (cluster, position == Some(0)) {
+        let mut rendered = match (
+            cluster,
+            self.status.objects(revision)[0].is_same_object(object),
+        ) {
             (Some(cluster), true) => {
                 let renderer = self.renderer.for_content(content).ok()?;
                 renderer.overridden(self.snapshot.binding.as_ref()?, cluster)?
@@ -149,16 +197,27 @@ impl Comparison<'_> {
             };
             let (fields, note) = match compare(cluster) {
                 Some(fields) if fields.is_empty() => return None,
-                _ if !self.objects.may_read(object) => {
-                    (Vec::new(), "It changes, and you may not read it.")
+                _ if !self.objects.may_read(object) => (
+                    Vec::new(),
+                    "It changes, and you may not read it.".to_owned(),
+                ),
+                Some(fields)
+                    if from == 0
+                        || self.content(from, object).is_none()
+                        || compare(None).as_ref() == Some(&fields) =>
+                {
+                    (fields, String::new())
                 }
-                Some(fields) => (fields, ""),
+                Some(fields) => (fields, self.changed_overrides([from, latest], object)),
                 None => (
                     Vec::new(),
-                    "It cannot be rendered, because an override or a script fails.",
+                    "It cannot be rendered, because an override or a script fails.".to_owned(),
                 ),
             };
-            let is_edited = compare(None).is_some_and(|fields| !fields.is_empty());
+            let is_edited = compare(None)
+                .iter()
+                .flatten()
+                .any(|field| !field.path.starts_with("metadata"));
             Some(ObjectChange {
                 kind: object.kind.clone(),
                 name: object.name.clone(),
@@ -167,7 +226,7 @@ impl Comparison<'_> {
                 } else {
                     String::new()
                 },
-                note: note.to_owned(),
+                note,
                 fields,
             })
         };

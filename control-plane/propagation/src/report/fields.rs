@@ -24,6 +24,11 @@ pub struct FieldChange {
 pub fn compare(before: &Value, after: &Value) -> Vec<FieldChange> {
     let mut changes = Vec::new();
     walk(String::new(), before, after, &mut changes);
+    if before.is_null() {
+        changes.retain(|one| {
+            !["apiVersion", "kind", "metadata.name", "metadata.namespace"].contains(&&*one.path)
+        });
+    }
     if super::is_secret(before) || super::is_secret(after) {
         for value in changes
             .iter_mut()
@@ -172,6 +177,12 @@ mod tests {
         for (before, after, expected) in cases {
             assert_eq!(lines(&before, &after), expected);
         }
+    }
+
+    #[test]
+    fn a_new_object_does_not_repeat_its_name() {
+        let new = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}, "data": {"key": "b"}});
+        assert_eq!(lines(&Value::Null, &new), ["data.key: - > (hidden)"]);
     }
 
     #[test]

@@ -45,6 +45,8 @@ pub struct ClusterReport {
     pub ready: Option<i64>,
     /// The replicas that the member wants.
     pub wanted: Option<i64>,
+    /// The pods that still run an earlier pod template, and so maybe other images.
+    pub outdated: i64,
     /// The override policies that apply, in order.
     pub overrides: Vec<String>,
     /// Why the object is not applied, or why its pods do not run.
@@ -70,6 +72,9 @@ pub fn clusters(snapshot: &Snapshot<'_>) -> Vec<ClusterReport> {
         if !find_cluster(snapshot.fleet, name).is_some_and(|view| view.ready) {
             "Unknown".clone_into(&mut report.health);
             "The cluster is not Ready, so this is its last report.".clone_into(&mut report.message);
+            if !targets.contains(name) {
+                report.message += " The copy is deleted when the cluster returns.";
+            }
         } else if !targets.contains(name) {
             "Leaving".clone_into(&mut report.health);
         }
@@ -96,22 +101,77 @@ fn of_work(snapshot: &Snapshot<'_>, cluster: &str, work: &Work) -> ClusterReport
         _ => "Healthy",
     };
     let manifest = work.spec.workload.manifests.first();
+    let reported = work
+        .status
+        .as_ref()
+        .and_then(|status| status.manifest_statuses.first());
+    let status = reported
+        .and_then(|one| one.status.as_ref())
+        .filter(|_| copy.is_applied)
+        .unwrap_or(&Value::Null);
+    let (outdated, remark) = remark(manifest.unwrap_or(&Value::Null), status, &copy);
     ClusterReport {
         name: String::new(),
         health: health.to_owned(),
         images: manifest.map(images).unwrap_or_default(),
         revision: revision(snapshot, cluster, work),
         generation: work::template_generation(work),
+        outdated,
         ready: copy.has_count.then_some(copy.serving),
         wanted: copy.has_count.then_some(copy.wanted),
         overrides: overrides(
             work,
             snapshot.binding.as_ref().map_or("", |one| one.namespace()),
         ),
-        message: failed.map_or_else(String::new, |one| {
-            format!("{:.MAX_MESSAGE_CHARS$}", one.message)
-        }),
+        message: format!(
+            "{:.MAX_MESSAGE_CHARS$}",
+            failed.map_or(&remark, |one| &one.message)
+        ),
     }
+}
+
+/// Returns the number of outdated pods, and what else a member's status says about a copy that has no failed condition.
+fn remark(manifest: &Value, status: &Value, copy: &CopyView) -> (i64, String) {
+    let (kind, count) = (builtin::kind(manifest), |field: &str| {
+        status[field].as_i64().unwrap_or(0)
+    });
+    let (pods, updated) = match kind {
+        Some("Deployment" | "StatefulSet") => (count("replicas"), count("updatedReplicas")),
+        Some("DaemonSet") => (
+            count("currentNumberScheduled"),
+            count("updatedNumberScheduled"),
+        ),
+        _ => (0, 0),
+    };
+    let outdated = (pods - updated).max(0);
+    let (spec, mut conditions) = (
+        &manifest["spec"],
+        status["conditions"].as_array().into_iter().flatten(),
+    );
+    let remark = if outdated > 0 {
+        let strategy = &spec["updateStrategy"];
+        let cause = if spec["paused"] == true {
+            ", because it is paused"
+        } else if strategy["type"] == "OnDelete" {
+            " until they are deleted"
+        } else if strategy["rollingUpdate"]["partition"].as_i64() > Some(0) {
+            ", and its partition holds some back"
+        } else {
+            ""
+        };
+        format!("{outdated} of {pods} pods run an earlier version{cause}.")
+    } else if let Some(failed) =
+        conditions.find(|one| one["type"] == "Failed" && one["status"] == "True")
+    {
+        ["reason", "message"]
+            .map(|field| failed[field].as_str().unwrap_or_default())
+            .join(": ")
+    } else if kind == Some("Service") && copy.health == Health::Unhealthy {
+        "Its load balancer has no address.".to_owned()
+    } else {
+        String::new()
+    };
+    (outdated, remark)
 }
 
 /// Returns the revision of a Work. A cluster that the workload is leaving takes no part in the rollout, so its content tells.

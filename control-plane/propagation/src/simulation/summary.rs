@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use evenkeel_shared::simulation::SimulatedWorkload;
+use evenkeel_shared::{moves::REPLACEMENT_BLOCKED, simulation::SimulatedWorkload};
 
 use crate::{
     binding::full_name, plan::preemption::PREEMPTED, status::join_truncated, template::is_volume,
@@ -54,6 +54,7 @@ fn unplaced(workload: &SimulatedWorkload) -> Option<String> {
         count if reason == PREEMPTED => Some(format!(
             "would be preempted, and {count} replica(s) would wait: {message}"
         )),
+        0 if reason == REPLACEMENT_BLOCKED => Some(format!("would wait to move: {message}")),
         0 => Some(format!("would not be placed as its policy asks: {message}")),
         count => Some(format!(
             "would have {count} replica(s) that cannot be placed: {message}"

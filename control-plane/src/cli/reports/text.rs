@@ -160,8 +160,10 @@ pub fn workload(report: &WorkloadReport) -> String {
     lines.extend((!summary.message.is_empty()).then(|| summary.message.clone()));
     let row = |cluster: &ClusterReport| {
         let stale = if cluster.health == "Unknown" { "?" } else { "" };
-        let revision = (cluster.revision.map(|number| number.to_string()))
-            .or(cluster.generation.map(|number| format!("gen {number}")));
+        let revision = (cluster.revision.map(|number| number.to_string())).or(cluster
+            .generation
+            .filter(|number| *number > 0)
+            .map(|number| format!("gen {number}")));
         [
             cluster.name.clone(),
             cluster.health.clone(),
@@ -257,7 +259,7 @@ pub fn diff(diff: &Diff) -> String {
     lines.extend(
         lines
             .is_empty()
-            .then(|| "No change is recorded.".to_owned()),
+            .then(|| "No rollout is under way. Without one, only the pod templates of Deployments, StatefulSets and DaemonSets are compared, and this has no earlier one.".to_owned()),
     );
     join(lines)
 }

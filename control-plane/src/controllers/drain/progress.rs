@@ -17,6 +17,16 @@ pub enum Progress {
     Leaving(String),
 }
 
+impl Progress {
+    /// Returns whether the object stays until a person acts, or until another cluster returns.
+    pub fn is_blocked(&self) -> bool {
+        let Self::Leaving(state) = self else {
+            return false;
+        };
+        state.starts_with("cannot move") || state.starts_with("waiting for a Ready cluster")
+    }
+}
+
 const TOLERATED: &str = "its policy tolerates the drain";
 const NEEDED: &str = "a workload that stays may need it";
 

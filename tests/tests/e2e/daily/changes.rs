@@ -44,6 +44,12 @@ async fn an_approver_sees_the_diff_without_secrets_and_rejects_or_approves() {
     hub.run(r#"patch secret key --type=merge -p {"stringData":{"password":"swordfish"}}"#)
         .await;
     hub.run("--as=bob set image deployment/web app=app:2").await;
+    hub.run("annotate deployment/web note=seen").await;
+    hub.apply(
+        "{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {name: tier}, spec: {
+            resourceSelectors: [{apiVersion: apps/v1, kind: Deployment}], overrideRules: [{
+            overriders: {labelsOverrider: [{operator: add, value: {tier: gold}}]}}]}}",
+    ).await;
     let diff = admin
         .sees(
             "diff deploy/web -n $NS",
@@ -53,6 +59,7 @@ async fn an_approver_sees_the_diff_without_secrets_and_rejects_or_approves() {
                 "- app\n",
                 "+ app:2",
                 "Secret key",
+                "/tier is new",
             ],
         )
         .await;
@@ -81,6 +88,9 @@ async fn an_approver_sees_the_diff_without_secrets_and_rejects_or_approves() {
         &["rejected for stage production"],
     );
     admin.sees("status", &["web: RolledBack", "kim"]).await;
+    admin
+        .sees("history deploy/web -n $NS", &["RolledBack", "kim"])
+        .await;
     fleet.m[0].wait_for_value(WEB, IMAGE, "app").await;
     assert_eq!(fleet.m[1].field(WEB, "/metadata/generation").await, 1);
 
@@ -108,6 +118,12 @@ async fn an_approver_sees_the_diff_without_secrets_and_rejects_or_approves() {
         Some(0)
     );
 
+    admin
+        .sees(
+            "history deploy/web -n $NS",
+            &["by kim for stage production"],
+        )
+        .await;
     hub.run("rollout undo deployment/web --to-revision=1").await;
     let history = admin
         .sees("history deploy/web -n $NS", &["used again, as revision 4"])

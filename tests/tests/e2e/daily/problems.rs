@@ -79,7 +79,11 @@ async fn command_table_and_gauge_agree_on_each_state() {
     let metrics = hub.try_with("get --raw /metrics", "").await.stdout;
     for (template, binding, state) in [
         ("deploy/web", "web-deployment", "Healthy"),
-        ("deployments.apps/broken", "broken-deployment", "Degraded"),
+        (
+            "deployments.v1.apps/broken",
+            "broken-deployment",
+            "Degraded",
+        ),
         ("cm/nowhere", "nowhere-configmap", "Unplaced"),
         ("sts/forgotten", "", "NoPolicy"),
     ] {
@@ -200,10 +204,63 @@ async fn a_dead_cluster_is_one_problem_and_its_failover_stays_in_the_history() {
             .contains(&"NotReady".to_owned())
     );
 
+    admin
+        .sees(
+            "history cm/settings -n $NS",
+            &["Placed", "now in 1 cluster"],
+        )
+        .await;
+
     fleet.hub.run("delete events --all").await;
     fleet.control_plane.restart().await;
     admin
         .sees("history deploy/web -n $NS", &["TaintUntolerated", "m2"])
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_pods_and_what_blocks_a_drain_are_named() {
+    let mut fleet = Fleet::start(2).await;
+    let admin = Person::admin(&fleet);
+    let manual = workload(
+        "StatefulSet",
+        "db",
+        "replicas: 2, updateStrategy: {type: OnDelete}",
+        APP,
+    );
+    fleet.hub.apply(&manual).await;
+    fleet
+        .apply_policy("apps/v1/StatefulSet", "m1, m2", "", "")
+        .await;
+    admin.sees("where sts/db -n $NS", &["/p): Healthy"]).await;
+    fleet.hub.run("set image statefulset/db app=app:2").await;
+    admin
+        .sees(
+            "where sts/db -n $NS",
+            &[
+                "app:2",
+                "2 of 2 pods run an earlier version until they are deleted",
+            ],
+        )
+        .await;
+
+    fleet.agents[1].kill();
+    admin.sees("status", &["Cluster m2: NotReady"]).await;
+    admin
+        .sees(
+            "drain m1 --dry-run",
+            &["db: would block the drain: The replacement in m2"],
+        )
+        .await;
+    assert_eq!(admin.ask("drain m1 --timeout 1s").await.code, Some(1));
+    admin
+        .sees(
+            "status",
+            &[
+                "Cluster m1: DrainBlocked",
+                "db: waiting for a Ready cluster",
+            ],
+        )
         .await;
 }
 
@@ -244,11 +301,26 @@ async fn a_report_has_only_what_its_reader_may_read() {
         );
     }
 
-    let nothing = eve.json("status").await;
-    assert_eq!(
-        (&nothing["problemCount"], &nothing["states"]),
-        (&0.into(), &serde_json::json!({}))
-    );
+    let admin = Person::admin(&fleet);
+    for (person, arguments, error) in [
+        (
+            &eve,
+            "status",
+            "may not read the workloads of any namespace",
+        ),
+        (
+            &ann,
+            "status -n default",
+            "may not read the workloads of the namespace",
+        ),
+        (&admin, "status -n none", "not found"),
+    ] {
+        let printed = person.ask(arguments).await;
+        assert!(
+            printed.code == Some(1) && printed.stderr.contains(error),
+            "{arguments}: {printed:?}"
+        );
+    }
     for command in ["where", "why", "diff", "history"] {
         let [known, unknown] = [
             eve.ask(&format!("{command} deploy/web -n $NS")).await,
