@@ -192,7 +192,7 @@ mod tests {
             let leaving = json!({"replicas": 0, "health": "Healthy", "isLeaving": true});
             assert_eq!(
                 binding_summary(&binding, "old"),
-                json!({"clusters": clusters, "healthy": 1, "inCluster": leaving})
+                json!({"clusters": clusters, "healthy": 1, "inCluster": leaving, "state": "Progressing", "message": null})
             );
         }
     }

@@ -5,7 +5,7 @@ use std::fs;
 use super::introspection::{files_below, repository};
 
 /// A module may import those that come after it.
-const LAYERS: [&str; 13] = [
+const LAYERS: [&str; 14] = [
     "cli",
     "server",
     "ui",
@@ -13,6 +13,7 @@ const LAYERS: [&str; 13] = [
     "proxy",
     "auth",
     "admission",
+    "reports",
     "controllers",
     "cache",
     "pki",

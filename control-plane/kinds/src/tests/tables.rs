@@ -158,7 +158,7 @@ fn table_cells_match_upstream() {
                 "<none>",
                 "1.34",
                 "Active",
-                "Active",
+                "Joining",
                 "<none>",
                 "<none>",
                 "<unknown>"
@@ -178,7 +178,7 @@ fn table_cells_match_upstream() {
                 "<none>",
                 "<none>",
                 "<none>",
-                "Active",
+                "Joining",
                 "<none>",
                 "<none>",
                 "<unknown>"
@@ -192,12 +192,12 @@ fn table_cells_match_upstream() {
         (
             "ResourceBinding",
             json!({}),
-            json!([null, null, 0, null, "0/0", null]),
+            json!([null, null, 0, null, "0/0", "Progressing", "<none>", null]),
         ),
         (
             "PropagationPolicy",
             json!({"spec": {"conflictResolution": "Abort", "priority": 0}}),
-            json!(["Abort", "0", "", "Duplicated"]),
+            json!(["Abort", "0", null, "", "Duplicated"]),
         ),
     ];
     for (name, object, shown) in table {
@@ -222,14 +222,32 @@ fn fleet_tables_show_replicas_health_and_errors() {
             json!({
                 "spec": {"clusters": [{"name": "a", "replicas": 2}, {"name": "b", "replicas": 3}]},
                 "status": {"aggregatedStatus": statuses, "conditions": [
-                    scheduled("True", "x"), {"type": "FullyApplied", "status": "False", "message": "no room in b"}]},
+                    scheduled("True", "x"), {"type": "Ready", "status": "False", "reason": "ApplyFailed"}, {"type": "FullyApplied", "status": "False", "message": "no room in b"}]},
             }),
-            json!(["True", "False", 2, "2/5", "1/2", "no room in b"]),
+            json!([
+                "True",
+                "False",
+                2,
+                "2/5",
+                "1/2",
+                "ApplyFailed",
+                "a:2,b:3",
+                "no room in b"
+            ]),
         ),
         (
             "ClusterResourceBinding",
             json!({"status": {"conditions": [scheduled("False", "0/0 clusters")]}}),
-            json!(["False", null, 0, null, "0/0", "0/0 clusters"]),
+            json!([
+                "False",
+                null,
+                0,
+                null,
+                "0/0",
+                "Progressing",
+                "<none>",
+                "0/0 clusters"
+            ]),
         ),
         (
             "Work",
@@ -251,6 +269,7 @@ fn fleet_tables_show_replicas_health_and_errors() {
             json!([
                 "Abort",
                 "2",
+                null,
                 "Deployment/web,Service/*,ConfigMap/(by label)",
                 "Aggregated"
             ]),

@@ -77,6 +77,9 @@ fn flags_keep_their_variables_and_defaults() {
             let default = flag.default.filter(|default| !default.contains(' '));
             properties.extend(default.map(|default| format!("default={default}")));
             properties.extend(flag.values.iter().map(|value| format!("value={value}")));
+            // An argument that was required may have become optional.
+            let name = flag.name.replace('[', "<").replace(']', ">");
+            names.insert(format!("{} {name}", command.name), properties.clone());
             names.insert(format!("{} {}", command.name, flag.name), properties);
         }
     }

@@ -223,6 +223,7 @@ async fn an_aborted_drain_restores_a_division_by_capacity() {
         .hub
         .apply(&replacing("m2", "/spec/replicas", "4"))
         .await;
+    fleet.hub.wait_for_condition(&web, "Ready", "True").await;
     assert_has(
         &run("drain m1 --dry-run").await.unwrap(),
         &["/web: would move to m2, and lose 2 replica(s): An override"],

@@ -224,7 +224,7 @@ pub const CASES: &[Case] = &[
             $ kubectl config current-context | wc -l
             1
             $ kubectl config get-contexts --no-headers | wc -l
-            1
+            2
             $ kubectl get --raw /readyz
             ok
             $ kubectl get --raw '/readyz?verbose' | tail -1
