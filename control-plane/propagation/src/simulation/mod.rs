@@ -379,9 +379,10 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             (may_rebalance, MAY_REBALANCE),
         ] {
             if applies && effect.before != effect.after {
-                effect.message = format!("{} {caveat}", effect.message)
-                    .trim_start()
-                    .to_owned();
+                effect
+                    .message
+                    .extend((!effect.message.is_empty()).then_some(' '));
+                effect.message.push_str(caveat);
             }
         }
     }
