@@ -111,6 +111,7 @@ export async function scenario(steps) {
     assert.deepEqual(faults, []);
     console.log("passed");
   } catch (error) {
+    console.log(error);
     for (const page of pages) console.log(`${page.url()}\n${(await page.locator("body").innerText()).slice(0, 4000)}\n`);
     console.log(faults.join("\n"));
     throw error;

@@ -141,10 +141,11 @@ await scenario(async (open) => {
   const row = page.getByRole("row", { name: /^m2/ });
   await sees(row, "Ready", "s ago");
   await go(team, "workloads", namespace, "web-deployment");
-  await sees(section(team, "Pods"), "m2");
+  await section(team, "Pods").getByRole("row", { name: /\sm2\s.*Running/ }).first().waitFor();
   await ask("kill the agent of m2");
   await sees(section(team, "Pods"), "cluster m2 did not answer");
-  assert.equal(await section(team, "Pods").getByRole("row", { name: /m2.*Running/ }).count(), 0);
+  // The random part of a pod's name may contain "m2" too.
+  assert.equal(await section(team, "Pods").getByRole("row", { name: /\sm2\s.*Running/ }).count(), 0);
   await sees(row, "ClusterStatusUnknown");
   await eventually(async () => (await page.locator("tbody tr").first().innerText()).slice(0, 2), "m2");
   await check(page, "fleet");
