@@ -32,6 +32,15 @@ impl Coalescer {
         self.busy_until = busy_until.min(now + Self::BURST + WINDOW);
         (self.busy_until > now + Self::BURST).then_some(WINDOW)
     }
+
+    /// Like [`delay`](Self::delay), but the waits of half a second end together, so that their writes share packets and commits. It is
+    /// internal.
+    #[doc(hidden)]
+    pub fn aligned_delay(&mut self, now: Duration) -> Option<Duration> {
+        const STEP_NANOS: u32 = 500_000_000;
+        let rest = Duration::new(0, STEP_NANOS - now.subsec_nanos() % STEP_NANOS);
+        self.delay(now).map(|delay| delay + rest)
+    }
 }
 
 #[cfg(test)]

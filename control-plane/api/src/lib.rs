@@ -29,6 +29,8 @@ mod builtin;
 mod by_name;
 pub mod clock;
 mod compat;
+#[doc(hidden)]
+pub mod controller_write;
 pub mod crd;
 mod json_type;
 pub mod kind;

@@ -194,7 +194,7 @@ impl Client {
         .map(drop)
     }
 
-    async fn post(
+    pub(crate) async fn post(
         &self,
         kind: &Arc<Kind>,
         namespace: Option<&str>,
@@ -254,7 +254,7 @@ impl Client {
         written.map(drop)
     }
 
-    async fn put(
+    pub(crate) async fn put(
         &self,
         kind: &Arc<Kind>,
         namespace: Option<&str>,
@@ -349,21 +349,30 @@ impl Client {
         patch: &Value,
         field_manager: &str,
     ) -> Result<Value, StatusError> {
+        let request = self.request(kind, "patch", namespace, name, subresource);
+        let response = self.merge(&request, patch, field_manager).await?;
+        Ok(response.into_value(kind))
+    }
+
+    pub(crate) async fn merge(
+        &self,
+        request: &ResourceRequest,
+        patch: &Value,
+        field_manager: &str,
+    ) -> Result<ObjectResponse, StatusError> {
         let text = patch.to_string();
         let options = WriteOptions {
             field_manager: field_manager.to_owned(),
             ..WriteOptions::default()
         };
-        let request = self.request(kind, "patch", namespace, name, subresource);
-        let response = Box::pin(patch::patch(
+        Box::pin(patch::patch(
             &self.server,
-            &request,
+            request,
             &options,
             MediaType::MergePatch,
             text.as_bytes(),
         ))
-        .await?;
-        Ok(response.into_value(kind))
+        .await
     }
 
     /// Applies a configuration (server-side apply). `force` takes fields from other managers; without it a conflict has
@@ -443,7 +452,7 @@ impl Client {
 }
 
 /// Sets the `apiVersion` and `kind` of an object.
-fn with_type_meta(mut object: Value, kind: &Kind) -> Value {
+pub(crate) fn with_type_meta(mut object: Value, kind: &Kind) -> Value {
     if let Some(fields) = object.as_object_mut() {
         fields.insert("apiVersion".into(), kind.api_version().into());
         fields.insert("kind".into(), kind.kind.into());

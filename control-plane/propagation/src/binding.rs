@@ -288,10 +288,11 @@ fn unclaim(metadata: &mut ObjectMeta) {
         labels.retain(|key, _| !claim_marks::LABELS.contains(&key.as_str()));
     }
     let annotations = metadata.annotations.take().map(|mut annotations| {
-        for key in well_known::POLICY_ANNOTATIONS
-            .into_iter()
-            .chain([lazy::GENERATION_ANNOTATION, lazy::DIGEST_ANNOTATION])
-        {
+        for key in well_known::POLICY_ANNOTATIONS.into_iter().chain([
+            lazy::GENERATION_ANNOTATION,
+            lazy::DIGEST_ANNOTATION,
+            lazy::CLASS_ANNOTATION,
+        ]) {
             annotations.remove(key);
         }
         annotations
@@ -327,6 +328,13 @@ fn metadata(metadata: &mut ObjectMeta, template: &TemplateInfo, claim: Option<&C
     if lazy::is_lazy(claim) {
         let generation = template.generation.to_string();
         annotations.insert(lazy::GENERATION_ANNOTATION.to_owned(), generation);
+        let class = claim.spec.schedule_priority.iter();
+        annotations.extend(class.map(|class| {
+            (
+                lazy::CLASS_ANNOTATION.to_owned(),
+                class.priority_class_name.clone(),
+            )
+        }));
     }
 }
 

@@ -5,7 +5,7 @@
 
 use evenkeel_shared::{
     binding::ResourceBinding,
-    policy::{ActivationPreference, Suspension},
+    policy::{ActivationPreference, SchedulePriority, SchedulePrioritySource, Suspension},
 };
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -20,6 +20,9 @@ use super::{
 pub const GENERATION_ANNOTATION: &str = "policy.evenkeel.io/activated-generation";
 /// On a binding: the [`digest`] of the template when a `Lazy` policy last saw it.
 pub const DIGEST_ANNOTATION: &str = "policy.evenkeel.io/activated-digest";
+
+/// On a binding: the PriorityClass that a `Lazy` policy named when it last took effect. The binding's spec has only its value.
+pub(crate) const CLASS_ANNOTATION: &str = "policy.evenkeel.io/activated-priority-class";
 
 /// Returns a digest of a template's user-written fields. It is stored, so changing this function activates all policies.
 pub fn digest(template: &Value) -> String {
@@ -48,6 +51,11 @@ pub fn is_lazy(claim: &Claim) -> bool {
     claim.spec.activation_preference == Some(ActivationPreference::Lazy)
 }
 
+fn awaits_class(binding: &ResourceBinding) -> bool {
+    let mut conditions = binding.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|one| one.reason == crate::plan::scheduler::AWAITING_PRIORITY)
+}
+
 /// Replaces the settings of a `Lazy` policy with those of the current binding, unless the template has changed. Its rollout
 /// strategy takes effect at once, because it is to guard that change.
 pub fn defer(
@@ -74,6 +82,17 @@ pub fn defer(
     let applied = &current.spec;
     let spec = &mut claim.spec;
     spec.placement = applied.placement.clone().unwrap_or_default();
+    match annotation(current, CLASS_ANNOTATION) {
+        Some(class) => {
+            spec.schedule_priority = Some(SchedulePriority {
+                priority_class_source: Some(SchedulePrioritySource::KubePriorityClass),
+                priority_class_name: class.to_owned(),
+            });
+        }
+        // An earlier release did not record the class.
+        None if applied.schedule_priority.is_some() || awaits_class(current) => {}
+        None => spec.schedule_priority = None,
+    }
     spec.propagate_deps = applied.propagate_deps;
     spec.scheduler_name.clone_from(&applied.scheduler_name);
     spec.failover.clone_from(&applied.failover);

@@ -14,7 +14,7 @@ use crate::{
     status::join_truncated,
 };
 
-const ANNOTATION: &str = "placement.evenkeel.io/history";
+pub(crate) const ANNOTATION: &str = "placement.evenkeel.io/history";
 const MAX_ENTRIES: usize = 10;
 const MAX_MESSAGE_CHARS: usize = 300;
 const SCALED: &str = "Scaled";

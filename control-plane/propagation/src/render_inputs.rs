@@ -3,7 +3,7 @@
 //! The released [`Snapshot`](crate::plan::Snapshot) has no field for it, so it is attached to the template's metadata. It is thereby
 //! part of a rollout's content too: a change is staged, and a rollback restores it.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::delivery::{AUTHORSHIP_ANNOTATION, Authorship, OverrideExtensions};
@@ -98,28 +98,28 @@ impl RenderInputs {
         policies: impl IntoIterator<Item = &'a Policy>,
         cluster: &ClusterView,
     ) -> Result<AppliedOverrides, OverrideError> {
-        let (mut authorship, mut policies) =
-            (self.authorship.clone(), policies.into_iter().peekable());
+        let mut policies = policies.into_iter().peekable();
+        let mut authorship = Cow::Borrowed(&self.authorship);
         let has_marks = policies.peek().is_some() && !authorship.defaults.is_empty();
         if has_marks {
             default_marks::add(manifest, &authorship.defaults);
         }
         let applied = overrides::apply_with(manifest, policies, cluster, self)?;
         if has_marks {
-            authorship.defaults = default_marks::take(manifest, &authorship.defaults);
+            authorship.to_mut().defaults = default_marks::take(manifest, &self.authorship.defaults);
         }
         if let Some(Value::Object(annotations)) = manifest.pointer_mut("/metadata/annotations") {
             annotations.remove(AUTHORSHIP_ANNOTATION);
         }
-        authorship
-            .defaults
-            .retain(|pointer, _| manifest.pointer(pointer).is_some());
+        if !(authorship.defaults.keys()).all(|pointer| has_field(manifest, pointer)) {
+            (authorship.to_mut().defaults).retain(|pointer, _| has_field(manifest, pointer));
+        }
         let encode =
             |authorship: &Authorship| serde_json::to_string(authorship).unwrap_or_default();
         let mut text = encode(&authorship);
         if text.len() > MAX_ANNOTATION_BYTES {
             authorship.remove_defaults(manifest);
-            authorship.defaults.clear();
+            authorship.to_mut().defaults.clear();
             text = encode(&authorship);
         }
         if !authorship.is_empty() {
@@ -128,6 +128,18 @@ impl RenderInputs {
         }
         Ok(applied)
     }
+}
+
+/// Returns whether a JSON pointer leads to a value. [`Value::pointer`] would copy each segment twice.
+fn has_field(object: &Value, pointer: &str) -> bool {
+    if pointer.contains('~') {
+        return object.pointer(pointer).is_some();
+    }
+    let found = (pointer.split('/').skip(1)).try_fold(object, |parent, name| match parent {
+        Value::Array(items) => items.get(name.parse::<usize>().ok()?),
+        _ => parent.get(name),
+    });
+    found.is_some()
 }
 
 /// Returns a function that gives a template as its overrides make it for a cluster, or `None` if they fail.

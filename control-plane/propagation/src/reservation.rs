@@ -4,7 +4,10 @@ use std::{hash::Hash, sync::Arc};
 
 use evenkeel_placement::{
     capacity::{ReplicaRequests, requirements_of_set},
-    reservations::{ClusterReplicas, OtherWorkloads, ReservationTracker, WorkloadPlacement},
+    reservations::{
+        ClusterReplicas, OtherWorkloads, ReservationTracker, WorkloadPlacement,
+        WorkloadReservations,
+    },
 };
 use evenkeel_shared::binding::{ReplicaRequirements, ResourceBinding};
 
@@ -71,21 +74,39 @@ pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
         Reserve::Current => snapshot.binding.as_ref(),
         Reserve::Nominated(binding) => Some(&**binding),
     };
-    let affected = reserved.map(|binding| {
-        with_placement(binding, |placement| {
-            let copies: Vec<_> = placement
-                .copies
-                .iter()
-                .map(|copy| to_be_created(*copy, snapshot))
-                .collect();
-            let placement = WorkloadPlacement {
-                copies: &copies,
-                ..*placement
-            };
-            tracker.put(request.key, held, &placement, request.moment)
-        })
-    });
+    let affected = reserved.map(|binding| reserve(tracker, request, held, binding, snapshot));
     (placed, affected.unwrap_or_default())
+}
+
+/// Updates a template's reservation to the replicas that the status of its binding shows. It is internal.
+#[doc(hidden)]
+pub fn observe<K: Clone + Eq + Hash + Ord>(
+    tracker: &mut ReservationTracker<K>,
+    request: &ReservationRequest<'_, K>,
+    binding: &ResourceBinding,
+    snapshot: &Snapshot<'_>,
+) -> Vec<K> {
+    let held = tracker.withdraw(request.key);
+    reserve(tracker, request, held, binding, snapshot)
+}
+
+fn reserve<K: Clone + Eq + Hash + Ord>(
+    tracker: &mut ReservationTracker<K>,
+    request: &ReservationRequest<'_, K>,
+    held: WorkloadReservations,
+    binding: &ResourceBinding,
+    snapshot: &Snapshot<'_>,
+) -> Vec<K> {
+    with_placement(binding, |placement| {
+        let copies: Vec<_> = (placement.copies.iter())
+            .map(|copy| to_be_created(*copy, snapshot))
+            .collect();
+        let placement = WorkloadPlacement {
+            copies: &copies,
+            ..*placement
+        };
+        tracker.put(request.key, held, &placement, request.moment)
+    })
 }
 
 /// Returns a copy without the replicas that will not be created: those that an autoscaler in its member does not want, and those that a

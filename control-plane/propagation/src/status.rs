@@ -355,25 +355,26 @@ fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
     if targets.is_empty() {
         return "Not scheduled to any cluster".into();
     }
+    let items: BTreeMap<_, _> = (items.iter().rev())
+        .map(|item| (&item.cluster_name, item))
+        .collect();
     let missing = targets
         .iter()
-        .filter_map(
-            |target| match items.iter().find(|item| item.cluster_name == **target) {
-                _ if errors.contains_key(target) => Some(format!("{target} ({})", errors[target])),
-                _ if delivery.held.contains(target) => {
-                    Some(format!("{target} (a quota holds the latest change back)"))
-                }
-                None if delivery.staged.contains(target) => {
-                    Some(format!("{target} (a staged rollout has not reached it)"))
-                }
-                None => Some(format!("{target} (Work not created)")),
-                Some(item) if item.applied && delivery.staged.contains(target) => Some(format!(
-                    "{target} (a staged rollout keeps an earlier revision there)"
-                )),
-                Some(item) if item.applied => None,
-                Some(item) => Some(format!("{target} ({})", item.applied_message)),
-            },
-        )
+        .filter_map(|target| match items.get(target) {
+            _ if errors.contains_key(target) => Some(format!("{target} ({})", errors[target])),
+            _ if delivery.held.contains(target) => {
+                Some(format!("{target} (a quota holds the latest change back)"))
+            }
+            None if delivery.staged.contains(target) => {
+                Some(format!("{target} (a staged rollout has not reached it)"))
+            }
+            None => Some(format!("{target} (Work not created)")),
+            Some(item) if item.applied && delivery.staged.contains(target) => Some(format!(
+                "{target} (a staged rollout keeps an earlier revision there)"
+            )),
+            Some(item) if item.applied => None,
+            Some(item) => Some(format!("{target} ({})", item.applied_message)),
+        })
         .collect::<Vec<_>>();
     if missing.is_empty() {
         return "Works of former clusters are still being removed".into();

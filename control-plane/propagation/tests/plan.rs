@@ -9,7 +9,10 @@ use evenkeel_propagation::{
     explain,
     failover::{FailoverState, handover::ANNOTATION, observed::RecentlyReady},
     lazy, overrides,
-    plan::{Action, Priority, Snapshot, dry_run, plan},
+    plan::{
+        Action, PlannedAction, Priority, Snapshot, dry_run, interpret::MoveInputs, place, plan,
+        plan_with, steady, twins,
+    },
     template::TemplateInfo,
 };
 use evenkeel_shared::{
@@ -67,6 +70,32 @@ fn claim(placement: &Value) -> Claim {
     }
 }
 
+/// Checks that a plan with abbreviated twins stands for the same Works as one without.
+fn assert_twins_are_whole_works(snapshot: &Snapshot<'_>, steps: &[PlannedAction]) {
+    let created = |steps: &[PlannedAction]| {
+        let (mut works, mut whole) = (BTreeMap::new(), Work::default());
+        for step in steps {
+            if let Action::CreateWork { cluster, work } = &step.action {
+                if twins::is_abbreviated(work) {
+                    twins::set_identity(&mut whole, work.namespace(), twins::id(work));
+                } else {
+                    whole = work.clone();
+                }
+                works.insert(cluster.clone(), whole.clone());
+            }
+        }
+        works
+    };
+    let inputs = MoveInputs {
+        abbreviates_twins: true,
+        ..MoveInputs::default()
+    };
+    let Ok(abbreviated) = plan_with(snapshot, inputs, now(), |snapshot, template| {
+        Ok::<_, std::convert::Infallible>(place(snapshot, template))
+    });
+    assert_eq!(created(&abbreviated.steps), created(steps));
+}
+
 /// The part of the API server that propagation talks to.
 #[derive(Default)]
 struct World {
@@ -103,7 +132,10 @@ impl World {
     }
 
     fn step(&mut self) -> Vec<Action> {
-        let plan = plan(&self.snapshot(), now());
+        let snapshot = self.snapshot();
+        let plan = plan(&snapshot, now());
+        let is_steady = steady::binding_after(&snapshot, &plan).is_some();
+        assert_twins_are_whole_works(&snapshot, &plan.steps);
         let news = plan.scheduling_event.iter();
         let news: Vec<_> = news
             .map(|one| format!("{}: {}", one.reason(), one.message))
@@ -120,7 +152,27 @@ impl World {
         for action in actions.clone() {
             self.apply(action);
         }
+        if is_steady {
+            self.assert_steady();
+        }
         actions
+    }
+
+    /// Checks that no plan has to follow, and that the next reports need only their own planner.
+    fn assert_steady(&self) {
+        assert_eq!(plan(&self.snapshot(), now()).steps, []);
+        let mut next = Self {
+            works: self.works.clone(),
+            ..Self::default()
+        };
+        next.run_agents();
+        let snapshot = Snapshot {
+            works: next.works,
+            ..self.snapshot()
+        };
+        let aggregated =
+            steady::plan_reports(&snapshot, now()).expect("the reports show no problem");
+        assert_eq!(aggregated.steps, plan(&snapshot, now()).steps);
     }
 
     fn apply(&mut self, action: Action) {
@@ -1080,6 +1132,95 @@ fn a_share_that_an_override_policy_lowers_is_not_waited_for() {
         assert_eq!(shares(&world), [("a".to_owned(), a), ("b".to_owned(), b)]);
         let annotations = world.works["a"].metadata.annotations.as_ref().unwrap();
         assert!(!annotations.contains_key(ANNOTATION), "{own}");
+    }
+}
+
+/// Both clusters scale down when a duplicated workload is divided, and one of them may not serve its share.
+#[test]
+fn dividing_a_workload_keeps_the_replicas_that_another_cluster_does_not_serve() {
+    let mut world = placed();
+    world.run_agents();
+    let reported = &mut world
+        .works
+        .get_mut("b")
+        .unwrap()
+        .status
+        .as_mut()
+        .unwrap()
+        .manifest_statuses[0];
+    reported.status.as_mut().unwrap()["availableReplicas"] = json!(0);
+    world.settle();
+    world.claim = Some(claim(&weighted(1, 1)));
+    world.settle();
+    assert_eq!(shares(&world), [("a".to_owned(), 2), ("b".to_owned(), 1)]);
+    world.run_agents();
+    world.settle();
+    assert_eq!(shares(&world), [("a".to_owned(), 1), ("b".to_owned(), 1)]);
+}
+
+#[test]
+fn a_replacement_keeps_its_size_while_a_pod_of_the_autoscaled_copy_restarts() {
+    let in_cluster =
+        |name: &str| Some(claim(&json!({"clusterAffinity": {"clusterNames": [name]}})));
+    let mut world = World {
+        template: Some(deployment(1)),
+        claim: in_cluster("a"),
+        fleet: vec![cluster("a", true, false), cluster("b", true, false)],
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    world.claim = in_cluster("b");
+    for (wanted, serving, replacement) in [(6, 6, 6), (6, 5, 6), (4, 4, 4)] {
+        let report = world.works.get_mut("a").unwrap().status.as_mut().unwrap();
+        let status = report.manifest_statuses[0].status.as_mut().unwrap();
+        status[evenkeel_shared::moves::DESIRED_REPLICAS_FIELD] = json!(wanted);
+        status["availableReplicas"] = json!(serving);
+        world.settle();
+        assert_eq!(
+            shares(&world),
+            [("a".to_owned(), 2), ("b".to_owned(), replacement)]
+        );
+    }
+}
+
+#[test]
+fn a_lazy_policy_keeps_its_priority_class_until_the_template_changes() {
+    let with_class = |class: Option<&str>| {
+        let mut claim = claim(&json!({}));
+        claim.spec.activation_preference = Some(ActivationPreference::Lazy);
+        claim.spec.schedule_priority = class.map(|name| {
+            serde_json::from_value(
+                json!({"priorityClassSource": "KubePriorityClass", "priorityClassName": name}),
+            )
+            .unwrap()
+        });
+        claim
+    };
+    for (before, after) in [
+        (Some("high"), None),
+        (Some("high"), Some("low")),
+        (None, Some("high")),
+    ] {
+        let mut world = placed();
+        world.claim = Some(with_class(before));
+        world.priority = before.map_or(Priority::Unset, |_| Priority::Value(10));
+        world.settle();
+        let mut edited = deployment(2);
+        edited["spec"]["replicas"] = json!(3);
+        for (template, expected) in [(world.template.as_ref().unwrap(), before), (&edited, after)] {
+            let (mut claim, info) = (with_class(after), TemplateInfo::of(template));
+            lazy::defer(
+                &mut claim,
+                Some(template),
+                &info,
+                world.binding.as_ref().unwrap(),
+            );
+            assert_eq!(
+                claim.spec.schedule_priority,
+                with_class(expected).spec.schedule_priority
+            );
+        }
     }
 }
 

@@ -1,12 +1,13 @@
 //! The work queue: keys are deduplicated, never reconciled twice at a time, and retried with backoff.
 //!
 //! A key that is added during its reconcile is reconciled again afterwards. Background keys, such as all keys after a restart,
-//! wait behind the keys of recent changes.
+//! wait behind the keys of recent changes, and leave half of the slots free for them.
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     hash::Hash,
+    ops::Bound,
     sync::Arc,
     time::Duration,
 };
@@ -137,7 +138,7 @@ pub(crate) async fn process<K, Fut>(
     K: Clone + Hash + Ord,
     Fut: Future<Output = ReconcileResult>,
 {
-    let mut waiting = BTreeSet::<(Position, K)>::new();
+    let mut waiting = BTreeMap::<Position, K>::new();
     let mut positions = HashMap::<K, Position>::new();
     let mut arrivals = 0_u64;
     let mut running = HashSet::<K>::new();
@@ -152,12 +153,12 @@ pub(crate) async fn process<K, Fut>(
                 if is_background || !position.1 {
                     return;
                 }
-                waiting.remove(&(*position, key.clone()));
+                waiting.remove(position);
             }
             arrivals += 1;
             let position = (Reverse(priority(&key)), is_background, arrivals);
             positions.insert(key.clone(), position);
-            waiting.insert((position, key));
+            waiting.insert(position, key);
         };
         for (key, is_background) in queue.take_added() {
             admit(key, is_background);
@@ -169,14 +170,21 @@ pub(crate) async fn process<K, Fut>(
         while let Some(key) = timers.pop_expired(now) {
             admit(key, false);
         }
-        let next = waiting
-            .iter()
-            .filter(|(_, key)| !running.contains(key))
-            .take(concurrency.saturating_sub(running.len()))
-            .cloned()
-            .collect::<Vec<_>>();
-        for (position, key) in next {
-            waiting.remove(&(position, key.clone()));
+        let mut from = Bound::Unbounded;
+        while running.len() < concurrency
+            && let Some((&position, key)) = waiting.range((from, Bound::Unbounded)).next()
+        {
+            let (priority, is_background, _) = position;
+            from = Bound::Excluded(position);
+            if is_background && running.len() >= concurrency.div_ceil(2) {
+                from = Bound::Excluded((priority, true, u64::MAX));
+                continue;
+            }
+            if running.contains(key) {
+                continue;
+            }
+            let key = key.clone();
+            waiting.remove(&position);
             positions.remove(&key);
             running.insert(key.clone());
             timers.cancel(&key);
@@ -368,6 +376,27 @@ mod tests {
     }
 
     /// After a restart, a new workload must not wait behind all existing ones (Karmada issues 5978 and 5087).
+    #[tokio::test(start_paused = true)]
+    async fn background_keys_leave_slots_for_a_change() {
+        let (queue, stop) = (WorkQueue::<u32>::default(), CancellationToken::new());
+        let (started, begun) = (Instant::now(), Mutex::new(HashMap::new()));
+        queue.add_background(0..100);
+        let reconcile = async |key| {
+            begun.lock().insert(key, started.elapsed().as_secs());
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            ReconcileResult::Done
+        };
+        let change = async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            queue.add(100);
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            stop.cancel();
+        };
+        tokio::join!(run(queue.clone(), 4, stop.clone(), reconcile), change);
+        let begun = begun.into_inner();
+        assert_eq!((begun.len(), begun.get(&100)), (3, Some(&1)));
+    }
+
     #[tokio::test(start_paused = true)]
     async fn changed_keys_overtake_background_keys() {
         let queue = WorkQueue::<u32>::default();

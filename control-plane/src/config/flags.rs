@@ -367,7 +367,8 @@ pub struct ServeFlags {
     )]
     pub graceful_eviction_timeout: Option<Span>,
 
-    /// The minimum time between the evictions of two workloads. Requires --failover [default: 2s]
+    /// The minimum time between the evictions of two workloads. If it is unset, the default applies to every ten Ready clusters.
+    /// Requires --failover [default: 2s]
     #[arg(
         long,
         env = "EVENKEEL_FAILOVER_INTERVAL",

@@ -92,6 +92,8 @@ pub struct Settings {
     pub push: push::ProbeConfig,
     pub failover: failover::FailoverConfig,
     pub failover_min_ready_percent: usize,
+    /// Whether `--failover-interval` is unset, so that the interval shrinks as the fleet grows.
+    pub failover_scales_with_fleet: bool,
     pub preemption: bool,
     /// The topology spread constraints of workloads that have none.
     pub spread_defaults: Defaults,
@@ -155,6 +157,7 @@ impl Settings {
             storage: Storage::resolve(&flags)?,
             failover: failover(&flags, liveness)?,
             failover_min_ready_percent: placement::min_ready_percent(&flags)?,
+            failover_scales_with_fleet: flags.failover_interval.is_none(),
             preemption: flags.preemption.unwrap_or(false),
             spread_defaults: placement::defaults(&flags)?,
             skipped_namespaces: placement::skipped_namespaces(&flags)?,

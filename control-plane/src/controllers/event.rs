@@ -99,7 +99,7 @@ impl EventRecord<'_> {
         {
             Ok(existing) => {
                 let event = self.event(Some(&existing), now);
-                client.update(events, Some(event_namespace), event).await?;
+                client.replace(events, Some(event_namespace), event).await?;
             }
             Err(failure) if failure.code.as_u16() == 404 => {
                 let mut event = self.event(None, now);
@@ -107,7 +107,7 @@ impl EventRecord<'_> {
                     event["metadata"]["namespace"] = namespace.into();
                     event["involvedObject"]["namespace"] = namespace.into();
                 }
-                client.create(events, Some(event_namespace), event).await?;
+                client.add(events, Some(event_namespace), event).await?;
             }
             Err(failure) => return Err(failure),
         }

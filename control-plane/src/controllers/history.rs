@@ -6,11 +6,16 @@ use std::{
 };
 
 use evenkeel_api::{
+    controller_write::Operation,
     kind::{Kind, Table},
     loopback::{Client, Preconditions},
+    object::encode::without_managed_fields,
     status::StatusError,
 };
-use evenkeel_propagation::history::{self, Step};
+use evenkeel_propagation::{
+    claim_marks,
+    history::{self, Step},
+};
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::rollout::HISTORY_LABEL;
 use evenkeel_store::{Event, EventKind, Key, Object};
@@ -18,6 +23,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
+
+use super::status_update::is_status_update;
 
 /// On a record whose pod template has returned: the Unix time of its last return. `kubectl rollout undo` would copy an annotation.
 pub(crate) const RETURNED_LABEL: &str = "rollout.evenkeel.io/returned";
@@ -44,14 +51,34 @@ pub struct Controller {
 }
 
 #[derive(Deserialize)]
-struct SlimRecord {
-    metadata: SlimMetadata,
-}
-
-#[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct SlimMetadata {
     owner_references: Vec<OwnerReference>,
+}
+
+/// Returns whether the event of a workload can change its records. Of its status they show only these counters of a Deployment.
+fn concerns_records(event: &Event) -> bool {
+    #[derive(Deserialize, PartialEq)]
+    #[serde(rename_all = "camelCase")]
+    struct Counters {
+        observed_generation: Option<i64>,
+        replicas: Option<i64>,
+        updated_replicas: Option<i64>,
+        ready_replicas: Option<i64>,
+        available_replicas: Option<i64>,
+    }
+    #[derive(Deserialize, PartialEq)]
+    struct Workload {
+        status: Counters,
+    }
+    let counters = |object: &Object| serde_json::from_slice::<Workload>(&object.json).ok();
+    !is_status_update(event)
+        || (event.object.key.resource.plural() == "deployments"
+            && event.previous.as_deref().and_then(counters) != counters(&event.object))
+}
+
+fn is_claimed(workload: &Object) -> bool {
+    (workload.attributes.labels.iter()).any(|(key, _)| claim_marks::LABELS.contains(&&**key))
 }
 
 impl Controller {
@@ -72,9 +99,9 @@ impl Controller {
     }
 
     fn owner_of(&self, record: &Object) -> Option<Key> {
-        let slim: SlimRecord =
-            serde_json::from_slice(&is_record(record).then_some(record)?.json).ok()?;
-        let owner = slim.metadata.owner_references.first()?;
+        let metadata: SlimMetadata =
+            evenkeel_api::object::encode::metadata(&is_record(record).then_some(record)?.json)?;
+        let owner = metadata.owner_references.first()?;
         let kind = self.workloads.iter().find(|kind| kind.kind == owner.kind)?;
         Some(Key::new(
             kind.resource(),
@@ -147,7 +174,16 @@ impl Controller {
                 }
                 self.client.replace(kind, namespace, record).await
             }
-            Step::UpdateStatus(record) => self.client.replace_status(kind, namespace, record).await,
+            Step::UpdateStatus(record) => {
+                let replace = Operation::ReplaceStatus {
+                    name: &name_of(&record),
+                    resource_version: record["metadata"]["resourceVersion"]
+                        .as_str()
+                        .unwrap_or_default(),
+                    status: &|| record["status"].clone(),
+                };
+                self.client.write(kind, namespace, replace).await.map(drop)
+            }
             Step::Delete(record) => {
                 self.client
                     .delete(
@@ -173,7 +209,9 @@ impl evenkeel_runtime::Controller for Controller {
             let (this, queue) = (Arc::clone(self), queue.clone());
             runtime
                 .watch(kind.resource(), move |event| {
-                    queue.add_all(this.record_changed(event));
+                    let workload = this.record_changed(event);
+                    // Only this controller writes the status of a record, and that is its last write.
+                    queue.add_all(workload.filter(|_| !is_status_update(event)));
                 })
                 .await;
         }
@@ -181,7 +219,9 @@ impl evenkeel_runtime::Controller for Controller {
             let queue = queue.clone();
             runtime
                 .watch(kind.resource(), move |event| {
-                    queue.add(event.object.key.clone());
+                    if concerns_records(event) {
+                        queue.add(event.object.key.clone());
+                    }
                 })
                 .await;
         }
@@ -190,12 +230,16 @@ impl evenkeel_runtime::Controller for Controller {
 
     async fn reconcile(&self, key: Key) -> ReconcileResult {
         let store = self.client.server().store();
-        let read = |key: &Key| serde_json::from_slice::<Value>(&store.get(key)?.json).ok();
-        // The garbage collector deletes the records of a deleted workload.
-        let Some(workload) = read(&key) else {
-            return ReconcileResult::Done;
+        let read = |key: &Key| {
+            serde_json::from_slice::<Value>(&without_managed_fields(&store.get(key)?.json)).ok()
         };
         let records = self.records.lock().get(&key).cloned().unwrap_or_default();
+        let needs_records =
+            !records.is_empty() || store.get(&key).is_some_and(|one| is_claimed(&one));
+        // The garbage collector deletes the records of a deleted workload.
+        let Some(workload) = needs_records.then(|| read(&key)).flatten() else {
+            return ReconcileResult::Done;
+        };
         for step in history::plan(&workload, records.iter().filter_map(read).collect()) {
             let Err(failure) = self.apply(&key, step).await else {
                 continue;

@@ -14,4 +14,5 @@ pub mod push;
 pub mod quota;
 pub mod rebalancer;
 pub mod registration;
+mod status_update;
 pub mod token_secrets;

@@ -475,6 +475,7 @@ impl ControllerContext {
             EvictionGate::new(
                 self.settings.failover,
                 self.settings.failover_min_ready_percent,
+                self.settings.failover_scales_with_fleet,
                 Arc::clone(&self.fleet),
                 failover,
             ),

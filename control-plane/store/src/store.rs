@@ -172,19 +172,22 @@ impl Store {
         cipher: Arc<Cipher>,
     ) -> Result<Self, EngineError> {
         let cache = Arc::new(Cache::new(options));
-        let mut query = RangeQuery {
+        let query = RangeQuery {
             limit: LOAD_PAGE_SIZE,
             ..RangeQuery::default()
         };
-        let revision = loop {
-            let page = engine.range(query.clone()).await?;
-            query.after = page.objects.last().map(|object| object.key.clone());
-            query.at = Some(page.revision);
-            cache.load(page.objects);
-            if !page.more {
-                break page.revision;
-            }
-        };
+        let mut page = engine.range(query.clone()).await?;
+        let revision = page.revision;
+        while page.more {
+            let next = engine.range(RangeQuery {
+                after: page.objects.last().map(|object| object.key.clone()),
+                at: Some(revision),
+                ..query
+            });
+            // The engine reads and decodes the next page on another thread while this one is packed.
+            page = futures::join!(next, async { cache.load(page.objects) }).0?;
+        }
+        cache.load(page.objects);
         let mut history = engine.history().await?;
         history.floor = history.floor.min(revision);
         cache.finish_load(revision, history);

@@ -1,11 +1,14 @@
 //! The costs of delivery that do not depend on the machine's speed.
 
-use std::{ops::Range, time::Duration};
+use std::{collections::BTreeSet, ops::Range, time::Duration};
 
+use evenkeel_shared::well_known::WORK_ID_LABEL;
 use evenkeel_tests::{
-    fleet::objects,
+    clock,
+    fleet::{metrics, objects},
     harness::{Agent, ControlPlane, Target, Timings, eventually, process::anonymous_resident},
 };
+use http::Method;
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_mins(3);
@@ -176,4 +179,185 @@ async fn a_manifest_is_held_once_however_many_clusters_get_it() {
             && manifest["metadata"]["annotations"]["work.karmada.io/namespace"] == "karmada-es-c7"
     };
     assert_eq!(manifests.filter(is_whole).count(), MAPS);
+}
+
+/// The store's writes, the reconciles that schedule and render, those that only aggregate, and the objects that are decoded whole.
+async fn counts(control_plane: &ControlPlane) -> [usize; 4] {
+    let read = async || {
+        let response = control_plane
+            .admin_endpoint()
+            .once(Method::GET, "/metrics", None)
+            .await;
+        let text = response.unwrap().text();
+        let [writes, reconciles, aggregations, decodes] = [
+            "evenkeel_store_writes_total",
+            "evenkeel_propagation_turns_total",
+            "evenkeel_propagation_aggregations_total",
+            "evenkeel_propagation_decodes_total",
+        ]
+        .map(|name| {
+            metrics::sum(&text, name)
+                .unwrap()
+                .to_string()
+                .parse::<usize>()
+                .unwrap()
+        });
+        [writes, reconciles - aggregations, aggregations, decodes]
+    };
+    eventually("the control plane is idle", TIMEOUT, async || {
+        let before = read().await;
+        // A paced reconcile waits for up to 2.5 s.
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        (read().await == before)
+            .then_some(before)
+            .ok_or("it is busy")
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deployment_is_rendered_once_and_a_report_neither_schedules_nor_renders() {
+    const CLUSTERS: usize = 20;
+    const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
+    const WORKS: &str = "/apis/work.karmada.io/v1alpha1/works";
+    // The clusters have no agents, and stay Ready meanwhile.
+    let timings = Timings {
+        monitor_grace: Duration::from_mins(10),
+        startup_grace: Duration::from_mins(10),
+        ..Timings::DEFAULT
+    };
+    let mut control_plane = ControlPlane::start_with(timings, &[]).await;
+    let clusters = (0..CLUSTERS).map(|index| objects::cluster(&format!("c{index}"), index));
+    create(&control_plane, objects::CLUSTERS, clusters).await;
+    let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
+    for index in 0..CLUSTERS {
+        let (path, status) = (
+            format!("{}/c{index}/status", objects::CLUSTERS),
+            objects::status(clock::now(), 0),
+        );
+        assert!(
+            connection
+                .patch(&path, &status)
+                .await
+                .unwrap()
+                .code
+                .is_success()
+        );
+    }
+    let policy = json!({"apiVersion": "policy.karmada.io/v1alpha1", "kind": "PropagationPolicy", "metadata": {"name": "all"},
+        "spec": {"resourceSelectors": [{"apiVersion": "apps/v1", "kind": "Deployment"}], "placement": {}}});
+    create(
+        &control_plane,
+        "/apis/policy.karmada.io/v1alpha1/namespaces/default/propagationpolicies",
+        [policy],
+    )
+    .await;
+    let mut last = counts(&control_plane).await;
+    let mut increase = async || {
+        let before = std::mem::replace(&mut last, counts(&control_plane).await);
+        std::array::from_fn::<_, 4, _>(|at| last[at] - before[at])
+    };
+
+    // The user's text looks like what tells the Works apart.
+    let pod = json!({"labels": {"app": "web"}, "annotations": {"work.karmada.io/namespace": "karmada-es-c0"}});
+    let web = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": {"replicas": 1,
+        "selector": {"matchLabels": {"app": "web"}}, "template": {"metadata": pod, "spec": {"containers": [{"name": "web", "image": "web:1"}]}}}});
+    create(&control_plane, DEPLOYMENTS, [web]).await;
+    let [writes, plans, aggregations, decodes] = increase().await;
+    // Beside the Works: the template, its marks, its ReplicaSet, the binding, its status and an event.
+    assert_eq!([writes, aggregations, decodes], [CLUSTERS + 6, 0, 3]);
+    assert!(
+        plans <= 3,
+        "{plans} reconciles of the template and its namespace"
+    );
+
+    let list = control_plane.object(WORKS).await.unwrap();
+    let works = list["items"].as_array().unwrap();
+    let uids: BTreeSet<_> = works
+        .iter()
+        .map(|work| work["metadata"]["uid"].as_str())
+        .collect();
+    assert_eq!(uids.len(), CLUSTERS);
+    for work in works {
+        let (metadata, manifest) = (&work["metadata"], &work["spec"]["workload"]["manifests"][0]);
+        assert_eq!(
+            manifest["spec"]["template"]["metadata"]["annotations"],
+            pod["annotations"]
+        );
+        assert_eq!(
+            manifest["metadata"]["annotations"]["work.karmada.io/namespace"],
+            metadata["namespace"]
+        );
+        assert_eq!(
+            metadata["managedFields"][0]["fieldsV1"]["f:spec"]["f:workload"]["f:manifests"],
+            json!({})
+        );
+        let id = metadata["labels"][WORK_ID_LABEL].as_str().unwrap();
+        let selected = control_plane
+            .object(&format!("{WORKS}?labelSelector={WORK_ID_LABEL}%3D{id}"))
+            .await;
+        assert_eq!(selected.unwrap()["items"], json!([work]));
+    }
+
+    let name = works[0]["metadata"]["name"].as_str().unwrap();
+    let path =
+        format!("/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-c7/works/{name}/status");
+    let report = |applied: &str| {
+        json!({"status": {
+            "conditions": [{"type": "Applied", "status": applied, "reason": "Reported", "message": "no", "lastTransitionTime": "2026-01-01T00:00:00Z"}],
+            "manifestStatuses": [{"identifier": {"ordinal": 0, "version": "v1", "kind": "Deployment", "resource": "deployments", "name": "web"},
+                "health": "Healthy", "status": {"replicas": 1, "readyReplicas": 1}}]}})
+    };
+    assert!(
+        connection
+            .patch(&path, &report("True"))
+            .await
+            .unwrap()
+            .code
+            .is_success()
+    );
+    // The Work, the binding and the template get a status.
+    assert_eq!(increase().await, [3, 0, 1, 0]);
+    let web = control_plane
+        .object(&format!("{DEPLOYMENTS}/web"))
+        .await
+        .unwrap();
+    assert_eq!(web["status"]["readyReplicas"], 1);
+    assert_eq!(
+        web["spec"]["template"]["metadata"]["annotations"],
+        pod["annotations"]
+    );
+
+    // The whole planner, which a restart runs, finds nothing to change.
+    let path_of_binding =
+        "/apis/work.karmada.io/v1alpha2/namespaces/default/resourcebindings/web-deployment";
+    let read = async |control_plane: &ControlPlane| {
+        let works = control_plane.object(WORKS).await.unwrap()["items"].take();
+        (works, control_plane.object(path_of_binding).await.unwrap())
+    };
+    let before = read(&control_plane).await;
+    control_plane.restart().await;
+    counts(&control_plane).await;
+    assert_eq!(read(&control_plane).await, before);
+
+    // A failure is no progress.
+    let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
+    assert!(
+        connection
+            .patch(&path, &report("False"))
+            .await
+            .unwrap()
+            .code
+            .is_success()
+    );
+    eventually("the failure is an event", TIMEOUT, async || {
+        let events = control_plane
+            .object("/api/v1/namespaces/default/events?fieldSelector=reason%3DApplyFailed")
+            .await?;
+        events["items"]
+            .get(0)
+            .map(drop)
+            .ok_or("there is none".to_owned())
+    })
+    .await;
 }

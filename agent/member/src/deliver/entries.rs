@@ -444,7 +444,7 @@ impl ControllerState {
         let (coalescer, since) = self
             .status_changes
             .get_or_insert_with(|| (Coalescer::new(IMMEDIATE_REPORTS_PER_SECOND), now));
-        match coalescer.delay(now - *since) {
+        match coalescer.aligned_delay(now - *since) {
             None => self.enqueue(name),
             Some(delay) => self.schedule(name, now + delay, Urgency::Change),
         }

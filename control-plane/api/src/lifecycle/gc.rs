@@ -113,7 +113,7 @@ impl GarbageCollector {
         let Some(kind) = table.find_resource(&key.resource).cloned() else {
             return Ok(());
         };
-        let value = encode::decode(&object, &kind);
+        let value = only_metadata(&object);
         if meta::is_terminating(&value) {
             return self.finalize_owner(key, &value).await;
         }
@@ -226,10 +226,7 @@ impl GarbageCollector {
     /// Returns whether the object with this key is in foreground deletion.
     fn is_deleting_dependents(&self, key: &Key) -> bool {
         let object = self.client.server().store().get(key);
-        object.is_some_and(|object| {
-            let value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
-            is_in_foreground(&value)
-        })
+        object.is_some_and(|object| is_in_foreground(&only_metadata(&object)))
     }
 
     /// Classifies one owner reference. `cache` holds the owners already decoded, since many references may name the same one.
@@ -240,14 +237,14 @@ impl GarbageCollector {
         reference: &Value,
         cache: &mut HashMap<Key, OwnerInfo>,
     ) -> OwnerState {
-        let Some((kind, key)) = owner_key(table, dependent, reference) else {
+        let Some(key) = owner_key(table, dependent, reference) else {
             return OwnerState::Unknown;
         };
         let Some(object) = self.client.server().store().get(&key) else {
             return OwnerState::Absent;
         };
         let owner = cache.entry(key).or_insert_with(|| {
-            let owner = encode::decode(&object, &kind);
+            let owner = only_metadata(&object);
             OwnerInfo {
                 uid: meta::uid(&owner).to_owned(),
                 in_foreground: is_in_foreground(&owner),
@@ -269,13 +266,18 @@ struct OwnerInfo {
     in_foreground: bool,
 }
 
+/// Decodes an object without its spec, its status and its managedFields.
+fn only_metadata(object: &Object) -> Value {
+    let metadata = encode::metadata(&encode::without_managed_fields(&object.json));
+    Value::from_iter([("metadata", metadata.unwrap_or(Value::Null))])
+}
+
 fn is_in_foreground(object: &Value) -> bool {
     meta::is_terminating(object) && meta::finalizers(object).contains(&FOREGROUND)
 }
 
 fn blocks_owner(dependent: &Object, owner: &str) -> bool {
-    let value: Value = serde_json::from_slice(&dependent.json).unwrap_or_default();
-    meta::list(&value, "ownerReferences")
+    meta::list(&only_metadata(dependent), "ownerReferences")
         .iter()
         .any(|reference| reference["uid"] == owner && reference["blockOwnerDeletion"] == true)
 }
@@ -378,8 +380,8 @@ enum OwnerState {
     Unknown,
 }
 
-/// Returns the kind and key of an owner. A namespaced owner is in the namespace of its dependent.
-fn owner_key(table: &Table, dependent: &Key, reference: &Value) -> Option<(Arc<Kind>, Key)> {
+/// Returns the key of an owner. A namespaced owner is in the namespace of its dependent.
+fn owner_key(table: &Table, dependent: &Key, reference: &Value) -> Option<Key> {
     let text = |field: &str| reference[field].as_str().unwrap_or_default();
     let group = text("apiVersion")
         .rsplit_once('/')
@@ -389,6 +391,5 @@ fn owner_key(table: &Table, dependent: &Key, reference: &Value) -> Option<(Arc<K
         KindScope::Namespaced => Some(dependent.namespace()?),
         KindScope::Cluster => None,
     };
-    let key = Key::new(kind.resource(), namespace, text("name"));
-    Some((Arc::clone(kind), key))
+    Some(Key::new(kind.resource(), namespace, text("name")))
 }

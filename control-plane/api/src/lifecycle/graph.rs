@@ -11,7 +11,7 @@ use futures::{StreamExt, stream::SelectAll};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::{kind::Storage, server::Server};
+use crate::{kind::Storage, object::encode, server::Server};
 
 #[derive(Default)]
 pub(super) struct Graph {
@@ -147,13 +147,7 @@ struct Ownership {
 
 impl Ownership {
     fn of(object: &Object) -> Self {
-        #[derive(Deserialize)]
-        struct Slim {
-            metadata: Ownership,
-        }
-        serde_json::from_slice::<Slim>(&object.json)
-            .map(|slim| slim.metadata)
-            .unwrap_or_default()
+        encode::metadata(&object.json).unwrap_or_default()
     }
 }
 

@@ -3,13 +3,13 @@
 //! Every stored object begins with `{"apiVersion":"…","kind":"…","metadata":{`. List items of built-in kinds have no
 //! `apiVersion` or `kind`, so they are a slice of the stored bytes. Serving another version only replaces this prefix.
 
-use std::{cell::Cell, sync::Arc};
+use std::{borrow::Cow, cell::Cell, sync::Arc};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use evenkeel_shared::json::parse::{EACH, Path, descend, parse, selects_current};
 use evenkeel_store::{Attributes, Body, Handle, Object, Resource};
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value, json, value::RawValue};
 
 use super::meta;
 use crate::kind::{Conversion, Kind, Registry};
@@ -204,6 +204,27 @@ pub fn metadata<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Option<T> {
     const FIELD: &[u8] = b"\"metadata\":";
     let start = memchr::memmem::find(json, FIELD)? + FIELD.len();
     T::deserialize(&mut serde_json::Deserializer::from_slice(&json[start..])).ok()
+}
+
+/// Returns a stored object's JSON without its managedFields, which are a third of the work of decoding it. An update without them keeps
+/// the stored ones. It is internal.
+#[doc(hidden)]
+pub fn without_managed_fields(json: &[u8]) -> Cow<'_, [u8]> {
+    const KEY: &[u8] = b"\"managedFields\":";
+    #[derive(Deserialize)]
+    struct Managed<'a> {
+        #[serde(borrow, rename = "managedFields")]
+        entries: &'a RawValue,
+    }
+    let parts = || {
+        let entries = metadata::<Managed<'_>>(json)?.entries.get();
+        let (before, rest) = json.split_at(entries.as_ptr().addr() - json.as_ptr().addr());
+        Some([
+            before.strip_suffix(KEY)?,
+            rest[entries.len()..].strip_prefix(b",")?,
+        ])
+    };
+    parts().map_or(Cow::Borrowed(json), |parts| parts.concat().into())
 }
 
 /// Decodes a stored object in the version of `kind`. The store holds only what this server encoded, so invalid JSON means

@@ -14,6 +14,7 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 
 use super::{FailoverRules, exit::lacking, observed::ObservedState, taint_eviction::purge_mode};
+use crate::work;
 
 /// On a Work: the time since which it asks for more replicas than the binding assigns to its cluster.
 pub const ANNOTATION: &str = "placement.evenkeel.io/gives-up-since";
@@ -84,7 +85,11 @@ pub fn handover(
     for target in sources {
         let since = observed.works.get(&target.name).and_then(since);
         let surplus = current_replicas(target) - i64::from(target.replicas);
-        if since.is_some() && is_serving_surplus(observed, target) {
+        // Without an edit of the template, no user has asked for fewer replicas.
+        let is_move = since.is_some()
+            || (observed.works.get(&target.name)).and_then(work::template_generation)
+                == Some(observed.generation);
+        if is_move && is_serving_surplus(observed, target) {
             let covered = behind.min(surplus - missing).max(0);
             (missing, behind) = (missing + covered, behind - covered);
         }

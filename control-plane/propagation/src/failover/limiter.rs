@@ -63,6 +63,12 @@ impl<K: Clone + Eq + Hash> EvictionLimiter<K> {
         }
     }
 
+    /// Changes the interval. It is internal.
+    #[doc(hidden)]
+    pub fn set_interval(&mut self, interval: Duration) {
+        self.interval = interval;
+    }
+
     /// Like [`Self::try_acquire`], but requesters that come together are queued by priority and then by key, as a simulation
     /// schedules them. It is internal.
     #[doc(hidden)]

@@ -29,7 +29,14 @@ pub(crate) fn record(binding: &mut ResourceBinding, observed: ObservedState<'_>)
             .copy(&task.from_cluster)
             .filter(|copy| copy.is_applied)
         {
-            Some(copy) => copy.autoscaled_surplus().try_into().ok()?,
+            // A pod that restarts must not shrink the replacement for as long as the autoscaler still wants it.
+            Some(copy) => {
+                let before = i64::from(known.get(&task.from_cluster).copied().unwrap_or(0));
+                let surplus = copy
+                    .autoscaled_surplus()
+                    .max(before.min(copy.wanted - copy.assigned));
+                surplus.try_into().ok()?
+            }
             None => *known.get(&task.from_cluster)?,
         };
         (surplus > 0 && binding.spec.replicas > 0).then(|| (task.from_cluster.clone(), surplus))

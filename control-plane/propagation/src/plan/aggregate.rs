@@ -15,6 +15,7 @@ use evenkeel_shared::{
     moves::WORST_READY,
     policy::StatusAggregation,
     well_known,
+    work::Work,
 };
 use jiff::Timestamp;
 use serde_json::Value;
@@ -103,6 +104,7 @@ pub(super) fn aggregate_status(
     let (mut plan, decision) = plan_for_decision(adjusted);
     let WorksPlan {
         mut steps,
+        mut created,
         delivery,
         events: detached,
         moving,
@@ -116,11 +118,19 @@ pub(super) fn aggregate_status(
         .into_iter()
         .flatten()
         .min();
+    // A Work that this plan creates is reported at once, which saves a write of the status.
+    created.retain(|cluster, _| !delivery.errors.contains_key(cluster) && !job::is_job(object));
+    let unreported = [false, true].map(|is_suspended| {
+        let mut work = Work::default();
+        work.spec.suspend_dispatching = is_suspended;
+        work
+    });
+    let new = created.keys().map(|cluster| {
+        let is_suspended = binding::is_suspended(&current.spec, cluster);
+        (cluster, &unreported[usize::from(is_suspended)])
+    });
     let mut items = status::reports(
-        snapshot
-            .works
-            .iter()
-            .map(|(cluster, work)| (cluster.as_str(), work)),
+        (snapshot.works.iter().chain(new)).map(|(cluster, work)| (cluster.as_str(), work)),
         &delivery.outdated,
         |name| find_cluster(snapshot.fleet, name),
     );
@@ -170,7 +180,12 @@ pub(super) fn aggregate_status(
         .iter()
         .chain(&delivery.staged)
         .any(|cluster| is_shown(cluster));
-    let reports = status::for_aggregation(staying, &snapshot.works, &delivery);
+    let mut reports = status::for_aggregation(staying, &snapshot.works, &delivery);
+    for report in &mut reports {
+        if let Some(replicas) = created.get(&report.item.cluster_name) {
+            report.desired_replicas = *replicas;
+        }
+    }
     let aggregated = snapshot.interpreter.aggregate_status(
         object,
         reports,
@@ -229,8 +244,11 @@ pub(super) fn aggregate_status(
         plan.scheduling_event = events::scheduling_event(before, &decision);
     }
     if before != Some(&status) {
-        let mut binding = current.clone();
-        binding.status = Some(status);
+        let binding = ResourceBinding {
+            metadata: current.metadata.clone(),
+            spec: current.spec.clone(),
+            status: Some(status),
+        };
         steps.push(step(
             Action::UpdateBindingStatus(binding),
             "the decision or the status of a Work changed",

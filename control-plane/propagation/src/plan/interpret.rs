@@ -26,6 +26,8 @@ pub struct MoveInputs {
     pub preemption: PreemptionInputs,
     /// The replicas that a simulation predicts to be stuck, by cluster.
     pub assumed_stuck: BTreeMap<String, i32>,
+    /// Whether the caller can write [abbreviated Works](super::twins).
+    pub abbreviates_twins: bool,
 }
 
 /// A resource template at the time of a plan.
@@ -78,7 +80,7 @@ impl<'a> Interpreted<'a> {
             }
         };
         let works = works.map(|((object, info), current)| {
-            plan_works(snapshot, object, info, current, hold(current), now)
+            plan_works(snapshot, (object, info), current, hold(current), false, now)
         });
         Self {
             template,

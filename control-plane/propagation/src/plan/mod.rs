@@ -20,7 +20,11 @@ pub mod schedule;
 pub mod scheduler;
 mod snapshot;
 mod staged;
+#[doc(hidden)]
+pub mod steady;
 pub(crate) mod stuck;
+#[doc(hidden)]
+pub mod twins;
 mod volumes;
 mod works;
 
@@ -147,7 +151,17 @@ fn plan_binding(
     let works = template
         .works
         .filter(|_| placed.hold == Hold::Nothing && !quota::is_held(current))
-        .unwrap_or_else(|| plan_works(snapshot, object, &info, current, placed.hold, template.now));
+        .unwrap_or_else(|| {
+            let (hold, abbreviates) = (placed.hold, template.inputs.abbreviates_twins);
+            plan_works(
+                snapshot,
+                (object, &info),
+                current,
+                hold,
+                abbreviates,
+                template.now,
+            )
+        });
     let rollout = rollout::plan(
         snapshot,
         (object, &info),

@@ -9,6 +9,12 @@ const WHEN_SCALED: &str = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled
 /// The most replicas whose claims an event counts.
 const MAX_COUNTED_REPLICAS: usize = 10_000;
 
+/// Returns whether scaling a template down may delete claims in some cluster.
+pub(super) fn may_delete_claims<T>(template: &Value, overrides: &[T]) -> bool {
+    (template.pointer(WHEN_SCALED))
+        .is_some_and(|policy| policy == "Delete" || !overrides.is_empty())
+}
+
 /// Replaces `whenScaled: Delete` with `Retain` while a move shrinks a StatefulSet, and returns an event that names the claims.
 /// `others_gain` says that another cluster is getting replicas. Only a user's scale-down deletes claims.
 pub(super) fn retain_claims(

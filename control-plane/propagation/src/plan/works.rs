@@ -22,7 +22,9 @@ use super::{
     removal::{self, RemovalCause},
     replacement,
     staged::StagedRenderer,
-    step, volumes,
+    step,
+    twins::{self, Twins},
+    volumes,
 };
 use crate::{
     binding,
@@ -40,8 +42,11 @@ use crate::{
 };
 
 /// The planned writes to a binding's Works, and the resulting delivery state.
+#[derive(Default)]
 pub(super) struct WorksPlan {
     pub steps: Vec<PlannedAction>,
+    /// The replicas of each Work that the steps create, by cluster.
+    pub created: BTreeMap<String, Option<i64>>,
     pub delivery: Delivery,
     pub events: Vec<TemplateEvent>,
     /// A sentence for each copy that waits to go or to shrink.
@@ -52,10 +57,10 @@ pub(super) struct WorksPlan {
 
 pub(super) fn plan_works(
     snapshot: &Snapshot<'_>,
-    template: &Value,
-    info: &TemplateInfo,
+    (template, info): (&Value, &TemplateInfo),
     binding: &ResourceBinding,
     hold: Hold,
+    abbreviates_twins: bool,
     now: Timestamp,
 ) -> WorksPlan {
     let observed = ObservedState {
@@ -76,7 +81,15 @@ pub(super) fn plan_works(
     let overridden = |target: &TargetCluster| {
         renderer.overridden_replicas(binding, find_cluster(snapshot.fleet, &target.name)?)
     };
-    let pending_handover = handover::handover(&binding.spec, observed, rules, overridden);
+    let pending_handover = handover::handover(
+        &binding.spec,
+        ObservedState {
+            generation: info.generation,
+            ..observed
+        },
+        rules,
+        overridden,
+    );
     let leaving = updated_while_leaving(binding, observed, &selector);
     let moves = Moves::of(binding, observed, rules, &snapshot.needed_in);
     let mut requested = with_moves(binding, observed, &pending_handover, &leaving);
@@ -166,6 +179,13 @@ pub(super) fn plan_works(
         surplus::mark_gain(&mut work, binding, &view.name, observed);
         Ok((work, event))
     };
+    let has_twins = abbreviates_twins
+        && hold == Hold::Nothing
+        && snapshot.overrides.is_empty()
+        && job.completions.is_empty()
+        && binding.spec.graceful_eviction_tasks.is_empty()
+        && pending_handover.clusters.is_empty();
+    let (mut twins, mut created) = (Twins::new(binding), BTreeMap::new());
     for &name in &targets {
         let Some(view) = find_cluster(snapshot.fleet, name) else {
             continue;
@@ -175,8 +195,13 @@ pub(super) fn plan_works(
             snapshot.works.get(name),
             selector.select(view),
         );
+        let variant = (has_twins && current.is_none() && matches!(selection, Selection::Unstaged))
+            .then(|| twins.variant(name, names.for_new_work(snapshot, name)));
         let mut event = None;
         let verdict = rules.keep_or_write(view, selection, || {
+            if let Some(twin) = variant.and_then(|variant| twins.abbreviated(variant, name)) {
+                return Ok(twin);
+            }
             let work;
             (work, event) = render(selection, view, current)?;
             Ok(work)
@@ -199,10 +224,16 @@ pub(super) fn plan_works(
             staged.insert(cluster.clone());
         }
         match (verdict, current) {
-            (Ok(work), None) => steps.push(step(
-                Action::CreateWork { cluster, work },
-                "the cluster was chosen",
-            )),
+            (Ok(work), None) => {
+                let replicas = if let Some(variant) = variant {
+                    twins.add(variant, cluster.clone(), work)
+                } else {
+                    let replicas = work::replicas(&work);
+                    steps.push(twins::creation(cluster.clone(), work));
+                    replicas
+                };
+                created.insert(cluster, replicas);
+            }
             (Ok(work), Some(current)) => {
                 outdated.extend((work.spec != current.spec).then(|| cluster.clone()));
                 steps.push(step(
@@ -219,6 +250,7 @@ pub(super) fn plan_works(
             (Err(_), _) => {}
         }
     }
+    steps.extend(twins.into_steps());
     errors.retain(|cluster, _| targets.contains(cluster.as_str()));
     outdated.extend(errors.keys().cloned());
     let observed = ObservedState {
@@ -252,6 +284,7 @@ pub(super) fn plan_works(
     };
     WorksPlan {
         steps,
+        created,
         delivery,
         events,
         moving,

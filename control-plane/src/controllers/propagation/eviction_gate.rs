@@ -17,6 +17,9 @@ use tokio::time::Instant;
 use super::eviction_metrics::Metrics;
 use crate::{cache::fleet::Fleet, clock, clock::Stopwatch, controllers::event::EventRecord};
 
+/// The number of Ready clusters that take one eviction per interval, unless `--failover-interval` is set.
+const CLUSTERS_PER_EVICTION: usize = 10;
+
 /// The object that an Event is recorded on.
 #[derive(Clone, Copy, Debug)]
 pub struct InvolvedObject<'a> {
@@ -31,6 +34,8 @@ pub struct InvolvedObject<'a> {
 pub struct EvictionGate {
     config: FailoverConfig,
     min_ready_percent: usize,
+    /// Whether the interval shrinks as the fleet grows.
+    scales_with_fleet: bool,
     /// Whether evictions were held when the fleet was last looked at, and when the last hold ended.
     hold: Mutex<(bool, Option<Timestamp>)>,
     fleet: Arc<Fleet>,
@@ -44,6 +49,7 @@ impl EvictionGate {
     pub fn new(
         config: FailoverConfig,
         min_ready_percent: usize,
+        scales_with_fleet: bool,
         fleet: Arc<Fleet>,
         metrics: Metrics,
     ) -> Self {
@@ -51,6 +57,7 @@ impl EvictionGate {
         Self {
             config,
             min_ready_percent,
+            scales_with_fleet,
             hold: Mutex::default(),
             fleet,
             limiter: Mutex::new(EvictionLimiter::new(config.interval)),
@@ -116,7 +123,9 @@ impl EvictionGate {
 
     /// Admits a template's eviction, or returns how long to wait before the next try.
     pub fn try_acquire(&self, template: &Key, priority: i32) -> Result<(), Duration> {
+        let ready = self.scales_with_fleet.then(|| self.fleet.ready_counts().0);
         let mut limiter = self.limiter.lock();
+        limiter.set_interval(interval_for(self.config.interval, ready.unwrap_or(0)));
         let result = limiter.try_acquire_in_order(template, priority, self.stopwatch.read());
         let waiting = i64::try_from(limiter.waiting()).unwrap_or(i64::MAX);
         self.metrics.waiting.set(waiting);
@@ -181,6 +190,15 @@ impl EvictionGate {
     }
 }
 
+/// Returns the time between two evictions in a fleet with this many Ready clusters. The pace spares the clusters that take over, and
+/// more of them can take more.
+fn interval_for(interval: Duration, ready: usize) -> Duration {
+    interval
+        / u32::try_from(ready / CLUSTERS_PER_EVICTION)
+            .unwrap_or(u32::MAX)
+            .max(1)
+}
+
 fn event_message(eviction: &EvictionEvent) -> String {
     let EvictionEvent {
         cluster, message, ..
@@ -210,4 +228,18 @@ fn event_message(eviction: &EvictionEvent) -> String {
         Transition::Rebalance(RebalanceStage::Held) => "Cannot rebalance replicas across",
     };
     format!("{prefix} {cluster}: {message}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn evictions_are_paced_by_the_clusters_that_take_over() {
+        let millis = |ready| interval_for(Duration::from_secs(2), ready).as_millis();
+        assert_eq!(
+            [0, 3, 19, 20, 900].map(millis),
+            [2000, 2000, 2000, 1000, 22]
+        );
+    }
 }

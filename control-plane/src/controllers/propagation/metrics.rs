@@ -42,6 +42,10 @@ struct ByAction {
 #[derive(Clone, Debug)]
 pub struct Metrics {
     pub(super) reconciles: Counter,
+    /// The reconciles that neither scheduled nor rendered.
+    pub(super) aggregations: Counter,
+    /// The templates, bindings and Works that were decoded whole.
+    pub(super) decodes: Counter,
     seconds: Family<ByStage, Histogram>,
     decisions: Family<ByOutcome, Counter>,
     writes: Family<ByAction, Counter>,
@@ -57,6 +61,8 @@ impl Default for Metrics {
         const BOUNDS: [f64; 7] = [0.000_1, 0.000_5, 0.002, 0.01, 0.05, 0.25, 1.0];
         Self {
             reconciles: Counter::default(),
+            aggregations: Counter::default(),
+            decodes: Counter::default(),
             seconds: Family::new_with_constructor(|| Histogram::new(BOUNDS)),
             decisions: Family::default(),
             writes: Family::default(),
@@ -74,6 +80,16 @@ impl Metrics {
             "evenkeel_propagation_turns",
             "Reconciles of resource templates and namespaces by the propagation controller",
             self.reconciles.clone(),
+        );
+        registry.register(
+            "evenkeel_propagation_aggregations",
+            "Reconciles that only aggregated the members' reports, without scheduling or rendering",
+            self.aggregations.clone(),
+        );
+        registry.register(
+            "evenkeel_propagation_decodes",
+            "Resource templates, bindings and Works that reconciles decoded whole",
+            self.decodes.clone(),
         );
         registry.register_with_unit(
             "evenkeel_placement_stage",

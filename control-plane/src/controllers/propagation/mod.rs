@@ -1,8 +1,8 @@
 //! The propagation controller. A reconcile reads a snapshot from [`inputs`], plans with `evenkeel_propagation` while
 //! [`reservations`] tracks the assigned capacity and quota, and gives the plan to the [`writer`].
 //!
-//! `watches` enqueues the templates that a change affects, and `cooldown` and `pacing` limit the work under load. `explain` and
-//! [`simulation`] plan without a writer, so every replica serves them.
+//! `watches` enqueues the templates that a change affects, and the `queue` knows which of them have only received reports. `cooldown`
+//! and `pacing` limit the work under load. `explain` and [`simulation`] plan without a writer, so every replica serves them.
 
 mod cooldown;
 pub mod eviction_gate;
@@ -12,6 +12,7 @@ mod inputs;
 mod left_behind;
 pub mod metrics;
 mod pacing;
+mod queue;
 mod reservations;
 mod rollout_metrics;
 mod rollout_watches;
@@ -34,9 +35,10 @@ use evenkeel_api::{
 };
 use evenkeel_propagation::{
     failover::GateState,
-    plan::{Plan, Snapshot, plan_with},
+    plan::{Plan, Snapshot, interpret::MoveInputs, plan_with, steady},
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
+use evenkeel_shared::binding::ResourceBinding;
 use jiff::Timestamp;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -46,11 +48,14 @@ use self::{
     cooldown::Cooldowns,
     inputs::{
         index::TemplateKey,
+        keys::BindingKeys,
+        reports::generation_of,
         snapshot::{Context, Subject},
     },
     left_behind::LeftBehindTracker,
     metrics::{Metrics, Stage},
     pacing::Pacing,
+    queue::{Outcome, TemplateQueue},
     reservations::{Declined, Reservations},
     writer::Writer,
 };
@@ -65,7 +70,7 @@ const CONFLICT_RETRY_DELAY: Duration = Duration::from_millis(50);
 pub(crate) struct Scheduler {
     inputs: Inputs,
     reservations: Reservations,
-    queue: WorkQueue<TemplateKey>,
+    queue: TemplateQueue,
     pacing: Pacing,
     metrics: Metrics,
     left_behind: LeftBehindTracker,
@@ -77,7 +82,7 @@ pub(crate) struct Scheduler {
 
 impl Scheduler {
     pub(crate) fn new(inputs: Inputs, metrics: Metrics) -> Self {
-        let queue = WorkQueue::default();
+        let queue = TemplateQueue::default();
         Self {
             reservations: Reservations::new(inputs.clone(), queue.clone()),
             inputs,
@@ -118,17 +123,21 @@ impl Scheduler {
             // A rollout may have ended between the snapshot and this record.
             self.queue.add(key.clone());
         }
-        let waiting = self.reservations.update_waiting(
-            key,
-            snapshot.priority.value(),
-            snapshot.binding.as_ref(),
-        );
-        let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
-        self.metrics.waiting.set(count(waiting));
-        self.metrics.queue_depth.set(count(self.queue.len()));
+        self.update_waiting(key, snapshot.priority.value(), snapshot.binding.as_ref());
+        let read = usize::from(snapshot.template.is_some())
+            + usize::from(snapshot.binding.is_some())
+            + snapshot.works.len();
+        self.metrics.decodes.inc_by(read as u64);
         self.inputs
             .follow_dependencies(key, &mut snapshot, &self.queue)?;
         Ok((snapshot, context))
+    }
+
+    fn update_waiting(&self, key: &TemplateKey, priority: i32, binding: Option<&ResourceBinding>) {
+        let waiting = self.reservations.update_waiting(key, priority, binding);
+        let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
+        self.metrics.waiting.set(count(waiting));
+        self.metrics.queue_depth.set(count(self.queue.keys().len()));
     }
 
     /// Plans a template, without its evictions if the rate limit holds them. Returns no plan if the template has to yield to one of
@@ -144,7 +153,10 @@ impl Scheduler {
         let plan = |snapshot: &mut Snapshot<'_>| {
             plan_with(
                 snapshot,
-                context.moves.clone(),
+                MoveInputs {
+                    abbreviates_twins: true,
+                    ..context.moves.clone()
+                },
                 now,
                 |snapshot, template| {
                     self.reservations.place(subject, snapshot, template, || {
@@ -199,18 +211,22 @@ impl evenkeel_runtime::Controller for Controller {
         self.writer
             .report_left_behind(&key, scheduler.left_behind.take(&key))
             .await;
-        let Some(kind) = scheduler.inputs.kind_of(&key) else {
-            scheduler.reservations.forget_waiting(&key);
-            return ReconcileResult::Done;
+        let (steady, mut left) = (scheduler.queue.start(&key), Outcome::default());
+        let outcome = match scheduler.inputs.kind_of(&key) {
+            None => {
+                scheduler.reservations.forget_waiting(&key);
+                Ok(None)
+            }
+            Some(_) if key.resource == scheduler.inputs.kinds.namespaces.resource() => {
+                let started_at = Instant::now();
+                let result = Box::pin(self.writer.reconcile_namespace(key.name())).await;
+                self.cooldowns.start(&key, started_at.elapsed());
+                result.map(|()| None)
+            }
+            Some(kind) => Box::pin(self.reconcile_template(&kind, &key, steady, &mut left)).await,
         };
-        let outcome = if key.resource == scheduler.inputs.kinds.namespaces.resource() {
-            let started_at = Instant::now();
-            let result = Box::pin(self.writer.reconcile_namespace(key.name())).await;
-            self.cooldowns.start(&key, started_at.elapsed());
-            result.map(|()| None)
-        } else {
-            self.reconcile_template(&kind, &key).await
-        };
+        left.steady.take_if(|_| !matches!(outcome, Ok(None)));
+        scheduler.queue.finish(&key, left);
         scheduler.invalidate_explanation(&key);
         match outcome {
             Ok(None) => ReconcileResult::Done,
@@ -249,11 +265,14 @@ impl Controller {
         }
     }
 
-    /// Plans one template and carries out the plan. Returns the time after which to reconcile it again.
+    /// Plans one template and carries out the plan. `steady` is its generation if it has only received reports since it was steady.
+    /// Returns the time after which to reconcile it again.
     async fn reconcile_template(
         &self,
         kind: &Arc<Kind>,
         key: &TemplateKey,
+        steady: Option<i64>,
+        outcome: &mut Outcome,
     ) -> Result<Option<Duration>, StatusError> {
         let Scheduler {
             inputs,
@@ -265,6 +284,14 @@ impl Controller {
         if inputs.is_wide(kind, key) {
             pacing.admit().await;
         }
+        if let Some(generation) = steady
+            && self
+                .aggregate_reports(kind, key, generation, outcome)
+                .await?
+        {
+            return Ok(None);
+        }
+        let read_at = inputs.store.revision();
         let (started_at, mut watch) = (Instant::now(), Stopwatch::start());
         let mut took = |stage| {
             metrics.observe_stage(stage, watch.read());
@@ -290,20 +317,21 @@ impl Controller {
             metrics.record_decision(outcome);
         }
 
-        let written = self
-            .writer
-            .write(&subject, &context.keys, &snapshot, &mut plan)
+        outcome.read_at = read_at;
+        if let Some(binding) =
+            steady::binding_after(&snapshot, &plan).filter(|_| held_for.is_none())
+        {
+            self.scheduler
+                .update_waiting(key, snapshot.priority.value(), Some(binding));
+            if snapshot.works.values().any(|work| work.status.is_some()) {
+                reservations.observe(key, binding, &snapshot);
+            }
+            outcome.steady = snapshot.template.map(generation_of);
+        }
+        let target = (key, &subject.kind, &context.keys);
+        self.carry_out(target, &snapshot, &mut plan, outcome)
             .await?;
         took(Stage::Write);
-        if written.result.is_err()
-            && let Ok((_, binding)) = inputs.locate(&subject.kind, key)
-        {
-            // Release the capacity that was reserved for a binding that may not have been written.
-            reservations.set(key, binding.as_ref());
-        }
-        self.writer
-            .record_plan(key, &snapshot, &plan, written)
-            .await?;
         let unpropagated = self
             .writer
             .report_unpropagated(&snapshot, context.deferred.as_deref(), now)
@@ -315,6 +343,56 @@ impl Controller {
             .into_iter()
             .flatten()
             .min())
+    }
+
+    /// Updates the status of a steady template. Returns `false`, and writes nothing, if the template needs the whole planner.
+    async fn aggregate_reports(
+        &self,
+        kind: &Arc<Kind>,
+        key: &TemplateKey,
+        generation: i64,
+        outcome: &mut Outcome,
+    ) -> Result<bool, StatusError> {
+        let (scheduler, started_at) = (&self.scheduler, Instant::now());
+        let subject = scheduler.inputs.steady_subject(kind, key, generation);
+        let planned = subject.as_ref().and_then(|subject| {
+            let (snapshot, keys) = scheduler.inputs.reports(key, subject)?;
+            let plan = steady::plan_reports(&snapshot, clock::now())?;
+            Some((&subject.kind, keys, snapshot, plan))
+        });
+        let Some((kind, keys, snapshot, mut plan)) = planned else {
+            return Ok(false);
+        };
+        scheduler.metrics.aggregations.inc();
+        if let Some(binding) = steady::binding_after(&snapshot, &plan) {
+            scheduler.reservations.observe(key, binding, &snapshot);
+        }
+        self.cooldowns.start(key, started_at.elapsed());
+        let _decoded = scheduler.pacing.hold(snapshot.works.len());
+        outcome.steady = Some(generation);
+        self.carry_out((key, kind, &keys), &snapshot, &mut plan, outcome)
+            .await?;
+        Ok(true)
+    }
+
+    /// Makes the writes of a plan, and records its events.
+    async fn carry_out(
+        &self,
+        target @ (key, kind, _): (&TemplateKey, &Arc<Kind>, &BindingKeys),
+        snapshot: &Snapshot<'_>,
+        plan: &mut Plan,
+        outcome: &mut Outcome,
+    ) -> Result<(), StatusError> {
+        let is_steady = outcome.steady.is_some();
+        let mut written = self.writer.write(target, snapshot, plan, is_steady).await?;
+        outcome.writes = std::mem::take(&mut written.revisions);
+        if written.result.is_err()
+            && let Ok((_, binding)) = self.scheduler.inputs.locate(kind, key)
+        {
+            // Release the capacity that was reserved for a binding that may not have been written.
+            self.scheduler.reservations.set(key, binding.as_ref());
+        }
+        self.writer.record_plan(key, snapshot, plan, written).await
     }
 }
 
@@ -333,6 +411,7 @@ impl evenkeel_runtime::Controller for Standby {
     async fn reconcile(&self, key: TemplateKey) -> ReconcileResult {
         // The leader records the events.
         self.0.left_behind.take(&key);
+        self.0.queue.finish(&key, Outcome::default());
         self.0.invalidate_explanation(&key);
         self.0.reservations.follow_binding(&key);
         ReconcileResult::Done

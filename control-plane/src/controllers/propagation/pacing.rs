@@ -1,24 +1,11 @@
-//! Paces reconciles under load: joins the status changes of a template, and bounds the Works that are held decoded.
+//! Bounds the Works that running reconciles hold decoded.
 
-use evenkeel_api::object::encode;
-use evenkeel_shared::coalesce::Coalescer;
-use evenkeel_store::{Event, EventKind, Object};
-use parking_lot::Mutex;
-use serde::Deserialize;
-use serde_json::value::RawValue;
 use tokio::sync::watch;
 
-use super::{Scheduler, inputs::index::TemplateKey};
-use crate::clock::Stopwatch;
-
-/// The rate of status changes in the whole fleet above which those of one template are joined.
-const IMMEDIATE_CHANGES_PER_SECOND: u32 = 50;
 /// No reconcile of a wide template starts while the running ones hold this many decoded Works, of about 25 kB each.
 const MAX_DECODED_WORKS: usize = 1024;
 
 pub(super) struct Pacing {
-    coalescer: Mutex<Coalescer>,
-    stopwatch: Stopwatch,
     decoded_works: watch::Sender<usize>,
     /// Admits the waiting reconciles in the order of their arrival.
     admission: tokio::sync::Mutex<()>,
@@ -27,8 +14,6 @@ pub(super) struct Pacing {
 impl Default for Pacing {
     fn default() -> Self {
         Self {
-            coalescer: Mutex::new(Coalescer::new(IMMEDIATE_CHANGES_PER_SECOND)),
-            stopwatch: Stopwatch::start(),
             decoded_works: watch::Sender::new(0),
             admission: tokio::sync::Mutex::default(),
         }
@@ -57,56 +42,6 @@ impl Drop for DecodedWorks<'_> {
     fn drop(&mut self) {
         self.0.decoded_works.send_modify(|all| *all -= self.1);
     }
-}
-
-impl Scheduler {
-    /// Enqueues the templates that an event affects. During a burst they wait for further events if `may_wait` says so.
-    pub(super) fn enqueue_paced(&self, templates: Vec<TemplateKey>, may_wait: bool) {
-        let delay = may_wait.then(|| {
-            self.pacing
-                .coalescer
-                .lock()
-                .delay(self.pacing.stopwatch.read())
-        });
-        match delay.flatten() {
-            None => self.queue.add_all(templates),
-            Some(delay) => {
-                for template in templates {
-                    self.queue.add_after(template, delay);
-                }
-            }
-        }
-    }
-}
-
-/// The metadata that an update of the status leaves as it is.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Intent<'a> {
-    generation: i64,
-    deletion_timestamp: Option<&'a str>,
-    #[serde(borrow)]
-    annotations: Option<&'a RawValue>,
-    #[serde(borrow)]
-    finalizers: Option<&'a RawValue>,
-}
-
-/// Returns whether an event changes neither the generation nor the metadata that planning reads.
-pub(super) fn is_status_update(event: &Event) -> bool {
-    fn intent(object: &Object) -> Option<(i64, [Option<&str>; 3])> {
-        let intent: Intent<'_> = encode::metadata(&object.json)?;
-        let [annotations, finalizers] =
-            [intent.annotations, intent.finalizers].map(|raw| raw.map(RawValue::get));
-        Some((
-            intent.generation,
-            [intent.deletion_timestamp, annotations, finalizers],
-        ))
-    }
-    let is_like = |previous: &Object| {
-        previous.attributes.labels == event.object.attributes.labels
-            && intent(previous).is_some_and(|before| Some(before) == intent(&event.object))
-    };
-    event.kind == EventKind::Modified && event.previous.as_deref().is_some_and(is_like)
 }
 
 #[cfg(test)]

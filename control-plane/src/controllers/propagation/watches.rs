@@ -9,6 +9,7 @@ use std::{
 use evenkeel_api::{
     authorship,
     kind::{Kind, Storage, Table},
+    object::encode::without_managed_fields,
 };
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_propagation::{
@@ -35,11 +36,11 @@ use super::{
         dependents::crds, index::TemplateKey, overridden::OverridePolicy,
         policy_cache::CachedPolicy, priority::priority_classes,
     },
-    pacing::is_status_update,
+    queue::Cause,
 };
 use crate::{
     cache::{interpreters, quotas, restrictions, rollouts},
-    controllers::history,
+    controllers::{history, status_update::is_status_update},
 };
 
 /// Changes of the fleet within this time are handled as one batch.
@@ -111,8 +112,9 @@ impl Scheduler {
             .store(!runtime.stop.is_cancelled(), Ordering::Release);
         self.explanation_changes.all_changed();
         // The objects that existed at the start wait behind those that change from now on.
-        self.queue.add_background(self.queue.take());
-        self.queue.clone()
+        let keys = self.queue.keys();
+        keys.add_background(keys.take());
+        keys.clone()
     }
 
     async fn watch(self: &Arc<Self>, runtime: &Runtime, resource: Resource, handler: Handler) {
@@ -150,7 +152,12 @@ impl Scheduler {
         {
             return;
         }
-        self.enqueue_paced(vec![key.clone()], is_status_update(event));
+        let cause = if is_status_update(event) {
+            Cause::Status
+        } else {
+            Cause::Template
+        };
+        self.queue.changed(key, event, cause);
         self.enqueue_selecting_dependents(event);
         self.enqueue_staged_dependents(event);
         if key.resource == interpreters::resource() {
@@ -223,7 +230,7 @@ impl Scheduler {
     fn authorship_changed(&self, event: &Event) {
         if let Some(template) = authorship::subject(&event.object) {
             self.queue.add_all(self.inputs.staged_dependents(&template));
-            self.queue.add(template);
+            self.queue.changed(&template, event, Cause::Template);
         }
     }
 
@@ -308,7 +315,9 @@ impl Scheduler {
             let is_status_update = is_status_update(event);
             if !is_status_update {
                 let binding = (change != EventKind::Deleted)
-                    .then(|| decode::<BindingWithoutStatus>(&object.json).ok())
+                    .then(|| {
+                        decode::<BindingWithoutStatus>(&without_managed_fields(&object.json)).ok()
+                    })
                     .flatten();
                 let binding =
                     binding.map(|BindingWithoutStatus { metadata, spec }| ResourceBinding {
@@ -326,8 +335,13 @@ impl Scheduler {
             let mut affected = Vec::from_iter(self.inputs.dependencies.dependencies_of(&template));
             affected.extend(self.inputs.staged_dependencies(&template));
             affected.extend(self.inputs.rollouts.dependents(&template));
-            affected.push(template);
-            self.enqueue_paced(affected, is_status_update);
+            self.queue.add_affected(affected, is_status_update);
+            let cause = if is_status_update {
+                Cause::Status
+            } else {
+                Cause::Edit
+            };
+            self.queue.changed(&template, event, cause);
         }
         // Other placement changes are written by this controller, which enqueues the Namespace itself.
         if change == EventKind::Deleted
@@ -377,14 +391,20 @@ impl Scheduler {
         }
         let mut affected = Vec::from_iter(self.inputs.rollouts.dependents(&template));
         affected.extend(self.inputs.staged_dependents(&template));
-        if !is_status_update(event) {
+        let is_report = is_status_update(event);
+        if !is_report {
             // An override may have changed what the manifest of this cluster references.
             affected.extend(self.inputs.dependencies.dependencies_of(&template));
         }
-        affected.push(template);
         // At the start, the keys have to be in the queue when the informers have synced.
         let is_new = change == EventKind::Added && self.is_synced();
-        self.enqueue_paced(affected, is_new || is_status_update(event));
+        self.queue.add_affected(affected, is_new || is_report);
+        let cause = match (is_report, is_new) {
+            (true, _) => Cause::Report,
+            (false, true) => Cause::Status,
+            (false, false) => Cause::Edit,
+        };
+        self.queue.changed(&template, event, cause);
     }
 
     /// Enqueues every template that has a binding in a namespace, or in all namespaces if `namespace` is empty.
@@ -401,7 +421,7 @@ impl Scheduler {
     /// Enqueues the templates that a policy's selectors may match. `namespace` is the policy's namespace.
     pub(super) fn enqueue_selected(&self, namespace: &str, selectors: &[ResourceSelector]) {
         self.queue
-            .add_all(self.inputs.selected_by(namespace, selectors));
+            .add_selected(self.inputs.selected_by(namespace, selectors));
     }
 
     /// Watches the fleet. A change enqueues either all bound templates or only those in the changed cluster. A burst of changes
@@ -427,6 +447,7 @@ impl Scheduler {
                     .inputs
                     .overrides
                     .any(|policy| policy.options.substitute);
+            self.queue.add_unindexed();
             for name in names {
                 let view = self
                     .inputs

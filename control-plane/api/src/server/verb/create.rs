@@ -1,7 +1,9 @@
 //! The create verb.
 
+use std::sync::Arc;
+
 use evenkeel_shared::json::parse::Path;
-use evenkeel_store::{Change, CommitError, Precondition, Write};
+use evenkeel_store::{Body, Change, CommitError, Object, Precondition, Write};
 use http::StatusCode;
 use serde_json::{Value, value::RawValue};
 
@@ -9,6 +11,7 @@ use super::{ObjectResponse, ResourceRequest, managed, write};
 use crate::{
     authorship::{self, Sent},
     clock,
+    kind::Kind,
     object::{encode, meta, names, validate},
     request::{body::DecodedBody, query::WriteOptions},
     server::Server,
@@ -97,54 +100,7 @@ pub(crate) async fn insert_with_unchecked(
     if request.is_external || !options.dry_run {
         write::check_namespace(server, request, &name)?;
     }
-    let tracked = applied.is_some();
-    let sent = applied.unwrap_or_else(|| write::sent(server, request, &object, Value::default));
-    let mut context = request.context(options.dry_run);
-    context.labelled = if tracked {
-        managed::has_labels(&object)
-    } else {
-        object["metadata"]["labels"]
-            .as_object()
-            .is_some_and(|labels| !labels.is_empty())
-    };
-    if tracked {
-        write::set_defaults_after_apply(&mut object, kind);
-    } else {
-        write::set_defaults(&mut object, kind);
-    }
-    if kind.has_status()
-        && let Some(fields) = object.as_object_mut()
-    {
-        fields.remove("status");
-    }
-    for field in [
-        "resourceVersion",
-        "deletionTimestamp",
-        "deletionGracePeriodSeconds",
-        "selfLink",
-    ] {
-        meta::remove(&mut object, field);
-    }
-    // The manager owns the fields that it sent and their defaults, but not those that the server sets below.
-    if !tracked {
-        meta::drop_empty(&mut object);
-        managed::track(request, options, None, &mut object);
-    }
-    meta::set(&mut object, "uid", uuid::Uuid::new_v4().to_string());
-    meta::set(
-        &mut object,
-        "creationTimestamp",
-        clock::format_rfc3339(request.now),
-    );
-    if kind.generation {
-        meta::set(&mut object, "generation", 1);
-    }
-    kind.strategy.prepare_create(&context, &mut object)?;
-    write::complete(&mut object, kind);
-    write::admit(server, request, "create", None, Some(&mut object))?;
-    write::check(request, &object, None)?;
-    let warnings = write::warnings(server, request, &object, None, options.dry_run);
-    meta::drop_empty(&mut object);
+    let (sent, warnings) = prepare(server, request, options, &mut object, applied)?;
     let key = request.key(&name);
     if options.dry_run {
         if let Some(current) = server.store().get(&key) {
@@ -160,14 +116,7 @@ pub(crate) async fn insert_with_unchecked(
             ..ObjectResponse::value(object)
         });
     }
-    let verbatim = unchecked.map(|(path, json)| {
-        let field = path
-            .iter()
-            .fold(&mut object, |parent, name| &mut parent[name]);
-        *field = Value::String(Box::<str>::from(json).into());
-        path
-    });
-    let change = Change::Put(encode::encode_sparse(&object, kind, verbatim.as_slice()));
+    let change = Change::Put(encode_with_unchecked(&mut object, kind, unchecked));
     let is_recorded = request.is_external && sent.object.is_some();
     let record = is_recorded
         .then(|| {
@@ -181,19 +130,104 @@ pub(crate) async fn insert_with_unchecked(
         precondition: Precondition::Absent,
         change,
     };
-    match write::commit_with_record(server, request, write, record).await {
-        Ok(object) => Ok(ObjectResponse {
-            code: StatusCode::CREATED,
-            warnings,
-            ..ObjectResponse::stored(object)
-        }),
-        Err(CommitError::Conflict { current, .. }) => Err(already_exists_error(
-            request,
-            &name,
-            current.is_some_and(|current| write::is_terminating(&current)),
-        )),
-        Err(error) => Err(write::commit_error(error)),
+    Ok(ObjectResponse {
+        code: StatusCode::CREATED,
+        warnings,
+        ..ObjectResponse::stored(commit(server, request, write, record).await?)
+    })
+}
+
+/// Prepares a new object for storage: defaults, field management, admission and validation. Returns what was sent, and the warnings.
+pub(crate) fn prepare(
+    server: &Server,
+    request: &ResourceRequest,
+    options: &WriteOptions,
+    object: &mut Value,
+    applied: Option<Sent>,
+) -> Result<(Sent, Vec<String>), StatusError> {
+    let kind = &request.kind;
+    let tracked = applied.is_some();
+    let sent = applied.unwrap_or_else(|| write::sent(server, request, object, Value::default));
+    let mut context = request.context(options.dry_run);
+    context.labelled = if tracked {
+        managed::has_labels(object)
+    } else {
+        object["metadata"]["labels"]
+            .as_object()
+            .is_some_and(|labels| !labels.is_empty())
+    };
+    if tracked {
+        write::set_defaults_after_apply(object, kind);
+    } else {
+        write::set_defaults(object, kind);
     }
+    if kind.has_status()
+        && let Some(fields) = object.as_object_mut()
+    {
+        fields.remove("status");
+    }
+    for field in [
+        "resourceVersion",
+        "deletionTimestamp",
+        "deletionGracePeriodSeconds",
+        "selfLink",
+    ] {
+        meta::remove(object, field);
+    }
+    // The manager owns the fields that it sent and their defaults, but not those that the server sets below.
+    if !tracked {
+        meta::drop_empty(object);
+        managed::track(request, options, None, object);
+    }
+    meta::set(object, "uid", uuid::Uuid::new_v4().to_string());
+    meta::set(
+        object,
+        "creationTimestamp",
+        clock::format_rfc3339(request.now),
+    );
+    if kind.generation {
+        meta::set(object, "generation", 1);
+    }
+    kind.strategy.prepare_create(&context, object)?;
+    write::complete(object, kind);
+    write::admit(server, request, "create", None, Some(object))?;
+    write::check(request, object, None)?;
+    let warnings = write::warnings(server, request, object, None, options.dry_run);
+    meta::drop_empty(object);
+    Ok((sent, warnings))
+}
+
+/// Encodes a prepared object, with `unchecked` in place of the value at its path.
+pub(crate) fn encode_with_unchecked(
+    object: &mut Value,
+    kind: &Kind,
+    unchecked: Option<(Path, Box<RawValue>)>,
+) -> Body {
+    let verbatim = unchecked.map(|(path, json)| {
+        let field = (path.iter()).fold(&mut *object, |parent, name| &mut parent[name]);
+        *field = Value::String(Box::<str>::from(json).into());
+        path
+    });
+    encode::encode_sparse(object, kind, verbatim.as_slice())
+}
+
+/// Commits the write of a new object, together with that of its authorship.
+pub(crate) async fn commit(
+    server: &Server,
+    request: &ResourceRequest,
+    write: Write,
+    record: Option<Write>,
+) -> Result<Arc<Object>, StatusError> {
+    let key = write.key.clone();
+    let committed = write::commit_with_record(server, request, write, record).await;
+    committed.map_err(|error| match error {
+        CommitError::Conflict { current, .. } => already_exists_error(
+            request,
+            key.name(),
+            current.is_some_and(|current| write::is_terminating(&current)),
+        ),
+        error => write::commit_error(error),
+    })
 }
 
 /// Authorizes the create that an update or apply of a missing object implies.

@@ -1,4 +1,4 @@
-//! The fast path for the most frequent writes, server-side apply and merge patch. Fields that the write cannot affect remain
+//! The fast path for the most frequent writes: server-side apply, merge patch and a controller's status. Fields that the write cannot affect remain
 //! raw JSON from the store.
 //!
 //! - The field sets in `managedFields`, which are half the size of a workload, are kept as strings.
@@ -17,6 +17,7 @@ use super::{
     write::{self, AttemptResult, ObjectUpdate},
 };
 use crate::{
+    kind::Kind,
     object::{encode, meta},
     request::query::WriteOptions,
     server::Server,
@@ -25,7 +26,7 @@ use crate::{
 
 const OWNED_FIELDS: Path = &["metadata", "managedFields", EACH, "fieldsV1"];
 
-/// Larger objects and patches take the slow path: they may approach the size limits, which apply to the whole object.
+/// Larger objects and patches of clients take the slow path: they may approach the size limits, which apply to the whole object.
 const MAX_BYTES: usize = 256 << 10;
 
 /// The fields that the fast path does not decode.
@@ -34,6 +35,18 @@ pub(super) struct SkippedFields {
     paths: &'static [Path],
     /// For each path, the raw JSON that the request has there.
     sent: Vec<Option<Value>>,
+}
+
+impl SkippedFields {
+    /// Returns the fields that a replacement of the whole status leaves as they are.
+    pub fn beside_status(kind: &Kind) -> Self {
+        let all = kind.strategy.independent_fields();
+        let count = all.iter().take_while(|path| path[0] != "status").count();
+        Self {
+            paths: &all[..count],
+            sent: vec![None; count],
+        }
+    }
 }
 
 /// Parses a merge patch and splits off the values at `paths`. Returns `None` if the patch needs the slow path.
@@ -67,7 +80,7 @@ pub(super) async fn change(
     next: impl FnOnce(&Value) -> Result<Candidate, StatusError>,
 ) -> Option<Result<ObjectResponse, StatusError>> {
     let current = server.store().get(&request.key(&request.name))?;
-    if options.dry_run || current.json.len() > MAX_BYTES {
+    if options.dry_run || (request.is_external && current.json.len() > MAX_BYTES) {
         return None;
     }
     let mut verbatim = [&[OWNED_FIELDS], skipped.paths].concat();

@@ -4,7 +4,9 @@ use evenkeel_shared::field::FieldError;
 use serde_json::{Value, json};
 
 use super::{
-    ObjectResponse, ResourceRequest, managed,
+    ObjectResponse, ResourceRequest,
+    fast_path::{self, SkippedFields},
+    managed,
     write::{self, AttemptResult, ObjectUpdate},
 };
 use crate::{
@@ -127,6 +129,37 @@ pub(crate) async fn update(
             Ok(response)
         }
         Err(status_error) => Err(status_error.with_warnings(warnings)),
+    }
+}
+
+/// Replaces the status of an object that has this resourceVersion. `status` is called once for each attempt.
+pub(crate) async fn replace_status(
+    server: &Server,
+    request: &ResourceRequest,
+    resource_version: &str,
+    status: &(dyn Fn() -> Value + Sync),
+) -> Result<ObjectResponse, StatusError> {
+    let (kind, options) = (&request.kind, &WriteOptions::default());
+    let next = |old: &Value| {
+        let fields = old.as_object().into_iter().flatten();
+        let kept = fields.filter(|(name, _)| *name != "status");
+        let mut object: Value = kept
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect();
+        object["status"] = status();
+        meta::set(&mut object, "resourceVersion", resource_version);
+        // The status of any other kind comes from the type that defines its fields.
+        if kind.builtin || kind.custom {
+            write::prune_unknown_fields(&mut object, kind)
+                .map_err(|mismatch| write::decode_error(kind, &mismatch.to_string()))?;
+            write::set_defaults(&mut object, kind);
+        }
+        Ok(Candidate::new(object))
+    };
+    let (part, skipped) = (WriteTarget::Status, SkippedFields::beside_status(kind));
+    match fast_path::change(server, request, options, part, skipped, next).await {
+        Some(changed) => changed,
+        None => change(server, request, options, part, UpdateSource::Put, next).await,
     }
 }
 

@@ -8,7 +8,7 @@ use evenkeel_api::{
     kind::{Column, Kind, RequestContext, Strategy, Subresource, SubresourceKind},
     status::StatusError,
 };
-use evenkeel_shared::field::FieldError;
+use evenkeel_shared::{field::FieldError, json::parse::Path};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -327,7 +327,31 @@ fn validate_collision_count(new: &Value, old: &Value) -> Vec<FieldError> {
     errors.into_vec()
 }
 
+/// Validates a write to a subresource. A write to the status leaves the stored spec unchanged, so only the status is validated.
+fn check_part(
+    strategy: &dyn Strategy,
+    validate_status: fn(&Value, &mut FieldErrors),
+    part: &str,
+    (new, old): (&Value, &Value),
+    errors: &mut Vec<FieldError>,
+) {
+    if part != "status" {
+        return strategy.check(new, Some(old), errors);
+    }
+    let mut faults = FieldErrors::default();
+    validate_status(new, &mut faults);
+    errors.extend(faults.into_vec());
+}
+
 struct Deployment;
+
+impl Deployment {
+    fn validate_status(object: &Value, errors: &mut FieldErrors) {
+        let parts = ["updatedReplicas", "readyReplicas", "availableReplicas"];
+        let others = ["unavailableReplicas", "terminatingReplicas"];
+        validation::counts(object, &parts, &others, "readyReplicas", errors);
+    }
+}
 
 impl Strategy for Deployment {
     fn default(&self, object: &mut Value) {
@@ -355,10 +379,16 @@ impl Strategy for Deployment {
         let (spec, mut errors) = (&object["spec"], FieldErrors::default());
         validation::common(spec, object, "deployment", "ReplicaSet", &mut errors);
         validation::deployment(spec, &mut errors);
-        let parts = ["updatedReplicas", "readyReplicas", "availableReplicas"];
-        let others = ["unavailableReplicas", "terminatingReplicas"];
-        validation::counts(object, &parts, &others, "readyReplicas", &mut errors);
+        Self::validate_status(object, &mut errors);
         errors.into_vec()
+    }
+
+    fn independent_fields(&self) -> &'static [Path] {
+        &[&["spec"]]
+    }
+
+    fn check_part(&self, part: &str, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
+        check_part(self, Self::validate_status, part, (new, old), errors);
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
@@ -395,6 +425,14 @@ impl Strategy for Deployment {
 
 struct ReplicaSet;
 
+impl ReplicaSet {
+    fn validate_status(object: &Value, errors: &mut FieldErrors) {
+        let parts = ["fullyLabeledReplicas", "readyReplicas", "availableReplicas"];
+        let others = ["terminatingReplicas"];
+        validation::counts(object, &parts, &others, "readyReplicas", errors);
+    }
+}
+
 impl Strategy for ReplicaSet {
     fn default(&self, object: &mut Value) {
         drop_empty(object);
@@ -412,10 +450,16 @@ impl Strategy for ReplicaSet {
     fn validate(&self, object: &Value) -> Vec<FieldError> {
         let (spec, mut errors) = (&object["spec"], FieldErrors::default());
         validation::common(spec, object, "deployment", "ReplicaSet", &mut errors);
-        let parts = ["fullyLabeledReplicas", "readyReplicas", "availableReplicas"];
-        let others = ["terminatingReplicas"];
-        validation::counts(object, &parts, &others, "readyReplicas", &mut errors);
+        Self::validate_status(object, &mut errors);
         errors.into_vec()
+    }
+
+    fn independent_fields(&self) -> &'static [Path] {
+        &[&["spec"]]
+    }
+
+    fn check_part(&self, part: &str, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
+        check_part(self, Self::validate_status, part, (new, old), errors);
     }
 
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
@@ -437,6 +481,23 @@ fn set_template_generation(object: &mut Value, count: i64) {
     let metadata = child(object, "metadata");
     if let Some(annotations) = metadata.and_then(|metadata| child(metadata, "annotations")) {
         annotations[TEMPLATE_GENERATION] = count.to_string().into();
+    }
+}
+
+impl DaemonSet {
+    fn validate_status(object: &Value, errors: &mut FieldErrors) {
+        let counts = [
+            "currentNumberScheduled",
+            "numberMisscheduled",
+            "desiredNumberScheduled",
+            "numberReady",
+            "observedGeneration",
+            "updatedNumberScheduled",
+            "numberAvailable",
+            "numberUnavailable",
+            "collisionCount",
+        ];
+        errors.none_negative(&object["status"], FieldPath::Root("status"), &counts);
     }
 }
 
@@ -482,19 +543,16 @@ impl Strategy for DaemonSet {
     fn validate(&self, object: &Value) -> Vec<FieldError> {
         let mut errors = FieldErrors::default();
         validation::daemon_set(object, &mut errors);
-        let counts = [
-            "currentNumberScheduled",
-            "numberMisscheduled",
-            "desiredNumberScheduled",
-            "numberReady",
-            "observedGeneration",
-            "updatedNumberScheduled",
-            "numberAvailable",
-            "numberUnavailable",
-            "collisionCount",
-        ];
-        errors.none_negative(&object["status"], FieldPath::Root("status"), &counts);
+        Self::validate_status(object, &mut errors);
         errors.into_vec()
+    }
+
+    fn independent_fields(&self) -> &'static [Path] {
+        &[&["spec"]]
+    }
+
+    fn check_part(&self, part: &str, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
+        check_part(self, Self::validate_status, part, (new, old), errors);
     }
 
     fn check_reported(&self, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
@@ -523,6 +581,18 @@ const STATEFUL_SET_MUTABLE: [&str; 7] = [
     "persistentVolumeClaimRetentionPolicy",
     "minReadySeconds",
 ];
+
+impl StatefulSet {
+    fn validate_status(object: &Value, errors: &mut FieldErrors) {
+        let parts = [
+            "readyReplicas",
+            "currentReplicas",
+            "updatedReplicas",
+            "availableReplicas",
+        ];
+        validation::counts(object, &parts, &[], "status.readyReplicas", errors);
+    }
+}
 
 impl Strategy for StatefulSet {
     fn default(&self, object: &mut Value) {
@@ -563,14 +633,16 @@ impl Strategy for StatefulSet {
     fn validate(&self, object: &Value) -> Vec<FieldError> {
         let mut errors = FieldErrors::default();
         validation::stateful_set(object, &mut errors);
-        let parts = [
-            "readyReplicas",
-            "currentReplicas",
-            "updatedReplicas",
-            "availableReplicas",
-        ];
-        validation::counts(object, &parts, &[], "status.readyReplicas", &mut errors);
+        Self::validate_status(object, &mut errors);
         errors.into_vec()
+    }
+
+    fn independent_fields(&self) -> &'static [Path] {
+        &[&["spec"]]
+    }
+
+    fn check_part(&self, part: &str, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
+        check_part(self, Self::validate_status, part, (new, old), errors);
     }
 
     fn check_reported(&self, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {

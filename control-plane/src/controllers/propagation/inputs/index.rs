@@ -6,7 +6,7 @@ use std::{
 };
 
 use evenkeel_api::{kind::Table, object::encode};
-use evenkeel_shared::{names, well_known};
+use evenkeel_shared::names;
 use evenkeel_store::{Key, Object, Resource};
 use parking_lot::RwLock;
 use serde::Deserialize;
@@ -88,8 +88,10 @@ impl Index {
         }
         let metadata: SlimWorkMetadata = encode::metadata(&object.json)?;
         // A ClusterOverridePolicy may have renamed the manifest, so the binding's reference takes precedence.
-        let binding = metadata.binding().and_then(|key| read(&key));
-        let bound = binding.and_then(|binding| self.template_of(&binding, table));
+        let bound = metadata.annotations.binding().and_then(|key| {
+            let known = self.inner.read().bindings.get(&key.path).cloned();
+            known.or_else(|| self.template_of(&*read(&key)?, table))
+        });
         let template = bound.or_else(|| {
             let work: SlimWork = serde_json::from_slice(&object.json).ok()?;
             let manifest = work.spec.workload.manifests.into_iter().next()?;
@@ -103,8 +105,14 @@ impl Index {
         })?;
         let mut inner = self.inner.write();
         let cluster = inner.intern_cluster(cluster);
-        let clusters = inner.works.entry(name.into()).or_default();
-        clusters.insert(cluster, template.clone());
+        match inner.works.get_mut(name) {
+            Some(clusters) => drop(clusters.insert(cluster, template.clone())),
+            None => drop(
+                inner
+                    .works
+                    .insert(name.into(), [(cluster, template.clone())].into()),
+            ),
+        }
         Some(template)
     }
 
@@ -230,22 +238,30 @@ struct SlimWork {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct SlimWorkMetadata {
-    annotations: BTreeMap<String, String>,
+    annotations: BindingAnnotations,
 }
 
-impl SlimWorkMetadata {
+#[derive(Default, Deserialize)]
+struct BindingAnnotations {
+    #[serde(rename = "clusterresourcebinding.karmada.io/name")]
+    cluster_scoped: Option<String>,
+    #[serde(rename = "resourcebinding.karmada.io/namespace")]
+    namespace: Option<String>,
+    #[serde(rename = "resourcebinding.karmada.io/name")]
+    name: Option<String>,
+}
+
+impl BindingAnnotations {
     /// Returns the key of the Work's binding.
     fn binding(&self) -> Option<Key> {
-        let annotation = |key: &str| self.annotations.get(key).map(String::as_str);
-        let (plural, namespace, name) =
-            match annotation(well_known::CLUSTER_BINDING_NAME_ANNOTATION) {
-                Some(name) => ("clusterresourcebindings", None, name),
-                None => (
-                    "resourcebindings",
-                    annotation(well_known::BINDING_NAMESPACE_ANNOTATION),
-                    annotation(well_known::BINDING_NAME_ANNOTATION)?,
-                ),
-            };
+        let (plural, namespace, name) = match &self.cluster_scoped {
+            Some(name) => ("clusterresourcebindings", None, name),
+            None => (
+                "resourcebindings",
+                self.namespace.as_deref(),
+                self.name.as_ref()?,
+            ),
+        };
         Some(Key::new(
             Resource::new("work.karmada.io", plural),
             namespace,

@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use evenkeel_api::{kind::Kind, status::StatusError};
+use evenkeel_api::{kind::Kind, object::encode::without_managed_fields, status::StatusError};
 use evenkeel_propagation::{binding::binding_annotations, namespaces, template::group_of};
 use evenkeel_shared::{binding::ResourceBinding, names, work::Work};
 use evenkeel_store::Key;
@@ -113,12 +113,14 @@ impl Inputs {
 
     pub(crate) fn binding(&self, key: &Key) -> Result<Option<ResourceBinding>, StatusError> {
         let object = self.store.get(key);
-        object.map(|object| decode(&object.json)).transpose()
+        object
+            .map(|object| decode(&without_managed_fields(&object.json)))
+            .transpose()
     }
 
     /// Returns the Works of a binding.
     pub(crate) fn works(&self, keys: &BindingKeys) -> Result<TemplateWorks, StatusError> {
-        self.works_with(keys, decode)
+        self.works_with(keys, |json| decode(&without_managed_fields(json)))
     }
 
     /// Returns the Works of a binding as `read` decodes them. It has to keep their annotations.

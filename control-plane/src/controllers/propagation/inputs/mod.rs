@@ -14,6 +14,7 @@ mod preemptions;
 pub(super) mod presence;
 pub(super) mod priority;
 mod references;
+pub(super) mod reports;
 mod rollout_index;
 mod rollouts;
 pub(super) mod snapshot;

@@ -12,11 +12,11 @@ use evenkeel_propagation::{
     template::{group_of, is_template_kind},
     work,
 };
-use evenkeel_runtime::WorkQueue;
 use evenkeel_store::{Key, ListQuery, Object, Scope};
 use serde_json::Value;
 
 use super::{Inputs, index::TemplateKey};
+use crate::controllers::propagation::queue::TemplateQueue;
 
 /// The resolved dependencies of one object.
 #[derive(Default)]
@@ -34,7 +34,7 @@ impl Inputs {
         &self,
         key: &TemplateKey,
         snapshot: &mut Snapshot<'_>,
-        queue: &WorkQueue<TemplateKey>,
+        queue: &TemplateQueue,
     ) -> Result<(), StatusError> {
         let is_staged = snapshot
             .binding

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_api::{kind::Kind, status::StatusError};
+use evenkeel_api::{kind::Kind, object::encode::without_managed_fields, status::StatusError};
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::reservations::OtherWorkloads;
 use evenkeel_propagation::{
@@ -236,7 +236,7 @@ impl Inputs {
         }
     }
 
-    /// Returns a template, or `None` if it does not exist. The records of a workload's history are no templates.
+    /// Returns a template without its managedFields, or `None` if it does not exist. The records of a workload's history are no templates.
     pub(crate) fn read_template(&self, key: &TemplateKey) -> Result<Option<Value>, StatusError> {
         if let Some(template) = self.assumed_template(key) {
             return Ok(Some(template.clone()));
@@ -245,7 +245,9 @@ impl Inputs {
             .store
             .get(key)
             .filter(|object| !history::is_record(object));
-        stored.map(|object| decode(&object.json)).transpose()
+        stored
+            .map(|object| decode(&without_managed_fields(&object.json)))
+            .transpose()
     }
 
     /// Returns a template's kind in the version in which it is stored, and its interpreter.

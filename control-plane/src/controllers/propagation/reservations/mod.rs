@@ -24,9 +24,9 @@ use evenkeel_propagation::{
         },
         scheduler,
     },
-    reservation::{ReservationRequest, Reserve, place_and_reserve, with_placement},
+    reservation::{self, ReservationRequest, Reserve, place_and_reserve, with_placement},
 };
-use evenkeel_runtime::{WorkQueue, off_worker_thread};
+use evenkeel_runtime::off_worker_thread;
 use evenkeel_shared::{
     binding::{ResourceBinding, WorkloadAffinityGroups},
     condition, well_known,
@@ -38,7 +38,10 @@ use self::{
     quota_ledger::QuotaLedger,
     unschedulable::{CapacityEpoch, WaitList},
 };
-use super::inputs::{Inputs, index::TemplateKey, snapshot::Subject};
+use super::{
+    inputs::{Inputs, index::TemplateKey, snapshot::Subject},
+    queue::TemplateQueue,
+};
 use crate::clock::Stopwatch;
 
 /// The time after which the clusters' reports are assumed to include reserved capacity.
@@ -50,7 +53,7 @@ const SHORT_WAIT: Duration = Duration::from_millis(10);
 
 pub(super) struct Reservations {
     inputs: Inputs,
-    queue: WorkQueue<TemplateKey>,
+    queue: TemplateQueue,
     tracker: Mutex<ReservationTracker<TemplateKey>>,
     quota_ledger: Mutex<QuotaLedger>,
     /// The templates that wait for capacity, for override policies or for a PriorityClass.
@@ -71,7 +74,7 @@ pub(super) enum Declined {
 }
 
 impl Reservations {
-    pub fn new(inputs: Inputs, queue: WorkQueue<TemplateKey>) -> Self {
+    pub fn new(inputs: Inputs, queue: TemplateQueue) -> Self {
         Self {
             inputs,
             queue,
@@ -195,6 +198,17 @@ impl Reservations {
         with_placement(binding, |placement| {
             tracker.put(key, held, placement, moment)
         });
+    }
+
+    /// Takes note of the replicas that the clusters of a steady template have created. `binding` has its new status.
+    pub fn observe(&self, key: &TemplateKey, binding: &ResourceBinding, snapshot: &Snapshot<'_>) {
+        let request = ReservationRequest {
+            key,
+            moment: self.monotonic_seconds(),
+            released: &[],
+        };
+        let affected = reservation::observe(&mut self.tracker(), &request, binding, snapshot);
+        self.queue.add_all(affected);
     }
 
     pub fn remembers(&self, key: &TemplateKey) -> bool {

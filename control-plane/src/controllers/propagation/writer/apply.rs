@@ -2,42 +2,59 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use evenkeel_api::{kind::Kind, loopback::Preconditions, status::StatusError};
+use evenkeel_api::{
+    controller_write::Operation, kind::Kind, loopback::Preconditions, status::StatusError,
+};
 use evenkeel_propagation::{
-    plan::{Action, PlannedAction, Snapshot},
+    plan::{Action, PlannedAction, Snapshot, twins},
     work::targets,
 };
-use evenkeel_shared::{
-    json::limits::{Extent, MAX_DEPTH},
-    names, well_known,
-    work::Work,
-};
+use evenkeel_shared::{names, work::Work};
+use evenkeel_store::Revision;
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture};
 use serde_json::{Value, json};
 
-use super::{BindingKeys, Writer, encode};
+use super::{
+    BindingKeys, Writer, encode,
+    stencil::{Identity, Stencil},
+};
 
-/// The number of concurrent writes for one template. They share the store's group commits.
-const MAX_CONCURRENT_WRITES: usize = 256;
+/// The number of concurrent writes of all large plans together. They share the store's group commits, and a small change waits for no
+/// more than these.
+pub(super) const MAX_BULK_WRITES: usize = 128;
+/// A plan with more writes than this is large.
+const SMALL_PLAN_WRITES: usize = 16;
 /// The bytes of one template that are written concurrently: a quarter of what the store queues.
 const MAX_CONCURRENT_BYTES: usize = 16 << 20;
 /// The most writes, and the most bytes of them, that are prepared before other tasks may run.
 const WRITES_PER_POLL: usize = 8;
 const BYTES_PER_POLL: usize = 64 << 10;
 
+/// The revision of a write, where a later event has to be told from those of other writers.
+pub(super) type Applied = Result<Option<Revision>, StatusError>;
+
+/// The stencil of the last whole Work in a plan, for the twins that follow it.
+pub(super) type LastStencil = Option<Result<Arc<Stencil>, StatusError>>;
+
 impl Writer {
     /// Applies one action. Most actions create a Work, and that future is far smaller than one for any action.
     pub(super) fn apply_action<'a>(
         &'a self,
-        kind: &'a Arc<Kind>,
-        keys: &'a BindingKeys,
+        (kind, keys): (&'a Arc<Kind>, &'a BindingKeys),
         snapshot: &'a Snapshot<'_>,
         action: Action,
-    ) -> BoxFuture<'a, Result<(), StatusError>> {
-        match action {
-            Action::CreateWork { cluster, work } => self.create_work(cluster, work).boxed(),
-            action => self.apply_any_action(kind, keys, snapshot, action).boxed(),
-        }
+        last: &mut LastStencil,
+    ) -> BoxFuture<'a, Applied> {
+        let Action::CreateWork { work, .. } = action else {
+            return self.apply_any_action(kind, keys, snapshot, action).boxed();
+        };
+        let identity = Identity::of(&work);
+        let stencil = match last {
+            Some(stencil) if twins::is_abbreviated(&work) => stencil,
+            _ => last.insert(self.stencil(work).map(Arc::new)),
+        };
+        let stencil = stencil.clone();
+        async move { self.create_work(&*stencil?, &identity).await }.boxed()
     }
 
     async fn apply_any_action(
@@ -46,12 +63,16 @@ impl Writer {
         keys: &BindingKeys,
         snapshot: &Snapshot<'_>,
         action: Action,
-    ) -> Result<(), StatusError> {
-        let namespace = keys.binding.namespace();
+    ) -> Applied {
+        let (client, namespace) = (&self.client, keys.binding.namespace());
+        let metadata = snapshot
+            .template
+            .map_or(&Value::Null, |one| &one["metadata"]);
+        let text = |field: &str| metadata[field].as_str().unwrap_or_default();
         match action {
             Action::CreateBinding(binding) => {
-                let binding = encode(&binding)?;
-                self.client.add(&keys.kind, namespace, binding).await
+                let create = Operation::Create(encode(&binding)?);
+                client.write(&keys.kind, namespace, create).await
             }
             Action::UpdateBinding(binding) => {
                 let before = snapshot
@@ -60,17 +81,20 @@ impl Writer {
                     .map(|before| targets(&before.spec));
                 let has_moved = before != Some(targets(&binding.spec));
                 let binding = encode(&binding)?;
-                self.client.replace(&keys.kind, namespace, binding).await?;
+                client.replace(&keys.kind, namespace, binding).await?;
                 if has_moved {
                     self.queue.add_all(self.inputs.namespace_key(namespace));
                 }
-                Ok(())
+                Ok(None)
             }
             Action::UpdateBindingStatus(binding) => {
-                let binding = encode(&binding)?;
-                self.client
-                    .replace_status(&keys.kind, namespace, binding)
-                    .await
+                let replace = Operation::ReplaceStatus {
+                    name: binding.name(),
+                    resource_version: (binding.metadata.resource_version.as_deref())
+                        .unwrap_or_default(),
+                    status: &|| json!(binding.status),
+                };
+                client.write(&keys.kind, namespace, replace).await
             }
             Action::DeleteBinding => {
                 let uid = snapshot
@@ -82,40 +106,35 @@ impl Writer {
                     ..Preconditions::default()
                 };
                 let name = keys.binding.name();
-                self.client.delete(&keys.kind, namespace, name, &same).await
+                client.delete(&keys.kind, namespace, name, &same).await?;
+                Ok(None)
             }
             Action::CreateWork { .. } | Action::UpdateWork { .. } | Action::DeleteWork { .. } => {
-                Box::pin(self.apply_work_action(action, &snapshot.works)).await
+                Box::pin(self.apply_work_action(action, &snapshot.works)).await?;
+                Ok(None)
             }
             Action::WriteRollout { .. } | Action::DeleteRollout | Action::DeleteSnapshot(_) => {
-                Box::pin(self.apply_rollout_action(action, snapshot.rollout.own.stored.as_ref()))
-                    .await
+                let stored = snapshot.rollout.own.stored.as_ref();
+                Box::pin(self.apply_rollout_action(action, stored)).await?;
+                Ok(None)
             }
             Action::MarkTemplate(patch) => {
-                let name = snapshot
-                    .template
-                    .and_then(|template| template["metadata"]["name"].as_str())
-                    .unwrap_or_default();
-                let patched = self
-                    .client
-                    .patch_merge(
-                        kind,
-                        namespace,
-                        name,
-                        None,
-                        &patch,
-                        well_known::CONTROL_PLANE_MANAGER,
-                    )
-                    .await;
+                let name = text("name");
+                let patched = client.write(kind, namespace, Operation::MergePatch(name, &patch));
                 // After a conflict the template's watch event brings the next attempt. A template that today's validation rejects
                 // is propagated without marks.
-                if let Err(failure) = patched {
+                Ok(patched.await.unwrap_or_else(|failure| {
                     tracing::debug!(template = name, error = %failure.message, "failed to set the claim marks");
-                }
-                Ok(())
+                    None
+                }))
             }
             Action::UpdateTemplateStatus(template) => {
-                self.client.replace_status(kind, namespace, template).await
+                let replace = Operation::ReplaceStatus {
+                    name: text("name"),
+                    resource_version: text("resourceVersion"),
+                    status: &|| template["status"].clone(),
+                };
+                client.write(kind, namespace, replace).await
             }
         }
     }
@@ -137,34 +156,7 @@ impl Writer {
             .await
     }
 
-    /// Creates a Work. Its checks read only the type of each manifest, so they run on a stand-in, which costs far less.
-    async fn create_work(&self, cluster: String, mut work: Work) -> Result<(), StatusError> {
-        const MANIFESTS: &[&str] = &["spec", "workload", "manifests"];
-        let namespace = &names::execution_namespace(&cluster);
-        let (works, manifests) = (&self.inputs.kinds.works, &mut work.spec.workload.manifests);
-        let is_within_limits = |manifest: &Value| {
-            let extent = Extent::of(manifest);
-            extent.depth + MANIFESTS.len() <= MAX_DEPTH && !extent.has_reserved
-        };
-        if !manifests.iter().all(is_within_limits) {
-            return self
-                .client
-                .add(works, Some(namespace), encode(&work)?)
-                .await;
-        }
-        let json = serde_json::value::to_raw_value(manifests)
-            .map_err(|error| StatusError::internal(error.to_string()))?;
-        for manifest in manifests {
-            *manifest = json!({"apiVersion": manifest["apiVersion"], "kind": manifest["kind"]});
-        }
-        let stand_in = encode(&work)?;
-        drop(work);
-        self.client
-            .add_with_unchecked(works, Some(namespace), stand_in, (MANIFESTS, json))
-            .await
-    }
-
-    /// Creates, updates or deletes a Work. `current` holds the Works that the planner saw, by cluster.
+    /// Creates, updates or deletes a whole Work. `current` holds the Works that the planner saw, by cluster.
     pub(super) async fn apply_work_action(
         &self,
         action: Action,
@@ -172,7 +164,11 @@ impl Writer {
     ) -> Result<(), StatusError> {
         let works = &self.inputs.kinds.works;
         match action {
-            Action::CreateWork { cluster, work } => self.create_work(cluster, work).await,
+            Action::CreateWork { work, .. } => {
+                let identity = Identity::of(&work);
+                let stencil = self.stencil(work)?;
+                self.create_work(&stencil, &identity).await.map(drop)
+            }
             Action::UpdateWork { cluster, work } => {
                 let namespace = names::execution_namespace(&cluster);
                 let work = encode(&work)?;
@@ -194,32 +190,43 @@ impl Writer {
             _ => Ok(()),
         }
     }
-}
 
-/// Applies all actions of a plan concurrently. They concern different objects, so a failure does not stop the others.
-pub(super) async fn apply_all<F>(
-    steps: Vec<PlannedAction>,
-    template_bytes: usize,
-    apply_one: impl FnMut(PlannedAction) -> F,
-) -> Result<(), StatusError>
-where
-    F: Future<Output = Result<(), StatusError>>,
-{
-    // Yield now and then. Otherwise hundreds of Works for each of many templates would delay API requests by a second.
-    let per_poll = (BYTES_PER_POLL / template_bytes.max(1)).clamp(1, WRITES_PER_POLL);
-    let steps =
-        futures::stream::iter(steps.into_iter().enumerate()).then(|(at, step)| async move {
-            if at > 0 && at % per_poll == 0 {
-                tokio::task::yield_now().await;
-            }
-            step
-        });
-    let outcomes = steps
-        .map(apply_one)
-        .buffer_unordered(
-            (MAX_CONCURRENT_BYTES / template_bytes.max(1)).clamp(1, MAX_CONCURRENT_WRITES),
-        )
-        .collect::<Vec<_>>()
-        .await;
-    outcomes.into_iter().collect()
+    /// Applies all actions of a plan concurrently. They concern different objects, so a failure does not stop the others.
+    pub(super) async fn apply_all<F>(
+        &self,
+        steps: Vec<PlannedAction>,
+        template_bytes: usize,
+        mut apply_one: impl FnMut(PlannedAction) -> F,
+    ) -> Result<(), StatusError>
+    where
+        F: Future<Output = Result<(), StatusError>>,
+    {
+        let bulk = (steps.len() > SMALL_PLAN_WRITES).then_some(&self.bulk_writes);
+        // Yield now and then. Otherwise hundreds of Works for each of many templates would delay API requests by a second.
+        let per_poll = (BYTES_PER_POLL / template_bytes.max(1)).clamp(1, WRITES_PER_POLL);
+        let steps =
+            futures::stream::iter(steps.into_iter().enumerate()).then(|(at, step)| async move {
+                if at > 0 && at % per_poll == 0 {
+                    tokio::task::yield_now().await;
+                }
+                step
+            });
+        let outcomes = steps
+            .map(|step| {
+                let write = apply_one(step);
+                async move {
+                    let _permit = match bulk {
+                        Some(bulk) => bulk.acquire().await.ok(),
+                        None => None,
+                    };
+                    write.await
+                }
+            })
+            .buffer_unordered(
+                (MAX_CONCURRENT_BYTES / template_bytes.max(1)).clamp(1, MAX_BULK_WRITES),
+            )
+            .collect::<Vec<_>>()
+            .await;
+        outcomes.into_iter().collect()
+    }
 }

@@ -5,6 +5,7 @@ mod events;
 mod namespace;
 mod notices;
 mod rollouts;
+mod stencil;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -19,22 +20,24 @@ use evenkeel_propagation::{
     overrides,
     plan::{Action, Plan, PlannedAction, Snapshot},
 };
-use evenkeel_runtime::WorkQueue;
+use evenkeel_store::Revision;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
-use self::apply::apply_all;
 use super::{
     decode, encode,
-    inputs::{Inputs, index::TemplateKey, keys::BindingKeys, snapshot::Subject},
+    inputs::{Inputs, index::TemplateKey, keys::BindingKeys},
     metrics::Metrics,
+    queue::{FollowUp, TemplateQueue},
 };
 
 pub(super) struct Writer {
     client: Client,
     events: Arc<Kind>,
     inputs: Inputs,
-    queue: WorkQueue<TemplateKey>,
+    queue: TemplateQueue,
     metrics: Metrics,
+    bulk_writes: Semaphore,
     /// The ClusterOverridePolicies whose failure on a Namespace was reported, by name, in the version that was reported.
     reported_override_failures: Mutex<HashMap<String, Weak<overrides::Policy>>>,
 }
@@ -45,6 +48,8 @@ pub(super) struct Written {
     /// Why writes were rejected for good: by cluster, and under the empty name for all that are not of a Work.
     rejected: BTreeMap<String, String>,
     has_rollout: bool,
+    /// The revisions of the writes whose events need no reconcile at once.
+    pub revisions: HashMap<Revision, FollowUp>,
 }
 
 impl Writer {
@@ -52,7 +57,7 @@ impl Writer {
         client: Client,
         events: Arc<Kind>,
         inputs: Inputs,
-        queue: WorkQueue<TemplateKey>,
+        queue: TemplateQueue,
         metrics: Metrics,
     ) -> Self {
         Self {
@@ -61,26 +66,27 @@ impl Writer {
             inputs,
             queue,
             metrics,
+            bulk_writes: Semaphore::new(apply::MAX_BULK_WRITES),
             reported_override_failures: Mutex::default(),
         }
     }
 
-    /// Makes the writes of a plan, which it takes out of it.
+    /// Makes the writes of a plan, which it takes out of it. `is_steady` says that no plan has to follow it.
     pub async fn write(
         &self,
-        subject: &Subject<'_>,
-        keys: &BindingKeys,
+        (key, kind, keys): (&TemplateKey, &Arc<Kind>, &BindingKeys),
         snapshot: &Snapshot<'_>,
         plan: &mut Plan,
+        is_steady: bool,
     ) -> Result<Written, StatusError> {
-        let (key, steps) = (subject.key, std::mem::take(&mut plan.steps));
+        let steps = std::mem::take(&mut plan.steps);
         let template_bytes = self
             .inputs
             .store
             .get(key)
             .map_or(0, |object| object.json.len());
         if let Some(template) = snapshot.template.filter(|_| plan.expired) {
-            self.delete_template(&subject.kind, template).await?;
+            self.delete_template(kind, template).await?;
         }
         // This warning stands in for a gate, so a crash after the rollout's write must not lose it.
         let unstaged = plan
@@ -94,40 +100,52 @@ impl Writer {
         let without_namespace =
             Box::pin(self.ensure_namespace(key.namespace().unwrap_or_default(), &steps)).await?;
         let (rejected, has_rollout) = (Mutex::new(BTreeMap::new()), AtomicBool::new(false));
-        let result = apply_all(steps, template_bytes, |step: PlannedAction| {
-            let action = step.action.name();
-            tracing::debug!(template = ?key, action, reason = step.reason, "applying action");
-            self.metrics.writes(action);
-            let cluster = match &step.action {
-                Action::CreateWork { cluster, .. } | Action::UpdateWork { cluster, .. } => {
-                    cluster.clone()
-                }
-                _ => String::new(),
-            };
-            let is_rollout = matches!(step.action, Action::WriteRollout { .. });
-            let (rejected, has_rollout) = (&rejected, &has_rollout);
-            let written = self.apply_action(&subject.kind, keys, snapshot, step.action);
-            let obstacle = without_namespace.get(&cluster);
-            async move {
-                let written = match obstacle {
-                    Some(why) => Err(StatusError::bad_request(why.as_str())),
-                    None => written.await,
-                };
-                has_rollout.fetch_or(is_rollout && written.is_ok(), Ordering::Relaxed);
-                written.inspect_err(|failure| {
-                    if notices::is_permanent(failure) {
-                        rejected
-                            .lock()
-                            .insert(cluster, format!("failed to {action}: {}", failure.message));
+        let (revisions, mut stencil) = (Mutex::new(HashMap::new()), None);
+        let creates_binding =
+            (steps.iter()).any(|step| matches!(step.action, Action::CreateBinding(_)));
+        let result = self
+            .apply_all(steps, template_bytes, |step: PlannedAction| {
+                let action = step.action.name();
+                tracing::debug!(template = ?key, action, reason = step.reason, "applying action");
+                self.metrics.writes(action);
+                let cluster = match &step.action {
+                    Action::CreateWork { cluster, .. } | Action::UpdateWork { cluster, .. } => {
+                        cluster.clone()
                     }
-                })
-            }
-        })
-        .await;
+                    _ => String::new(),
+                };
+                let is_rollout = matches!(step.action, Action::WriteRollout { .. });
+                let follow_up = match step.action {
+                    Action::CreateBinding(_) => Some(FollowUp::Delivery),
+                    _ => (is_steady || creates_binding).then_some(FollowUp::Nothing),
+                };
+                let (rejected, has_rollout, revisions) = (&rejected, &has_rollout, &revisions);
+                let written = self.apply_action((kind, keys), snapshot, step.action, &mut stencil);
+                let obstacle = without_namespace.get(&cluster);
+                async move {
+                    let written = match obstacle {
+                        Some(why) => Err(StatusError::bad_request(why.as_str())),
+                        None => written.await,
+                    };
+                    has_rollout.fetch_or(is_rollout && written.is_ok(), Ordering::Relaxed);
+                    let written =
+                        written.map(|revision| revisions.lock().extend(revision.zip(follow_up)));
+                    written.inspect_err(|failure| {
+                        if notices::is_permanent(failure) {
+                            rejected.lock().insert(
+                                cluster,
+                                format!("failed to {action}: {}", failure.message),
+                            );
+                        }
+                    })
+                }
+            })
+            .await;
         Ok(Written {
             result,
             rejected: rejected.into_inner(),
             has_rollout: has_rollout.into_inner(),
+            revisions: revisions.into_inner(),
         })
     }
 

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use evenkeel_api::status::StatusError;
+use evenkeel_api::{object::encode::without_managed_fields, status::StatusError};
 use evenkeel_propagation::{
     events::TemplateEvent,
     namespaces,
@@ -15,7 +15,7 @@ use evenkeel_propagation::{
 use evenkeel_shared::{delivery::Authorship, names, well_known::APPLIED, work::Work};
 use futures::FutureExt as _;
 
-use super::{Writer, apply::apply_all, decode};
+use super::{Writer, decode};
 
 impl Writer {
     /// Creates the Namespace's Work in clusters that are about to get their first object in it. Updates and deletions are left
@@ -73,7 +73,7 @@ impl Writer {
             else {
                 continue;
             };
-            let work: Work = decode(&object.json)?;
+            let work: Work = decode(&without_managed_fields(&object.json))?;
             if namespaces::delivers(&work, name) {
                 works.insert(cluster.to_string(), work);
             }
@@ -136,7 +136,7 @@ impl Writer {
         works: &BTreeMap<String, Work>,
     ) -> Result<(), StatusError> {
         self.record_override_failures(name, &misfits).await;
-        apply_all(steps, 0, |step| {
+        self.apply_all(steps, 0, |step| {
             tracing::debug!(
                 namespace = name,
                 action = step.action.name(),
