@@ -5,7 +5,7 @@
 #   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, the promises on more seeds and on real members, semver, the demo on real members, installs, a real node, upgrades and the accuracy of the capacity estimate
 #   ./tests/run.sh STAGE…     some stages: format licences build clients scripts test models promises demo lint;
 #                             moto fuzz schedules known-violations real-promises semver real-demo install node upgrade accuracy
-#   ./tests/run.sh benchmarks the scale benchmarks beside 0.1.0, in release builds
+#   ./tests/run.sh benchmarks the scale benchmarks beside 0.2.0, in release builds
 #
 # A test that cannot run on this machine is listed as skipped. With CI=true a missing program fails the run.
 set -euo pipefail
@@ -413,7 +413,7 @@ build_previous() {
 benchmarks() {
     local scenarios
     read -ra scenarios <<<"${EVENKEEL_SCENARIOS:-}"
-    build_previous 0.1.0 release release
+    build_previous 0.2.0 release release
     [ -n "$previous" ] || return 0
     cargo build --locked --release --workspace --bin evenkeel-control-plane --bin evenkeel-agent \
         --bin place-load --bin fleet-load --bin scale-report

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::to_raw_value;
 use tokio::{sync::watch, time::Instant};
 
-use super::{endpoint::ServerSelector, objects};
+use super::{endpoint::ServerSelector, objects, work_reports};
 use crate::{
     clock,
     wire::{Connection, WireError, WireResponse},
@@ -26,6 +26,8 @@ pub enum Profile {
     Quiet,
     /// Lease renewals, and with each of them a write of the changed resource summary. Every thirtieth write has the whole 7 kB status.
     Busy,
+    /// Lease renewals, and one status for each new Work.
+    Reporting,
 }
 
 /// The phase of a load test.
@@ -206,9 +208,9 @@ impl SimulatedAgent {
                 .await?;
             self.has_reported = matches!(result, RequestResult::Succeeded(_));
         }
-        let works = format!(
-            "/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-{name}/works?watch=true&allowWatchBookmarks=true"
-        );
+        let works_path =
+            format!("/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-{name}/works");
+        let works = format!("{works_path}?watch=true&allowWatchBookmarks=true");
         let own = format!(
             "{}?watch=true&allowWatchBookmarks=true&fieldSelector=metadata.name%3D{name}",
             objects::CLUSTERS
@@ -217,7 +219,17 @@ impl SimulatedAgent {
             .open(Method::GET, &works, "", Bytes::new())
             .await?;
         let own = connection.open(Method::GET, &own, "", Bytes::new()).await?;
-        let (mut works, mut own) = (pin!(drain(works)), pin!(drain(own)));
+        let reporter =
+            (self.fleet.profile == Profile::Reporting).then(|| with_control_deadline(connection));
+        let works = async {
+            match reporter {
+                Some(reporter) => {
+                    work_reports::report(works.into_body(), reporter, &works_path).await
+                }
+                None => drain(works).await,
+            }
+        };
+        let (mut works, mut own) = (pin!(works), pin!(drain(own)));
         if std::mem::replace(&mut self.has_connected, true) {
             // After a reconnect, renew immediately, because the new server has no heartbeat from this agent.
             self.next = Instant::now();

@@ -11,3 +11,4 @@ pub mod gauge;
 pub mod latency;
 pub mod metrics;
 pub mod objects;
+mod work_reports;

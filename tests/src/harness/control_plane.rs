@@ -233,9 +233,14 @@ impl ControlPlane {
 
     /// Restarts the control plane without waiting for it.
     pub fn restart_without_waiting(&mut self) {
+        self.restart_as(&program(PROGRAM));
+    }
+
+    /// Restarts the control plane as another build, without waiting for it.
+    pub fn restart_as(&mut self, program: &Path) {
         self.process.kill();
         self.process = spawn(
-            &program(PROGRAM),
+            program,
             self.folder.path(),
             self.machine.as_ref(),
             self.address,

@@ -32,12 +32,26 @@ struct Flags {
 struct Scenario {
     name: &'static str,
     title: &'static str,
+    /// `BASELINE` stands for the folder of the baseline's programs.
     command: &'static str,
     /// Whether the baseline runs it too.
     has_baseline: bool,
     /// The name of each figure, its label and its number of decimals.
     rows: &'static [(&'static str, &'static str, usize)],
 }
+
+const DELIVERY_ROWS: &[(&str, &str, usize)] = &[
+    ("seconds", "Until all are healthy, s", 0),
+    ("cpu_ms", "Processor time per Deployment, ms", 1),
+    ("megabytes", "Memory, MB", 0),
+    (
+        "agent_ms",
+        "An agent's processor time per Deployment, ms",
+        1,
+    ),
+    ("reconciles", "Reconciles per Deployment", 1),
+    ("writes", "Writes per Deployment", 1),
+];
 
 const FAN_OUT_ROWS: &[(&str, &str, usize)] = &[
     ("works_per_second", "Works written per second", 0),
@@ -46,39 +60,55 @@ const FAN_OUT_ROWS: &[(&str, &str, usize)] = &[
         "Processor time per Work until idle, µs",
         0,
     ),
-    ("kilobytes_per_work", "Memory per Work, kB", 1),
     ("peak_megabytes", "Peak memory, MB", 0),
-    ("idle_cores", "Cores at rest", 2),
     ("restart_seconds", "Restart until ready, s", 1),
     ("resync_seconds", "Restart until all is reconciled, s", 1),
     ("restart_writes", "Writes after the restart", 0),
+    (
+        "idle_latency_ms",
+        "A small change before the fan-out, ms",
+        1,
+    ),
+    ("busy_latency_ms", "A small change during it, ms", 1),
 ];
+
+const REGION_ROWS: &[(&str, &str, usize)] = &[
+    ("first_seconds", "First placement, s", 0),
+    ("affected", "Workloads in the region", 0),
+    ("failover_seconds", "Until all are placed anew, s", 0),
+];
+
+const AGENT_ROWS: &[(&str, &str, usize)] = &[("cores", "Cores", 2), ("megabytes", "Memory, MB", 0)];
 
 const OVERLOAD_ROWS: &[(&str, &str, usize)] = &[
     ("statuses_per_second", "Status writes per second", 0),
-    (
-        "requests_per_second",
-        "Status writes and renewals per second",
-        0,
-    ),
     ("cores", "Cores", 2),
     ("unregistered", "Agents that did not register", 0),
     ("not_ready", "Clusters that never became Ready", 0),
     ("turned_unknown", "Clusters that turned Unknown", 0),
 ];
 
-const SCENARIOS: [Scenario; 8] = [
+const SCENARIOS: [Scenario; 12] = [
     Scenario {
         name: "delivery",
+        title: "1,000 Deployments to two real members",
+        command: "place-load cost --workloads 1000",
+        has_baseline: true,
+        rows: DELIVERY_ROWS,
+    },
+    Scenario {
+        name: "burst",
         title: "3,000 Deployments to two real members",
         command: "place-load cost",
-        has_baseline: true,
-        rows: &[
-            ("cpu_percent", "Processor time, % of both API servers'", 0),
-            ("reconciles", "Reconciles per Deployment", 1),
-            ("writes", "Writes per Deployment", 1),
-            ("agent_kilobytes", "The agent's memory per Work, kB", 1),
-        ],
+        has_baseline: false,
+        rows: DELIVERY_ROWS.split_at(2).0,
+    },
+    Scenario {
+        name: "direct",
+        title: "The same, applied directly",
+        command: "place-load direct",
+        has_baseline: false,
+        rows: DELIVERY_ROWS.split_at(1).0,
     },
     Scenario {
         name: "agent",
@@ -94,43 +124,68 @@ const SCENARIOS: [Scenario; 8] = [
     Scenario {
         name: "fan-out",
         title: "56,000 Works in 1,000 clusters",
-        command: "place-load scale --rest 10s",
+        command: "place-load scale --rest 2s",
         has_baseline: true,
         rows: FAN_OUT_ROWS,
     },
     Scenario {
         name: "etcd",
         title: "The same on one etcd member",
-        command: "place-load scale --rest 10s --etcd",
+        command: "place-load scale --rest 2s --etcd",
         has_baseline: true,
         rows: FAN_OUT_ROWS,
     },
     Scenario {
         name: "million",
-        title: "A million Works in 10,000 clusters",
-        command: "place-load scale --rest 10s --clusters 10000 --copies 1000 --shares 1000",
+        title: "A million Works with statuses in 10,000 clusters",
+        command: "place-load scale --rest 10s --clusters 10000 --copies 1000 --shares 1000 --statuses --also-restart BASELINE",
         has_baseline: false,
-        rows: FAN_OUT_ROWS,
+        rows: &[
+            FAN_OUT_ROWS[0],
+            FAN_OUT_ROWS[1],
+            FAN_OUT_ROWS[2],
+            FAN_OUT_ROWS[3],
+            (
+                "baseline_restart_seconds",
+                "The baseline's restart on the same store, s",
+                1,
+            ),
+            FAN_OUT_ROWS[4],
+            FAN_OUT_ROWS[5],
+        ],
+    },
+    Scenario {
+        name: "region",
+        title: "100 of 1,000 clusters fail under 10,000 workloads, without pacing",
+        command: "place-load region --workloads 10000 --copies 5 --shares 5",
+        has_baseline: false,
+        rows: REGION_ROWS,
+    },
+    Scenario {
+        name: "paced",
+        title: "The same with the default pacing",
+        command: "place-load region --workloads 10000 --copies 5 --shares 5 --paced",
+        has_baseline: false,
+        rows: REGION_ROWS.split_at(2).1,
     },
     Scenario {
         name: "quiet",
         title: "10,000 quiet agents",
         command: "fleet-load --agents 10000 --ramp 70s --duration 20s",
         has_baseline: true,
-        rows: &[("cores", "Cores", 2)],
+        rows: AGENT_ROWS,
     },
     Scenario {
         name: "busy",
         title: "10,000 busy agents",
-        command: "fleet-load --agents 10000 --ramp 70s --duration 30s --profile busy",
+        command: "fleet-load --agents 10000 --ramp 70s --duration 20s --profile busy",
         has_baseline: true,
-        rows: OVERLOAD_ROWS,
+        rows: AGENT_ROWS,
     },
     Scenario {
         name: "overload",
         title: "19,500 busy agents",
         command: "fleet-load --agents 19500 --ramp 200s --duration 30s --profile busy",
-        // The simulated agents slow down under overload, which those of 0.1.0 do not.
         has_baseline: false,
         rows: OVERLOAD_ROWS,
     },
@@ -140,7 +195,7 @@ const SCENARIOS: [Scenario; 8] = [
 fn measure(
     scenario: &Scenario,
     tools: &Path,
-    build: &Path,
+    (build, baseline): (&Path, &Path),
 ) -> Result<HashMap<String, f64>, LoadError> {
     let folder = Folder::new();
     let figures = folder.write("figures", "");
@@ -149,7 +204,10 @@ fn measure(
     eprintln!("==> {} with {}", scenario.command, build.display());
     // A missed target also exits with 1, so the status says nothing here.
     Command::new(&program)
-        .args(words)
+        .args(words.map(|word| match word {
+            "BASELINE" => baseline,
+            word => Path::new(word),
+        }))
         .env("EVENKEEL_BIN_DIR", build)
         .env(FIGURES_VARIABLE, &figures)
         .stdout(std::io::stderr())
@@ -178,9 +236,9 @@ fn report(flags: &Flags) -> Result<bool, LoadError> {
     for scenario in SCENARIOS.iter().filter(is_chosen) {
         let baseline = scenario
             .has_baseline
-            .then(|| measure(scenario, tools, &flags.baseline))
+            .then(|| measure(scenario, tools, (&flags.baseline, &flags.baseline)))
             .transpose()?;
-        let current = measure(scenario, tools, current)?;
+        let current = measure(scenario, tools, (current, &flags.baseline))?;
         table.push(format!(
             "| **{}** (`{}`) | | |",
             scenario.title, scenario.name

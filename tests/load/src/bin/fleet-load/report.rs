@@ -73,6 +73,13 @@ impl Report {
         let per_second = |count: usize| count as f64 / self.measured_seconds;
         for (name, value) in [
             ("cores", cores),
+            (
+                "megabytes",
+                self.control_planes
+                    .iter()
+                    .map(|usage| usage.resident_megabytes)
+                    .sum(),
+            ),
             ("statuses_per_second", per_second(self.statuses.count)),
             (
                 "requests_per_second",
@@ -96,7 +103,7 @@ impl Report {
         };
         let default = match self.profile {
             Profile::Busy => Duration::from_millis(250),
-            Profile::Quiet => Duration::from_millis(100),
+            Profile::Quiet | Profile::Reporting => Duration::from_millis(100),
         };
         let p99 = p99.unwrap_or(default).as_secs_f64() * 1e3;
         check(

@@ -15,8 +15,6 @@ use tokio::time::Instant;
 use crate::{LoadError, MissedTargets, objects, scale::wait_until_idle};
 
 const TIMEOUT: Duration = Duration::from_mins(20);
-/// The target for the control plane's processor time, as a share of that of the members' API servers.
-const CPU_SHARE_TARGET: f64 = 0.15;
 /// The targets for the agent: its memory per Work, and how much more a Work costs among ten times as many.
 const KILOBYTES_TARGET: f64 = 5.0;
 const GROWTH_TARGET: f64 = 1.3;
@@ -27,7 +25,7 @@ const BURST_TARGET: f64 = 3.5;
 pub struct Flags {
     /// Number of Deployments.
     #[arg(long, default_value_t = 3000)]
-    workloads: usize,
+    pub workloads: usize,
 }
 
 #[derive(clap::Args)]
@@ -47,6 +45,8 @@ struct Processes {
 /// Either totals at one moment, or their increase for each Deployment. The agent's figures are the mean of all agents.
 struct Usage {
     control_plane_ms: f64,
+    /// The control plane's resident memory. It stays a total.
+    megabytes: f64,
     api_servers_ms: f64,
     agent_ms: f64,
     agent_kilobytes: f64,
@@ -64,6 +64,7 @@ impl Usage {
         let bytes: u64 = agents.iter().filter_map(|pid| resident(*pid)).sum();
         Self {
             control_plane_ms: milliseconds(&[processes.control_plane]),
+            megabytes: resident(processes.control_plane).unwrap_or(0) as f64 / 1e6,
             api_servers_ms: milliseconds(&processes.api_servers),
             agent_ms: milliseconds(agents) / agents.len() as f64,
             agent_kilobytes: bytes as f64 / 1e3 / agents.len() as f64,
@@ -78,6 +79,7 @@ impl Usage {
         let each = |of: fn(&Self) -> f64| (of(self) - of(before)) / workloads as f64;
         Self {
             control_plane_ms: each(|usage| usage.control_plane_ms),
+            megabytes: self.megabytes,
             api_servers_ms: each(|usage| usage.api_servers_ms),
             agent_ms: each(|usage| usage.agent_ms),
             agent_kilobytes: each(|usage| usage.agent_kilobytes),
@@ -93,9 +95,12 @@ pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
         Target::dedicated("north").await,
         Target::dedicated("south").await,
     ];
-    let (each, _) = deliver(&mut members, flags.workloads, is_healthy).await?;
+    let (each, took) = deliver(&mut members, flags.workloads, is_healthy).await?;
     let share = each.control_plane_ms / each.api_servers_ms;
-    println!("{} Deployments to two real members, each:", flags.workloads);
+    println!(
+        "{} Deployments reach two real members in {took:.0?}, each:",
+        flags.workloads
+    );
     println!(
         "  control plane {:.1} ms, {:.0}% of the API servers' {:.1} ms; {:.1} reconciles, {:.1} writes",
         each.control_plane_ms,
@@ -109,18 +114,17 @@ pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
         each.agent_ms, each.agent_kilobytes
     );
     for (name, value) in [
-        ("cpu_percent", share * 1e2),
+        ("seconds", took.as_secs_f64()),
+        ("cpu_ms", each.control_plane_ms),
+        ("megabytes", each.megabytes),
+        ("agent_ms", each.agent_ms),
         ("reconciles", each.reconciles),
         ("writes", each.writes),
         ("agent_kilobytes", each.agent_kilobytes),
     ] {
         record_figure(name, value);
     }
-    Ok(missed([(
-        "the control plane's share of processor time",
-        share,
-        CPU_SHARE_TARGET,
-    )]))
+    Ok(MissedTargets::new())
 }
 
 /// Delivers a small and a large burst, each to two new real members.

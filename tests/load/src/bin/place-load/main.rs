@@ -2,7 +2,10 @@
 
 mod cost;
 mod delivery;
+mod direct;
+mod latency;
 mod objects;
+mod region;
 mod scale;
 mod simulation;
 
@@ -29,11 +32,15 @@ enum Benchmark {
     Delivery(delivery::Flags),
     /// Measure the processor time, the reconciles and the writes for many Deployments that go to two real members.
     Cost(cost::Flags),
+    /// Measure the time in which two real members take as many Deployments without a control plane.
+    Direct(cost::Flags),
+    /// Measure the failover from a region with a tenth of the clusters.
+    Region(region::Flags),
     /// Compare the time in which many Deployments reach two real members with that of a third as many.
     Burst(cost::Flags),
     /// Measure the agent's memory and processor time for each Work, with few and with many Works.
     Agent(cost::AgentFlags),
-    /// Measure the initial placement of many workloads on many clusters, and the reconciles that one failed cluster causes.
+    /// Measure the initial placement of many workloads on many clusters, a small change during it, and a restart.
     Scale(scale::Flags),
     /// Measure a simulated loss of a region beside the initial placement, and what it delays.
     Simulation(scale::Flags),
@@ -44,6 +51,8 @@ async fn main() -> ExitCode {
     let outcome = match Flags::parse().what {
         Benchmark::Delivery(flags) => delivery::run(&flags).await,
         Benchmark::Cost(flags) => cost::run(&flags).await,
+        Benchmark::Direct(flags) => direct::run(&flags).await,
+        Benchmark::Region(flags) => region::run(&flags).await,
         Benchmark::Burst(flags) => cost::run_burst(&flags).await,
         Benchmark::Agent(flags) => cost::run_agent(&flags).await,
         Benchmark::Scale(flags) => scale::run(&flags).await,

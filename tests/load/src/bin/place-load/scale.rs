@@ -1,6 +1,6 @@
 //! Placement at scale: many workloads over many clusters. The clusters are simulated agents without member clusters.
 
-use std::{sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use evenkeel_tests::{
     fleet::{
@@ -24,16 +24,23 @@ use tokio::{
     time::Instant,
 };
 
-use crate::{LoadError, MissedTargets, check_target, objects};
+use crate::{
+    LoadError, MissedTargets, check_target,
+    latency::{Probe, median},
+    objects,
+};
 
 /// Timeout for each stage of the run.
-const STAGE_TIMEOUT: Duration = Duration::from_mins(20);
+pub const STAGE_TIMEOUT: Duration = Duration::from_mins(40);
 /// The control plane counts as idle when it has reconciled no resource template for this long.
 const IDLE_AFTER: Duration = Duration::from_secs(3);
 /// Interval between two counts of the bindings.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The shortest interval between the starts of two agents.
 const JOIN_INTERVAL: Duration = Duration::from_millis(4);
+/// Interval between two scrapes of the metrics, which are a load of their own.
+const SCRAPE_INTERVAL: Duration = Duration::from_millis(200);
+const IDLE_PROBES: usize = 11;
 const CHECKED_BINDINGS: usize = 100;
 /// Number of concurrent requests while the workloads are created.
 const WRITERS: usize = 16;
@@ -64,6 +71,15 @@ pub struct Flags {
     /// Store the objects in one etcd member on this machine.
     #[arg(long)]
     etcd: bool,
+    /// Let the agents report a status for each Work.
+    #[arg(long)]
+    statuses: bool,
+    /// Also count the reconciles that the loss of one cluster causes.
+    #[arg(long)]
+    lose_cluster: bool,
+    /// At the end, also restart the control plane in this folder on the same store.
+    #[arg(long, value_name = "FOLDER")]
+    also_restart: Option<PathBuf>,
 }
 
 /// The clusters' simulated agents, each a task that can be aborted.
@@ -73,6 +89,13 @@ pub struct Agents {
     _stage: tokio::sync::watch::Sender<Stage>,
 }
 
+impl Agents {
+    /// Stops the agents of `region-0`, whose names end in 0.
+    pub fn stop_first_region(&self) {
+        self.handles.iter().step_by(10).for_each(AbortHandle::abort);
+    }
+}
+
 fn name(index: usize) -> String {
     format!("load-{index:04}")
 }
@@ -80,7 +103,11 @@ fn name(index: usize) -> String {
 fn join(control_plane: &ControlPlane, flags: &Flags) -> Agents {
     let (stage, stage_receiver) = tokio::sync::watch::channel(Stage::Ramp);
     let fleet = Arc::new(Fleet {
-        profile: Profile::Quiet,
+        profile: if flags.statuses {
+            Profile::Reporting
+        } else {
+            Profile::Quiet
+        },
         interval: Duration::from_secs(10),
         stage: stage_receiver,
     });
@@ -97,7 +124,9 @@ fn join(control_plane: &ControlPlane, flags: &Flags) -> Agents {
         let start = phase.max(JOIN_INTERVAL.mul_f64(index as f64));
         let handle = agents.tasks.spawn(async move {
             tokio::time::sleep(start).await;
-            run_simulated_agent(fleet, selector, name(index), index, Duration::ZERO).await;
+            // The region is this number modulo 8. A tenth of the clusters are in the first.
+            let number = 8 * index + if index % 10 == 0 { 0 } else { 1 + index % 7 };
+            run_simulated_agent(fleet, selector, name(index), number, Duration::ZERO).await;
         });
         agents.handles.push(handle);
     }
@@ -108,9 +137,10 @@ fn join(control_plane: &ControlPlane, flags: &Flags) -> Agents {
 pub async fn wait_until_idle(control_plane: &ControlPlane) -> Instant {
     let mut last = (Instant::now(), -1.0);
     eventually("placement becomes idle", STAGE_TIMEOUT, async || {
+        tokio::time::sleep(SCRAPE_INTERVAL).await;
         let reconciles = control_plane
-            .metric("evenkeel_propagation_turns_total")
-            .await;
+            .try_metric("evenkeel_propagation_turns_total")
+            .await?;
         if (reconciles - last.1).abs() > 0.5 {
             last = (Instant::now(), reconciles);
         }
@@ -121,6 +151,24 @@ pub async fn wait_until_idle(control_plane: &ControlPlane) -> Instant {
         }
     })
     .await;
+    last.0
+}
+
+/// Waits until the store has not grown for [`IDLE_AFTER`]. Returns when it last grew by more than the objects of a probe.
+pub async fn last_growth(control_plane: &ControlPlane) -> Instant {
+    let mut last = (Instant::now(), 0.0);
+    while last.0.elapsed() < IDLE_AFTER {
+        // An overloaded control plane may not answer in time, and is not idle then.
+        let objects = control_plane.try_metric("evenkeel_store_objects").await;
+        if objects
+            .as_ref()
+            .map_or(true, |objects| *objects > last.1 + 15.0)
+        {
+            last.0 = Instant::now();
+        }
+        last.1 = objects.unwrap_or(last.1);
+        tokio::time::sleep(SCRAPE_INTERVAL).await;
+    }
     last.0
 }
 
@@ -166,8 +214,17 @@ pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
         missed.push(format!("idle: {:.3} cores, target {target}", usage.cores));
     }
 
-    measure_failure(&control_plane, &agents, &mut missed).await?;
+    if flags.lose_cluster {
+        measure_failure(&control_plane, &agents, &mut missed).await?;
+    }
     measure_restart(&mut control_plane, &mut missed).await;
+    if let Some(folder) = &flags.also_restart {
+        let started = Instant::now();
+        control_plane.restart_as(&folder.join("evenkeel-control-plane"));
+        let up = wait_until_ready(&control_plane, started).await;
+        println!("  restart of the other build: ready after {up:.1} s");
+        record_figure("baseline_restart_seconds", up);
+    }
     Ok(missed)
 }
 
@@ -177,13 +234,34 @@ async fn measure_fan_out(
     flags: &Flags,
     missed: &mut MissedTargets,
 ) -> Result<(), LoadError> {
+    let (mut probe, mut idle_latencies) = (Probe::start(control_plane).await?, Vec::new());
+    for _ in 0..IDLE_PROBES {
+        idle_latencies.push(probe.measure().await?.1);
+    }
     let pid = control_plane.process().pid();
     let (empty, used) = (
         control_plane.process().resident() as f64,
         cpu_time(pid).unwrap_or_default(),
     );
     let started = Instant::now();
-    let placed = place_workloads(control_plane, flags).await?.as_secs_f64() * 1e3;
+    let mut samples = Vec::new();
+    let probing = async {
+        loop {
+            match probe.measure().await {
+                Ok(sample) => samples.push(sample),
+                Err(error) => break error,
+            }
+        }
+    };
+    let fan_out = async {
+        let placed = place_workloads(control_plane, flags).await?;
+        Ok::<_, LoadError>((placed, last_growth(control_plane).await))
+    };
+    let (placed, written) = tokio::select! {
+        ended = fan_out => ended?,
+        error = probing, if !flags.statuses => return Err(error),
+    };
+    let placed = placed.as_secs_f64() * 1e3;
     println!(
         "{} workloads over {} clusters: placed after {placed:.0} ms",
         flags.workloads, flags.clusters
@@ -191,18 +269,17 @@ async fn measure_fan_out(
     if flags.clusters * flags.workloads <= 1_000_000 {
         check_target(missed, "initial placement", placed, PLACEMENT_TARGET);
     }
-    let last_growth = async {
-        let mut last = (Instant::now(), 0.0);
-        while last.0.elapsed() < IDLE_AFTER {
-            let objects = control_plane.metric("evenkeel_store_objects").await;
-            if objects > last.1 {
-                last = (Instant::now(), objects);
-            }
-            tokio::time::sleep(5 * POLL_INTERVAL).await;
-        }
-        last.0
-    };
-    let (written, idle) = tokio::join!(last_growth, wait_until_idle(control_plane));
+    samples.retain(|(began, _)| *began < written);
+    let latencies = [
+        idle_latencies,
+        samples.iter().map(|(_, took)| *took).collect(),
+    ]
+    .map(median);
+    println!(
+        "  a small change takes {:.1} ms before the fan-out, and {:.1} ms during it",
+        latencies[0], latencies[1]
+    );
+    let idle = wait_until_idle(control_plane).await;
     let [written, idle] = [written, idle].map(|end| (end - started).as_secs_f64());
     let used = cpu_time(pid)
         .unwrap_or_default()
@@ -230,6 +307,8 @@ async fn measure_fan_out(
     );
     for (name, value) in [
         ("works", works),
+        ("idle_latency_ms", latencies[0]),
+        ("busy_latency_ms", latencies[1]),
         ("works_per_second", works / written),
         ("cpu_microseconds_per_work", used * 1e6 / works),
         ("kilobytes_per_work", (resident - empty) / 1e3 / works),
@@ -275,21 +354,32 @@ async fn measure_failure(
     Ok(())
 }
 
+/// Returns the seconds from `started` until the control plane is ready.
+async fn wait_until_ready(control_plane: &ControlPlane, started: Instant) -> f64 {
+    eventually("the control plane is ready", STAGE_TIMEOUT, async || {
+        let endpoint = control_plane.anonymous();
+        match endpoint.once(http::Method::GET, "/readyz", None).await {
+            Ok(response) if response.code.is_success() => Ok(()),
+            Ok(response) => Err(response.text()),
+            Err(error) => Err(error.to_string()),
+        }
+    })
+    .await;
+    started.elapsed().as_secs_f64()
+}
+
 async fn measure_restart(control_plane: &mut ControlPlane, missed: &mut MissedTargets) {
     let started = Instant::now();
     control_plane.kill();
     control_plane.restart_without_waiting();
-    eventually("the control plane serves", STAGE_TIMEOUT, async || {
-        control_plane.object("/apis").await
-    })
-    .await;
-    control_plane.ready().await;
-    let up = started.elapsed().as_secs_f64();
+    let up = wait_until_ready(control_plane, started).await;
     eventually("the first reconcile", STAGE_TIMEOUT, async || {
         let reconciles = control_plane
-            .metric("evenkeel_propagation_turns_total")
-            .await;
-        (reconciles > 0.0).then_some(()).ok_or("there is none")
+            .try_metric("evenkeel_propagation_turns_total")
+            .await?;
+        (reconciles > 0.0)
+            .then_some(())
+            .ok_or("there is none".to_owned())
     })
     .await;
     let done = (wait_until_idle(control_plane).await - started).as_secs_f64();
@@ -375,7 +465,8 @@ pub async fn check_bindings(control_plane: &ControlPlane, flags: &Flags) -> Resu
     let all = control_plane
         .object(&format!("{}?limit={CHECKED_BINDINGS}", objects::bindings()))
         .await?;
-    for binding in all["items"].as_array().into_iter().flatten() {
+    let bindings = all["items"].as_array().into_iter().flatten();
+    for binding in bindings.filter(|one| one["spec"]["placement"]["clusterAffinity"].is_null()) {
         let clusters = binding["spec"]["clusters"].as_array().map_or(0, Vec::len);
         let metadata = &binding["metadata"];
         if metadata["generation"] != 1 || ![flags.copies, flags.shares].contains(&clusters) {

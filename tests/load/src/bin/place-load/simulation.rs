@@ -9,7 +9,7 @@ use evenkeel_tests::{
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::{LoadError, MissedTargets, objects, scale};
+use crate::{LoadError, MissedTargets, latency::median, objects, scale};
 
 const SIMULATIONS: &str = "/apis/placement.evenkeel.io/v1alpha1/placementsimulations";
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/karmada-cluster/leases/load-0001";
@@ -27,11 +27,6 @@ async fn simulate(connection: &mut Connection) -> Result<(Duration, Value), Load
     } else {
         Err(response.text().into())
     }
-}
-
-fn median(mut times: Vec<Duration>) -> f64 {
-    times.sort_unstable();
-    times[times.len() / 2].as_secs_f64() * 1e3
 }
 
 /// Returns the median milliseconds from creating a workload until it is scheduled, and of a lease renewal.

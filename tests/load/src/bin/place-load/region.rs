@@ -1,0 +1,72 @@
+//! The loss of a region with a tenth of the clusters, beside the first placement of the same workloads.
+
+use std::time::Duration;
+
+use evenkeel_tests::{
+    harness::{ControlPlane, eventually},
+    targets::record_figure,
+};
+use tokio::time::Instant;
+
+use crate::{LoadError, MissedTargets, objects, scale};
+
+/// The target for the time of the failover, as a multiple of that of the first placement.
+const TARGET: f64 = 2.0;
+
+#[derive(clap::Args)]
+pub struct Flags {
+    #[command(flatten)]
+    fleet: scale::Flags,
+    /// Keep the default pace of evictions. Otherwise they are not paced.
+    #[arg(long)]
+    paced: bool,
+}
+
+/// Returns the number of bindings that have replicas in the lost region.
+async fn count_affected(control_plane: &ControlPlane) -> Result<usize, LoadError> {
+    let list = control_plane.object(&objects::bindings()).await?;
+    let is_affected = |binding: &&serde_json::Value| {
+        let clusters = binding["spec"]["clusters"].as_array().into_iter().flatten();
+        (clusters.filter_map(|target| target["name"].as_str())).any(|name| name.ends_with('0'))
+    };
+    let bindings = list["items"].as_array().into_iter().flatten();
+    Ok(bindings.filter(is_affected).count())
+}
+
+pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
+    let mut extra = vec!["--failover", "--failover-toleration=1s"];
+    extra.extend((!flags.paced).then_some("--failover-interval=0s"));
+    let (control_plane, agents) = scale::prepare(&flags.fleet, &extra).await?;
+    let started = Instant::now();
+    scale::place_workloads(&control_plane, &flags.fleet).await?;
+    let first = (scale::last_growth(&control_plane).await - started).as_secs_f64();
+    let affected = count_affected(&control_plane).await?;
+
+    agents.stop_first_region();
+    eventually("a cluster is lost", Duration::from_mins(2), async || {
+        let unknown = control_plane.try_metric(r#"evenkeel_clusters{ready="Unknown"}"#);
+        (unknown.await? > 0.0).then_some(()).ok_or(String::new())
+    })
+    .await;
+    let lost = Instant::now();
+    let failover = loop {
+        let written = scale::last_growth(&control_plane).await;
+        match count_affected(&control_plane).await? {
+            0 => break (written - lost).as_secs_f64(),
+            left if lost.elapsed() > scale::STAGE_TIMEOUT => {
+                return Err(format!("{left} workloads stay in the lost region").into());
+            }
+            _ => {}
+        }
+    };
+    println!(
+        "first placement {first:.1} s; {affected} workloads are placed anew {failover:.1} s after the first cluster turns Unknown"
+    );
+    record_figure("first_seconds", first);
+    record_figure("affected", affected as f64);
+    record_figure("failover_seconds", failover);
+    let is_missed = !flags.paced && failover > TARGET * first;
+    Ok(Vec::from_iter(is_missed.then(|| {
+        format!("the failover takes more than {TARGET} times as long as the first placement")
+    })))
+}
