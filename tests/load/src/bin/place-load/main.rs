@@ -35,7 +35,7 @@ enum Benchmark {
     /// Measure the time in which two real members take as many Deployments without a control plane.
     Direct(cost::Flags),
     /// Measure the failover from a region with a tenth of the clusters.
-    Region(region::Flags),
+    Region(region::RegionFlags),
     /// Compare the time in which many Deployments reach two real members with that of a third as many.
     Burst(cost::Flags),
     /// Measure the agent's memory and processor time for each Work, with few and with many Works.

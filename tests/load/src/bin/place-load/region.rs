@@ -14,10 +14,10 @@ use crate::{LoadError, MissedTargets, objects, scale};
 const TARGET: f64 = 2.0;
 
 #[derive(clap::Args)]
-pub struct Flags {
+pub struct RegionFlags {
     #[command(flatten)]
     fleet: scale::Flags,
-    /// Keep the default pace of evictions. Otherwise they are not paced.
+    /// Keep the default pace of evictions. Otherwise they are a millisecond apart.
     #[arg(long)]
     paced: bool,
 }
@@ -33,9 +33,9 @@ async fn count_affected(control_plane: &ControlPlane) -> Result<usize, LoadError
     Ok(bindings.filter(is_affected).count())
 }
 
-pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
+pub async fn run(flags: &RegionFlags) -> Result<MissedTargets, LoadError> {
     let mut extra = vec!["--failover", "--failover-toleration=1s"];
-    extra.extend((!flags.paced).then_some("--failover-interval=0s"));
+    extra.extend((!flags.paced).then_some("--failover-interval=1ms"));
     let (control_plane, agents) = scale::prepare(&flags.fleet, &extra).await?;
     let started = Instant::now();
     scale::place_workloads(&control_plane, &flags.fleet).await?;
