@@ -47,6 +47,11 @@ struct QueueEntry {
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The evictions for one cause are requested within this time, because tolerations count whole seconds.
 const GATHERING: Duration = Duration::from_millis(1200);
+/// A shorter time gathers next to nothing, and costs each requester another try.
+const MIN_GATHERING: Duration = Duration::from_millis(50);
+/// How much delay a queue with a shorter interval than this makes up for. Such an interval can only be kept on average: a requester
+/// is always a little late, and all behind it would have to ask again and again.
+const CATCH_UP: Duration = Duration::from_secs(1);
 /// The head of the queue is dropped if it does not retry within this time.
 const ENTRY_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -88,7 +93,7 @@ impl<K: Clone + Eq + Hash> EvictionLimiter<K> {
             }
             gathered.insert(key.clone(), priority);
             let wait = (*since + GATHERING.min(self.interval)).saturating_sub(now);
-            if !wait.is_zero() {
+            if !wait.is_zero() && self.interval >= MIN_GATHERING {
                 return Err(wait);
             }
             let mut batch: Vec<_> = gathered
@@ -104,7 +109,12 @@ impl<K: Clone + Eq + Hash> EvictionLimiter<K> {
                 self.enqueue(&key, now);
             }
         }
-        self.try_acquire(key, now)
+        let before = self.last;
+        self.try_acquire(key, now)?;
+        if let Some(before) = before.filter(|_| self.interval < CATCH_UP) {
+            self.last = Some((before + self.interval).max(now.saturating_sub(CATCH_UP)));
+        }
+        Ok(())
     }
 
     /// Admits an eviction, or returns how long to wait before the next try. `now` comes from a monotonic clock.
@@ -168,6 +178,8 @@ impl<K: Clone + Eq + Hash> EvictionLimiter<K> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
@@ -231,6 +243,26 @@ mod tests {
         }
         assert_eq!(limiter.try_acquire(&10_000, s(11)), Err(s(1)));
         assert_eq!(limiter.try_acquire(&10_000, s(12)), Ok(()));
+    }
+
+    /// Each try is a reconcile, and takes longer than the interval.
+    #[test]
+    fn a_large_failover_needs_few_tries_for_each_workload() {
+        const WORKLOADS: u64 = 2000;
+        let ms = Duration::from_millis;
+        for interval in [1, 22] {
+            let (mut limiter, mut now) = (EvictionLimiter::new(ms(interval)), ms(60_000));
+            let mut due: BTreeSet<_> = (0..WORKLOADS).map(|key| (now, key)).collect();
+            let mut tries = 0;
+            while let Some((at, key)) = due.pop_first() {
+                (now, tries) = (now.max(at) + ms(2 + key % 5), tries + 1);
+                if let Err(wait) = limiter.try_acquire_in_order(&key, 0, now) {
+                    due.insert((now + wait, key));
+                }
+                assert!(tries < 4 * WORKLOADS, "{} are left", due.len());
+            }
+            assert!(now >= ms(60_000 + interval * (WORKLOADS - 1)));
+        }
     }
 
     #[test]
