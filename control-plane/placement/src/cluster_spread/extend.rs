@@ -10,6 +10,11 @@ use super::{
     select::{SpreadLimits, check},
 };
 
+/// Returns whether a workload in this many clusters may get no further one, so that [`extend`] ignores all others.
+pub(crate) fn is_full(clusters: usize, constraints: &[SpreadConstraint]) -> bool {
+    clusters >= SpreadLimits::new(constraints).clusters.max
+}
+
 /// Returns the candidates that already have the workload, plus as many others, in order of preference, as the constraints
 /// allow. Returns `None` if no candidate has the workload, or if the result violates a constraint or lacks capacity.
 pub fn extend<'a>(

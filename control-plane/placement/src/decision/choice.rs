@@ -16,7 +16,7 @@ pub use crate::compat::decision_choice::*;
 use crate::{
     capacity::estimate::{Bounds, Estimator},
     cluster_spread::{
-        extend::extend,
+        extend::{extend, is_full},
         order::{Candidate, CapacityNeed},
         select::{SelectError, select},
     },
@@ -142,57 +142,67 @@ impl<'a> SelectedClusters<'a> {
         let own: HashMap<&str, i64> = current_replicas(demand).collect();
         let own = |cluster: &ClusterView| own.get(cluster.name.as_str()).copied();
         let seen: HashMap<&str, i64> = request.seen.iter().copied().collect();
-        // Prefetch, as in `fleet::prefetch`: the previous decision changed these entries, probably on another CPU.
-        if let Some(others) = request.others.filter(|_| needs_estimate) {
-            for (name, taken) in others.taken.iter().take(eligible.len()) {
-                std::hint::black_box((name.bytes().next(), taken.pods()));
-            }
-        }
         let mut estimator = Estimator::new(binding, bounds, request.others);
-        let mut capacity = |cluster: &ClusterView| {
-            if !needs_estimate {
-                return UNLIMITED_CAPACITY;
-            }
-            let seen = seen.get(cluster.name.as_str()).copied().unwrap_or(0);
-            estimator.additional(cluster, (own(cluster).unwrap_or(0), seen), spreads)
-        };
-        let candidates: Vec<Candidate<'_>> = eligible
-            .iter()
-            .map(|&(cluster, tier)| Candidate {
+        let mut estimate = |&(cluster, tier): &(&'a ClusterView, u32)| {
+            let had = own(cluster).unwrap_or(0);
+            let capacity = if needs_estimate {
+                let seen = seen.get(cluster.name.as_str()).copied().unwrap_or(0);
+                estimator.additional(cluster, (had, seen), spreads)
+            } else {
+                UNLIMITED_CAPACITY
+            };
+            Candidate {
                 cluster,
                 score: own(cluster).map_or(0, |_| CURRENT_CLUSTER_SCORE),
-                available: capacity(cluster).saturating_add(own(cluster).unwrap_or(0)),
+                available: capacity.saturating_add(had),
                 tier,
-            })
-            .collect();
+            }
+        };
         let need = if uses_capacity {
             CapacityNeed::Shares(demand.replicas)
         } else {
             CapacityNeed::Copies(demand.replicas)
         };
         let constraints = &placement.spread_constraints;
-        let has_workload = |one: &Candidate<'_>| own(one.cluster).is_some();
-        let extended = if request.fresh || constraints.is_empty() || demand.previous.is_empty() {
-            None
-        } else {
-            extend(&candidates, constraints, need, has_workload)
+        let extends = !request.fresh && !constraints.is_empty() && !demand.previous.is_empty();
+        let extended = |candidates: &[Candidate<'a>]| {
+            let has_workload = |one: &Candidate<'_>| own(one.cluster).is_some();
+            extends.then(|| extend(candidates, constraints, need, has_workload))?
         };
-        let chosen = match extended {
+        let selected = |clusters| Self {
+            demand,
+            clusters,
+            constraints: if spreads {
+                topology
+            } else {
+                Constraints::default()
+            },
+        };
+        // Most decisions confirm the current clusters, and then need no estimate for the rest of the fleet.
+        if extends && term_explanation.is_none() && is_full(demand.previous.len(), constraints) {
+            let current = eligible.iter().filter(|one| own(one.0).is_some());
+            let current: Vec<_> = current.map(&mut estimate).collect();
+            if is_full(current.len(), constraints)
+                && let Some(chosen) = extended(&current)
+            {
+                return Ok(selected(chosen));
+            }
+        }
+        // Prefetch, as in `fleet::prefetch`: the previous decision changed these entries, probably on another CPU.
+        if let Some(others) = request.others.filter(|_| needs_estimate) {
+            for (name, taken) in others.taken.iter().take(eligible.len()) {
+                std::hint::black_box((name.bytes().next(), taken.pods()));
+            }
+        }
+        let candidates: Vec<_> = eligible.iter().map(estimate).collect();
+        let chosen = match extended(&candidates) {
             Some(chosen) => Ok(chosen),
             None => select(&candidates, constraints, need),
         };
         if let Some(term_explanation) = term_explanation {
             term_explanation.record_selection(&candidates, chosen.as_deref().unwrap_or_default());
         }
-        Ok(Self {
-            demand,
-            clusters: chosen?,
-            constraints: if spreads {
-                topology
-            } else {
-                Constraints::default()
-            },
-        })
+        chosen.map(selected)
     }
 }
 

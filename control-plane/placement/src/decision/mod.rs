@@ -116,9 +116,8 @@ pub fn decide_within(
         held_back,
         ..
     } = request;
-    let standing = remaining_clusters(binding, fleet);
     let keep_current = |reason, message| Decision {
-        clusters: standing.clone(),
+        clusters: remaining_clusters(binding, fleet),
         scheduled: false,
         reason,
         message,
@@ -233,14 +232,15 @@ pub fn decide_within(
             failure = (reason, message, tally);
         }
     }
-    let (reason, mut message, tally) = failure;
-    if !standing.is_empty() {
-        message = format!("{message} The previous placement is kept.");
+    let (reason, message, tally) = failure;
+    let mut kept = keep_current(reason, message);
+    if !kept.clusters.is_empty() {
+        kept.message += " The previous placement is kept.";
     }
     Decision {
         tally,
         account,
-        ..keep_current(reason, message)
+        ..kept
     }
 }
 

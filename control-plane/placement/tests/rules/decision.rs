@@ -549,6 +549,27 @@ fn any_placement() -> impl Strategy<Value = Value> {
 proptest! {
     #![proptest_config(crate::cases::cases(1500))]
 
+    /// An explanation estimates every eligible cluster, and a decision only those that it can choose.
+    #[test]
+    fn an_explained_decision_is_the_same(
+        fleet in proptest::collection::vec(any_cluster(), 0..7),
+        mut placement in any_placement(),
+        most in 1..4_u32,
+        current in proptest::collection::btree_set("[a-g]", 0..4),
+    ) {
+        let mut fleet = fleet;
+        fleet.sort_by(|a, b| a.name.cmp(&b.name));
+        fleet.dedup_by(|a, b| a.name == b.name);
+        placement["spreadConstraints"] = json!([{"spreadByField": "cluster", "minGroups": 1, "maxGroups": most}]);
+        let current = current.iter().map(String::as_str).collect::<Vec<_>>();
+        let binding = binding(&placement, &current);
+        let [plain, explained] = [false, true].map(|accounted| {
+            let decision = decide_asked(SchedulingRequest { accounted, ..SchedulingRequest::of(&binding) }, &fleet);
+            (decision.clusters, decision.reason, decision.message)
+        });
+        prop_assert_eq!(plain, explained);
+    }
+
     /// Rescheduling an applied decision changes nothing, unless it dropped a cluster that was eligible only because it had
     /// the workload; decisions are stable once no such cluster remains. A workload on a surviving cluster always keeps some
     /// cluster, and nothing is placed on a terminating one.

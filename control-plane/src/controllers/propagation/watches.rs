@@ -301,30 +301,28 @@ impl Scheduler {
                 .put_binding(object, &self.inputs.registry.table())
         };
         if let Some(template) = template {
-            // Bindings that this controller creates or updates got their reservation during planning.
-            match change {
-                EventKind::Deleted => self.reservations.set(&template, None),
-                EventKind::Added => {
-                    if !self.reservations.remembers(&template) {
-                        self.reservations
-                            .set(&template, decode(&object.json).ok().as_ref());
-                    }
-                }
-                EventKind::Modified => {}
-            }
             let is_status_update = is_status_update(event);
             if !is_status_update {
-                let binding = (change != EventKind::Deleted)
-                    .then(|| {
-                        decode::<BindingWithoutStatus>(&without_managed_fields(&object.json)).ok()
-                    })
-                    .flatten();
-                let binding =
-                    binding.map(|BindingWithoutStatus { metadata, spec }| ResourceBinding {
-                        metadata,
-                        spec,
-                        status: None,
-                    });
+                let json = || without_managed_fields(&object.json);
+                let binding = match change {
+                    EventKind::Deleted => {
+                        self.reservations.set(&template, None);
+                        None
+                    }
+                    // Bindings that this controller creates or updates got their reservation during planning.
+                    EventKind::Added if !self.reservations.remembers(&template) => {
+                        let whole = decode::<ResourceBinding>(&json()).ok();
+                        self.reservations.set(&template, whole.as_ref());
+                        whole.map(|ResourceBinding { metadata, spec, .. }| (metadata, spec))
+                    }
+                    _ => (decode(&json()).ok())
+                        .map(|BindingWithoutStatus { metadata, spec }| (metadata, spec)),
+                };
+                let binding = binding.map(|(metadata, spec)| ResourceBinding {
+                    metadata,
+                    spec,
+                    status: None,
+                });
                 self.inputs
                     .preemptions
                     .set_binding(&template, binding.as_ref());
