@@ -1313,6 +1313,8 @@ fn a_requested_rescheduling_happens_once() {
         annotations["placement.evenkeel.io/rescheduled-at"],
         requested
     );
+    let snapshot = world.snapshot();
+    assert!(steady::binding_after(&snapshot, &plan(&snapshot, now())).is_some());
 }
 
 #[test]

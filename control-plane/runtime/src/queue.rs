@@ -1,7 +1,7 @@
 //! The work queue: keys are deduplicated, never reconciled twice at a time, and retried with backoff.
 //!
 //! A key that is added during its reconcile is reconciled again afterwards. Background keys, such as all keys after a restart,
-//! wait behind the keys of recent changes, and leave half of the slots free for them.
+//! wait behind the keys of recent changes, and leave half of the slots free for them. They keep one slot however many changes come.
 
 use std::{
     cmp::Reverse,
@@ -141,7 +141,8 @@ pub(crate) async fn process<K, Fut>(
     let mut waiting = BTreeMap::<Position, K>::new();
     let mut positions = HashMap::<K, Position>::new();
     let mut arrivals = 0_u64;
-    let mut running = HashSet::<K>::new();
+    // The running keys, and whether each is a background key.
+    let mut running = HashMap::<K, bool>::new();
     let mut timers = RequeueTimers::default();
     let mut failures = HashMap::<K, u32>::new();
     let mut reconciles = FuturesUnordered::new();
@@ -170,23 +171,11 @@ pub(crate) async fn process<K, Fut>(
         while let Some(key) = timers.pop_expired(now) {
             admit(key, false);
         }
-        let mut from = Bound::Unbounded;
-        while running.len() < concurrency
-            && let Some((&position, key)) = waiting.range((from, Bound::Unbounded)).next()
+        while let Some(position) = next_to_start(&waiting, &running, concurrency)
+            && let Some(key) = waiting.remove(&position)
         {
-            let (priority, is_background, _) = position;
-            from = Bound::Excluded(position);
-            if is_background && running.len() >= concurrency.div_ceil(2) {
-                from = Bound::Excluded((priority, true, u64::MAX));
-                continue;
-            }
-            if running.contains(key) {
-                continue;
-            }
-            let key = key.clone();
-            waiting.remove(&position);
             positions.remove(&key);
-            running.insert(key.clone());
+            running.insert(key.clone(), position.1);
             timers.cancel(&key);
             reconciles.push(reconcile(key.clone()).map(|result| (key, result)));
         }
@@ -210,6 +199,38 @@ pub(crate) async fn process<K, Fut>(
         }
     }
     while reconciles.next().await.is_some() {}
+}
+
+/// Returns the position of the key that gets a free slot.
+fn next_to_start<K: Eq + Hash>(
+    waiting: &BTreeMap<Position, K>,
+    running: &HashMap<K, bool>,
+    concurrency: usize,
+) -> Option<Position> {
+    // Finds the first key that does not run, among the background keys or the others if `only` says which.
+    let first = |only: Option<bool>| {
+        let mut from = Bound::Unbounded;
+        loop {
+            let (&position, key) = waiting.range((from, Bound::Unbounded)).next()?;
+            let (priority, is_background, _) = position;
+            from = if only == Some(!is_background) {
+                Bound::Excluded((priority, is_background, u64::MAX))
+            } else if running.contains_key(key) {
+                Bound::Excluded(position)
+            } else {
+                return Some(position);
+            };
+        }
+    };
+    if running.len() >= concurrency {
+        None
+    } else if running.len() < concurrency.div_ceil(2) {
+        first(None)
+    } else if running.values().any(|is_background| *is_background) {
+        first(Some(false))
+    } else {
+        first(Some(true)).or_else(|| first(Some(false)))
+    }
 }
 
 /// At most one timer per key, the earliest. A reconcile that starts before the timer expires cancels it.
@@ -395,6 +416,28 @@ mod tests {
         tokio::join!(run(queue.clone(), 4, stop.clone(), reconcile), change);
         let begun = begun.into_inner();
         assert_eq!((begun.len(), begun.get(&100)), (3, Some(&1)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn background_keys_proceed_while_changes_fill_all_slots() {
+        let (queue, stop) = (WorkQueue::<u32>::default(), CancellationToken::new());
+        let background = Mutex::new(0);
+        queue.add_all(100..120);
+        queue.add_background(0..10);
+        let reconcile = async |key| {
+            tokio::time::sleep(Duration::from_millis(900 + u64::from(key))).await;
+            match key {
+                100.. => queue.add(key),
+                _ => *background.lock() += 1,
+            }
+            ReconcileResult::Done
+        };
+        let end = async {
+            tokio::time::sleep(Duration::from_secs(15)).await;
+            stop.cancel();
+        };
+        tokio::join!(run(queue.clone(), 4, stop.clone(), reconcile), end);
+        assert_eq!(background.into_inner(), 10);
     }
 
     #[tokio::test(start_paused = true)]

@@ -209,9 +209,7 @@ impl evenkeel_runtime::Controller for Controller {
             let (this, queue) = (Arc::clone(self), queue.clone());
             runtime
                 .watch(kind.resource(), move |event| {
-                    let workload = this.record_changed(event);
-                    // Only this controller writes the status of a record, and that is its last write.
-                    queue.add_all(workload.filter(|_| !is_status_update(event)));
+                    queue.add_all(this.record_changed(event));
                 })
                 .await;
         }

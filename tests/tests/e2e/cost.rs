@@ -55,12 +55,11 @@ async fn deliver(control_plane: &ControlPlane, numbers: Range<usize>) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_writes_and_the_agents_memory_for_a_deployment_are_bounded() {
-    const MEASURED: usize = 400;
+/// Starts a control plane that delivers all Deployments to one simulated member.
+async fn start_fleet() -> (ControlPlane, Target, Agent) {
     let control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
     let member = Target::simulated("north", "eu-west-1").await;
-    let mut agent = Agent::join(&control_plane, &member);
+    let agent = Agent::join(&control_plane, &member);
     control_plane
         .wait_for_ready_status("north", "True", TIMEOUT)
         .await;
@@ -72,6 +71,42 @@ async fn the_writes_and_the_agents_memory_for_a_deployment_are_bounded() {
         [policy],
     )
     .await;
+    (control_plane, member, agent)
+}
+
+/// Controllers skip most events of a status, but must see this one: Helm reads the records.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_status_that_a_client_writes_to_the_history_is_repaired() {
+    const RECORDS: &str = "/apis/apps/v1/namespaces/default/replicasets";
+    let (control_plane, _member, _agent) = start_fleet().await;
+    deliver(&control_plane, 0..1).await;
+    counts(&control_plane).await;
+    let record = control_plane.object(RECORDS).await.unwrap()["items"][0].take();
+    let path = format!(
+        "{RECORDS}/{}/status",
+        record["metadata"]["name"].as_str().unwrap()
+    );
+    let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
+    let wrong = json!({"status": {"replicas": 77}});
+    let response = connection.patch(&path, &wrong).await.unwrap();
+    assert!(response.code.is_success(), "{}", response.text());
+    eventually(
+        "the record is repaired",
+        Duration::from_secs(20),
+        async || {
+            let status = control_plane.object(&path).await?["status"].take();
+            (status == record["status"])
+                .then_some(())
+                .ok_or(status.to_string())
+        },
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_writes_and_the_agents_memory_for_a_deployment_are_bounded() {
+    const MEASURED: usize = 400;
+    let (control_plane, _member, mut agent) = start_fleet().await;
     // The first Works also fill buffers and load the program's pages.
     deliver(&control_plane, 0..100).await;
 

@@ -14,7 +14,7 @@ use evenkeel_shared::{
     job,
     moves::MOVING,
     state::WorkloadState,
-    well_known::{APPLIED, DEGRADED, INTERPRETED, READY, SCHEDULED},
+    well_known::{APPLIED, DEGRADED, INTERPRETED, READY, RESCHEDULED_ANNOTATION, SCHEDULED},
     work::Work,
 };
 use jiff::Timestamp;
@@ -32,12 +32,13 @@ use crate::{
 
 /// The annotations of a binding that belong to scheduling and failover, and that no report can change. Any other one is the state of
 /// a move, of a timer or of a backoff.
-const CONSTANT_ANNOTATIONS: [&str; 5] = [
+const CONSTANT_ANNOTATIONS: [&str; 6] = [
     binding::AFFINITY_ANNOTATION,
     placements::ANNOTATION,
     FENCING_ANNOTATION,
     FORMER_UID_ANNOTATION,
     PREEMPTIBLE_ANNOTATION,
+    RESCHEDULED_ANNOTATION,
 ];
 
 /// Returns the binding as the writes of a plan leave it, if the template is steady then. The next plan is empty in that case.
