@@ -141,7 +141,7 @@ const SCENARIOS: [Scenario; 12] = [
         command: "place-load scale --rest 10s --clusters 10000 --copies 1000 --shares 1000 --statuses --also-restart BASELINE",
         has_baseline: false,
         rows: &[
-            FAN_OUT_ROWS[0],
+            ("idle_seconds", "Until all statuses are aggregated, s", 0),
             FAN_OUT_ROWS[1],
             FAN_OUT_ROWS[2],
             FAN_OUT_ROWS[3],

@@ -35,10 +35,10 @@ pub const STAGE_TIMEOUT: Duration = Duration::from_mins(40);
 /// The control plane counts as idle when it has reconciled no resource template for this long.
 const IDLE_AFTER: Duration = Duration::from_secs(3);
 /// Interval between two counts of the bindings.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest interval between the starts of two agents.
 const JOIN_INTERVAL: Duration = Duration::from_millis(4);
-/// Interval between two scrapes of the metrics, which are a load of their own.
+/// The shortest interval between two scrapes of the metrics.
 const SCRAPE_INTERVAL: Duration = Duration::from_millis(200);
 const IDLE_PROBES: usize = 11;
 const CHECKED_BINDINGS: usize = 100;
@@ -133,14 +133,25 @@ fn join(control_plane: &ControlPlane, flags: &Flags) -> Agents {
     agents
 }
 
+/// Reads a metric after a pause. A scrape is a load of its own, so the `pause` grows with the time that it takes.
+async fn scrape(
+    control_plane: &ControlPlane,
+    name: &str,
+    pause: &mut Duration,
+) -> Result<f64, String> {
+    tokio::time::sleep(*pause).await;
+    let started = Instant::now();
+    let value = control_plane.try_metric(name).await;
+    *pause = (10 * started.elapsed()).clamp(SCRAPE_INTERVAL, IDLE_AFTER);
+    value
+}
+
 /// Waits until no resource template has been reconciled for [`IDLE_AFTER`]. Returns when the last reconcile was observed.
 pub async fn wait_until_idle(control_plane: &ControlPlane) -> Instant {
-    let mut last = (Instant::now(), -1.0);
+    let (mut last, mut pause) = ((Instant::now(), -1.0), SCRAPE_INTERVAL);
     eventually("placement becomes idle", STAGE_TIMEOUT, async || {
-        tokio::time::sleep(SCRAPE_INTERVAL).await;
-        let reconciles = control_plane
-            .try_metric("evenkeel_propagation_turns_total")
-            .await?;
+        let name = "evenkeel_propagation_turns_total";
+        let reconciles = scrape(control_plane, name, &mut pause).await?;
         if (reconciles - last.1).abs() > 0.5 {
             last = (Instant::now(), reconciles);
         }
@@ -156,10 +167,10 @@ pub async fn wait_until_idle(control_plane: &ControlPlane) -> Instant {
 
 /// Waits until the store has not grown for [`IDLE_AFTER`]. Returns when it last grew by more than the objects of a probe.
 pub async fn last_growth(control_plane: &ControlPlane) -> Instant {
-    let mut last = (Instant::now(), 0.0);
+    let (mut last, mut pause) = ((Instant::now(), 0.0), Duration::ZERO);
     while last.0.elapsed() < IDLE_AFTER {
         // An overloaded control plane may not answer in time, and is not idle then.
-        let objects = control_plane.try_metric("evenkeel_store_objects").await;
+        let objects = scrape(control_plane, "evenkeel_store_objects", &mut pause).await;
         if objects
             .as_ref()
             .map_or(true, |objects| *objects > last.1 + 15.0)
@@ -167,7 +178,6 @@ pub async fn last_growth(control_plane: &ControlPlane) -> Instant {
             last.0 = Instant::now();
         }
         last.1 = objects.unwrap_or(last.1);
-        tokio::time::sleep(SCRAPE_INTERVAL).await;
     }
     last.0
 }
@@ -307,6 +317,7 @@ async fn measure_fan_out(
     );
     for (name, value) in [
         ("works", works),
+        ("idle_seconds", idle),
         ("idle_latency_ms", latencies[0]),
         ("busy_latency_ms", latencies[1]),
         ("works_per_second", works / written),
