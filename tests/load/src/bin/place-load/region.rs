@@ -51,12 +51,13 @@ pub async fn run(flags: &RegionFlags) -> Result<MissedTargets, LoadError> {
     let lost = Instant::now();
     let failover = loop {
         let written = scale::last_growth(&control_plane).await;
-        match count_affected(&control_plane).await? {
-            0 => break (written - lost).as_secs_f64(),
-            left if lost.elapsed() > scale::STAGE_TIMEOUT => {
-                return Err(format!("{left} workloads stay in the lost region").into());
-            }
-            _ => {}
+        // Listing all bindings is a load of its own, so the queue of evictions comes first.
+        let waiting = control_plane.try_metric("evenkeel_failover_waiting").await;
+        if waiting.is_ok_and(|count| count < 1.0) && count_affected(&control_plane).await? == 0 {
+            break (written - lost).as_secs_f64();
+        }
+        if lost.elapsed() > scale::STAGE_TIMEOUT {
+            return Err("some workloads stay in the lost region".into());
         }
     };
     println!(
