@@ -4,6 +4,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use memchr::memmem;
 use serde_json::{Value, json};
+use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use crate::wire::{Connection, WireError};
 
@@ -35,12 +36,17 @@ fn unreported(event: &[u8]) -> Option<&str> {
     std::str::from_utf8(&rest[..memchr::memchr(b'"', rest)?]).ok()
 }
 
-/// Reads the watch of a cluster's Works to its end, and writes the status of each.
-pub(super) async fn report(
-    mut watch: Incoming,
-    mut connection: Connection,
-    works: &str,
-) -> WireError {
+/// Reads the watch of a cluster's Works to its end, and writes the status of each. The watch is read during the writes, or its unread
+/// events would fill the connection's window and no response would arrive.
+pub(super) async fn report(watch: Incoming, connection: Connection, works: &str) -> WireError {
+    let (found, names) = mpsc::unbounded_channel();
+    tokio::select! {
+        error = read(watch, &found) => error,
+        error = write(connection, works, names) => error,
+    }
+}
+
+async fn read(mut watch: Incoming, found: &UnboundedSender<String>) -> WireError {
     let mut pending = Vec::new();
     loop {
         match watch.frame().await {
@@ -50,21 +56,33 @@ pub(super) async fn report(
         }
         while let Some(end) = memchr::memchr(b'\n', &pending) {
             if let Some(name) = unreported(&pending[..end]) {
-                let (path, status) = (format!("{works}/{name}/status"), status(name));
-                // Like a real agent, this one waits while the control plane is overloaded.
-                loop {
-                    match connection.patch(&path, &status).await {
-                        Ok(response) if response.code.is_success() => break,
-                        Ok(_) | Err(WireError::Deadline(_)) => {
-                            tokio::time::sleep(std::time::Duration::from_secs(5)).await;
-                        }
-                        Err(error) => return error,
-                    }
-                }
+                // The receiver lives as long as this future.
+                let _ = found.send(name.to_owned());
             }
             pending.drain(..=end);
         }
         // Ten thousand agents would otherwise each keep their largest buffer.
         pending.shrink_to_fit();
     }
+}
+
+async fn write(
+    mut connection: Connection,
+    works: &str,
+    mut names: UnboundedReceiver<String>,
+) -> WireError {
+    while let Some(name) = names.recv().await {
+        let (path, status) = (format!("{works}/{name}/status"), status(&name));
+        // Like a real agent, this one waits while the control plane is overloaded.
+        loop {
+            match connection.patch(&path, &status).await {
+                Ok(response) if response.code.is_success() => break,
+                Ok(_) | Err(WireError::Deadline(_)) => {
+                    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+                }
+                Err(error) => return error,
+            }
+        }
+    }
+    std::io::Error::other("the watch ended").into()
 }

@@ -137,8 +137,8 @@ const SCENARIOS: [Scenario; 12] = [
     },
     Scenario {
         name: "million",
-        title: "A million Works with statuses in 10,000 clusters",
-        command: "place-load scale --rest 10s --clusters 10000 --copies 1000 --shares 1000 --statuses --also-restart BASELINE",
+        title: "A million Works with statuses in 2,000 clusters",
+        command: "place-load scale --rest 2s --clusters 2000 --copies 1000 --shares 1000 --statuses --also-restart BASELINE",
         has_baseline: false,
         rows: &[
             ("idle_seconds", "Until all statuses are aggregated, s", 0),

@@ -327,7 +327,27 @@ async fn measure_fan_out(
     ] {
         record_figure(name, value);
     }
+    if flags.statuses {
+        check_statuses(control_plane).await?;
+    }
     check_bindings(control_plane, flags).await
+}
+
+/// Checks that the first cluster's agent has reported each of its Works.
+async fn check_statuses(control_plane: &ControlPlane) -> Result<(), LoadError> {
+    let path = format!(
+        "/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-{}/works",
+        name(0)
+    );
+    let list = control_plane.object(&path).await?;
+    let works = list["items"].as_array().into_iter().flatten();
+    match works
+        .filter(|work| work["status"]["manifestStatuses"].is_null())
+        .count()
+    {
+        0 => Ok(()),
+        count => Err(format!("{count} Works of {} have no status", name(0)).into()),
+    }
 }
 
 /// Stops one agent, and counts the reconciles that follow.
