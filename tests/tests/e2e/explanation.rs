@@ -99,18 +99,20 @@ async fn an_explanation_shows_why_clusters_were_chosen() {
         "-n",
         namespace,
     ];
-    let explained = eventually("all replicas run", ARRIVES, async || {
+    let explained = eventually("all replicas are ready", ARRIVES, async || {
         let json = kubectl
             .run(&[&get[..], &["-o", "json"]].concat())
             .await
             .stdout;
         let explained: Value = serde_json::from_str(&json).unwrap_or_default();
-        let running = explained["status"]["clusters"]
-            .as_array()
-            .into_iter()
-            .flatten();
-        let running = running.map(|cluster| cluster["running"].as_i64().unwrap_or(0));
-        if running.sum::<i64>() == 4 {
+        let sum = |field: &str| -> i64 {
+            let clusters = explained["status"]["clusters"].as_array().into_iter();
+            clusters
+                .flatten()
+                .filter_map(|cluster| cluster[field].as_i64())
+                .sum()
+        };
+        if sum("running") == 4 && sum("ready") == 4 {
             Ok(explained)
         } else {
             Err(json)
