@@ -164,3 +164,43 @@ fn what_a_dead_cluster_lacks_blocks_no_drain() {
     world.run(60);
     assert_eq!(world.eviction_history(), ["Evicting m0", "Evicted m0"]);
 }
+
+#[test]
+fn replicas_that_are_not_known_to_serve_stand_in_for_none() {
+    let mut world = World::new(4, 8, &divided(&["m2"], &json!({})));
+    world.members[1].partitioned_until = world.now + GRACE + 5;
+    world.run(GRACE + 6);
+    let weights = [("m0", 6), ("m1", 1), ("m2", 1)]
+        .map(|(name, weight)| json!({"targetCluster": {"clusterNames": [name]}, "weight": weight}));
+    for spec in [
+        divided(&["m1", "m2"], &json!({})),
+        divided(&["m0", "m1", "m2"], &json!({"staticWeightList": weights})),
+    ] {
+        world.claim.spec = serde_json::from_value(spec).unwrap();
+        world.dirty = true;
+        world.run(2);
+        let kept = evenkeel_propagation::work::replicas(&world.works["m2"]);
+        assert_eq!(kept, Some(8), "{:?}", world.shares());
+    }
+    world.converge();
+}
+
+#[test]
+fn cancelling_an_eviction_keeps_a_replacement_that_alone_serves() {
+    let mut spec = divided(&[], &json!({}));
+    spec["placement"]["clusterAffinity"] = Value::Null;
+    spec["placement"]["clusterAffinities"] = json!([{"affinityName": "first", "clusterNames": ["m0"]},
+        {"affinityName": "second", "clusterNames": ["m1", "m2"]}]);
+    let mut world = World::new(4, 4, &spec);
+    for member in [0, 2] {
+        world.members[member].broken_until = world.now + 300;
+    }
+    drain(&mut world, 0);
+    world.run(120);
+    world.members[0].taints.clear();
+    world.dirty = true;
+    world.run(30);
+    assert_eq!(world.placement(), ["m0"]);
+    assert_eq!(world.members_with_object(), ["m0", "m1"]);
+    world.converge();
+}

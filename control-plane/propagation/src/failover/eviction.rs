@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use evenkeel_placement::decision::Decision;
 use evenkeel_shared::{
     binding::{GracefulEvictionTask, ResourceBinding, ResourceBindingSpec, TargetCluster},
+    moves::{DELETION_ANNOTATION, Deletion},
     policy::PurgeMode,
 };
 
 use super::{
     FailoverRules, PLACEMENT_PRODUCER, PLACEMENT_REASON, application,
-    exit::Moves,
+    exit::{Moves, lacking},
     graceful_eviction,
     graceful_eviction::EndReason,
     observed::ObservedState,
@@ -171,6 +172,65 @@ pub(crate) fn remove_ended_tasks(
         .collect()
 }
 
+/// Starts an eviction from a cluster that the placement no longer has.
+fn leave(
+    spec: &mut ResourceBindingSpec,
+    cluster: String,
+    purge: PurgeMode,
+    message: &str,
+    observed: ObservedState<'_>,
+) -> EvictionEvent {
+    let due = DueEviction {
+        cluster,
+        reason: PLACEMENT_REASON,
+        message: message.to_owned(),
+        producer: PLACEMENT_PRODUCER,
+        purge,
+        grace: None,
+        state: BTreeMap::new(),
+        is_forced: true,
+    };
+    graceful_eviction::start(spec, &due, observed);
+    EvictionEvent::of(&due, Transition::Started, message.to_owned())
+}
+
+/// Starts an eviction from each replacement that a cancelled eviction drops, if it serves while the `restored` placement does not, or
+/// if workloads there may use it. `before` has the clusters before the cancellation.
+pub(crate) fn evict_replacements(
+    binding: &mut ResourceBinding,
+    (before, restored): (&[TargetCluster], &[TargetCluster]),
+    observed: ObservedState<'_>,
+    needed_in: &BTreeSet<String>,
+) -> Vec<EvictionEvent> {
+    let spec = &mut binding.spec;
+    let serves = |target: &TargetCluster| {
+        let (name, share) = (target.name.as_str(), i64::from(target.replicas));
+        observed.copy(name).is_some() && lacking(observed, name, share.max(1)) == 0
+    };
+    let is_restored = if binding::is_divided(spec) {
+        restored.iter().all(serves)
+    } else {
+        restored.iter().any(serves)
+    };
+    let mut events = Vec::new();
+    for target in before {
+        let name = &target.name;
+        let stays = (spec.clusters.iter().chain(restored)).any(|other| other.name == *name);
+        let may_serve = observed.cluster(name).is_some_and(|view| view.ready)
+            && (observed.copy(name)).is_some_and(|copy| copy.serving > 0 || !copy.is_fresh);
+        if !stays
+            && observed.has_live_work(name)
+            && (needed_in.contains(name) || (may_serve && !is_restored))
+        {
+            spec.clusters.push(target.clone());
+            let message = "the eviction that it was the replacement for is cancelled";
+            let purge = PurgeMode::Gracefully;
+            events.push(leave(spec, name.clone(), purge, message, observed));
+        }
+    }
+    events
+}
+
 impl AdjustedDecision {
     /// Wraps a decision that involves no evictions.
     pub fn unadjusted(decision: Decision) -> Self {
@@ -256,20 +316,40 @@ impl AdjustedDecision {
             } else {
                 "the placement changed"
             };
-            let due = DueEviction {
-                cluster,
-                reason: PLACEMENT_REASON,
-                message: message.to_owned(),
-                producer: PLACEMENT_PRODUCER,
-                purge: purge.clone(),
-                grace: None,
-                state: BTreeMap::new(),
-                is_forced: true,
+            let event = leave(&mut binding.spec, cluster, purge.clone(), message, observed);
+            self.events.push(event);
+        }
+    }
+
+    /// Gives a new binding the evictions with `purgeMode: Directly` that the binding of a re-created template had not finished.
+    pub(crate) fn inherit_purges(
+        &mut self,
+        binding: &mut ResourceBinding,
+        observed: ObservedState<'_>,
+    ) {
+        if purge_mode(&binding.spec) != PurgeMode::Directly {
+            return;
+        }
+        for (cluster, work) in observed.works {
+            let how = (work.metadata.annotations.as_ref())
+                .and_then(|all| all.get(DELETION_ANNOTATION))
+                .filter(|how| **how == Deletion::Foreground.to_string());
+            let is_chosen = (self.decision.clusters.iter()).any(|target| target.name == *cluster);
+            let Some(since) = how.and(work.metadata.deletion_timestamp.as_ref()) else {
+                continue;
             };
-            graceful_eviction::start(&mut binding.spec, &due, observed);
-            let message = due.message.clone();
-            self.events
-                .push(EvictionEvent::of(&due, Transition::Started, message));
+            if !is_chosen {
+                self.events.push(leave(
+                    &mut binding.spec,
+                    cluster.clone(),
+                    PurgeMode::Directly,
+                    "the template was re-created while its old pods were ending",
+                    ObservedState {
+                        now: since.0,
+                        ..observed
+                    },
+                ));
+            }
         }
     }
 

@@ -30,7 +30,8 @@ pub struct Handover {
 
 /// Returns the replicas that clusters keep for now, although the binding scales them down.
 ///
-/// 1. Together they keep as many as are not yet available in the other target clusters. None keeps more than it has.
+/// 1. Together they keep as many as are not yet available in the other target clusters. None keeps more than it has. A cluster that
+///    may be serving gives up replicas only for those that are known to serve in another.
 /// 2. After the graceful eviction timeout, only a cluster that serves more than the binding assigns to it keeps any.
 /// 3. Duplicated workloads, Jobs and policies with `purgeMode: Directly` have no handover.
 ///
@@ -77,10 +78,17 @@ pub fn handover(
     };
     let mut missing: i64 = others.iter().map(unavailable).sum();
     // A cluster that was taking replicas over is a source too once its share is lowered, although it still lacks them.
-    let is_behind = |target: &&&TargetCluster| !is_serving_surplus(observed, target);
+    let is_behind = |target: &&&TargetCluster| known_surplus(observed, target) == 0;
     let mut behind: i64 = sources.iter().filter(is_behind).map(unavailable).sum();
     // Replicas that do not serve stand in for none.
-    sources.sort_by_key(|target| !is_serving_surplus(observed, target));
+    sources.sort_by_key(|target| {
+        (
+            known_surplus(observed, target) == 0,
+            !is_serving_surplus(observed, target),
+        )
+    });
+    // The replicas that earlier sources keep, and that are not known to serve.
+    let mut doubtful = 0;
     let now = condition::whole_second(observed.now);
     for target in sources {
         let since = observed.works.get(&target.name).and_then(since);
@@ -95,11 +103,16 @@ pub fn handover(
         }
         let since = since.unwrap_or(now).min(now);
         let remaining = rules.timeout - (now.as_second() - since.as_second());
-        let mut kept = missing.min(surplus);
+        let mut kept = if is_serving_surplus(observed, target) {
+            missing.min(surplus)
+        } else {
+            (missing - doubtful).min(surplus)
+        };
         if kept <= 0 {
             continue;
         }
-        missing -= kept;
+        let serving = kept.min(known_surplus(observed, target));
+        (missing, doubtful) = (missing - serving, doubtful + kept - serving);
         if remaining > 0 {
             handover.requeue_after = Some(
                 handover
@@ -123,6 +136,11 @@ pub fn handover(
         handover.requeue_after = untrusted_for.chain(handover.requeue_after).min();
     }
     handover
+}
+
+/// Returns by how many replicas a cluster is known to serve more than its share.
+fn known_surplus(observed: ObservedState<'_>, target: &TargetCluster) -> i64 {
+    (observed.available(&target.name) - i64::from(target.replicas)).max(0)
 }
 
 /// Returns whether a Ready cluster serves more than its share, or may be doing so.

@@ -59,7 +59,8 @@ pub(super) fn observe(
     let recovered: Vec<_> = recovered.cloned().collect();
     let mut finished: Vec<_> = recovered
         .into_iter()
-        .filter_map(|task| cancel(binding, task, scheduler))
+        .filter_map(|task| cancel(binding, task, observed, scheduler))
+        .flatten()
         .collect();
     // Cancelling changes the shares of the other clusters, by which an eviction ends. The next reconcile sees them.
     if finished.is_empty() {
@@ -123,6 +124,9 @@ pub(super) fn adjust(
     adjusted.events.splice(..0, pending.finished);
     adjusted.cancel_if_chosen_again(binding);
     adjusted.evict_dropped_clusters(binding, observed, &snapshot.needed_in);
+    if snapshot.binding.is_none() {
+        adjusted.inherit_purges(binding, observed);
+    }
     surplus::record(binding, observed);
     shares::record(binding, &before);
     let backoff_ends = backoff::update(binding, observed);
@@ -164,8 +168,9 @@ pub(super) fn next_need_check(
 fn cancel(
     binding: &mut ResourceBinding,
     task: GracefulEvictionTask,
+    observed: ObservedState<'_>,
     scheduler: &Scheduler<'_>,
-) -> Option<EvictionEvent> {
+) -> Option<Vec<EvictionEvent>> {
     let (mut trial, cluster) = (binding.clone(), task.from_cluster);
     graceful_eviction::cancel(&mut trial.spec, &cluster);
     shares::restore(&mut trial);
@@ -175,21 +180,25 @@ fn cancel(
         .into_iter()
         .chain(terms.map(|term| term.affinity_name.as_str()))
         .collect();
-    terms.into_iter().find(|term| {
+    let restored = terms.into_iter().find_map(|term| {
         binding::set_affinity_in_use(&mut trial, term);
-        scheduler
-            .schedule(&trial)
-            .clusters
-            .iter()
-            .any(|target| target.name == cluster)
+        let restored = scheduler.schedule(&trial).clusters;
+        (restored.iter().any(|target| target.name == cluster)).then_some(restored)
     })?;
-    *binding = trial;
-    Some(EvictionEvent {
+    let mut events = vec![EvictionEvent {
         cluster,
         transition: Transition::Cancelled,
         reason: task.reason,
         message: task.message,
-    })
+    }];
+    events.extend(eviction::evict_replacements(
+        &mut trial,
+        (&binding.spec.clusters, &restored),
+        observed,
+        &scheduler.snapshot.needed_in,
+    ));
+    *binding = trial;
+    Some(events)
 }
 
 /// Starts the due evictions that the gate admits and whose replicas other clusters can take.
