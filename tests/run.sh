@@ -2,7 +2,7 @@
 # Runs the checks and installs what they need. Ends with the time of each stage and the count of tests.
 #
 #   ./tests/run.sh            format, lints, licences, unit, property and end-to-end tests, the promises and the demo; CI runs this
-#   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, the promises on more seeds and on real members, semver, the demo on real members, installs, a real node, upgrades and the accuracy of the capacity estimate
+#   ./tests/run.sh --full     also moto, libFuzzer, long schedule runs, the promises on more seeds and on real members, semver, the demo on real members, installs, a real node, upgrades and the accuracy of the capacity estimate and of autoscaling
 #   ./tests/run.sh STAGE…     some stages: format licences build clients scripts test models promises demo lint;
 #                             moto fuzz schedules known-violations real-promises semver real-demo install node upgrade accuracy
 #   ./tests/run.sh benchmarks the scale benchmarks beside 0.2.0, in release builds
@@ -433,10 +433,10 @@ upgrade() {
     done
 }
 
-# The capacity estimate against the real kube-scheduler.
+# The capacity estimate against the real kube-scheduler, and autoscaling against the real kube-controller-manager.
 accuracy() {
     build
-    counted cargo test --locked --test integration -- --ignored --show-output e2e::capacity::accuracy::
+    counted cargo test --locked --test integration -- --ignored --show-output --test-threads=1 e2e::capacity::accuracy:: e2e::autoscaling::parity::
 }
 
 stage() {

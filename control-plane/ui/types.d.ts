@@ -259,6 +259,17 @@ interface WorkloadReport extends Summary {
   revision: number | null;
   waitingStage: string | null;
   clusters: ClusterReport[];
+  autoscalers?: AutoscalerReport[];
+}
+
+interface AutoscalerReport {
+  name: string;
+  minReplicas: number;
+  maxReplicas: number;
+  metrics: string[];
+  lastDecision: string;
+  lastScaleTime: string | null;
+  problems: string[];
 }
 
 type Used = WorkloadReport & { usedBy: string[] };

@@ -9,6 +9,8 @@
 //! - Helpers: [`condition`], [`taint`], [`quantity`], [`selector`], [`job`], [`backoff`] and API server [`health`].
 #![deny(missing_docs)]
 
+#[doc(hidden)]
+pub mod autoscaling;
 pub mod backoff;
 pub mod binding;
 #[doc(hidden)]

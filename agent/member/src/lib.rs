@@ -11,6 +11,8 @@
 //! Decision logic is in synchronous functions, and async code around it does the I/O. The caller builds the clients, and so
 //! chooses the servers and the credentials.
 
+#[doc(hidden)]
+pub mod autoscaling;
 pub mod backoff;
 pub mod client;
 pub mod clock;

@@ -1,4 +1,4 @@
-//! Starts the watches, API discovery, the topology reporter and the Work controller for one member.
+//! Starts the watches, API discovery, the reporters of topology and metrics, and the Work controller for one member.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,6 +11,7 @@ use tokio::{
 };
 
 use crate::{
+    autoscaling,
     client::ApiClient,
     deliver::{WorkController, works_path},
     metrics::Metrics,
@@ -99,6 +100,11 @@ impl MemberRuntime {
             QuotaSink::new(Arc::clone(&capacity)),
         ));
         tasks.spawn(run_discovery(member.clone(), sender, Arc::clone(&discover)));
+        tasks.spawn(autoscaling::run(
+            control.clone(),
+            member.clone(),
+            current.clone(),
+        ));
         let pod_locations = Arc::new(PodLocationIndex::default());
         let reporter = TopologyReporter {
             control: control.clone(),

@@ -29,6 +29,8 @@ use evenkeel_api::{
     schema::TypeRef,
 };
 use evenkeel_store::AttributeExtractor;
+#[doc(hidden)]
+pub use fleet::autoscaling::metrics_reports;
 pub use fleet::{
     explanation::kinds as explanations, inventory::decisions, kinds as fleet,
     simulation::kind as simulations,

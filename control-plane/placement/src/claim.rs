@@ -41,6 +41,7 @@ pub struct CandidatePolicy<'a> {
 /// API groups that are never propagated, because their objects describe the fleet or belong to the control plane.
 const CONTROL_PLANE_GROUPS: &[&str] = &[
     "apps.karmada.io",
+    "autoscaling.karmada.io",
     "cluster.karmada.io",
     "work.karmada.io",
     "policy.karmada.io",

@@ -1,6 +1,7 @@
 //! Admission rules that keep a user within their permissions, and one command from destroying data or from silently doing nothing.
 
 mod authorship;
+mod autoscaling;
 mod deletion;
 mod hosted;
 mod interpreter;
@@ -13,6 +14,7 @@ mod undelivered;
 mod unenforced;
 
 pub use authorship::{PolicyAuthorship, guess_plural};
+pub(crate) use autoscaling::AutoscalerChecks;
 pub use deletion::DeletionProtection;
 pub use hosted::HostedPreview;
 pub use interpreter::InterpreterChecks;

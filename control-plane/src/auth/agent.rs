@@ -92,6 +92,7 @@ pub fn authorize_agent(
                 request.namespace == "default" && (writes || verb == "create")
             }
         }
+        ("autoscaling.evenkeel.io", "metricsreports", "") => verb == "create",
         ("config.karmada.io", _, "") => reads,
         ("", "services", "") => reads && named(super::karmada::NO_SERVICE),
         ("", "namespaces", "") => {

@@ -86,6 +86,10 @@ const WORKLOADS: &[(&str, &[&str])] = &[
         ],
     ),
     ("autoscaling", &["horizontalpodautoscalers"]),
+    (
+        "autoscaling.karmada.io",
+        &["cronfederatedhpas", "federatedhpas"],
+    ),
     ("batch", &["cronjobs", "jobs"]),
     ("networking.k8s.io", &["ingresses", "networkpolicies"]),
     ("policy", &["poddisruptionbudgets"]),

@@ -367,7 +367,7 @@ pub struct ServeFlags {
     )]
     pub graceful_eviction_timeout: Option<Span>,
 
-    /// The minimum time between the evictions of two workloads. If it is unset, the default applies to every ten Ready clusters.
+    /// The time between the evictions of two workloads. Less than 1s is kept on average. If it is unset, the default applies to every ten Ready clusters.
     /// Requires --failover [default: 2s]
     #[arg(
         long,
@@ -428,6 +428,15 @@ pub struct ServeFlags {
         help_heading = "Placement"
     )]
     pub topology_spread_defaults: Option<PathBuf>,
+
+    /// How often agents report the metrics of workloads that have a FederatedHPA, and how often it decides [default: 15s]
+    #[arg(
+        long,
+        env = "EVENKEEL_HORIZONTAL_POD_AUTOSCALER_SYNC_PERIOD",
+        value_name = "DURATION",
+        help_heading = "Placement"
+    )]
+    pub horizontal_pod_autoscaler_sync_period: Option<Span>,
 
     /// Regular expressions, separated by commas, for the namespaces whose objects are not propagated. evenkeel-system,
     /// karmada-system, karmada-cluster and karmada-es-* are always skipped [default: kube-.*]
@@ -685,7 +694,7 @@ impl ServeFlags {
             request_timeout shutdown_timeout log_format log_level audit_log audit_level audit_max_size
             audit_max_backups extra_ca_cert encryption_key_file reinitialize cluster_removal_timeout max_cpu_per_identity
             status_aggregation authentication_config peer_address max_proxy_streams_per_identity per_cluster_metrics
-            ui ui_oidc_client_id ui_oidc_client_secret_file ui_oidc_scopes
+            horizontal_pod_autoscaler_sync_period ui ui_oidc_client_id ui_oidc_client_secret_file ui_oidc_scopes
         }
     }
 }

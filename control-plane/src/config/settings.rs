@@ -101,6 +101,8 @@ pub struct Settings {
     pub skipped_namespaces: evenkeel_propagation::skipped::SkippedNamespaces,
     /// The `statusAggregation` of policies that set none.
     pub status_aggregation: evenkeel_shared::policy::StatusAggregation,
+    /// The time between two decisions of a FederatedHPA.
+    pub(crate) autoscaler_period: Duration,
     /// The interval at which a hosted cluster is refreshed from its cloud.
     pub hosted_interval: Duration,
     pub hosted_confirm_deletion: bool,
@@ -164,6 +166,7 @@ impl Settings {
             status_aggregation: placement::status_aggregation(&flags)?,
             cluster_health: liveness,
             push: push_mode(&flags)?,
+            autoscaler_period: autoscaler_period(&flags)?,
             hosted_interval: hosted_interval(&flags)?,
             hosted_confirm_deletion: flags.hosted_confirm_deletion.unwrap_or(false),
             hosted_drain_timeout: (flags.hosted_drain_timeout)
@@ -450,6 +453,19 @@ pub fn cloud_env() -> EnvVars {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         }),
     )
+}
+
+fn autoscaler_period(flags: &ServeFlags) -> Result<Duration, SettingsError> {
+    let given = flags.horizontal_pod_autoscaler_sync_period;
+    let period = given.map_or(Duration::from_secs(15), |span| span.0);
+    if !(Duration::from_secs(1)..=Duration::from_mins(10)).contains(&period) {
+        let why = format!(
+            "{} is not between 1s and 10m",
+            humantime::format_duration(period)
+        );
+        return invalid_flag("horizontal-pod-autoscaler-sync-period", why);
+    }
+    Ok(period)
 }
 
 fn hosted_interval(flags: &ServeFlags) -> Result<Duration, SettingsError> {

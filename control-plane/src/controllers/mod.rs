@@ -1,5 +1,6 @@
 //! The controllers. Only the leader runs them, apart from the heartbeat relay and the serving of PlacementDecisions.
 
+pub(crate) mod autoscaling;
 pub mod cluster;
 pub mod cluster_health;
 pub mod drain;

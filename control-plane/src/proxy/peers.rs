@@ -13,7 +13,7 @@ use http::{HeaderValue, Request, Response, Uri, header};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::net::{TcpStream, UdpSocket};
-use tokio_rustls::TlsConnector;
+use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use super::{Outcome, unavailable};
 use crate::{clock, pki, pki::Pki};
@@ -31,7 +31,7 @@ pub struct Peers {
     pub pki: Arc<Pki>,
 }
 
-pub(super) fn is_replica(user: &UserInfo) -> bool {
+pub(crate) fn is_replica(user: &UserInfo) -> bool {
     user.name == REPLICA_USER && user.is_in(MASTERS)
 }
 
@@ -111,18 +111,42 @@ impl Peers {
         })
     }
 
+    /// Returns the addresses that the other replicas have published.
+    pub(super) fn other_addresses(&self) -> Vec<String> {
+        let notices = self.store.notices().into_iter();
+        notices
+            .filter(|(name, _)| {
+                name.strip_prefix(ADDRESS)
+                    .is_some_and(|name| *name != *self.replica)
+            })
+            .filter_map(|(_, address)| String::from_utf8(address.to_vec()).ok())
+            .collect()
+    }
+
+    /// Connects to another replica, as a replica, for one version of HTTP.
+    pub(super) async fn connect_tls(
+        &self,
+        address: &str,
+        protocol: &[u8],
+    ) -> Result<TlsStream<TcpStream>, BoxError> {
+        let mut tls =
+            pki::replica::client_config(&self.pki.authority(), REPLICA_USER, clock::now())?;
+        tls.alpn_protocols = vec![protocol.to_vec()];
+        let socket = TcpStream::connect(address).await?;
+        socket.set_nodelay(true)?;
+        let name = ServerName::try_from("localhost")?;
+        Ok(TlsConnector::from(Arc::new(tls))
+            .connect(name, socket)
+            .await?)
+    }
+
     async fn connect(
         &self,
         address: &str,
         path: String,
         from_agent: ProxyBody,
     ) -> Result<Response<ProxyBody>, BoxError> {
-        let tls = pki::replica::client_config(&self.pki.authority(), REPLICA_USER, clock::now())?;
-        let socket = TcpStream::connect(address).await?;
-        socket.set_nodelay(true)?;
-        let socket = TlsConnector::from(Arc::new(tls))
-            .connect(ServerName::try_from("localhost")?, socket)
-            .await?;
+        let socket = self.connect_tls(address, b"http/1.1").await?;
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
         tokio::spawn(connection.with_upgrades());

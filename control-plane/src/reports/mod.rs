@@ -3,11 +3,13 @@
 //! - [`census`]: the state of every template, which the metrics and the policies' tables count too
 //! - [`status`], [`fleet`]: what needs a person
 //! - [`workload`], [`application`]: what runs where, and why
+//! - [`autoscaling`]: what the autoscalers measure and decide
 //! - [`revisions`]: what changed
 //!
 //! Any user may ask. An answer has only what RBAC lets that user read, and never a value of a Secret.
 
 pub mod application;
+pub mod autoscaling;
 pub mod census;
 mod fleet;
 pub mod revisions;

@@ -31,7 +31,7 @@ pub enum Severity {
     Warning,
 }
 
-/// A template, a Cluster, a HostedCluster or a certificate that needs a person.
+/// A template, an autoscaler, a Cluster, a HostedCluster or a certificate that needs a person.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Problem {
@@ -249,6 +249,7 @@ pub(super) fn report(
             })
             .collect();
     }
+    problems.extend(super::autoscaling::problems(reader, namespace));
     problems.sort_by_key(|one| (one.severity, one.state != fleet::NOT_READY));
     status.problem_count = problems.len();
     problems.truncate(MAX_PROBLEMS);

@@ -23,6 +23,7 @@ use serde_json::Value;
 
 use super::{
     Reader,
+    autoscaling::AutoscalerReport,
     census::{NO_POLICY, Summary, bindings},
 };
 use crate::{cache::fleet, clock, permission::Permission};
@@ -39,6 +40,7 @@ pub struct WorkloadReport {
     /// The stage that waits for an approval of that revision.
     pub waiting_stage: Option<String>,
     pub clusters: Vec<ClusterReport>,
+    pub autoscalers: Vec<AutoscalerReport>,
 }
 
 /// Why a template is in some clusters, and not in the others.
@@ -47,6 +49,7 @@ pub struct WorkloadReport {
 pub struct Reasons {
     pub summary: String,
     pub groups: Vec<ReasonGroup>,
+    pub autoscalers: Vec<AutoscalerReport>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -252,7 +255,10 @@ impl<'a> Workload<'a> {
     }
 
     pub fn report(&self) -> Result<WorkloadReport, StatusError> {
-        self.inspect(|snapshot, summary| self.report_of(snapshot, summary))
+        Ok(WorkloadReport {
+            autoscalers: self.autoscalers(),
+            ..self.inspect(|snapshot, summary| self.report_of(snapshot, summary))?
+        })
     }
 
     pub fn report_of(&self, snapshot: &Snapshot<'_>, summary: Summary) -> WorkloadReport {
@@ -288,6 +294,7 @@ impl<'a> Workload<'a> {
                 left_out().filter(|_| status.is_some_and(|one| one.revision == one.stable_revision))
             }),
             clusters,
+            autoscalers: Vec::new(),
         }
     }
 
@@ -318,6 +325,7 @@ impl<'a> Workload<'a> {
             return Ok(Reasons {
                 summary: summary.message,
                 groups: Vec::new(),
+                autoscalers: self.autoscalers(),
             });
         };
         let placed = status.clusters.into_iter().map(|one| ReasonGroup {
@@ -364,6 +372,7 @@ impl<'a> Workload<'a> {
         Ok(Reasons {
             summary: status.summary,
             groups,
+            autoscalers: self.autoscalers(),
         })
     }
 }

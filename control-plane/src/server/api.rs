@@ -85,6 +85,11 @@ pub(super) fn build(
             authorizers: Arc::clone(&chains.authorizers),
             registry: Arc::clone(registry),
         }))
+        .admission(Arc::new(admission::AutoscalerChecks {
+            store: store.clone(),
+            registry: Arc::clone(registry),
+            authorizers: Arc::clone(&chains.authorizers),
+        }))
         .admission(Arc::new(admission::TokenSecrets {
             authorizers: Arc::clone(&chains.authorizers),
         }))
@@ -222,6 +227,7 @@ pub(super) fn build(
         .build();
     proxy_metrics.register(&mut server.metrics_registry().lock());
     metrics::register_certificates(&mut server.metrics_registry().lock(), Arc::clone(pki));
+    (operations.metrics_reports).register(&mut server.metrics_registry().lock(), store.clone());
     let gauges = Box::new(census::Gauges(census));
     server.metrics_registry().lock().register_collector(gauges);
     if let Some(log) = audit {

@@ -31,6 +31,7 @@ use crate::{
     clock::Stopwatch,
     config::Settings,
     controllers::{
+        autoscaling,
         cluster::{
             controller::{Controller as Clusters, Kinds},
             system_namespaces,
@@ -421,6 +422,17 @@ impl ControllerContext {
         );
         let scheduler = self.scheduler(failover, placement)?;
         *ready.propagation.lock() = Some(Arc::clone(&scheduler));
+        let autoscaling = autoscaling::Setup {
+            client: self.client.clone(),
+            fleet: Arc::clone(&self.fleet),
+            registry: Arc::clone(&self.registry),
+            scheduler: Arc::clone(&scheduler),
+            endpoint: self.operations.metrics_reports.clone(),
+            period: self.settings.autoscaler_period,
+        };
+        autoscaling
+            .start(&runtime)
+            .map_err(ServeError::MissingKind)?;
         runtime.spawn(Propagation::new(
             scheduler,
             self.client.clone(),

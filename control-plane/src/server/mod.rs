@@ -56,6 +56,7 @@ use crate::{
     clock::Stopwatch,
     config::{Settings, audit::Target, storage::Storage},
     controllers::{
+        autoscaling,
         cluster_health::{heartbeats::Heartbeats, isolation::Isolation, relay},
         propagation::{Scheduler, simulation::Simulations},
     },
@@ -288,7 +289,13 @@ impl ControlPlane {
             .check()
             .map_err(ServeError::Revocations)?;
         let replica = relay::replica_name();
+        let peers = Peers {
+            replica: Arc::clone(&replica),
+            store: store.clone(),
+            pki: Arc::clone(&pki),
+        };
         let operations = Operations {
+            metrics_reports: autoscaling::Endpoint::new(peers.clone()),
             revoker: Revoker {
                 store: store.clone(),
                 pki: Arc::clone(&pki),
@@ -308,14 +315,11 @@ impl ControlPlane {
         registry.register([evenkeel_kinds::simulations(Arc::new(
             operations.simulations.clone(),
         ))]);
+        let reports = Arc::new(operations.metrics_reports.clone());
+        registry.register([evenkeel_kinds::metrics_reports(reports)]);
         registry.register(chains.reviews.iter().cloned());
         registry.register([evenkeel_kinds::service_accounts(chains.tokens.clone())]);
         let isolation = Isolation::new(store.clone(), &settings.cluster_health);
-        let peers = Peers {
-            replica: Arc::clone(&replica),
-            store: store.clone(),
-            pki: Arc::clone(&pki),
-        };
         if let Storage::Etcd(etcd) = &settings.storage {
             let (peers, configured, etcd) = (
                 peers.clone(),
@@ -488,9 +492,10 @@ impl ControlPlane {
     }
 }
 
-/// The administrative operations that also have a background task.
+/// The operations of the API that also have a background task.
 #[derive(Clone)]
 struct Operations {
+    metrics_reports: autoscaling::Endpoint,
     simulations: Simulations,
     revoker: Revoker,
     ca_rotation: CaRotation,

@@ -8,7 +8,8 @@ import { stateBadge, templateLink, urgency } from "./state.js";
 /** @param {Problem} problem @param {boolean} mayReadClusters */
 function subject(problem, mayReadClusters) {
   const { kind, namespace, name } = problem;
-  const isFleet = !problem.binding && !namespace;
+  // An autoscaler has no page of its own.
+  const isFleet = !problem.binding && (!namespace || kind.endsWith("FederatedHPA"));
   const own = !isFleet ? templateLink(problem) : kind === "HostedCluster" ? link(["hosted", name], name) : kind === "Cluster" && mayReadClusters ? link(["clusters", name], name) : name;
   return h("strong", h("span.muted", `${kind} `), namespace && [link(["workloads", namespace], namespace), " / "], own);
 }

@@ -29,6 +29,8 @@ const STATES = {
   CertificateExpires: ["warn", "Certificate expires"],
   CredentialsInvalid: ["bad", "No valid credential"],
   OperationHeld: ["warn", "Operation held"],
+  AutoscalingImpaired: ["warn", "Autoscaling impaired"],
+  ScheduledScalingFailed: ["warn", "Scheduled scaling failed"],
   NotSynced: ["warn", "Not in sync"],
 };
 

@@ -3,7 +3,7 @@
 import { pathOf, PLACEMENT_API, WORK_API } from "../api.js";
 import { h } from "../dom.js";
 import { ago, count } from "../format.js";
-import { heading, link, loaded, muted, notice, pending, section, table } from "../widgets.js";
+import { facts, heading, link, loaded, muted, notice, pending, section, table } from "../widgets.js";
 import { timelineSection } from "./changes.js";
 import { clusterName, copySections } from "./copies.js";
 import { eventSection } from "./events.js";
@@ -27,6 +27,19 @@ function otherClustersSection(page, { status: { others = [], tried = [] } }) {
   return others.length + tried.length > 0 && section("Why not the other clusters", others.length > 0 && groups, terms);
 }
 
+/** @param {AutoscalerReport} autoscaler */
+function autoscalerSection({ name, minReplicas, maxReplicas, metrics, lastDecision, lastScaleTime, problems }) {
+  return section(
+    "Autoscaling",
+    problems.map((problem) => notice("warn", problem)),
+    facts([
+      ["FederatedHPA", `${name}, with ${minReplicas} to ${maxReplicas} replicas`],
+      ["Metrics", metrics.map((metric) => h("div", metric))],
+      ["Last decision", lastScaleTime ? `${lastDecision}, ${ago(lastScaleTime)}` : "None yet"],
+    ]),
+  );
+}
+
 /** @param {Page} page @param {string} scope @param {string} name The name of a binding, or `TYPE/NAME`. @returns {import("../page.js").View} */
 export function workloadPage(page, scope, name) {
   const [namespace, prefix] = scope === CLUSTER_SCOPED ? [undefined, "cluster"] : [scope, ""];
@@ -43,6 +56,7 @@ export function workloadPage(page, scope, name) {
     return [
       rollout,
       copies(report, explanation),
+      report.autoscalers?.map(autoscalerSection),
       // An approver may read no more than the report.
       explanations.error?.code !== 403 &&
         loaded(explanations, "the placement", "The scheduler has not explained this placement yet.", () => explanation && [spreadSection(page, explanation, report.staleClusters, report.kind), otherClustersSection(page, explanation)]),

@@ -4,6 +4,7 @@
 
 mod applications;
 mod audit;
+mod autoscaling;
 mod capacity;
 mod certificates;
 mod clients;

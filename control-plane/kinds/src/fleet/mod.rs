@@ -1,6 +1,7 @@
 //! The multi-cluster kinds: Karmada's API groups with Karmada's schemas, and Evenkeel's own groups.
 
 mod approval;
+pub(crate) mod autoscaling;
 mod cluster;
 pub(crate) mod explanation;
 mod extension;
@@ -23,6 +24,7 @@ use evenkeel_api::{
     schema::TypeRef,
 };
 use evenkeel_shared::{
+    autoscaling::{FederatedHPA, cron::CronFederatedHPA},
     binding::{ClusterResourceBinding, ResourceBinding},
     cluster::Cluster,
     customization::ResourceInterpreterCustomization,
@@ -62,6 +64,7 @@ pub fn kinds() -> Vec<Kind> {
     kinds.push(topology::kind());
     kinds.push(rebalancer());
     kinds.extend(tenancy::kinds());
+    kinds.extend(autoscaling::kinds());
     kinds.extend(config());
     kinds.extend(rollout::kinds());
     kinds.extend(approval::kinds());
@@ -98,6 +101,8 @@ fn shape(kind: &str) -> Option<Value> {
             extension::shape::<PlacementRestriction>(&tenancy::EXTENSIONS)
         }
         FederatedResourceQuota::KIND => FederatedResourceQuota::shape(),
+        FederatedHPA::KIND => FederatedHPA::shape(),
+        CronFederatedHPA::KIND => CronFederatedHPA::shape(),
         RolloutStrategy::KIND => extension::shape::<RolloutStrategy>(&rollout::EXTENSIONS),
         StagedRollout::KIND => StagedRollout::shape(),
         ClusterStagedRollout::KIND => ClusterStagedRollout::shape(),

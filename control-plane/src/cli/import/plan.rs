@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::server::Resource;
 
 /// The order of creation. A binding precedes its template, so that no policy places the template anew, and whatever shapes a
-/// manifest precedes both. A quota comes last, because it would hold back workloads that run already.
+/// manifest precedes both. A quota comes after them, because it would hold back workloads that run already, and an autoscaler after its quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
     Namespaces,
@@ -27,6 +27,7 @@ pub enum Stage {
     Templates,
     Policies,
     Quotas,
+    Autoscalers,
 }
 
 /// The group, kind, namespace and name of an object.
@@ -146,6 +147,7 @@ fn stage(resource: &Resource) -> Stage {
         ("apiextensions.k8s.io", _) => Stage::Crds,
         ("policy.karmada.io", "FederatedResourceQuota") => Stage::Quotas,
         ("policy.karmada.io", _) => Stage::Policies,
+        ("autoscaling.karmada.io", _) => Stage::Autoscalers,
         _ => Stage::Templates,
     }
 }

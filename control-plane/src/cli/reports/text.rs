@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use crate::{
     clock,
     reports::{
+        autoscaling::AutoscalerReport,
         status::{Severity, Status},
         workload::{Reasons, WorkloadReport},
     },
@@ -143,6 +144,25 @@ pub fn status(status: &Status, namespace: &str) -> String {
     join(lines)
 }
 
+fn autoscaler(report: &AutoscalerReport) -> Vec<String> {
+    let mut lines = vec![
+        String::new(),
+        format!(
+            "FederatedHPA {} keeps {} to {} replicas: {}.",
+            report.name,
+            report.min_replicas,
+            report.max_replicas,
+            report.metrics.join(", and ")
+        ),
+    ];
+    lines.extend(report.last_scale_time.map(|time| {
+        let ago = age(time, clock::now().max(time));
+        format!("Last decision, {ago} ago: {}.", report.last_decision)
+    }));
+    lines.extend(report.problems.iter().cloned());
+    lines
+}
+
 pub fn workload(report: &WorkloadReport) -> String {
     let summary = &report.summary;
     let policy = if summary.policy.is_empty() {
@@ -190,6 +210,7 @@ pub fn workload(report: &WorkloadReport) -> String {
         ];
         lines.extend(table(titles, report.clusters.iter().map(row)));
     }
+    lines.extend(report.autoscalers.iter().flat_map(autoscaler));
     if !report.next_step.is_empty() && !report.next_step.contains(" where ") {
         lines.extend([String::new(), format!("Next: {}", report.next_step)]);
     }
@@ -210,6 +231,7 @@ pub fn reasons(reasons: &Reasons) -> String {
         lines.push(String::new());
         lines.extend(table(["CLUSTERS", "PLACED", "REASON"], rows));
     }
+    lines.extend(reasons.autoscalers.iter().flat_map(autoscaler));
     join(lines)
 }
 

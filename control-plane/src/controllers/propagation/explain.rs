@@ -8,7 +8,7 @@ use evenkeel_api::{
 };
 use evenkeel_propagation::{
     binding, explain,
-    plan::dry_run_with,
+    plan::{Snapshot, dry_run_with},
     quota, report,
     status::{Delivery, Problems},
     template::TemplateInfo,
@@ -20,7 +20,13 @@ use evenkeel_shared::{
 use evenkeel_store::{Object, Resource};
 use serde_json::{Value, json};
 
-use super::{Scheduler, decode, inputs::index::TemplateKey};
+use super::{
+    Scheduler, decode,
+    inputs::{
+        index::TemplateKey,
+        snapshot::{Context, Subject},
+    },
+};
 use crate::{cache::quotas, clock};
 
 impl Scheduler {
@@ -49,6 +55,29 @@ impl Scheduler {
         }
     }
 
+    /// Reads a snapshot for a dry run, with the capacity and the quota that other workloads use.
+    pub(super) fn snapshot_with_others<'a>(
+        &self,
+        subject: &'a Subject<'_>,
+    ) -> Result<(Snapshot<'a>, Context), StatusError> {
+        let (mut snapshot, context) = self.inputs.snapshot(subject)?;
+        let groups = snapshot.claim.as_ref().and_then(|claim| {
+            let info = TemplateInfo::of(snapshot.template?);
+            binding::groups(&info, &claim.spec.placement)
+        });
+        let namespace = subject.key.namespace().unwrap_or_default();
+        snapshot.others = self.reservations.others_of(subject.key, groups.as_ref());
+        // A standby has no ledger that follows the leader's decisions, so the usage is read from the bindings.
+        if !snapshot.quotas.quotas.is_empty() {
+            for (_, usage) in quotas::usage_by_binding(&self.inputs.store, namespace)
+                .filter(|(other, _)| other.key != context.keys.binding)
+            {
+                quota::add(&mut snapshot.quotas.used_by_others, &usage);
+            }
+        }
+        Ok((snapshot, context))
+    }
+
     pub(crate) fn explain(&self, object: &Object) -> Result<Option<Value>, StatusError> {
         let current: ResourceBinding = decode(&object.json)?;
         let table = self.inputs.registry.table();
@@ -67,22 +96,8 @@ impl Scheduler {
             return Ok(None);
         };
         let subject = self.inputs.subject(kind, &key)?;
-        let (mut snapshot, context) = self.inputs.snapshot(&subject)?;
+        let (mut snapshot, context) = self.snapshot_with_others(&subject)?;
         snapshot.explain = true;
-        let groups = snapshot.claim.as_ref().and_then(|claim| {
-            let info = TemplateInfo::of(snapshot.template?);
-            binding::groups(&info, &claim.spec.placement)
-        });
-        let namespace = key.namespace().unwrap_or_default();
-        snapshot.others = self.reservations.others_of(&key, groups.as_ref());
-        // A standby has no ledger that follows the leader's decisions, so the usage is read from the bindings.
-        if !snapshot.quotas.quotas.is_empty() {
-            for (_, usage) in quotas::usage_by_binding(&self.inputs.store, namespace)
-                .filter(|(other, _)| other.key != object.key)
-            {
-                quota::add(&mut snapshot.quotas.used_by_others, &usage);
-            }
-        }
         let owner = |cluster: &str, work: &str| self.inputs.owner_of_pods(cluster, work);
         let status = match dry_run_with(&snapshot, context.moves, clock::now(), owner) {
             Some((desired, decision)) => {

@@ -3,6 +3,7 @@
 //!
 //! `watches` enqueues the templates that a change affects, and the `queue` knows which of them have only received reports. `cooldown`
 //! and `pacing` limit the work under load. `explain` and [`simulation`] plan without a writer, so every replica serves them.
+//! `scaling` does so for autoscalers.
 
 mod cooldown;
 pub mod eviction_gate;
@@ -16,6 +17,7 @@ mod queue;
 mod reservations;
 mod rollout_metrics;
 mod rollout_watches;
+mod scaling;
 pub mod simulation;
 mod watches;
 mod writer;
@@ -43,7 +45,6 @@ use jiff::Timestamp;
 use serde_json::Value;
 use tokio::time::Instant;
 
-pub(crate) use self::inputs::{Inputs, PlanningSettings};
 use self::{
     cooldown::Cooldowns,
     inputs::{
@@ -58,6 +59,10 @@ use self::{
     queue::{Outcome, TemplateQueue},
     reservations::{Declined, Reservations},
     writer::Writer,
+};
+pub(crate) use self::{
+    inputs::{Inputs, PlanningSettings},
+    scaling::{ScaleTarget, reported_obstacle},
 };
 use crate::{clock, clock::Stopwatch};
 

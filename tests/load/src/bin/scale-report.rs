@@ -88,7 +88,7 @@ const OVERLOAD_ROWS: &[(&str, &str, usize)] = &[
     ("turned_unknown", "Clusters that turned Unknown", 0),
 ];
 
-const SCENARIOS: [Scenario; 12] = [
+const SCENARIOS: [Scenario; 13] = [
     Scenario {
         name: "delivery",
         title: "1,000 Deployments to two real members",
@@ -167,6 +167,17 @@ const SCENARIOS: [Scenario; 12] = [
         command: "place-load region --workloads 10000 --copies 5 --shares 5 --paced",
         has_baseline: false,
         rows: REGION_ROWS.split_at(2).1,
+    },
+    Scenario {
+        name: "autoscalers",
+        title: "10,000 FederatedHPAs over 1,000 clusters, with steady metrics",
+        command: "place-load autoscalers --workloads 10000 --copies 3 --shares 3 --rest 45s",
+        has_baseline: false,
+        rows: &[
+            ("autoscaler_cores", "Additional cores", 2),
+            ("autoscaler_megabytes", "Additional memory, MB", 0),
+            ("autoscaler_writes", "Writes", 0),
+        ],
     },
     Scenario {
         name: "quiet",

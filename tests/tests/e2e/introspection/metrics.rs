@@ -71,6 +71,7 @@ pub async fn scrape_all() -> [(&'static str, Vec<Family>); 2] {
     exceed_rate_limit(&control_plane).await;
     renew_certificate(&control_plane, &mut agent).await;
     move_workload(&control_plane).await;
+    add_autoscaler(&control_plane).await;
 
     let registered = registered_names();
     let what = "every metric family has a sample (provoke a new family in this module)";
@@ -168,6 +169,19 @@ fn object(api_version: &str, kind: &str, name: &str, field: &str, value: &Value)
 }
 
 /// Adds a cluster in push mode, and one in pull mode whose agent never reports.
+async fn add_autoscaler(control_plane: &ControlPlane) {
+    let spec = json!({"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "absent"}, "maxReplicas": 2});
+    let autoscaler = object(
+        "autoscaling.karmada.io/v1alpha1",
+        "FederatedHPA",
+        "web",
+        "spec",
+        &spec,
+    );
+    let path = "/apis/autoscaling.karmada.io/v1alpha1/namespaces/default/federatedhpas";
+    create(control_plane, path, &autoscaler).await;
+}
+
 async fn add_clusters(control_plane: &ControlPlane, pushed: &Target) {
     let door = pushed.access();
     let data = json!({"token": BASE64_STANDARD.encode(door.token), "caBundle": BASE64_STANDARD.encode(door.ca_pem)});

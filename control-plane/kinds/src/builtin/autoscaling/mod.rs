@@ -6,7 +6,7 @@
 
 mod v1;
 mod v1_metrics;
-mod validation;
+pub(crate) mod validation;
 
 use std::sync::Arc;
 
@@ -115,7 +115,7 @@ fn columns() -> Vec<Column> {
 }
 
 /// Formats the Targets column as current/target pairs: `cpu: 20%/50%, 3/5`.
-fn targets(object: &Value) -> String {
+pub(crate) fn targets(object: &Value) -> String {
     let metrics = items(object, "/spec/metrics");
     if metrics.is_empty() {
         return print::NONE.into();
@@ -170,14 +170,14 @@ fn target(metric: &Value, current: &Value) -> String {
 }
 
 /// Returns the default metric: 80% CPU utilization.
-fn default_metrics() -> Value {
+pub(crate) fn default_metrics() -> Value {
     json!([{"type": "Resource", "resource": {
         "name": "cpu", "target": {"type": "Utilization", "averageUtilization": 80},
     }}])
 }
 
 /// Defaults the missing parts of `spec.behavior`.
-fn default_behavior(behavior: &mut Value) {
+pub(crate) fn default_behavior(behavior: &mut Value) {
     if let Some(up) = child(behavior, "scaleUp") {
         fill(up, "stabilizationWindowSeconds", 0);
         fill(up, "selectPolicy", "Max");

@@ -21,7 +21,7 @@ const SOURCES: [(&str, &str); 5] = [
     ("Resource", "resource"),
 ];
 
-pub(super) fn autoscaler(object: &Value, old: Option<&Value>) -> Vec<FieldError> {
+pub(crate) fn autoscaler(object: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let (min, max) = (
         at(object, "/spec/minReplicas"),

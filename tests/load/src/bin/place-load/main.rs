@@ -1,5 +1,6 @@
 //! Placement benchmarks: the round trip of one workload to a member, and a thousand workloads over a thousand clusters.
 
+mod autoscalers;
 mod cost;
 mod delivery;
 mod direct;
@@ -44,6 +45,8 @@ enum Benchmark {
     Scale(scale::Flags),
     /// Measure a simulated loss of a region beside the initial placement, and what it delays.
     Simulation(scale::Flags),
+    /// Measure the processor time and the writes of a FederatedHPA for each workload, with steady metrics.
+    Autoscalers(scale::Flags),
 }
 
 #[tokio::main]
@@ -56,6 +59,7 @@ async fn main() -> ExitCode {
         Benchmark::Burst(flags) => cost::run_burst(&flags).await,
         Benchmark::Agent(flags) => cost::run_agent(&flags).await,
         Benchmark::Scale(flags) => scale::run(&flags).await,
+        Benchmark::Autoscalers(flags) => autoscalers::run(&flags).await,
         Benchmark::Simulation(flags) => simulation::run(&flags).await,
     };
     report_outcome("place-load", outcome)

@@ -55,10 +55,10 @@ const IDLE_CPU_TARGET: f64 = 0.05;
 pub struct Flags {
     /// Number of clusters.
     #[arg(long, default_value_t = 1000)]
-    clusters: usize,
+    pub clusters: usize,
     /// Number of workloads: half of them Duplicated, half Divided.
     #[arg(long, default_value_t = 1000)]
-    workloads: usize,
+    pub workloads: usize,
     /// Number of clusters for each Duplicated workload.
     #[arg(long, default_value_t = 10)]
     copies: usize,
@@ -67,7 +67,7 @@ pub struct Flags {
     shares: usize,
     /// How long to measure idle CPU usage.
     #[arg(long, default_value = "30s", value_parser = humantime::parse_duration)]
-    rest: Duration,
+    pub rest: Duration,
     /// Store the objects in one etcd member on this machine.
     #[arg(long)]
     etcd: bool,
@@ -96,7 +96,7 @@ impl Agents {
     }
 }
 
-fn name(index: usize) -> String {
+pub fn name(index: usize) -> String {
     format!("load-{index:04}")
 }
 
