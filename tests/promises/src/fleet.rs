@@ -9,11 +9,14 @@ use tokio::sync::{mpsc, watch};
 use crate::history::{Behaviour, Cluster, Crash};
 
 /// The collections of the control plane that the checker reads.
-pub const REPORTED: [&str; 4] = [
+pub const REPORTED: [&str; 7] = [
     "/apis/cluster.karmada.io/v1alpha1/clusters",
     "/apis/work.karmada.io/v1alpha2/resourcebindings",
     "/apis/rollout.evenkeel.io/v1alpha1/stagedrollouts",
     "/api/v1/events",
+    "/apis/autoscaling.karmada.io/v1alpha1/federatedhpas",
+    "/apis/apps/v1/deployments",
+    "/apis/apps/v1/statefulsets",
 ];
 
 /// The collections of a member that the checker reads.

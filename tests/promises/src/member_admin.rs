@@ -115,6 +115,28 @@ pub async fn take(
     })
 }
 
+/// Makes a member report the load of an application. A list of custom resources has the path and the shape of an external metric.
+pub async fn report_load(objects: &Objects, app: &App, pods: u32) -> Result<(), ObjectError> {
+    let group = "external.metrics.k8s.io";
+    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    let crd = json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": format!("loads.{group}"), "annotations": {"api-approved.kubernetes.io": "unapproved"}},
+        "spec": {"group": group, "scope": "Namespaced", "names": {"kind": "Load", "plural": "loads"},
+            "versions": [{"name": "v1beta1", "served": true, "storage": true, "schema": schema}]},
+    });
+    let team = app.team().to_string();
+    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": team}});
+    let load = json!({
+        "apiVersion": format!("{group}/v1beta1"), "kind": "Load", "value": pods.to_string(),
+        "metadata": {"name": app.name, "namespace": team, "labels": {"app": app.name}},
+    });
+    for object in [crd, namespace, load] {
+        objects.apply(&manifests::path(&object), &object).await?;
+    }
+    Ok(())
+}
+
 /// An autoscaler whose bounds are equal needs no metrics.
 async fn autoscale(objects: &Objects, app: &App, replicas: Option<u32>) -> Result<(), ObjectError> {
     let autoscaler = json!({

@@ -12,10 +12,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     checker::{Checker, Violation},
-    fleet::Fleet,
+    fleet::{Fleet, Observation},
     history::{
-        Action, Cluster, Crash, History, Program, Setting, Setup, Team, Time, intent::Intent,
-        manifests,
+        Action, Cluster, Crash, History, Program, Setting, Setup, Team, Time, app::Edit,
+        intent::Intent, manifests,
     },
     member_admin,
 };
@@ -87,7 +87,30 @@ impl Player<'_> {
     fn observe(&mut self) {
         self.checker.advance(self.now());
         while let Ok(observation) = self.fleet.observations.try_recv() {
+            self.follow_autoscaler(&observation);
             self.checker.observe(&observation);
+        }
+    }
+
+    /// Takes a change of the replicas by a FederatedHPA as a step, because the promises treat it like a user's.
+    fn follow_autoscaler(&mut self, observation: &Observation) {
+        let object = &observation.object;
+        let is_template = observation.cluster.is_none()
+            && ["deployments", "statefulsets"].contains(&observation.resource)
+            && !observation.is_deleted;
+        let name = object["metadata"]["name"].as_str().unwrap_or_default();
+        let written =
+            (self.intent.apps.get(name)).filter(|one| is_template && one.app.is_fleet_autoscaled);
+        let replicas = object["spec"]["replicas"]
+            .as_u64()
+            .and_then(|count| count.try_into().ok());
+        if let Some((written, replicas)) = written.zip(replicas)
+            && written.app.replicas != replicas
+        {
+            self.checker.check_scaling(name, replicas);
+            let action = Action::Edit(name.to_owned(), Edit::Replicas(replicas));
+            self.intent.apply(&action);
+            self.checker.autoscaled(&action, &self.intent);
         }
     }
 
@@ -166,16 +189,17 @@ impl Player<'_> {
 
     /// Takes a step, and returns whether it was possible.
     async fn take(&mut self, action: &Action) -> Result<bool, String> {
+        self.observe();
         if !self.intent.apply(action) {
             return Ok(false);
         }
-        self.observe();
         self.checker.step(action, &self.intent);
         match action {
             Action::Create(_)
             | Action::Edit(..)
             | Action::Delete(_)
             | Action::Bulk(_)
+            | Action::ScheduleMinimum(..)
             | Action::Quota(..)
             | Action::Restrict(..) => {
                 self.apply_manifests().await?;
@@ -197,6 +221,22 @@ impl Player<'_> {
                 self.applied
                     .retain(|object| manifests::path(object) != path);
                 self.apply_manifests().await?;
+            }
+            Action::Load(name, pods) => {
+                let app = self.intent.apps[name].app.clone();
+                for index in 0..self.fleet.members.len() {
+                    // A new CRD is not served at once.
+                    let deadline = self.now() + START_BOUND;
+                    while let Err(error) =
+                        member_admin::report_load(&self.fleet.members[index].objects, &app, *pods)
+                            .await
+                    {
+                        if self.now() > deadline {
+                            return Err(error.to_string());
+                        }
+                        self.wait(1).await;
+                    }
+                }
             }
             Action::Approve(name) => self.approve(name, false).await?,
             Action::Reject(name) => self.approve(name, true).await?,

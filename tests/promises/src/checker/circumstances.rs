@@ -72,6 +72,7 @@ fn of_application(intent: &Intent, written: &Written) -> impl Iterator<Item = &'
         (policy.application_failover, "ApplicationFailover"),
         (policy.directly, "Directly"),
         (app.lazy, "Lazy"),
+        (app.is_fleet_autoscaled, "FederatedHPA"),
         (app.storage, "EphemeralStorage"),
         (app.gpu, "Gpu"),
         (app.millicpus >= 1000, "LargePods"),

@@ -6,8 +6,10 @@
 //! - [`settled`]: what holds once the fleet has settled, judged with a [`search`] for a placement
 //! - [`prediction`]: simulations and explanations
 //! - [`preemption`]: who may evict whom
+//! - [`autoscaling`]: what a FederatedHPA does
 //! - [`quota`]: what a team requests
 
+mod autoscaling;
 mod changes;
 mod circumstances;
 mod lasting;
@@ -105,6 +107,16 @@ impl Checker {
         self.note(format!("* {action}"));
         self.intent.push(self.now, intent.clone());
         self.steps.push((self.now, Time::MAX / 2, action.clone()));
+    }
+
+    /// Records an edit by a FederatedHPA, which may come while a user's step goes on.
+    pub fn autoscaled(&mut self, action: &Action, intent: &Intent) {
+        self.note(format!("* {action}, as its FederatedHPA"));
+        self.intent.push(self.now, intent.clone());
+        let ended = self.steps.partition_point(|(_, end, _)| *end <= self.now);
+        self.steps
+            .insert(ended, (self.now, self.now, action.clone()));
+        self.disturbed = self.now;
     }
 
     /// Records the end of a step, which is late if the control plane was down.

@@ -44,6 +44,11 @@ impl Checker {
             (None, "clusters", _) => self.observe_cluster(name, object),
             (None, "resourcebindings", _) => self.observe_binding(name, object, *is_deleted),
             (None, "stagedrollouts", _) => self.observe_rollout(name, object, *is_deleted),
+            (None, "federatedhpas", _) => {
+                self.reported.autoscalers.remove(name);
+                (self.reported.autoscalers)
+                    .extend(current.map(|object| (name.to_owned(), object.clone())));
+            }
             (None, ..) if object["type"] == "Warning" && !is_deleted => {
                 let (about, message) = (
                     text(&object["involvedObject"]["name"]),

@@ -20,6 +20,8 @@ pub enum Rule {
     DeadClusterGains,
     LiveClusterShrinksFirst,
     EvictedAfterPartition,
+    ShrinksWhileSilent,
+    LoadNotFollowed,
     PolicyUnsatisfied,
     ReplicasUnplaced,
     FewerRunThanFit,
@@ -66,10 +68,12 @@ impl Rule {
             }
             TwoWriters => (3, "One writer"),
             DependencyMissing | ServiceMissing => (4, "Applications stay whole"),
-            DeadClusterGains | LiveClusterShrinksFirst | EvictedAfterPartition => {
-                (5, "A dead cluster costs only itself")
-            }
+            DeadClusterGains
+            | LiveClusterShrinksFirst
+            | EvictedAfterPartition
+            | ShrinksWhileSilent => (5, "A dead cluster costs only itself"),
             PolicyUnsatisfied
+            | LoadNotFollowed
             | ReplicasUnplaced
             | FewerRunThanFit
             | ReplicasPending

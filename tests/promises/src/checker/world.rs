@@ -131,6 +131,8 @@ impl Copy {
 /// What the control plane reports.
 #[derive(Default)]
 pub struct Reported {
+    /// The FederatedHPA of each application.
+    pub autoscalers: BTreeMap<String, Value>,
     /// The clusters that are Ready.
     pub ready: Series<BTreeSet<Cluster>>,
     pub bindings: BTreeMap<String, Binding>,

@@ -31,6 +31,8 @@ pub struct App {
     pub override_in: Option<Cluster>,
     /// Whether the policy has `activationPreference: Lazy`.
     pub lazy: bool,
+    /// Whether a FederatedHPA sets `replicas`, which the manifest then leaves out.
+    pub is_fleet_autoscaled: bool,
     pub policy: Policy,
 }
 
@@ -240,6 +242,7 @@ impl fmt::Display for App {
             (self.gpu, "with a GPU"),
             (self.has_service, "with a Service"),
             (self.lazy, "Lazy"),
+            (self.is_fleet_autoscaled, "with a FederatedHPA"),
         ];
         listed(formatter, &options)?;
         write!(formatter, "; {}", self.policy)

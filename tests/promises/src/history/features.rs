@@ -132,6 +132,8 @@ pub enum Setting {
     Gpus,
     /// The control plane has `--preemption`, every other application names the high class, and only the first team is given it.
     Preemption,
+    /// Most applications have a FederatedHPA, and some of those a CronFederatedHPA.
+    FleetAutoscalers,
 }
 
 impl Setting {
@@ -148,4 +150,6 @@ impl Setting {
 
     /// The first seed that draws the settings for scarce capacity. The earlier ones keep the histories in which they found faults.
     pub const FIRST_SCARCE_SEED: u64 = 4000;
+    /// The first seed that draws [`Self::FleetAutoscalers`].
+    pub const FIRST_AUTOSCALING_SEED: u64 = 9000;
 }

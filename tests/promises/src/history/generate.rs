@@ -13,6 +13,7 @@ use super::{
     Action, Behaviour, Cluster, Crash, History, MemberField, Nodes, Program, Quota, Setting, Setup,
     Step, Team,
     app::{App, Edit, Kind, Mode, Policy, Start, Strategy},
+    autoscaling,
     features::{FEATURES, FREQUENT, Feature},
     intent::Intent,
 };
@@ -73,6 +74,7 @@ pub fn history(seed: u64, driver: Driver) -> History {
         setup.settings.extend(scarce);
     }
     let rejects = seed >= FIRST_REJECTING_SEED && generator.chance(30);
+    let autoscales = seed >= Setting::FIRST_AUTOSCALING_SEED && generator.chance(30);
     let mut steps = generator.steps;
     if rejects {
         reject_every_other_revision(&mut steps);
@@ -80,6 +82,10 @@ pub fn history(seed: u64, driver: Driver) -> History {
     make_scarce(&setup, &mut steps);
     if setup.has(Setting::OutOfService) {
         declare_out_of_service(&mut steps);
+    }
+    if autoscales {
+        setup.settings.insert(Setting::FleetAutoscalers);
+        steps = autoscaling::hand_over(&mut setup, steps);
     }
     History { seed, setup, steps }
 }

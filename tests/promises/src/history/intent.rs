@@ -20,6 +20,9 @@ pub struct Intent {
     pub out_of_service: BTreeSet<Cluster>,
     pub behaviours: BTreeSet<(Cluster, Behaviour)>,
     pub autoscalers: BTreeMap<(String, Cluster), u32>,
+    /// The pods that each application with a FederatedHPA needs.
+    pub loads: BTreeMap<String, u32>,
+    pub scheduled_minimums: BTreeMap<String, u32>,
 }
 
 /// An application as its user has written it.
@@ -78,6 +81,9 @@ impl Intent {
                 written.edit(edit);
                 if is_new {
                     written.incarnation += 1;
+                    if written.app.is_fleet_autoscaled {
+                        written.app.replicas = 1;
+                    }
                     written.active = written.app.policy.clone();
                 }
                 true
@@ -118,6 +124,13 @@ impl Intent {
             Action::Autoscale(name, cluster, replicas) => {
                 kind_of(name).is_some_and(Kind::serves)
                     && set(&mut self.autoscalers, (name.clone(), *cluster), *replicas)
+            }
+            Action::Load(name, pods) => {
+                kind_of(name).is_some() && set(&mut self.loads, name.clone(), Some(*pods))
+            }
+            Action::ScheduleMinimum(name, least) => {
+                kind_of(name).is_some()
+                    && set(&mut self.scheduled_minimums, name.clone(), Some(*least))
             }
             Action::SetInMember(name, _, field) => kind_of(name).is_some_and(|kind| match field {
                 MemberField::Annotation => true,

@@ -16,6 +16,9 @@ pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The finalizer with which a Database's operator deletes its volumes.
 pub const DELETE_VOLUMES: &str = "example.com/delete-volumes";
 const KARMADA_POLICY: &str = "policy.karmada.io/v1alpha1";
+const KARMADA_AUTOSCALING: &str = "autoscaling.karmada.io/v1alpha1";
+/// The `maxReplicas` of every FederatedHPA.
+pub const MAX_REPLICAS: u32 = 8;
 const BULK_SIZE: usize = 32;
 
 /// Returns the API path of an object.
@@ -61,6 +64,7 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
         }));
     }
     objects.extend(intent.apps.values().flat_map(application));
+    objects.extend((intent.apps.values()).flat_map(|written| autoscalers(&written.app, intent)));
     for object in &mut objects {
         if object["kind"] == "Database" && setup.has(Setting::ManifestFinalizers) {
             object["metadata"]["finalizers"] = json!([DELETE_VOLUMES]);
@@ -193,6 +197,26 @@ fn application(Written { app, configs, .. }: &Written) -> Vec<Value> {
     objects
 }
 
+fn autoscalers(app: &App, intent: &Intent) -> impl Iterator<Item = Value> + use<> {
+    let object = |kind: &str, spec: Value| json!({"apiVersion": KARMADA_AUTOSCALING, "kind": kind, "metadata": metadata(app, &app.name), "spec": spec});
+    let autoscaler = app.is_fleet_autoscaled.then(|| {
+        let load = json!({"metric": {"name": "loads", "selector": {"matchLabels": {"app": app.name}}}, "scope": "Shared",
+            "target": {"type": "AverageValue", "averageValue": "1"}});
+        object("FederatedHPA", json!({"scaleTargetRef": selector(app), "maxReplicas": MAX_REPLICAS,
+            "metrics": [{"type": "External", "external": load}], "behavior": {"scaleDown": {"stabilizationWindowSeconds": 20}}}))
+    });
+    let schedule = intent.scheduled_minimums.get(&app.name).map(|least| {
+        let target =
+            json!({"apiVersion": KARMADA_AUTOSCALING, "kind": "FederatedHPA", "name": app.name});
+        let rule = json!({"name": "always", "schedule": "* * * * *", "targetMinReplicas": least});
+        object(
+            "CronFederatedHPA",
+            json!({"scaleTargetRef": target, "rules": [rule]}),
+        )
+    });
+    autoscaler.into_iter().chain(schedule)
+}
+
 fn selector(app: &App) -> Value {
     json!({"apiVersion": app.kind.api_version(), "kind": app.kind, "name": app.name})
 }
@@ -216,7 +240,7 @@ pub fn workload(app: &App) -> Value {
     if let Some(instance_type) = app.instance_type {
         pod["spec"]["nodeSelector"] = json!({INSTANCE_TYPE_LABEL: format!("t{instance_type}")});
     }
-    let spec = match app.kind {
+    let mut spec = match app.kind {
         Kind::Deployment => {
             json!({"replicas": app.replicas, "selector": {"matchLabels": labels}, "template": pod})
         }
@@ -234,6 +258,9 @@ pub fn workload(app: &App) -> Value {
         }
         Kind::Database => json!({"image": image}),
     };
+    if let Some(spec) = spec.as_object_mut().filter(|_| app.is_fleet_autoscaled) {
+        spec.remove("replicas");
+    }
     let mut metadata = metadata(app, &app.name);
     metadata["labels"]["label"] = app.label.to_string().into();
     metadata["labels"]["group"] = "together".into();

@@ -6,6 +6,7 @@
 //! - [`generate`]: a random history from a seed
 
 pub mod app;
+mod autoscaling;
 mod features;
 pub mod generate;
 pub mod intent;
@@ -190,6 +191,10 @@ pub enum Action {
     End(Cluster, Behaviour),
     /// Pins an application's replicas with an autoscaler in the member, or deletes the autoscaler.
     Autoscale(String, Cluster, Option<u32>),
+    /// Sets the pods that an application with a FederatedHPA needs, as an external metric that all members see.
+    Load(String, u32),
+    /// Has a CronFederatedHPA give that FederatedHPA a minimum in every minute.
+    ScheduleMinimum(String, u32),
     /// Sets a field in the member that the manifest does not have.
     SetInMember(String, Cluster, MemberField),
     /// Deletes an application's workload in the member, which is drift.
@@ -304,6 +309,10 @@ impl fmt::Display for Action {
             }
             Self::Autoscale(app, cluster, None) => {
                 format!("The autoscaler of {app} in {cluster} is deleted")
+            }
+            Self::Load(app, pods) => format!("The load of {app} needs {pods} pods"),
+            Self::ScheduleMinimum(app, least) => {
+                format!("A user schedules a minimum of {least} for {app}")
             }
             Self::SetInMember(app, cluster, field) => format!("{cluster} sets {field:?} on {app}"),
             Self::DeleteInMember(app, cluster) => format!("{cluster} deletes its copy of {app}"),

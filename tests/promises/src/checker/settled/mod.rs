@@ -97,6 +97,9 @@ impl Settled<'_> {
         if self.written.app.kind == Kind::Job {
             return;
         }
+        let unfollowed = self.checker.unfollowed_load(self.written);
+        self.found
+            .extend(unfollowed.map(|why| (Rule::LoadNotFollowed, why)));
         self.check_scale_down();
         self.check_departures();
         if self.is_within_quota() {
@@ -195,6 +198,20 @@ impl Settled<'_> {
         }
     }
 
+    /// Returns the pods that autoscalers run beyond the shares of a divided workload's other clusters. They use capacity, and a larger
+    /// share would start no pod in their place.
+    fn autoscaled_beside(&self, cluster: Cluster) -> u32 {
+        let others = self.binding.clusters.iter().filter(|(other, _)| {
+            **other != cluster
+                && self.written.active.mode.is_divided()
+                && self.intent.is_autoscaled(self.name, **other)
+        });
+        let added = others.map(|(other, share)| {
+            (self.checker.held(*other).serving(self.name)).saturating_sub(*share)
+        });
+        added.sum()
+    }
+
     /// A workload leaves clusters that are dead, draining or no longer allowed, if it can run elsewhere.
     fn check_departures(&mut self) {
         let (checker, name) = (self.checker, self.name);
@@ -229,7 +246,7 @@ impl Settled<'_> {
                 } else {
                     copy.replicas
                 };
-                let total = total.max(self.wanted());
+                let total = total.max(self.wanted()) + self.autoscaled_beside(cluster);
                 // A duplicated workload loses nothing by keeping a dead cluster that no other could replace.
                 let is_spare = |other: &Cluster| {
                     !self.binding.clusters.contains_key(other) && as_it_runs.is_usable(*other)
