@@ -27,6 +27,7 @@ pub const MEMBER_AUTOSCALER: &str = "MemberAutoscaler";
 /// The reason of `AbleToScale` while the template rejects the decided replicas.
 pub const FAILED_UPDATE: &str = "FailedUpdateScale";
 
+const CAN_BE_CHANGED: &str = "The replicas can be changed.";
 /// By which fraction a metric has to change for the status to be written for that alone.
 const NOTABLE_CHANGE: f64 = 0.05;
 /// The most clusters that a message names.
@@ -257,13 +258,19 @@ impl<'a> Draft<'a> {
         }
         self.note_member_autoscalers(workload);
         let recommended = self.recommend(workload);
+        if (workload.clusters.iter()).all(|cluster| cluster.is_pinned) {
+            self.set(ABLE_TO_SCALE, true, "SucceededGetScale", CAN_BE_CHANGED);
+            let why = "No cluster follows the template's replicas, because an override sets them or dispatching is suspended.";
+            self.set(SCALING_LIMITED, true, "ReplicasPinned", why);
+            self.status.recommendations.clear();
+            return None;
+        }
         let asked = recommended.as_ref().map_or(current, |one| one.replicas);
         // How far beyond a bound the metrics are changes nothing, and would only be written again and again.
         let asked = asked.clamp(least - 1, most.saturating_add(1));
         let mut stable = behavior::stabilize(self.spec, &mut self.status, asked, self.now);
         let Some(recommended) = recommended else {
-            let why = "The replicas can be changed.";
-            self.set(ABLE_TO_SCALE, true, "SucceededGetScale", why);
+            self.set(ABLE_TO_SCALE, true, "SucceededGetScale", CAN_BE_CHANGED);
             (self.status.conditions).retain(|one| one.type_ != SCALING_LIMITED);
             return None;
         };

@@ -104,8 +104,9 @@ impl Calculator<'_> {
 
     /// Returns the replicas with which the reporting clusters run so many pods.
     fn replicas_for(&self, pods: f64, unreachable: i64) -> i32 {
+        let pods = pods - self.reading.pinned_pods as f64;
         if self.workload.is_divided {
-            ceil(pods.ceil() + unreachable as f64)
+            ceil(pods.ceil() + (unreachable + self.reading.pinned_shares) as f64)
         } else {
             ceil(pods / self.reading.copies.max(1) as f64)
         }

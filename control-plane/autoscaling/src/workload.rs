@@ -29,6 +29,8 @@ pub struct ClusterShare<'a> {
     pub assigned: i64,
     pub is_leaving: bool,
     pub is_ready: bool,
+    /// Whether an override or a suspension keeps the cluster's pods from following its share.
+    pub is_pinned: bool,
     /// The latest sample, or a clause that says why there is none.
     pub sample: Result<&'a WorkloadSample, &'a str>,
 }
@@ -43,8 +45,12 @@ pub(crate) struct Reading {
     pub has_value: bool,
     pub pods: i64,
     pub ready_pods: i64,
-    /// The reporting clusters that have pods and keep them.
+    /// The reporting clusters that have pods, keep them, and follow their share.
     pub copies: i64,
+    /// The pods of the reporting clusters that are pinned.
+    pub pinned_pods: i64,
+    /// The replicas that are assigned to those clusters.
+    pub pinned_shares: i64,
     /// Whether a reporting cluster has fewer pods than are assigned to it.
     pub lacks_pods: bool,
     /// The replicas in clusters that are not Ready. Growth goes elsewhere, so they come on top of what the others need. Those of a
@@ -107,8 +113,8 @@ impl Workload<'_> {
     /// Adds up one metric.
     ///
     /// 1. A cluster is silent if it has no sample, cannot read a metric that is not shared, or reports numbers that cannot be.
-    /// 2. A cluster counts with no more pods than an update of its share can have. Its value counts as at least 0, and as at most
-    ///    [`MAX_FACTOR`] times the target for those pods.
+    /// 2. A cluster counts with no more pods than an update of its share can have, or of `max_replicas` if it is pinned. Its
+    ///    value counts as at least 0, and as at most [`MAX_FACTOR`] times the target for those pods.
     /// 3. Its requests weigh at most as many times those of the median cluster. Otherwise it could outweigh all others.
     /// 4. A shared metric has the median of the clusters that can read it. Of two it has the higher.
     pub(crate) fn read(&self, index: usize, metric: &Metric<'_>, max_replicas: i32) -> Reading {
@@ -136,7 +142,11 @@ impl Workload<'_> {
                     continue;
                 }
             };
-            let most_pods = 2 * cluster.assigned + 1;
+            let most_pods = if cluster.is_pinned {
+                2 * i64::from(max_replicas) + 1
+            } else {
+                2 * cluster.assigned + 1
+            };
             let [pods, ready_pods] = [sample.pods, sample.ready_pods].map(|count| {
                 if self.has_selector {
                     count.min(most_pods)
@@ -146,8 +156,13 @@ impl Workload<'_> {
             });
             reading.pods += pods;
             reading.ready_pods += ready_pods;
-            reading.copies += i64::from(pods > 0 && !cluster.is_leaving);
-            reading.lacks_pods |= pods < cluster.assigned && !cluster.is_leaving;
+            if cluster.is_pinned {
+                reading.pinned_pods += pods;
+                reading.pinned_shares += cluster.assigned;
+            } else if !cluster.is_leaving {
+                reading.copies += i64::from(pods > 0);
+                reading.lacks_pods |= pods < cluster.assigned;
+            }
             if !metric.is_shared {
                 let mut counted = with_most_pods(sums, most_pods);
                 if let Some(mean) = mean_request(sums).filter(|mean| *mean > most_requests) {

@@ -80,7 +80,7 @@ impl Workload<'_> {
 /// Returns the problems that `find` sees in the objects of a namespace, or of all, as far as the user may read them.
 fn problems_of<T: DeserializeOwned>(
     reader: &Reader<'_>,
-    (resource, short_name): (Resource, &str),
+    (resource, kind, short_name): (Resource, &str, &str),
     namespace: &str,
     find: impl Fn(&T) -> Option<Problem>,
 ) -> Vec<Problem> {
@@ -93,10 +93,20 @@ fn problems_of<T: DeserializeOwned>(
     let problems = objects.filter_map(|object| {
         let (namespace, name) = (object.key.namespace()?, object.key.name());
         let json = evenkeel_api::object::encode::without_managed_fields(&object.json);
-        let problem = find(&serde_json::from_slice(&json).ok()?)?;
+        let problem = match serde_json::from_slice(&json) {
+            Ok(decoded) => find(&decoded)?,
+            // An object that was stored under a CRD has not been validated.
+            Err(error) => Problem {
+                state: "AutoscalingImpaired".to_owned(),
+                message: format!("The stored object is not valid, so it scales nothing: {error}."),
+                ..Problem::default()
+            },
+        };
         reader
             .may("get", &resource, namespace, name)
             .then(|| Problem {
+                severity: Severity::Warning,
+                kind: kind.to_owned(),
                 namespace: namespace.to_owned(),
                 name: name.to_owned(),
                 next_step: format!(
@@ -116,19 +126,17 @@ pub(super) fn problems(reader: &Reader<'_>, namespace: &str) -> Vec<Problem> {
         let mut conditions = autoscaler.status.as_ref()?.conditions.iter();
         let first = conditions.find(|one| decision::is_problem(one))?;
         let report = AutoscalerReport::of(autoscaler);
-        let decision = match report.last_decision.as_str() {
-            "" => String::new(),
-            decision => format!(" Last decision: {decision}."),
-        };
+        let mut sentences = report.problems;
+        if !report.metrics.is_empty() {
+            sentences.push(format!("Now {}", report.metrics.join(", and ")));
+        }
+        if !report.last_decision.is_empty() {
+            sentences.push(format!("Last decision: {}", report.last_decision));
+        }
+        let sentences = sentences.iter().map(|one| one.trim_end_matches('.'));
         Some(Problem {
-            severity: Severity::Warning,
-            kind: FederatedHPA::KIND.to_owned(),
             state: "AutoscalingImpaired".to_owned(),
-            message: format!(
-                "{} Now {}.{decision}",
-                report.problems.join(" "),
-                report.metrics.join(", and ")
-            ),
+            message: sentences.collect::<Vec<_>>().join(". ") + ".",
             since: Some(first.last_transition_time.0),
             ..Problem::default()
         })
@@ -138,18 +146,21 @@ pub(super) fn problems(reader: &Reader<'_>, namespace: &str) -> Vec<Problem> {
         let (rule, failure) =
             histories.find_map(|one| Some((&one.rule_name, cron::latest_failure(one)?)))?;
         Some(Problem {
-            severity: Severity::Warning,
-            kind: CronFederatedHPA::KIND.to_owned(),
             state: "ScheduledScalingFailed".to_owned(),
             message: format!("The rule {rule} has failed: {}", failure.message),
             since: failure.execution_time.as_ref().map(|time| time.0),
             ..Problem::default()
         })
     };
-    let mut problems = problems_of(reader, (autoscalers(), "fhpa"), namespace, of_autoscaler);
+    let mut problems = problems_of(
+        reader,
+        (autoscalers(), FederatedHPA::KIND, "fhpa"),
+        namespace,
+        of_autoscaler,
+    );
     problems.extend(problems_of(
         reader,
-        (crons(), "cronfhpa"),
+        (crons(), CronFederatedHPA::KIND, "cronfhpa"),
         namespace,
         of_cron,
     ));

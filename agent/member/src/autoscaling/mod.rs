@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, time::Duration};
 use evenkeel_shared::autoscaling::report::{
     MetricsReport, PATH, REQUEST_ANNOTATION, Samples, WorkloadQuery, WorkloadSample,
 };
-use futures::{StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, stream};
 use rand::seq::SliceRandom as _;
 use tokio::{sync::watch, time::Instant};
 
@@ -85,22 +85,70 @@ async fn measure(
     let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
     for query in queries {
         let sample = async move {
-            let sampled = tokio::time::timeout_at(deadline, sampler.sample(query)).await;
-            sampled.unwrap_or_else(|_| WorkloadSample {
-                id: query.id.clone(),
-                error: "the member's metrics APIs are too slow for all its autoscalers".to_owned(),
-                ..WorkloadSample::default()
-            })
+            let sampled = tokio::time::timeout_at(deadline, sampler.sample_with_pods(query)).await;
+            let (sample, pods) = sampled.unwrap_or_else(|_| {
+                let sample = WorkloadSample {
+                    id: query.id.clone(),
+                    error: "the member's metrics APIs are too slow for all its autoscalers"
+                        .to_owned(),
+                    ..WorkloadSample::default()
+                };
+                (sample, Vec::new())
+            });
+            (
+                format!("{} {}", query.target.kind, query.target.name),
+                sample,
+                pods,
+            )
         };
         (by_namespace.entry(&query.namespace).or_default()).push(sample);
     }
     let mut namespaces = Vec::new();
     for samples in by_namespace.into_values() {
         let samples = stream::iter(samples).buffer_unordered(CONCURRENCY.1);
-        namespaces.push(samples.collect::<Vec<_>>());
+        namespaces.push(samples.collect().map(without_overlaps));
     }
     // If not all fit into a round, it is not always the same ones that miss it.
     namespaces.shuffle(&mut rand::rng());
     let all = stream::iter(namespaces).buffer_unordered(CONCURRENCY.0);
     all.concat().await
+}
+
+/// Takes the workloads of one namespace with their samples and pods, and returns the samples. Those
+/// that share a pod get an error, because each workload would be scaled for both.
+fn without_overlaps(measured: Vec<(String, WorkloadSample, Vec<String>)>) -> Vec<WorkloadSample> {
+    let (mut samples, mut owners) = (Vec::<WorkloadSample>::new(), BTreeMap::new());
+    let error = |other: &str| {
+        format!("the selector of {other}, which has an autoscaler too, selects some of them")
+    };
+    for (index, (target, sample, pods)) in measured.into_iter().enumerate() {
+        samples.push(sample);
+        for pod in pods {
+            if let Some((earlier, other)) = owners.insert(pod, (index, target.clone())) {
+                (samples[earlier].error, samples[index].error) = (error(&target), error(&other));
+            }
+        }
+    }
+    samples
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workloads_that_share_a_pod_name_each_other() {
+        let targets = ["web", "db", "canary"].map(String::from);
+        let measured = targets
+            .into_iter()
+            .zip(["a b", "c", "b"])
+            .map(|(target, pods)| {
+                let pods = pods.split(' ').map(String::from).collect();
+                (target, WorkloadSample::default(), pods)
+            });
+        let samples = without_overlaps(measured.collect());
+        assert!(samples[0].error.contains("canary"));
+        assert_eq!(samples[1].error, "");
+        assert!(samples[2].error.contains("web"));
+    }
 }

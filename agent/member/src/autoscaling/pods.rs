@@ -78,6 +78,10 @@ pub(super) struct PodValue {
 }
 
 impl Pod {
+    pub fn into_name(self) -> String {
+        self.metadata.name
+    }
+
     /// Returns whether the pod neither terminates nor has failed.
     pub fn counts(&self) -> bool {
         self.metadata.deletion_timestamp.is_none() && self.status.phase != "Failed"

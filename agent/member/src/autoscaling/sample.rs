@@ -122,6 +122,14 @@ impl Sampler {
 
     /// Measures one workload. A failure is a part of the sample.
     pub async fn sample(&self, query: &WorkloadQuery) -> WorkloadSample {
+        self.sample_with_pods(query).await.0
+    }
+
+    /// Also returns the names of the pods.
+    pub(super) async fn sample_with_pods(
+        &self,
+        query: &WorkloadQuery,
+    ) -> (WorkloadSample, Vec<String>) {
         let own = self.autoscalers.iter().find(|one| {
             one.metadata.namespace == query.namespace
                 && one.spec.scale_target_ref.is_same(&query.target)
@@ -135,7 +143,7 @@ impl Sampler {
             Ok(pods) => pods,
             Err(error) => {
                 sample.error = error.to_string();
-                return sample;
+                return (sample, Vec::new());
             }
         };
         let count = |holds: fn(&Pod) -> bool| pods.iter().map(|pod| i64::from(holds(pod))).sum();
@@ -150,7 +158,7 @@ impl Sampler {
         };
         let results = futures::future::join_all(metrics).await.into_iter();
         sample.metrics = results.map(|one| one.unwrap_or_else(failed)).collect();
-        sample
+        (sample, pods.into_iter().map(Pod::into_name).collect())
     }
 
     async fn pods(&self, query: &WorkloadQuery) -> Result<Vec<Pod>, RequestError> {

@@ -226,12 +226,19 @@ impl CrdRegistrar {
     }
 
     /// Registers the kinds of an established CRD, unless the registry is already up to date.
+    ///
+    /// A CRD may have been established before a release compiled its kind in. It then serves nothing, and owns none of the objects.
     fn register_kinds(&mut self, definition: &Value) {
         if !is_condition_true(definition, "Established") {
             return;
         }
         let name = meta::name(definition);
         let accepted = &definition["status"]["acceptedNames"];
+        let resource = Resource::new(text(definition, "/spec/group"), text(accepted, "/plural"));
+        let registry = self.client.server().registry();
+        if (registry.table().find_resource(&resource)).is_some_and(|kind| !kind.custom) {
+            return;
+        }
         let fingerprint = format!(
             "{} {} {} {accepted}",
             meta::uid(definition),
@@ -253,8 +260,6 @@ impl CrdRegistrar {
             );
             return;
         };
-        let resource = Resource::new(text(definition, "/spec/group"), text(accepted, "/plural"));
-        let registry = self.client.server().registry();
         registry.replace_custom(&resource, kinds);
         let served = ServedCrd {
             resource,
@@ -367,5 +372,40 @@ mod tests {
         let finalized = json!({"metadata": {"name": "things.example.org", "uid": "old"}});
         assert!(definitions.delete_objects(&finalized, &kind).await.is_err());
         assert!(client.get(&kind, None, "new").await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_crd_whose_kind_was_compiled_in_later_serves_and_deletes_nothing() {
+        let store = Store::in_memory(StoreOptions::without_attributes());
+        let start = |kinds: Vec<Kind>| {
+            let server = Server::builder(store.clone(), Arc::new(Registry::new(kinds))).build();
+            CrdRegistrar::load(&server).expect("the CRD kind is registered")
+        };
+        let mut older = start(vec![crate::crd::kind(None)]);
+        let manifest = json!({"metadata": {"name": "things.example.org"}, "spec": {
+            "group": "example.org", "scope": "Cluster", "names": {"plural": "things", "kind": "Thing"},
+            "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}}]}});
+        let (client, crds) = (&older.client, &older.kind);
+        client.add(crds, None, manifest).await.expect("a CRD");
+        let added = client.get(crds, None, "things.example.org").await;
+        let mut stored = [added.expect("a CRD")];
+        older.reconcile_crd(&mut stored, 0).await.expect("a status");
+
+        let thing = Kind {
+            scope: KindScope::Cluster,
+            ..Kind::new("example.org", "v1", "Thing", "things", "thing")
+        };
+        let mut newer = start(vec![thing, crate::crd::kind(None)]);
+        let table = newer.client.server().registry().table();
+        let (kind, object) = (&table.kinds[0], json!({"metadata": {"name": "kept"}}));
+        newer
+            .client
+            .add(kind, None, object)
+            .await
+            .expect("an object");
+        stored[0]["metadata"]["finalizers"] = json!([FINALIZER]);
+        assert!(newer.finalize_crd(&stored[0]).await.expect("an update"));
+        assert!(newer.client.get(kind, None, "kept").await.is_ok());
+        assert!(table.kinds.iter().all(|kind| !kind.custom));
     }
 }

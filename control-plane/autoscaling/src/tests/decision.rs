@@ -17,6 +17,7 @@ struct Autoscaler {
     is_divided: bool,
     /// The most replicas that can be placed.
     capacity: i32,
+    pinned: &'static [&'static str],
 }
 
 /// A cluster's share, which is negative if it is leaving, and its sample unless it is not Ready.
@@ -63,6 +64,7 @@ impl Autoscaler {
             replicas,
             is_divided: true,
             capacity: i32::MAX,
+            pinned: &[],
         }
     }
 
@@ -76,6 +78,7 @@ impl Autoscaler {
             assigned: assigned.abs(),
             is_leaving: *assigned < 0,
             is_ready: sample.is_some(),
+            is_pinned: self.pinned.contains(&name),
             sample: sample.as_ref().ok_or("is not Ready"),
         });
         let workload = Workload {
@@ -121,6 +124,21 @@ fn a_silent_cluster_is_named_and_lets_the_workload_grow_but_not_shrink() {
         assert_eq!(autoscaler.decide(15, &[cpu(4, 150), silent]), grown);
         assert!(autoscaler.condition("MetricsComplete").contains(why));
         assert_eq!(autoscaler.decide(30, &[cpu(8, 10), cpu(4, 5)]), 2);
+    }
+}
+
+#[test]
+fn the_other_clusters_make_up_for_one_whose_replicas_are_pinned() {
+    // The load needs 12 pods, and `a` runs 2 whatever its share.
+    for (is_divided, before, after) in [(false, 4, 10), (true, 8, 14)] {
+        let mut autoscaler = Autoscaler::new(before, &json!({}));
+        (autoscaler.is_divided, autoscaler.pinned) = (is_divided, &["a"]);
+        let shares = [(4, cpu(2, 100).1), cpu(4, 100)];
+        assert_eq!(autoscaler.decide(0, &shares), after);
+        autoscaler.pinned = &["a", "b"];
+        assert_eq!(autoscaler.decide(15, &[cpu(2, 400), cpu(4, 400)]), after);
+        let limited = autoscaler.condition("ScalingLimited");
+        assert!(limited.starts_with("True ReplicasPinned"), "{limited}");
     }
 }
 

@@ -248,7 +248,8 @@ impl Controller {
         let has_selector = !query.selector.is_empty();
         let sights = self.exchange.ask(key, query, &names);
         let bounds = autoscaler.spec.min_replicas.unwrap_or(1)..=autoscaler.spec.max_replicas;
-        let mut clusters = Vec::new();
+        let scheduler = &self.scaler.scheduler;
+        let (pinned, mut clusters) = (scheduler.pinned_clusters(target, binding), Vec::new());
         for ((name, (assigned, is_leaving)), sight) in names.into_iter().zip(shares).zip(&sights) {
             let is_ready = self.is_ready(name);
             let sample = match sight {
@@ -265,10 +266,10 @@ impl Controller {
                 assigned: assigned.into(),
                 is_leaving,
                 is_ready,
+                is_pinned: pinned.contains(&name),
                 sample,
             });
         }
-        let scheduler = &self.scaler.scheduler;
         if !scheduler.is_synced() {
             return None;
         }

@@ -72,7 +72,8 @@ impl Exchange {
 
     /// Returns the time until every autoscaler can be expected to have made its query, after a start.
     pub fn warm_up_left(&self) -> Option<Duration> {
-        (2 * self.lifetime()).checked_sub(self.started.elapsed())
+        let left = (2 * self.lifetime()).saturating_sub(self.started.elapsed());
+        (!left.is_zero()).then_some(left)
     }
 
     pub fn has_queries(&self, cluster: &str) -> bool {

@@ -9,7 +9,10 @@ use evenkeel_api::{
 use evenkeel_autoscaling::decision::Obstacle;
 use evenkeel_interpreter::{Interpreter, builtin};
 use evenkeel_placement::decision::reason;
-use evenkeel_propagation::{binding, plan::dry_run_with, quota, template::is_template_kind};
+use evenkeel_propagation::{
+    binding, failover::handover, overrides::APPLIED_ANNOTATIONS, plan::dry_run_with, quota,
+    template::is_template_kind,
+};
 use evenkeel_shared::{autoscaling::ObjectReference, binding::ResourceBinding, condition};
 use evenkeel_store::Key;
 use serde_json::Value;
@@ -94,7 +97,7 @@ impl Scheduler {
         let replicas = (interpreter.replicas(&template).map_err(|error| error.to_string())?)
             .filter(|_| interpreter.can_divide(&template))
             .ok_or_else(|| format!(
-                "The replicas of {kind_name} {name} are not known. A custom resource needs a scale subresource, or a ResourceInterpreterCustomization with replicaResource and replicaRevision."
+                "The replicas of {kind_name} {name} are not known. A custom resource needs a value in its replicas field, and a scale subresource or a ResourceInterpreterCustomization with replicaResource and replicaRevision."
             ))?;
         Ok(ScaleTarget {
             kind,
@@ -110,6 +113,35 @@ impl Scheduler {
         target: &ScaleTarget,
     ) -> Result<Option<ResourceBinding>, StatusError> {
         Ok(self.inputs.locate(&target.kind, &target.key)?.1)
+    }
+
+    /// Returns the clusters whose pods do not follow their share, because dispatching is suspended or an override sets the replicas.
+    pub(crate) fn pinned_clusters<'a>(
+        &self,
+        target: &ScaleTarget,
+        binding: &'a ResourceBinding,
+    ) -> Vec<&'a str> {
+        let works = (self.inputs.has_overrides(&target.template))
+            .then(|| {
+                let (keys, _) = self.inputs.locate(&target.kind, &target.key).ok()?;
+                Some(self.inputs.works(&keys).ok()?.own)
+            })
+            .flatten();
+        let overridden = |cluster: &str| {
+            let work = works.as_ref()?.get(cluster)?;
+            let notes = work.metadata.annotations.as_ref()?;
+            let has = |key: &str| notes.contains_key(key);
+            if !APPLIED_ANNOTATIONS.into_iter().any(has) || has(handover::ANNOTATION) {
+                return None;
+            }
+            let manifest = work.spec.workload.manifests.first()?;
+            Some(target.interpreter.replicas(manifest).ok()??.count)
+        };
+        let pinned = binding.spec.clusters.iter().filter(|one| {
+            binding::is_suspended(&binding.spec, &one.name)
+                || overridden(&one.name).is_some_and(|replicas| replicas != one.replicas)
+        });
+        pinned.map(|one| one.name.as_str()).collect()
     }
 
     /// Schedules a template with other replicas, without writing anything. Returns what would keep some of them from being placed. A

@@ -244,6 +244,18 @@ async fn metrics_reach_the_leader_from_push_mode_and_through_a_standby() {
     fleet.hub.apply(&autoscaler(spec)).await;
     wait_for_pods(&fleet.m, &[3]).await;
 
+    // An override that sets the replicas in every cluster stops the scaling.
+    fleet.hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {name: two}, spec: {
+        resourceSelectors: [{apiVersion: apps/v1, kind: Deployment}],
+        overrideRules: [{overriders: {plaintext: [{path: /spec/replicas, operator: replace, value: 2}]}}]}}").await;
+    fleet.hub.wait_for_text(AUTOSCALER, "ReplicasPinned").await;
+    fleet.hub.run("delete overridepolicy two").await;
+    fleet
+        .hub
+        .wait_for_text(AUTOSCALER, "DesiredWithinRange")
+        .await;
+    wait_for_pods(&fleet.m, &[3]).await;
+
     // The next leader goes on with the window, and has nothing to write.
     set(10);
     fleet

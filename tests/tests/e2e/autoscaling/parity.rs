@@ -289,6 +289,7 @@ async fn decide_for_fleet(sampler: &Sampler, set: &Set) -> i32 {
             assigned: sample.pods,
             is_leaving: false,
             is_ready: true,
+            is_pinned: false,
             sample: Ok(sample),
         });
     let workload = Workload {

@@ -62,6 +62,13 @@ impl Inputs {
         }
     }
 
+    /// Returns whether an override policy selects a template.
+    pub(crate) fn has_overrides(&self, template: &Value) -> bool {
+        let info = TemplateInfo::of(template);
+        let all = self.overrides.in_namespace(&info.namespace);
+        !overrides::in_order(all.iter().map(Arc::as_ref), info.selectable()).is_empty()
+    }
+
     pub(crate) fn attach_render_inputs(
         &self,
         template: &mut Value,
