@@ -177,6 +177,13 @@ impl<'a> Moves<'a> {
         Err(replacements.describe())
     }
 
+    /// Returns whether the timeout of a task has passed, and its copy is known to serve nothing.
+    pub fn has_idled_out(&self, task: &GracefulEvictionTask) -> bool {
+        let copy = self.observed.copy(&task.from_cluster);
+        copy.is_some_and(|copy| copy.is_fresh && copy.has_count && copy.serving == 0)
+            && remaining_seconds(task, self.observed, self.rules) <= 0
+    }
+
     /// Returns whether the binding tolerates the taints of a cluster for now.
     pub fn tolerates(&self, cluster: &str) -> bool {
         let tolerations = taint_eviction::tolerations(self.spec, self.rules);
