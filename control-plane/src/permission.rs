@@ -67,3 +67,13 @@ impl<'a> Permission<'a> {
         Err(clause)
     }
 }
+
+/// Returns the usual plural of a kind whose CRD is not installed yet.
+pub fn guess_plural(kind: &str) -> String {
+    let singular = kind.to_lowercase();
+    match singular.strip_suffix('y') {
+        Some(stem) if !stem.ends_with(['a', 'e', 'o', 'u']) => format!("{stem}ies"),
+        _ if singular.ends_with(['s', 'x']) => format!("{singular}es"),
+        _ => format!("{singular}s"),
+    }
+}

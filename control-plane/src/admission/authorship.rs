@@ -22,7 +22,7 @@ use super::{
     interpreter::CUSTOMIZATIONS,
     json::{items, text},
 };
-use crate::permission::{Authorizers, Permission};
+use crate::permission::{Authorizers, Permission, guess_plural};
 
 const RBAC: &str = "rbac.authorization.k8s.io";
 /// The paths at which an overrider can turn a manifest into another object.
@@ -109,16 +109,6 @@ fn is_selectable(group: &str, kind: &str, scope: KindScope, namespace: &str) -> 
 
 fn is_wildcard(selector: &Value) -> bool {
     selector["apiVersion"] == WILDCARD || selector["kind"] == WILDCARD
-}
-
-/// Returns the usual plural of a kind whose CRD is not installed yet.
-pub fn guess_plural(kind: &str) -> String {
-    let singular = kind.to_lowercase();
-    match singular.strip_suffix('y') {
-        Some(stem) if !stem.ends_with(['a', 'e', 'o', 'u']) => format!("{stem}ies"),
-        _ if singular.ends_with(['s', 'x']) => format!("{singular}es"),
-        _ => format!("{singular}s"),
-    }
 }
 
 impl PolicyAuthorship {

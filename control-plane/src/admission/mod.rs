@@ -13,7 +13,9 @@ mod token_secrets;
 mod undelivered;
 mod unenforced;
 
-pub use authorship::{PolicyAuthorship, guess_plural};
+pub use authorship::PolicyAuthorship;
+
+pub use crate::permission::guess_plural;
 pub(crate) use autoscaling::AutoscalerChecks;
 pub use deletion::DeletionProtection;
 pub use hosted::HostedPreview;

@@ -4,16 +4,17 @@
 //! - [`fleet`]: the pods of all members, as if they were in one cluster
 //! - [`members`]: sends a request to a member, in pull or push mode
 //! - [`tunnels`]: the connections that agents open on demand; [`peers`] passes one on to another replica
-//! - [`leader`]: passes a request on to the replica that leads
+//! - [`leader`]: passes a request on to the replica that leads, as [`metrics_reports`] does
 //! - [`limits`]: the open streams of each user
 //! - [`bulk`]: tunes the allocator while streams carry much data
 
 mod bulk;
 mod cluster;
 mod fleet;
-pub(crate) mod leader;
+mod leader;
 mod limits;
 mod members;
+pub(crate) mod metrics_reports;
 pub mod peers;
 mod tunnels;
 

@@ -61,7 +61,10 @@ use crate::{
         propagation::{Scheduler, simulation::Simulations},
     },
     pki::{Pki, PkiError, PkiOptions, shared_ca::SharedCaError},
-    proxy::peers::{self, Peers},
+    proxy::{
+        metrics_reports,
+        peers::{self, Peers},
+    },
 };
 
 /// The delay between failing readiness and closing the listener at shutdown.
@@ -295,7 +298,7 @@ impl ControlPlane {
             pki: Arc::clone(&pki),
         };
         let operations = Operations {
-            metrics_reports: autoscaling::Endpoint::new(peers.clone()),
+            metrics_reports: autoscaling::Endpoint::default(),
             revoker: Revoker {
                 store: store.clone(),
                 pki: Arc::clone(&pki),
@@ -315,7 +318,10 @@ impl ControlPlane {
         registry.register([evenkeel_kinds::simulations(Arc::new(
             operations.simulations.clone(),
         ))]);
-        let reports = Arc::new(operations.metrics_reports.clone());
+        let reports = Arc::new(metrics_reports::Handler::new(
+            operations.metrics_reports.clone(),
+            peers.clone(),
+        ));
         registry.register([evenkeel_kinds::metrics_reports(reports)]);
         registry.register(chains.reviews.iter().cloned());
         registry.register([evenkeel_kinds::service_accounts(chains.tokens.clone())]);

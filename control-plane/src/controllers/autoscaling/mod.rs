@@ -5,7 +5,7 @@
 //! - `query`: what the agents are asked to measure
 //! - `exchange`: the queries and the latest samples, in the leader's memory
 //! - `requests`: the annotation that makes an agent report
-//! - `endpoint`: answers an agent's MetricsReport, on any replica
+//! - `endpoint`: where the agents' MetricsReports arrive
 //! - `scaler`: the writes of both controllers
 //! - `metrics`: the Prometheus metrics
 

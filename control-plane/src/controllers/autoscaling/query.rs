@@ -14,7 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use crate::{admission::guess_plural, controllers::propagation::ScaleTarget};
+use crate::{controllers::propagation::ScaleTarget, permission::guess_plural};
 
 /// Writes a selector as the parameter `labelSelector` takes it.
 fn format_selector(selector: &LabelSelector) -> String {

@@ -121,26 +121,22 @@ async fn a_zone_spread_deployment_follows_its_load_through_the_loss_of_a_cluster
         .hub
         .wait_for_event("FederatedHPA", "SuccessfulRescale", "(target 50%)")
         .await;
-    fleet
-        .hub
-        .wait_for_value(
-            AUTOSCALER,
-            "/status/currentMetrics/0/resource/current/averageUtilization",
-            50,
-        )
-        .await;
-    let table = fleet.hub.try_with("get fhpa", "").await.stdout;
-    assert_contains(&table, "cpu: 50%/50%");
-    assert_contains(&table, "->8, ");
-    let why =
-        fleet
-            .control_plane
-            .command(&["why", "deploy/web", "-n", &fleet.members[0].namespace]);
-    assert_contains(
-        &why,
-        "FederatedHPA web keeps 2 to 12 replicas: cpu is 50% (target 50%).",
-    );
-    assert_contains(&why, "→ 8 replicas, because cpu is");
+    // Samples from different moments of the growth may ask for one more replica, which then goes again.
+    eventually("the autoscaler has settled", SETTLE_TIMEOUT, async || {
+        wait_for_pods(&fleet.m, &[4, 4]).await;
+        let why = ["why", "deploy/web", "-n", &fleet.members[0].namespace];
+        let shown =
+            fleet.hub.try_with("get fhpa", "").await.stdout + &fleet.control_plane.command(&why);
+        let expected = [
+            "cpu: 50%/50%",
+            "->8, ",
+            "FederatedHPA web keeps 2 to 12 replicas: cpu is 50% (target 50%).",
+            "→ 8 replicas, because cpu is",
+        ];
+        let is_shown = expected.iter().all(|text| shown.contains(text));
+        is_shown.then_some(()).ok_or(shown)
+    })
+    .await;
 
     // The load falls as a cluster dies. The replicas stay until that cluster's have moved.
     fleet.agents[1].kill();
